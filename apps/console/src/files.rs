@@ -25,6 +25,7 @@ const FILES: &[(&str, &str)] = embed![
     "dialog.js",
     "dom.js",
     "entries.js",
+    "findings.js",
     "format.js",
     "icon.svg",
     "icons.js",
@@ -32,6 +33,7 @@ const FILES: &[(&str, &str)] = embed![
     "login.js",
     "main.js",
     "monitor.js",
+    "node.js",
     "overview.js",
     "request.js",
     "shell.js",
@@ -52,12 +54,18 @@ async fn file(Path(name): Path<String>) -> Response {
 }
 
 async fn page(Extension(context): Extension<RequestContext>, Path(name): Path<String>) -> Response {
-    let mut pages = context.server().pages();
-    let page = pages.find(|(service, _)| name.strip_suffix(".js") == Some(service));
-    respond(&name, page.map(|(_, page)| page.script))
+    let script = context.server().pages().find_map(|(service, page)| {
+        if name.strip_suffix(".js") == Some(service) {
+            return Some(page.script);
+        }
+        page.modules.iter().find(|(file, _)| *file == name).map(|(_, script)| *script)
+    });
+    // Pages import the kit by an absolute path, which would leave the sub-path of a proxy. An import
+    // map cannot correct that, because the content security policy forbids inline scripts.
+    respond(&name, script.map(|script| script.replace("/console/kit.js", "../kit.js")))
 }
 
-fn respond(name: &str, contents: Option<&'static str>) -> Response {
+fn respond(name: &str, contents: Option<impl IntoResponse>) -> Response {
     let Some(contents) = contents else {
         return refuse(StatusCode::NOT_FOUND, "the console has no such file");
     };

@@ -1,13 +1,14 @@
 //! The web console, served at `/` of every node's HTTP port.
 //!
 //! The browser talks to the serving node only. It uses the services' ordinary routes, so the same
-//! permissions apply as for commands. Each service brings its own [`Page`](synod_http::Page).
+//! permissions apply as for commands. Each service brings its own [`Page`](synod_http::Page). All
+//! addresses are relative, so a proxy can serve the console at a sub-path.
 //!
 //! | route | module | purpose |
 //! |---|---|---|
 //! | `/`, `/console/FILE`, `/console/pages/NAME.js` | `files` | the embedded contents of `web/`, and the services' pages |
 //! | `/console/session` | `session` | `GET` describes the user and the pages, `POST` logs in, `DELETE` logs out |
-//! | `/console/nodes/ID` | `nodes` | the status and metrics of a member |
+//! | `/console/nodes/ID`, `/console/nodes/ID/ports` | `nodes` | the status and metrics of a member; the ports of its services |
 //! | `/console/doctor` | `doctor` | the findings of `synod doctor` |
 //!
 //! In `web/`, `main.js` is the entry point. `kit.js`, the modules that it exports, and all styles

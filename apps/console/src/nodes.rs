@@ -23,18 +23,27 @@ const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(2), Duration::from_
     .keep_idle(Duration::from_secs(10));
 const MAX_PAGE_BYTES: usize = 4 << 20;
 
-/// The prefixes of the metrics that the overview uses.
+/// The prefixes of the metrics that the overview and the page of a node use.
 const METRICS: &[&str] = &[
+    "synod_cache_commands_total",
+    "synod_client_requests_total",
     "synod_commit_seconds_bucket",
     "synod_disk_",
     "synod_entries_committed_total",
-    "synod_reads_total",
+    "synod_etcd_calls_total",
+    "synod_memory_",
+    "synod_redis_commands_total",
+    "synod_s3_requests_total",
+    "synod_service_disk_bytes",
     "synod_store_calls_done_total",
 ];
 
 pub(crate) fn routes() -> Router {
     let client = Client::new(Connector::current(), TIMEOUTS);
-    Router::new().route("/console/nodes/{id}", get(report)).with_state(client)
+    Router::new()
+        .route("/console/nodes/{id}", get(report))
+        .route("/console/nodes/{id}/ports", get(ports))
+        .with_state(client)
 }
 
 /// A member that does not answer is a result and no failure: the response then has `error`.
@@ -60,6 +69,21 @@ async fn report(
         Ok(status) => json!({ "status": status, "metrics": metrics.as_deref().map(select) }),
         Err(why) => json!({ "error": why }),
     })
+}
+
+/// Only a member itself knows the ports of its services. The list is empty if it does not answer.
+async fn ports(
+    State(client): State<Client>,
+    Extension(context): Extension<RequestContext>,
+    Path(id): Path<u64>,
+) -> Response {
+    let ports = async {
+        let address = context.server().http_addresses().remove(&NodeId(id))?;
+        let page = fetch(&client, &address, "/members").await.ok()?;
+        let members: Vec<Value> = serde_json::from_slice(&page).ok()?;
+        members.iter().find(|member| member["node"] == id)?.get("ports").cloned()
+    };
+    json_response(&ports.await.unwrap_or_else(|| json!([])))
 }
 
 async fn fetch(client: &Client, address: &str, path: &str) -> Result<Bytes, String> {

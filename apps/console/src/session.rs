@@ -43,6 +43,7 @@ async fn describe(Extension(context): Extension<RequestContext>, headers: Header
         "node": node.0,
         "user": caller.name(),
         "permissions": caller.permissions(),
+        "writes_key_ranges": caller.writes_key_ranges(),
         "can_log_in": caller.is_secure() && caller.name().is_none(),
         "can_log_out": context.session_user(&headers).is_some(),
         "pages": Value::from_iter(pages),

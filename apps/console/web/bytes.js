@@ -5,13 +5,25 @@
  * @typedef {string | {hex: string}} Datum
  */
 
-/** Characters that are invisible, or that reorder the text around them. */
-const HIDDEN = /[\p{Cc}\u200b\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]/gu;
+/** Characters that are invisible, look like a space, or reorder the text around them. */
+const HIDDEN = /(?! )[\p{Cc}\p{Zs}\u200b\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]/gu;
+
+/** Spaces that a browser drops or merges. */
+const HIDDEN_SPACES = /^ +| {2,}| $/g;
 
 /** @param {Datum} datum */
 export function toBytes(datum) {
   if (typeof datum === "string") return new TextEncoder().encode(datum);
   return Uint8Array.from(datum.hex.match(/../g) ?? [], (digits) => parseInt(digits, 16));
+}
+
+/**
+ * The inverse of `toBytes`.
+ * @param {Uint8Array} bytes
+ * @returns {Datum}
+ */
+export function toDatum(bytes) {
+  return toText(bytes) ?? { hex: Array.from(bytes, (byte) => hex(byte)).join("") };
 }
 
 /**
@@ -43,6 +55,11 @@ function isPrintable(byte) {
  * @param {Datum} name
  */
 export function visible(name) {
+  return escaped(name).replace(HIDDEN_SPACES, (spaces) => "␣".repeat(spaces.length));
+}
+
+/** @param {Datum} name */
+function escaped(name) {
   if (typeof name !== "string") {
     const show = (/** @type {number} */ byte) => (isPrintable(byte) ? String.fromCharCode(byte) : `\\x${hex(byte)}`);
     return Array.from(toBytes(name), show).join("");

@@ -96,13 +96,18 @@ export function stack(first, second) {
 
 /** @param {string} title @param {Child} [text] @param {string} [shellCommand] */
 export function empty(title, text, shellCommand) {
-  const body = [h("h3", null, title), text ? h("p", null, text) : null, shellCommand ? command(shellCommand) : null];
+  const body = [h("h2", null, title), text ? h("p", null, text) : null, shellCommand ? command(shellCommand) : null];
   return h("div", { class: "empty" }, icon("inbox"), body);
 }
 
 /** @param {unknown} error */
 export function describe(error) {
-  return sentence(error instanceof Error ? error.message : String(error));
+  const message = error instanceof Error ? error.message : String(error);
+  // The server appends the outcome to a reason that may be a question.
+  return message
+    .split(/(?<=\?); /)
+    .map(sentence)
+    .join(" ");
 }
 
 /**
@@ -112,12 +117,12 @@ export function describe(error) {
  */
 export function failure(error, retry) {
   const isDenied = error instanceof RequestError && error.message.startsWith("permission denied");
-  const text = describe(error).replace("; nothing was changed", "");
+  const text = describe(error).replace(/; nothing was changed| Nothing was changed\./, "");
   return h(
     "div",
     { class: `empty ${isDenied ? "warn" : "bad"}`, role: "alert" },
     icon(isDenied ? "lock" : "alert"),
-    h("h3", null, isDenied ? "You have no access to this" : "This could not be loaded"),
+    h("h2", null, isDenied ? "You have no access to this" : "This could not be loaded"),
     h("p", null, text),
     button("Try again", retry),
   );

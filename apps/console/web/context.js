@@ -1,10 +1,14 @@
 // The object that a page's function receives.
 
+import { toBytes } from "./bytes.js";
 import { describe, notice } from "./components.js";
 import { patch } from "./dom.js";
+import { discardEdits } from "./entries.js";
 import { request, requestJson } from "./request.js";
 
 /** @typedef {import("./request.js").Options} Options */
+/** @typedef {import("./shell.js").Session} Session */
+/** @typedef {"read" | "write" | "admin"} Kind */
 /** @typedef {Record<string, string | number | null | undefined>} Params */
 
 /**
@@ -18,6 +22,19 @@ export async function pause(ms) {
   }
 }
 
+/**
+ * The prefixes of a service on which the user has a permission, sorted.
+ * @param {Session} session
+ * @param {Kind} wanted
+ * @param {string} name
+ */
+export function permittedPrefixes({ permissions }, wanted, name) {
+  const matching = permissions.filter(
+    ({ kind, service }) => [wanted, "admin"].includes(kind) && [name, "*"].includes(service),
+  );
+  return matching.map(({ prefix }) => prefix).sort();
+}
+
 /** One visit to a page, from opening it until its address changes. */
 export class Page {
   #visit;
@@ -28,7 +45,7 @@ export class Page {
    * @param {string} visit.name the service
    * @param {URLSearchParams} visit.params
    * @param {AbortSignal} visit.signal
-   * @param {string[]} visit.readable
+   * @param {Session} visit.session
    * @param {HTMLElement} visit.main
    * @param {HTMLElement} visit.banner
    * @param {() => void} visit.onFirstShow
@@ -40,7 +57,22 @@ export class Page {
     this.signal = visit.signal;
     this.reload = visit.reload;
     /** The prefixes of this service that the user may read, sorted. The empty one covers all. */
-    this.readable = visit.readable;
+    this.readable = permittedPrefixes(visit.session, "read", visit.name);
+    /** Whether the connection can have a user. */
+    this.hasLogin = visit.session.user !== null || visit.session.can_log_in;
+  }
+
+  /**
+   * Whether to offer an action. The node checks each request itself.
+   * @param {Kind} kind
+   * @param {import("./bytes.js").Datum} [name] a name or prefix in this service; without it, any name
+   */
+  may(kind, name) {
+    const { session, name: service } = this.#visit;
+    // Ranges that the etcd API has granted are not among the permissions.
+    if (service === "kv" && kind === "write" && session.writes_key_ranges) return true;
+    const text = name === undefined ? null : new TextDecoder().decode(toBytes(name));
+    return permittedPrefixes(session, kind, service).some((prefix) => text === null || text.startsWith(prefix));
   }
 
   /** @param {Params} params */
@@ -53,6 +85,8 @@ export class Page {
   /** @param {Params} params */
   go(params = {}) {
     if (this.signal.aborted) return;
+    // A page moves on by itself only after an action, such as the deletion of the edited key.
+    discardEdits();
     const link = this.link(params);
     if (link === location.hash) this.reload();
     else location.hash = link;

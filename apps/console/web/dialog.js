@@ -38,13 +38,24 @@ export function dialog({ title, action, kind = "primary", submit }, ...children)
 }
 
 /**
+ * Asks before an action that cannot be undone. Resolves to whether the action was carried out.
+ * @param {string} question
+ * @param {string} action the label of the button
+ * @param {() => unknown} submit
+ * @param {import("./dom.js").Child[]} children
+ */
+export function confirmDanger(question, action, submit, ...children) {
+  return dialog({ title: question, action, kind: "danger", submit }, ...children);
+}
+
+/**
  * Lets the user choose files. Resolves to none if the user cancels.
- * @param {boolean} multiple
+ * @param {boolean | "folder"} multiple `folder` chooses all files below one folder
  * @returns {Promise<File[]>}
  */
 export function chooseFiles(multiple) {
   return new Promise((resolve) => {
-    const input = h("input", { type: "file", multiple });
+    const input = h("input", { type: "file", multiple: Boolean(multiple), webkitdirectory: multiple === "folder" });
     input.onchange = () => resolve([...(input.files ?? [])]);
     input.oncancel = () => resolve([]);
     input.click();
@@ -54,7 +65,7 @@ export function chooseFiles(multiple) {
 /**
  * Saves bytes as a file. Their type keeps the browser from showing them as a page.
  * @param {string} name
- * @param {Uint8Array<ArrayBuffer>} bytes
+ * @param {Uint8Array<ArrayBuffer> | Blob} bytes
  */
 export function saveFile(name, bytes) {
   const href = URL.createObjectURL(new Blob([bytes], { type: "application/octet-stream" }));

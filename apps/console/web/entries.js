@@ -2,7 +2,7 @@
 
 import { hexDump, toBytes, toText, visible } from "./bytes.js";
 import { button, form, output, submitButton } from "./components.js";
-import { chooseFiles, saveFile } from "./dialog.js";
+import { chooseFiles, confirmDanger, saveFile } from "./dialog.js";
 import { h } from "./dom.js";
 import { formatBytes } from "./format.js";
 import { icon } from "./icons.js";
@@ -13,6 +13,12 @@ import { icon } from "./icons.js";
 const MAX_EDITED_BYTES = 256 << 10;
 export const MAX_PREVIEW_BYTES = 64 << 10;
 const MAX_DUMPED_BYTES = 2048;
+/** The first bytes of PNG, JPEG, GIF and WebP, read as Latin-1. SVG can hold scripts, and is shown as text. */
+const IMAGE_START = /^(\x89PNG\r\n|\xff\xd8\xff|GIF8[79]a|RIFF.{4}WEBP)/s;
+/** Maximum width and height of a preview. */
+const MAX_IMAGE_PIXELS = 1600;
+/** The start of a JSON object or array. A section of an INI file, such as `[main]`, does not match. */
+const JSON_START = /^\s*(\{|\[\s*["{[\]\d-])/;
 
 /**
  * A form for narrowing a list to a prefix.
@@ -60,7 +66,7 @@ export function pager(summary, first, next) {
 export function valueCell(value) {
   if (typeof value !== "string" || value.includes("\0")) return h("span", { class: "clip muted" }, "Binary data");
   if (value === "") return h("span", { class: "clip muted" }, "Empty");
-  return h("span", { class: "clip mono" }, visible(value.slice(0, 200).replace(/\s+/g, " ")));
+  return h("span", { class: "clip mono" }, visible(value.slice(0, 200).replace(/\s+/g, " ").trim()));
 }
 
 /** @param {import("./bytes.js").Datum} value */
@@ -68,12 +74,37 @@ export function sizeCell(value) {
   return formatBytes(typeof value === "string" ? toBytes(value).length : value.hex.length / 2);
 }
 
+/** @param {Uint8Array} bytes the start of a file */
+export function isImage(bytes) {
+  return IMAGE_START.test(String.fromCharCode(...bytes.subarray(0, 12)));
+}
+
 /**
- * Shows the start of some bytes as text, or else in hexadecimal.
+ * Draws an image on a canvas, since the content security policy allows no `img` from a blob.
+ * @param {Uint8Array} bytes
+ */
+function image(bytes) {
+  // The key makes `patch` use this canvas, and not an earlier one.
+  const canvas = h("canvas", { class: "image", role: "img", "aria-label": "Contents", "data-key": Math.random() });
+  const draw = (/** @type {ImageBitmap} */ bitmap) => {
+    const scale = Math.min(MAX_IMAGE_PIXELS / Math.max(bitmap.width, bitmap.height), 1);
+    canvas.width = Math.ceil(bitmap.width * scale);
+    canvas.height = Math.ceil(bitmap.height * scale);
+    canvas.getContext("2d")?.drawImage(bitmap, 0, 0, canvas.width, canvas.height);
+    bitmap.close();
+  };
+  const fail = () => canvas.replaceWith(h("p", { class: "muted" }, "The browser cannot decode this image."));
+  createImageBitmap(new Blob([bytes.slice()])).then(draw, fail);
+  return canvas;
+}
+
+/**
+ * Shows a complete image, or the start of other bytes as text or in hexadecimal.
  * @param {Uint8Array} bytes
  * @param {number} totalBytes the size of the whole, if `bytes` is only its start
  */
 export function preview(bytes, totalBytes = bytes.length) {
+  if (bytes.length === totalBytes && isImage(bytes)) return [image(bytes)];
   const text = toText(bytes.subarray(0, MAX_PREVIEW_BYTES), totalBytes > MAX_PREVIEW_BYTES);
   const shownBytes = text === null ? MAX_DUMPED_BYTES : MAX_PREVIEW_BYTES;
   const note = `The first ${formatBytes(shownBytes)} of ${formatBytes(totalBytes)}. Download it to see the rest.`;
@@ -83,9 +114,48 @@ export function preview(bytes, totalBytes = bytes.length) {
   ];
 }
 
-/** @param {string} text */
-export function valueInput(text, rows = 6) {
-  return h("textarea", { name: "value", rows, spellcheck: "false", "aria-label": "Value" }, text);
+/**
+ * The parser's complaint about `text`, or null if it is valid JSON.
+ * @param {string} text
+ */
+function jsonError(text) {
+  try {
+    JSON.parse(text);
+    return null;
+  } catch (error) {
+    return /** @type {Error} */ (error).message;
+  }
+}
+
+/** A line on whether text that looks like JSON is valid. @param {string} text */
+function jsonVerdict(text) {
+  if (!JSON_START.test(text)) return "";
+  const error = jsonError(text);
+  return error === null ? "Valid JSON" : `Not valid JSON: ${error}`;
+}
+
+/**
+ * A text area that checks JSON while the user types.
+ * @param {string} text
+ */
+export function valueInput(text, rows = 6, readonly = false) {
+  const oninput = (/** @type {Event} */ event) => {
+    const area = /** @type {HTMLTextAreaElement} */ (event.currentTarget);
+    area.nextElementSibling?.replaceChildren(jsonVerdict(area.value));
+  };
+  const area = h("textarea", { name: "value", rows, readonly, spellcheck: "false", "aria-label": "Value", oninput }, text);
+  return h("div", { class: "field" }, area, h("small", null, jsonVerdict(text)));
+}
+
+/** The text areas of `valueEditor` whose text was changed and not saved. */
+export function unsavedEditors() {
+  const areas = [...document.querySelectorAll("textarea")];
+  return areas.filter((area) => area.form?.matches(".editor") && area.value !== area.defaultValue);
+}
+
+/** Undoes those changes, so that leaving the page asks no question. */
+export function discardEdits() {
+  for (const area of unsavedEditors()) area.form?.reset();
 }
 
 /**
@@ -95,26 +165,34 @@ export function valueInput(text, rows = 6) {
  * @param {string} options.name the file name for a download
  * @param {string} options.version identifies what was read; a new version discards typed text
  * @param {Uint8Array<ArrayBuffer>} options.bytes
- * @param {(value: Blob) => Promise<void>} options.save
+ * @param {((value: Blob) => Promise<void>) | null} options.save null if the user may only read
  */
 export function valueEditor({ name, version, bytes, save }) {
   const text = bytes.length <= MAX_EDITED_BYTES ? toText(bytes) : null;
   // A text area turns every carriage return into a line feed.
   const isEditable = text !== null && !text.includes("\r");
+  const wasJson = isEditable && JSON_START.test(text) && jsonError(text) === null;
   const replace = async () => {
     const [file] = await chooseFiles(false);
-    if (file) await save(file);
+    if (file) await save?.(file);
   };
   /** @param {FormData} _ @param {HTMLFormElement} element */
-  const submit = (_, element) => save(new Blob([element.querySelector("textarea")?.value ?? ""]));
+  const submit = async (_, element) => {
+    const typed = element.querySelector("textarea")?.value ?? "";
+    // Any bytes are a valid value, so broken JSON gets a question and no refusal.
+    const error = wasJson ? jsonError(typed) : null;
+    if (error && !(await confirmDanger("This is no longer valid JSON", "Save anyway", () => {}, h("p", null, error))))
+      return;
+    await save?.(new Blob([typed]));
+  };
   return form(
-    { key: version, submit },
-    isEditable ? valueInput(text, Math.min(Math.max(text.split("\n").length + 1, 8), 24)) : preview(bytes),
+    { class: "editor", key: version, submit },
+    isEditable ? valueInput(text, Math.min(Math.max(text.split("\n").length + 1, 8), 24), !save) : preview(bytes),
     h(
       "div",
       { class: "row" },
-      isEditable && submitButton("Save"),
-      button([icon("upload"), "Replace from file"], replace),
+      save && isEditable && submitButton("Save"),
+      save && button([icon("upload"), "Replace from file"], replace),
       button([icon("download"), "Download"], () => saveFile(name, bytes)),
     ),
   );

@@ -13,4 +13,4 @@ export * from "./dom.js";
 export * from "./entries.js";
 export * from "./format.js";
 export * from "./icons.js";
-export { RequestError, upload } from "./request.js";
+export { RequestError, locate, upload } from "./request.js";

@@ -1,12 +1,14 @@
 // Starts the console: logs in if needed, then opens the page that the address names.
 
 import { Page } from "./context.js";
-import { button, card, empty, failure, h, header, patch, skeleton, toasts } from "./kit.js";
+import { button, card, confirmDanger, discardEdits, empty, failure, h, header, patch, skeleton } from "./kit.js";
+import { toasts, unsavedEditors } from "./kit.js";
 import { logIn } from "./login.js";
 import { Monitor } from "./monitor.js";
+import nodePage from "./node.js";
 import overview from "./overview.js";
 import { LOGGED_OUT, request, requestJson } from "./request.js";
-import { OVERVIEW, brand, connectionNotice, sidebar } from "./shell.js";
+import { NODE, OVERVIEW, brand, connectionNotice, leaderNotice, sidebar } from "./shell.js";
 import { restoreTheme } from "./theme.js";
 
 /** @typedef {import("./shell.js").Session} Session */
@@ -41,14 +43,14 @@ function run(session) {
     logIn: () => ended.abort("login"),
     logOut: () => request("/console/session", { method: "DELETE" }).then(() => ended.abort()),
   };
+  /** @type {string | null} */
+  let shownName = null;
   const drawFrame = () => {
-    patch(aside, sidebar(session, monitor, route().name, actions));
-    patch(connection, connectionNotice(session, monitor));
+    patch(aside, sidebar(session, monitor, shownName, actions));
+    patch(connection, connectionNotice(session, monitor) ?? leaderNotice(monitor, shownName));
     banner.hidden = Boolean(monitor.failure);
   };
   let visit = new AbortController();
-  /** @type {string | null} */
-  let shownName = null;
   const open = (isNavigation = false) => {
     visit.abort();
     visit = new AbortController();
@@ -63,16 +65,16 @@ function run(session) {
       main.focus({ preventScroll: true });
       scrollTo(0, 0);
     };
-    const readable = readablePrefixes(session, name);
     void show(
-      new Page({ name, params, signal: visit.signal, readable, main, banner, onFirstShow, reload: () => open() }),
+      new Page({ name, params, signal: visit.signal, session, main, banner, onFirstShow, reload: () => open() }),
       session,
       monitor,
     );
   };
 
   monitor.addEventListener("change", drawFrame, { signal });
-  addEventListener("hashchange", () => open(true), { signal });
+  addEventListener("hashchange", async (event) => (await mayLeave(event)) && open(true), { signal });
+  addEventListener("beforeunload", (event) => unsavedEditors().length > 0 && event.preventDefault(), { signal });
   addEventListener(LOGGED_OUT, () => ended.abort(), { signal });
   void monitor.run(signal);
   open();
@@ -84,26 +86,32 @@ function run(session) {
   });
 }
 
-/** @param {Session} session @param {string} name */
-function readablePrefixes({ permissions }, name) {
-  const reading = permissions.filter(
-    ({ kind, service }) => ["read", "admin"].includes(kind) && [name, "*"].includes(service),
-  );
-  return reading.map(({ prefix }) => prefix).sort();
+/**
+ * Asks before an edit is lost. Resolves to whether the new address may be opened.
+ * @param {HashChangeEvent} event
+ */
+async function mayLeave({ oldURL }) {
+  if (unsavedEditors().length === 0) return true;
+  const text = h("p", null, "The value that you edited has not been saved.");
+  if (await confirmDanger("Discard your changes?", "Discard", discardEdits, text)) return true;
+  // The browser has changed the address already. This changes it back without an event.
+  history.pushState(null, "", oldURL);
+  return false;
 }
 
 /** @param {Page} page @param {Session} session @param {Monitor} monitor */
 async function show(page, session, monitor) {
   const { name } = route();
-  const title = [OVERVIEW, ...session.pages].find((known) => known.name === name)?.title;
+  const title = [OVERVIEW, NODE, ...session.pages].find((known) => known.name === name)?.title;
   document.title = `${title ?? "Not found"} · synod`;
   closeDialogs();
   if (!title)
     return page.show(header("Not found"), card(null, empty("No such page", "This cluster does not run that service.")));
   if (name === OVERVIEW.name) return overview(page, monitor, session);
+  if (name === NODE.name) return nodePage(page, monitor);
   const showFailure = (/** @type {unknown} */ error, /** @type {() => void} */ retry) =>
     page.show(header(title), card(null, failure(error, retry)));
-  const module = await import(`/console/pages/${name}.js`).catch(console.error);
+  const module = await import(`./pages/${name}.js`).catch(console.error);
   // A browser remembers a failed import until the document is reloaded.
   if (!module) return showFailure("this node did not deliver the page", () => location.reload());
   try {

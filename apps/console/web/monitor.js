@@ -3,8 +3,9 @@
 import { pause } from "./context.js";
 import { requestJson } from "./request.js";
 
-/** @typedef {{node: number, seat: string, http: string | null}} Member */
+/** @typedef {{node: number, seat: string, priority: number} & Record<"http" | "client" | "peer", string | null>} Member */
 /** @typedef {{role: string, leader: number | null, term: number, commit: number, applied: number}} Log */
+/** @typedef {Log & {ready: boolean, reason: string | null}} Service */
 /**
  * @typedef {object} Status
  * @property {string} cluster
@@ -16,11 +17,12 @@ import { requestJson } from "./request.js";
  * @property {number} pid
  * @property {number} uptime_ms
  * @property {{node: number, connected: boolean}[]} peers
- * @property {Record<string, Log>} services
+ * @property {Record<string, Service>} services
+ * @property {{mode: string, warning: string | null}} [tls]
  */
 /** @typedef {Record<string, number>} Metrics */
 /** @typedef {{status?: Status, metrics?: Metrics | null, error?: string, rates?: Metrics}} Report */
-/** @typedef {Record<"writes" | "reads" | "store" | "median" | "tail", number | null> & {time: number}} Sample */
+/** @typedef {Record<"writes" | "requests" | "median" | "tail", number | null> & {time: number}} Sample */
 /** @typedef {import("./components.js").Tone} Tone */
 
 const INTERVAL_MS = 2000;
@@ -30,6 +32,15 @@ const FIRST_INTERVAL_MS = 500;
 const ROUND_MS = 1000;
 const TIMEOUT_MS = 8000;
 const MAX_SAMPLES = 150;
+/** The counters of clients' requests. `synod_reads_total` would also count the probes that this polling causes. */
+const REQUEST_COUNTERS = [
+  "synod_client_requests_total",
+  "synod_etcd_calls_total",
+  "synod_store_calls_done_total",
+  "synod_s3_requests_total",
+  "synod_cache_commands_total",
+  "synod_redis_commands_total",
+];
 
 /** Dispatches `change` after every round. */
 export class Monitor extends EventTarget {
@@ -97,8 +108,7 @@ export class Monitor extends EventTarget {
     const sample = {
       time: Date.now(),
       writes: commits[(commits.length - 1) >> 1] ?? null,
-      reads: sums.synod_reads_total ?? null,
-      store: sums.synod_store_calls_done_total ?? null,
+      requests: REQUEST_COUNTERS.reduce((sum, name) => sum + (sums[name] ?? 0), 0),
       median: commitQuantileMs(sums, 0.5),
       tail: commitQuantileMs(sums, 0.99),
     };
@@ -108,6 +118,11 @@ export class Monitor extends EventTarget {
   /** The statuses of the members that answer. */
   statuses() {
     return this.members.flatMap(({ node }) => this.reports.get(node)?.status ?? []);
+  }
+
+  /** The services that those members host. */
+  services() {
+    return [...new Set(this.statuses().flatMap((status) => Object.keys(status.services)))];
   }
 
   /**
@@ -121,13 +136,14 @@ export class Monitor extends EventTarget {
   }
 
   /**
-   * The number of committed entries that a node has not applied, over all services.
+   * The number of committed entries of these services that a node has not applied.
    * @param {Status} status
    */
-  lag(status) {
-    const lags = Object.entries(status.services).map(
-      ([name, log]) => Math.max(...this.statuses().map((other) => other.services[name]?.commit ?? 0)) - log.applied,
-    );
+  lag(status, services = Object.keys(status.services)) {
+    const lags = services.map((name) => {
+      const commit = Math.max(...this.statuses().map((other) => other.services[name]?.commit ?? 0));
+      return commit - (status.services[name]?.applied ?? 0);
+    });
     return lags.reduce((sum, lag) => sum + Math.max(lag, 0), 0);
   }
 
@@ -149,9 +165,9 @@ export class Monitor extends EventTarget {
   /** @returns {{text: string, tone: Tone, why: string}} */
   health() {
     if (this.failure) return { text: "Unknown", tone: "idle", why: "This node does not answer" };
-    const services = new Set(this.statuses().flatMap((status) => Object.keys(status.services)));
-    if (services.size === 0) return { text: "Unknown", tone: "idle", why: "No node has reported" };
-    const unled = [...services].filter((service) => !this.leader(service));
+    const services = this.services();
+    if (services.length === 0) return { text: "Unknown", tone: "idle", why: "No node has reported" };
+    const unled = services.filter((service) => !this.leader(service));
     if (unled.length > 0) return { text: "Unavailable", tone: "bad", why: `No leader: ${unled.join(", ")}` };
     const troubled = this.members.filter((member) => this.stateOf(member).tone !== "good");
     if (troubled.length === 0) return { text: "Healthy", tone: "good", why: "Every service has a leader" };

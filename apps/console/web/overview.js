@@ -1,11 +1,14 @@
 // The first page: health, nodes, charts and the doctor's findings.
 
-import { RequestError, badge, card, chart, describe, empty, formatBytes, formatDuration, formatShort } from "./kit.js";
-import { h, header, icon, meter, notice, plural, sentence, stack, stats, table } from "./kit.js";
+import { permittedPrefixes } from "./context.js";
+import { doctorCard, groupByCause } from "./findings.js";
+import { badge, card, chart, empty, formatDuration, formatShort, h, header, notice, plural, sentence } from "./kit.js";
+import { stack, stats, table } from "./kit.js";
+import { diskMeter, lagText, nodeLink } from "./node.js";
 
 /** @typedef {import("./monitor.js").Monitor} Monitor */
 /** @typedef {import("./shell.js").Session} Session */
-/** @typedef {{check: string, findings: {level: string, what: string, advice: string}[]}} Check */
+/** @typedef {import("./findings.js").Check} Check */
 
 const DOCTOR_INTERVAL_MS = 15_000;
 
@@ -31,7 +34,7 @@ export default function (page, monitor, session) {
       summary(monitor, checks),
       nodes(monitor),
       charts(monitor, session, { pointer, onPoint }),
-      doctor(checks),
+      doctorCard(checks),
     );
   const update = async () => {
     draw();
@@ -53,7 +56,7 @@ export default function (page, monitor, session) {
 
 /** @param {Monitor} monitor @param {Check[] | Error | null} checks */
 function summary(monitor, checks) {
-  const findings = Array.isArray(checks) ? checks.flatMap((check) => check.findings) : null;
+  const findings = Array.isArray(checks) ? groupByCause(checks).flatMap(({ causes }) => causes) : null;
   const problems = findings?.filter((finding) => finding.level === "problem").length ?? 0;
   let health = monitor.health();
   if (health.tone === "good" && problems > 0)
@@ -93,11 +96,11 @@ function nodes(monitor) {
         : "–";
     const lag = status && member.seat !== "arbiter" ? monitor.lag(status) : null;
     return [
-      stack(h("strong", null, `Node ${member.node}`), [member.http, member.seat !== "voter" && ` · ${member.seat}`]),
+      stack(nodeLink(member.node), [member.http, member.seat !== "voter" && ` · ${member.seat}`]),
       stack(badge(state.text, state.tone), state.why && sentence(state.why)),
       role,
-      lag === null ? "–" : h("span", { class: "lag" }, lag === 0 ? "In sync" : plural(lag, "entry", "entries")),
-      disk(metrics, status?.disk === "low"),
+      lag === null ? "–" : h("span", { class: "lag" }, lagText(lag)),
+      diskMeter(metrics, status?.disk === "low"),
       status ? stack(formatDuration(status.uptime_ms), `v${status.version}`) : "–",
     ];
   });
@@ -111,38 +114,25 @@ function nodes(monitor) {
   return element;
 }
 
-/** @param {import("./monitor.js").Metrics | null | undefined} metrics @param {boolean} isLow */
-function disk(metrics, isLow) {
-  const [free, size] = [metrics?.synod_disk_free_bytes, metrics?.synod_disk_size_bytes];
-  if (free === undefined) return isLow ? badge("Low", "warn") : "–";
-  if (!size) return `${formatBytes(free)} free`;
-  const label = [`${formatBytes(free)} free`, h("span", { class: "muted" }, ` of ${formatBytes(size)}`)];
-  return meter(1 - free / size, label, isLow ? "bad" : free < size / 10 ? "warn" : "info");
-}
-
 /**
  * @param {Monitor} monitor
  * @param {Session} session
  * @param {{pointer: number | null, onPoint: (place: number | null) => void}} pointing
  */
 function charts({ samples }, session, pointing) {
-  const mayRead = session.permissions.some(
-    ({ kind, service, prefix }) => ["read", "admin"].includes(kind) && ["cluster", "*"].includes(service) && !prefix,
-  );
-  if (!mayRead)
+  if (!permittedPrefixes(session, "read", "cluster").includes(""))
     return notice("idle", "Charts and disk space need the permission ", h("code", null, "read cluster"), ".");
   const times = samples.map((sample) => sample.time);
   /** @param {string} name @param {keyof import("./monitor.js").Sample} key */
   const series = (name, key) => ({ name, values: samples.map((sample) => sample[key]) });
-  const rates = [series("Writes", "writes"), series("Reads", "reads")];
-  if (session.pages.some(({ name }) => name === "store")) rates.push(series("Store calls", "store"));
+  const rates = [series("Requests", "requests"), series("Writes", "writes")];
   const latencies = [series("Median", "median"), series("99th percentile", "tail")];
   const waiting = "Collecting samples…";
   return h(
     "div",
     { class: "columns" },
     card(
-      ["Throughput", h("small", null, "per second, with internal traffic")],
+      ["Throughput", h("small", null, "requests of clients and writes to the logs, per second")],
       chart({ times, series: rates, format: formatShort, whenEmpty: waiting, ...pointing }),
     ),
     card(
@@ -158,34 +148,3 @@ function charts({ samples }, session, pointing) {
   );
 }
 
-/** @param {Check[] | Error | null} checks */
-function doctor(checks) {
-  const title = ["Doctor", h("small", null, "the checks of ", h("code", null, "synod doctor"))];
-  if (checks === null) return card(title, h("p", { class: "muted" }, "Examining the cluster…"));
-  if (checks instanceof Error) {
-    const isAbsent = checks instanceof RequestError && checks.status === 404;
-    return card(title, notice("idle", isAbsent ? "This program was built without the doctor." : describe(checks)));
-  }
-  const findings = checks.flatMap((check) => check.findings);
-  findings.sort((a, b) => a.level.localeCompare(b.level));
-  const notices = findings.map(({ level, what, advice }) =>
-    notice(
-      level === "problem" ? "bad" : "warn",
-      h("p", null, h("strong", null, withCode(what))),
-      h("p", null, withCode(advice)),
-    ),
-  );
-  const passed = checks.filter((check) => check.findings.length === 0);
-  const tags = passed.map(({ check }) => h("span", { class: "tag" }, icon("check"), check));
-  return card(title, notices, h("div", { class: "tags", role: "group", "aria-label": "Checks that passed" }, tags));
-}
-
-/**
- * A sentence in which `backquotes` mark code.
- * @param {string} text
- */
-function withCode(text) {
-  return sentence(text)
-    .split("`")
-    .map((part, index) => (index % 2 === 1 ? h("code", null, part) : part));
-}

@@ -25,6 +25,14 @@ export class RequestError extends Error {
   }
 }
 
+/**
+ * The address of one of the node's routes. A proxy may serve the node at a sub-path.
+ * @param {string} path such as `/status`
+ */
+export function locate(path) {
+  return new URL(`.${path}`, location.href).href;
+}
+
 /** @param {string} method */
 function unanswered(method) {
   const outcome = method === "GET" ? "" : "; the request may or may not have taken effect";
@@ -52,7 +60,7 @@ export async function request(path, { json, allow = [], ...options } = {}) {
   if (json !== undefined) headers.set("content-type", "application/json");
   const method = options.method ?? (json === undefined ? "GET" : "POST");
   const body = json === undefined ? options.body : JSON.stringify(json);
-  const sent = fetch(path, { ...options, method, headers, body, cache: "no-store" });
+  const sent = fetch(locate(path), { ...options, method, headers, body, cache: "no-store" });
   const response = await sent.catch((error) => {
     throw error.name === "AbortError" ? error : unanswered(method);
   });
@@ -80,7 +88,7 @@ export async function requestJson(path, options) {
 export function upload(path, file, onProgress) {
   return new Promise((resolve, reject) => {
     const transfer = new XMLHttpRequest();
-    transfer.open("PUT", path);
+    transfer.open("PUT", locate(path));
     transfer.setRequestHeader(MARK, "1");
     transfer.upload.onprogress = (event) => onProgress(event.loaded);
     transfer.onerror = () => reject(unanswered("PUT"));

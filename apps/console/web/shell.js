@@ -10,6 +10,7 @@ import { themeButton } from "./theme.js";
  * @property {number} node
  * @property {string | null} user
  * @property {{kind: string, service: string, prefix: string}[]} permissions
+ * @property {boolean} writes_key_ranges
  * @property {boolean} can_log_in
  * @property {boolean} can_log_out
  * @property {{name: string, title: string}[]} pages
@@ -17,12 +18,13 @@ import { themeButton } from "./theme.js";
 /** @typedef {import("./monitor.js").Monitor} Monitor */
 
 export const OVERVIEW = { name: "", title: "Overview" };
+export const NODE = { name: "node", title: "Node" };
 
 export function brand() {
   return h(
     "a",
     { class: "brand", href: "#/" },
-    h("img", { src: "/console/icon.svg", alt: "", width: 26, height: 26 }),
+    h("img", { src: "console/icon.svg", alt: "", width: 26, height: 26 }),
     "synod",
   );
 }
@@ -30,7 +32,7 @@ export function brand() {
 /**
  * @param {Session} session
  * @param {Monitor} monitor
- * @param {string} current the name of the open page
+ * @param {string | null} current the name of the open page
  * @param {{logIn: () => unknown, logOut: () => unknown}} actions
  */
 export function sidebar(session, monitor, current, actions) {
@@ -64,7 +66,9 @@ export function sidebar(session, monitor, current, actions) {
  */
 export function connectionNotice(session, monitor) {
   if (!monitor.failure) return null;
-  const others = monitor.members.filter(({ node, http }) => node !== session.node && http);
+  // A sub-path means a proxy, and the browser then probably cannot reach the nodes themselves.
+  const members = location.pathname === "/" ? monitor.members : [];
+  const others = members.filter(({ node, http }) => node !== session.node && http);
   const links = others.map(({ node, http }, index) => [
     index === 0 ? " Every node serves this console: " : ", ",
     h("a", { href: `${location.protocol}//${http}/${location.hash}` }, `node ${node}`),
@@ -72,4 +76,18 @@ export function connectionNotice(session, monitor) {
   const isRefusal = monitor.failure instanceof RequestError && monitor.failure.status !== 0;
   const what = isRefusal ? describe(monitor.failure) : `Node ${session.node} does not answer.`;
   return notice("bad", h("strong", null, what), " Retrying.", links);
+}
+
+/**
+ * Explains why the page of a service waits. Its own requests may take many seconds to fail.
+ * @param {Monitor} monitor
+ * @param {string | null} service
+ */
+export function leaderNotice(monitor, service) {
+  if (!service || !monitor.services().includes(service) || monitor.leader(service)) return null;
+  return notice(
+    "bad",
+    h("strong", null, `The service ${service} has no leader.`),
+    " It needs a majority of the nodes. Until then, this page may be incomplete or out of date.",
+  );
 }

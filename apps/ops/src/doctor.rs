@@ -1,12 +1,14 @@
 //! `synod doctor`: collects the status of every node and its machine, then runs a list of checks.
 //!
 //! To add a check, write a function in `cluster` or `machines` and list it in [`CHECKS`]. Services
-//! need none: each reports its own problems through its lifecycle.
+//! need none: each reports its own problems through its lifecycle. `report` groups the findings by
+//! their causes.
 
 mod cluster;
 pub(crate) mod console;
 mod elections;
 mod machines;
+mod report;
 mod services;
 #[cfg(test)]
 mod tests;
@@ -26,9 +28,10 @@ use synod_io::clock;
 use synod_lifecycle::NodeHealth;
 
 use crate::args::NodesArgs;
-use crate::finding::{Finding, show};
+use crate::finding::Finding;
 use crate::http::{get_json, get_page};
 use crate::survey::{Node, Survey};
+use report::Report;
 
 /// Maximum number of further examinations after elections, and the pause that lets an election end.
 const MAX_REPEATS: usize = 2;
@@ -89,16 +92,10 @@ pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
         examined = examine(&target).await?;
     }
 
-    let mut exit = Exit::Done;
-    let checks = CHECKS.iter().map(|(name, check)| (*name, check(&examined)));
-    for (name, findings) in checks.chain(services::problems(&examined)) {
-        if findings.iter().any(Finding::is_problem) {
-            exit = Exit::No;
-        }
-        match args.json {
-            true => print_json(&json!({ "check": name, "findings": findings })),
-            false => show(name, &findings),
-        }
+    let report = Report::new(&examined, &[]);
+    match args.json {
+        true => report.checks.iter().for_each(|check| print_json(&json!(check))),
+        false => outln!("{}", report.lines().join("\n")),
     }
 
     // This is no finding, because a job outside the cluster may take the backups.
@@ -108,7 +105,7 @@ pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
             "         unless you take them otherwise, set `dir` under [{BACKUP}] in the nodes' files"
         );
     }
-    Ok(exit)
+    Ok(if report.has_problem() { Exit::No } else { Exit::Done })
 }
 
 /// Whether every member has reported, and none on a schedule of backups.

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use serde::Serialize;
+use synod_auth_core::CLUSTER;
 use synod_cli::outln;
 
 /// Something that an operator should know.
@@ -13,10 +14,18 @@ pub(crate) struct Finding {
     pub(crate) what: String,
     /// The recommended action.
     pub(crate) advice: String,
+    /// The affected service; `cluster` for a finding about nodes or their machines.
+    pub(crate) service: String,
+    /// The name by which `doctor` relates this finding to others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) kind: Option<String>,
+    /// The kind of the findings that probably cause this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cause: Option<&'static str>,
 }
 
 /// The severity of a finding.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Level {
     /// The cluster works, but is at risk.
@@ -27,7 +36,14 @@ pub(crate) enum Level {
 
 impl Finding {
     pub(crate) fn warning(what: impl Display, advice: &str) -> Self {
-        Self { level: Level::Warning, what: what.to_string(), advice: advice.to_owned() }
+        Self {
+            level: Level::Warning,
+            what: what.to_string(),
+            advice: advice.to_owned(),
+            service: CLUSTER.to_owned(),
+            kind: None,
+            cause: None,
+        }
     }
 
     pub(crate) fn problem(what: impl Display, advice: &str) -> Self {
@@ -37,6 +53,21 @@ impl Finding {
     pub(crate) fn is_problem(&self) -> bool {
         self.level == Level::Problem
     }
+
+    pub(crate) fn of_service(self, service: &str) -> Self {
+        Self { service: service.to_owned(), ..self }
+    }
+
+    pub(crate) fn of_kind(self, kind: &str) -> Self {
+        Self { kind: Some(kind.to_owned()), ..self }
+    }
+
+    /// The level, the check and the condition, on one line.
+    pub(crate) fn headline(&self, check: &str) -> String {
+        let level = if self.is_problem() { "PROBLEM" } else { "warning" };
+        // The text may quote a node or a file.
+        format!("{level}  {check}: {}", self.what.replace(char::is_control, " "))
+    }
 }
 
 /// Prints the findings of the named check.
@@ -45,10 +76,7 @@ pub(crate) fn show(check: &str, findings: &[Finding]) {
         outln!("ok       {check}");
     }
     for finding in findings {
-        let level = if finding.is_problem() { "PROBLEM" } else { "warning" };
-        // The text may quote a node or a file.
-        let what = finding.what.replace(char::is_control, " ");
-        outln!("{level}  {check}: {what}\n         {}", finding.advice);
+        outln!("{}\n         {}", finding.headline(check), finding.advice);
     }
 }
 

@@ -59,11 +59,11 @@ pub(crate) async fn guard(
     }
     let wants_html = text(headers, &ACCEPT).is_some_and(|kinds| kinds.contains("text/html"));
     if let Some(name) = page.filter(|_| wants_html && is_browser(headers)) {
-        return to_console(name);
+        return to_console(name, path);
     }
     let mut response = next.run(request).await;
     if let Some(name) = page.filter(|_| response.status() == StatusCode::NOT_FOUND) {
-        return to_console(name);
+        return to_console(name, path);
     }
     if wants_html {
         let headers = response.headers_mut();
@@ -74,8 +74,10 @@ pub(crate) async fn guard(
     response
 }
 
-fn to_console(service: &str) -> Response {
-    (StatusCode::FOUND, [(LOCATION, format!("/#/{service}"))]).into_response()
+fn to_console(service: &str, path: &str) -> Response {
+    // A relative address keeps the sub-path of a proxy.
+    let root = if path.ends_with('/') { ".." } else { "." };
+    (StatusCode::FOUND, [(LOCATION, format!("{root}/#/{service}"))]).into_response()
 }
 
 /// The value of a header. One that is not ASCII counts as empty.

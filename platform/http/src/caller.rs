@@ -9,7 +9,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_auth_core::{AUTH, Digest, KV, Kind, NODE, Need, Permission, Proof, Rights, Standing};
+use synod_auth_core::{
+    AUTH, Digest, KV, KeySet, Kind, NODE, Need, Permission, Proof, Rights, Standing,
+};
 use synod_io::clock;
 use synod_io::sync::lock;
 use synod_tls::DENIED;
@@ -207,6 +209,16 @@ impl Caller {
                 user.standing.iter().flat_map(|standing| standing.permissions.clone()).collect()
             }
         }
+    }
+
+    /// Whether the etcd API has let the caller write keys that [`permissions`](Self::permissions)
+    /// does not cover.
+    #[must_use]
+    pub fn writes_key_ranges(&self) -> bool {
+        let Identity::User(User { standing: Some(standing), .. }) = &self.identity else {
+            return false;
+        };
+        standing.writable != KeySet::allowed(Kind::Write, &standing.permissions, &[])
     }
 
     /// Reloads the caller's rights and returns whether they may have changed. Call it before each

@@ -8,9 +8,10 @@
 ///
 /// # The module
 ///
-/// Name the file `page.js`, so that `npm run lint` in `apps/console` checks it. The console calls
+/// Name the file `page.js`. `npm run lint` in `apps/console` checks it. The console calls
 /// the default export when the page opens, and again whenever its parameters change. It shows a
-/// loading state until the first `show`, and an error state if the function throws.
+/// loading state until the first `show`, and an error state if the function throws. A long page can
+/// import [further modules](Self::with_modules).
 ///
 /// ```js
 /// import { badge, card, empty, h, header, table } from "/console/kit.js";
@@ -38,6 +39,7 @@
 /// | `json(path, {method, json})` | request this node and parse the answer. `json` is the body, and implies `POST` |
 /// | `request(path, {method, json, body, headers, allow})` | the same, but return the `Response`. Both throw a `RequestError` with `status` and the server's message, unless the status is 2xx or in the list `allow` |
 /// | `poll(ms, task)` | await `task` once, then repeat it until the user leaves. Later failures appear in a banner |
+/// | `may(kind, name)` | whether the user has this permission on a name of the service, or without `name` on any. Offer only the actions that it allows |
 /// | `signal` | an `AbortSignal` that fires when the user leaves |
 ///
 /// | export of `/console/kit.js` | result |
@@ -52,6 +54,7 @@
 /// | `empty(title, text, command)`, `command(text)` | an empty state; a shell command with a copy button |
 /// | `button(label, onClick, kind)` | kinds: `primary`, `danger`, `quiet`. It is disabled while `onClick` runs, and reports its failure |
 /// | `dialog({title, action, kind, submit}, ...children)`, `field(label, input, hint)` | a modal form. `submit` gets its `FormData`; a failure is shown inside |
+/// | `locate(path)` | the address of a route, for an `href`. It includes the sub-path of a proxy, as `json` and `request` do |
 /// | `toast(text)` | a short confirmation |
 /// | `formatBytes`, `formatCount`, `formatDuration`, `formatTime` | text from bytes, a count, milliseconds, and milliseconds since 1970 |
 ///
@@ -71,12 +74,21 @@ pub struct Page {
     pub title: &'static str,
     /// The source of the JavaScript module.
     pub script: &'static str,
+    /// The file name and the source of each module that the script imports.
+    pub modules: &'static [(&'static str, &'static str)],
 }
 
 impl Page {
     /// Creates a page, usually as `Page::new("Jobs", include_str!("page.js"))`.
     #[must_use]
     pub const fn new(title: &'static str, script: &'static str) -> Self {
-        Self { title, script }
+        Self { title, script, modules: &[] }
+    }
+
+    /// Adds modules that the script imports as `./FILE`. The modules of all services share one
+    /// folder, so start each file name with the service's name, as in `jobs-logs.js`.
+    #[must_use]
+    pub const fn with_modules(self, modules: &'static [(&'static str, &'static str)]) -> Self {
+        Self { modules, ..self }
     }
 }

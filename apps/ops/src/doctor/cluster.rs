@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use synod_engine::NodeId;
 
 use super::Examined;
+use super::report::{NO_LEADER, NODE_CUT_OFF, NODE_DOWN};
 use crate::finding::{self, Finding};
 use crate::survey::{Member, Node, Peer, Status, Survey};
 
@@ -43,6 +44,7 @@ fn member(Examined { survey, healths, .. }: &Examined, member: &Member) -> Optio
             false if healths.any(|health| health.cluster.is_restarting(NodeId(id))) => {
                 let what = format!("node {id} is down for a planned restart");
                 Finding::warning(what, "start it; after ten minutes it counts as failed")
+                    .of_kind(NODE_DOWN)
             }
             true => Finding::warning(
                 what,
@@ -52,17 +54,20 @@ fn member(Examined { survey, healths, .. }: &Examined, member: &Member) -> Optio
                 what,
                 "start it, in a local cluster with `synod up`; if it is lost for good, \
                  `synod members replace` it",
-            ),
+            )
+            .of_kind(NODE_DOWN),
         });
     };
     if member.incarnation.as_ref().is_some_and(|admitted| *admitted != status.incarnation) {
         let what = format!("node {id} is refused: its directory is not the one that was admitted");
-        return Some(Finding::problem(what, "admit it again with `synod members replace`"));
+        let advice = "admit it again with `synod members replace`";
+        return Some(Finding::problem(what, advice).of_kind(NODE_CUT_OFF));
     }
     let lacking = survey.services().into_iter().find(|name| !status.services.contains_key(*name));
     lacking.map(|name| {
         let what = format!("node {id} takes no part in the service {name}");
         Finding::warning(what, "add it to `services` in the node's file, and restart the node")
+            .of_service(name)
     })
 }
 
@@ -76,7 +81,11 @@ pub(super) fn leaders(examined: &Examined) -> Vec<Finding> {
     let advice = "a majority must be up and connected; if it is lost for good, run `synod recover` \
                   on a survivor, or `synod restore` a backup";
     let unled = survey.services().into_iter().filter(|name| !is_led(name));
-    let problems = unled.map(|name| Finding::problem(format!("{name} has no leader"), advice));
+    let problems = unled.map(|name| {
+        Finding::problem(format!("{name} has no leader"), advice)
+            .of_service(name)
+            .of_kind(NO_LEADER)
+    });
     problems.chain(super::elections::findings(examined)).collect()
 }
 
@@ -94,7 +103,7 @@ pub(super) fn links(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     let apart = apart.into_iter().map(|(one, other)| {
         let advice = "open the `peer` port between them; if one refuses the other, their logs say why, and one \
                       whose directory was emptied needs `join = true` and `synod members replace`";
-        Finding::problem(format!("nodes {one} and {other} are running but not connected"), advice)
+        Finding::problem(format!("nodes {one} and {other} are running but not connected"), advice).of_kind(NODE_CUT_OFF)
     });
     let doubled = doubled.into_iter().map(|node| {
         let what = format!("two processes run as node {node}: its directory was copied");
@@ -117,10 +126,9 @@ pub(super) fn lag(Examined { survey, .. }: &Examined) -> Vec<Finding> {
         let commits = statuses(survey).filter_map(|other| Some(other.services.get(name)?.commit));
         let behind = commits.max()?.saturating_sub(service.applied);
         let what = format!("node {} lacks {behind} entries of {name}: {reason}", status.node);
-        Some(Finding::problem(
-            what,
-            "check again soon; if the lag remains, look at the node's disk, network and log",
-        ))
+        let advice =
+            "check again soon; if the lag remains, look at the node's disk, network and log";
+        Some(Finding::problem(what, advice).of_service(name))
     };
     statuses(survey).filter(|status| !is_arbiter(status.node)).filter_map(lag).collect()
 }

@@ -8,7 +8,7 @@ use synod_cli::target::Target;
 use synod_http::Caller;
 use synod_kv_client::Options;
 
-use super::{CHECKS, examine, services};
+use super::{Report, examine};
 
 /// Timeout for each node's response.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,8 +37,6 @@ pub async fn diagnose(addresses: Vec<String>, caller: &Caller) -> Result<Value, 
         }
     }
     let is_admin = caller.has(Kind::Admin.on(CLUSTER, Names::All));
-    let checks = CHECKS.iter().filter(|(name, _)| is_admin || !ADMIN_CHECKS.contains(name));
-    let checks = checks.map(|(name, check)| (*name, check(&examined)));
-    let checks = checks.chain(services::problems(&examined));
-    Ok(checks.map(|(name, findings)| json!({ "check": name, "findings": findings })).collect())
+    let skipped = if is_admin { &[] } else { ADMIN_CHECKS };
+    Ok(json!(Report::new(&examined, skipped).checks))
 }

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use synod_cli::target::Target;
 
 use super::Examined;
+use super::report::ELECTION;
 use crate::finding::Finding;
 use crate::http::get_json;
 use crate::survey::{Service, Status, Survey};
@@ -42,6 +43,8 @@ pub(super) fn findings(examined: &Examined) -> Vec<Finding> {
     let warning = |name: &String| {
         let what = format!("{name} had an election meanwhile, so its problems may be missing here");
         Finding::warning(what, "ask again; if this persists, raise the election timeouts")
+            .of_service(name)
+            .of_kind(ELECTION)
     };
     examined.elections.iter().map(warning).collect()
 }

@@ -2,6 +2,7 @@
 
 use indicatif::HumanBytes;
 
+use super::report::DISK_SCARCE;
 use super::{Examined, Host};
 use crate::finding::Finding;
 
@@ -63,7 +64,7 @@ pub(super) fn free_disk(examined: &Examined) -> Vec<Finding> {
             false => None,
         }
     };
-    examined.hosts.iter().filter_map(scarce).collect()
+    examined.hosts.iter().filter_map(scarce).map(|finding| finding.of_kind(DISK_SCARCE)).collect()
 }
 
 /// No node is about to run out of files.

@@ -51,9 +51,9 @@ pub(super) fn connections(Examined { survey, unreachable, .. }: &Examined) -> Ve
 pub(super) fn problems(Examined { healths, .. }: &Examined) -> BTreeMap<&str, Vec<Finding>> {
     let reported =
         NodeHealth::problems(healths.iter().filter_map(|(_, health)| health.as_ref().ok()));
-    let checks = reported
-        .into_iter()
-        .map(|(name, problems)| (name, problems.into_iter().map(finding).collect()));
+    let checks = reported.into_iter().map(|(name, problems)| {
+        (name, problems.into_iter().map(|problem| finding(name, problem)).collect())
+    });
     let mut checks: BTreeMap<_, Vec<_>> = checks.collect();
     for (node, health) in healths {
         if let Err(why) = health {
@@ -65,9 +65,10 @@ pub(super) fn problems(Examined { healths, .. }: &Examined) -> BTreeMap<&str, Ve
     checks
 }
 
-fn finding(problem: &Problem) -> Finding {
-    match problem.severity {
+fn finding(service: &str, problem: &Problem) -> Finding {
+    let finding = match problem.severity {
         Severity::Warning => Finding::warning(problem, &problem.advice),
         _ => Finding::problem(problem, &problem.advice),
-    }
+    };
+    finding.of_service(service).of_kind(&problem.kind)
 }

@@ -1,5 +1,7 @@
 //! Each test injects a fault into a healthy cluster. Exactly one check must report it.
 
+use synod_lifecycle::Problem;
+
 use super::*;
 use crate::survey::{Member, Peer, Service, Status, Tls};
 
@@ -42,6 +44,11 @@ fn found(inject: fn(&mut Examined)) -> Vec<String> {
 
 fn third(examined: &mut Examined) -> &mut Status {
     &mut examined.survey.nodes[2].status
+}
+
+fn stop_third(examined: &mut Examined) {
+    examined.survey.nodes.pop();
+    examined.survey.nodes.iter_mut().for_each(|node| node.status.peers[1].connected = false);
 }
 
 #[test]
@@ -99,10 +106,6 @@ fn faults_of_a_cluster_are_found() {
 
 #[test]
 fn a_node_that_is_down_is_a_problem_unless_it_announced_a_restart() {
-    fn stop_third(examined: &mut Examined) {
-        examined.survey.nodes.pop();
-        examined.survey.nodes.iter_mut().for_each(|node| node.status.peers[1].connected = false);
-    }
     assert!(found(stop_third).concat().starts_with("Problem members: node 3"));
     let restart_third = |examined: &mut Examined| {
         stop_third(examined);
@@ -186,8 +189,7 @@ fn a_blocked_port_is_found_unless_its_node_is_down() {
 
 #[test]
 fn a_problem_that_several_nodes_report_is_shown_once_with_its_files() {
-    let lost = synod_lifecycle::Problem::error("lost", "1 file is lost", "restore it")
-        .affecting(1, ["/a"]);
+    let lost = Problem::error("lost", "1 file is lost", "restore it").affecting(1, ["/a"]);
     let mut health = NodeHealth::default();
     health.services.entry("fs".into()).or_default().health.problems.push(lost);
     let healths = vec![(1, Ok(health.clone())), (2, Ok(health)), (3, Err("404".into()))];
@@ -197,4 +199,70 @@ fn a_problem_that_several_nodes_report_is_shown_once_with_its_files() {
         matches!(&checks["fs"][..], [lost] if lost.is_problem() && lost.what == "1 file is lost: /a")
     );
     assert!(checks["cluster"][0].what.starts_with("node 3 does not report"));
+}
+
+/// A cluster whose services report two effects of a missing node, and a problem that is none.
+fn with_troubled_services() -> Examined {
+    let mut health = NodeHealth::default();
+    for (service, problem) in [
+        ("fs", Problem::error("chunks_lost", "a file is lost", "restore it")),
+        ("store", Problem::warning("repair_blocked", "repair is blocked", "fix the node")),
+        ("tasks", Problem::warning("apps_failing", "an app fails", "read its log")),
+    ] {
+        health.services.entry(service.into()).or_default().health.problems.push(problem);
+    }
+    Examined { healths: vec![(1, Ok(health))], ..healthy() }
+}
+
+/// The lines that start a finding, and are not indented below another.
+fn headlines(examined: &Examined) -> Vec<String> {
+    let mut lines = Report::new(examined, &[]).lines();
+    lines.retain(|line| !line.starts_with([' ', 'o']));
+    lines
+}
+
+#[test]
+fn a_dead_node_is_one_finding_with_its_effects_below_it() {
+    let mut examined = with_troubled_services();
+    assert_eq!(headlines(&examined).len(), 3);
+
+    stop_third(&mut examined);
+    let report = Report::new(&examined, &[]);
+    let lines = report.lines();
+    assert_eq!(headlines(&examined), [lines[0].as_str(), "warning  tasks: an app fails"]);
+    assert!(lines[0].starts_with("PROBLEM  members: node 3"));
+    assert_eq!(
+        Vec::from_iter(lines[2..7].iter().map(|line| line.trim())),
+        [
+            "probable effects:",
+            "PROBLEM  fs: a file is lost",
+            "restore it",
+            "warning  store: repair is blocked",
+            "ok       leaders"
+        ]
+    );
+    assert!(!lines.contains(&"ok       fs".to_owned()));
+
+    // Programs still find each finding under its own check.
+    let lost = json!({
+        "level": "problem", "what": "a file is lost", "advice": "restore it",
+        "service": "fs", "kind": "chunks_lost", "cause": "node_down",
+    });
+    assert_eq!(json!(report.checks[CHECKS.len()]), json!({ "check": "fs", "findings": [lost] }));
+}
+
+#[test]
+fn a_problem_is_never_the_effect_of_a_warning() {
+    let mut examined = with_troubled_services();
+    stop_third(&mut examined);
+    let health = examined.healths[0].1.as_mut().unwrap();
+    health.cluster.restarting.insert(synod_engine::NodeId(3), 7);
+    assert_eq!(
+        headlines(&examined),
+        [
+            "warning  members: node 3 is down for a planned restart",
+            "PROBLEM  fs: a file is lost",
+            "warning  tasks: an app fails"
+        ]
+    );
 }

@@ -108,9 +108,9 @@ async fn every_route_refuses_pages_of_other_sites_and_serves_programs() {
     assert!(followed.contains("frame-ancestors 'none'") && followed.contains("<title>synod"));
     let data = send(address, "GET /store/status", &["accept: text/html"]);
     assert!(data.contains("content-security-policy: sandbox"), "{data}");
-    assert!(send(address, "GET /tasks/", &[]).contains("location: /#/tasks\r\n"));
+    assert!(send(address, "GET /tasks/", &[]).contains("location: ../#/tasks\r\n"));
     let browser = ["accept: text/html", "accept-language: en"];
-    assert!(send(address, "GET /kv", &browser).contains("location: /#/kv\r\n"));
+    assert!(send(address, "GET /kv", &browser).contains("location: ./#/kv\r\n"));
     // Java accepts HTML by default.
     assert!(send(address, "GET /kv", &browser[..1]).contains("\"entries\":[]"));
     let probe = send(address, "GET /healthz", &["host: any.example", "accept-language: en"]);

@@ -177,6 +177,12 @@ async fn invalid_requests_are_refused_by_name_and_change_nothing() {
         ("GET /kv?limit=1001", "", 400, "limit must be from 1 to 1000"),
         ("GET /kv?cursor=6", "", 400, "cursor must be"),
         ("GET /kv?prefix=a&prefix=b", "", 400, "given twice"),
+        ("GET /kv?separator=", "", 400, "not an empty one"),
+        ("GET /kv?separator=/&contains=a", "", 400, "either separator or contains"),
+        ("GET /kv?leases&locks", "", 400, "\"locks\" is not a parameter"),
+        ("GET /kv?lease=x", "", 400, "lease must be"),
+        ("DELETE /kv?prefix=l&lease=1", "", 400, "name a key"),
+        ("DELETE /kv?lease=1", "", 404, "no such lease"),
         ("PUT /kv/k", "if-match: \"1\", \"2\"", 400, "if-match must be"),
         ("PUT /kv/", "", 400, "a key has 1 to 4096 bytes"),
         (&long_key, "", 400, "a key has 1 to 4096 bytes"),
@@ -225,6 +231,50 @@ async fn ranges_are_paged_counted_and_deleted() {
     }
     assert_eq!(node.send("DELETE /kv?prefix=p/", "", b"").await.json().await["deleted"], 3);
     assert_eq!(node.get("/kv?count").await.json().await["count"], 2);
+}
+
+#[tokio::test]
+async fn keys_are_listed_as_folders_and_searched_page_by_page() {
+    let cluster = Cluster::start(1).await;
+    let node = Node::of(&cluster, 1);
+    for key in ["o/b", "p/", "p//b", "p/a", "p/a/b", "p/a/c/d", "p/a0", "q"] {
+        node.put(key, b"v").await;
+    }
+    for (parameters, expected) in [
+        ("separator=/", &["o/", "p/", "q"][..]),
+        ("prefix=p/&separator=/", &["p/", "p//", "p/a", "p/a/", "p/a0"]),
+        ("prefix=p/&contains=b", &["p//b", "p/a/b"]),
+        ("prefix=p/&contains=p", &[]),
+    ] {
+        let (mut names, mut cursor) = (Vec::new(), Some(String::new()));
+        while let Some(from) = cursor {
+            let path = format!("/kv?{parameters}&limit=1&cursor={from}");
+            let page = node.get(&path).await.json().await;
+            names.extend(page["folders"].as_array().unwrap().iter().cloned());
+            names.extend(page["entries"].as_array().unwrap().iter().map(|key| key["key"].clone()));
+            cursor = page["cursor"].as_str().map(Into::into);
+        }
+        assert_eq!(names, expected, "{parameters}");
+    }
+}
+
+#[tokio::test]
+async fn a_lock_is_listed_with_its_lease_and_ends_when_that_is_revoked() {
+    let cluster = Cluster::start(1).await;
+    let node = Node::of(&cluster, 1);
+    let lock = cluster.clerk(TIMEOUT).await.lock("jobs/night", TIMEOUT).await.unwrap();
+    expect(&cluster, "kv put jobs/other v --ttl 1h", 0);
+    let lease = format!("{:016x}", lock.lease().id());
+    let key = str::from_utf8(lock.key()).unwrap();
+
+    let holder = json!({ "key": key, "lease": lease, "create_revision": lock.revision() });
+    let locks = json!([{ "name": "jobs/night", "count": 1, "queue": [holder] }]);
+    assert_eq!(node.get("/kv?locks").await.json().await, json!({ "count": 1, "locks": locks }));
+    assert_eq!(node.get("/kv?leases").await.json().await["count"], 2);
+    assert_eq!(node.get(&format!("/kv?lease={lease}")).await.json().await["keys"], json!([key]));
+
+    assert_eq!(node.send(&format!("DELETE /kv?lease={lease}"), "", b"").await.code, 200);
+    assert_eq!(node.get("/kv?locks").await.json().await["count"], 0);
 }
 
 #[tokio::test]

@@ -5,13 +5,13 @@ use std::io::{self, BufRead, IsTerminal, Read};
 
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use synod_auth_core::Password;
-use synod_auth_server::secrets::keep;
+use synod_auth_server::secrets::{keep, objection_to};
 use synod_cli::exit::{Failure, Result};
 use synod_cli::note;
 use synod_tls::Credential;
 
-const MIN_CHARS: usize = 8;
-const MAX_BYTES: usize = 1_024;
+/// Maximum input that is read. It is longer than any acceptable password.
+const MAX_LINE_BYTES: u64 = 2_048;
 
 /// Reads a password and returns its hash. The password itself is never sent.
 pub(crate) fn read() -> Result<Password> {
@@ -19,17 +19,15 @@ pub(crate) fn read() -> Result<Password> {
     let password = if io::stdin().is_terminal() { read_without_echo() } else { line() };
     let password =
         password.map_err(|error| wrong(&format!("cannot read the password: {error}")))?;
-    if password.chars().count() < MIN_CHARS || password.len() > MAX_BYTES {
-        return Err(wrong(&format!(
-            "a password has at least {MIN_CHARS} characters, and at most {MAX_BYTES} bytes"
-        )));
+    if let Some(why) = objection_to(&password) {
+        return Err(wrong(&why));
     }
     Ok(keep(&password))
 }
 
 fn line() -> io::Result<String> {
     let mut line = String::new();
-    io::stdin().lock().take(2 * MAX_BYTES as u64).read_line(&mut line)?;
+    io::stdin().lock().take(MAX_LINE_BYTES).read_line(&mut line)?;
     Ok(Credential::trimmed(&line).into())
 }
 

@@ -9,10 +9,12 @@
 //! | `POST /auth/change` | `admin` on `auth`; to change one's own password, that password | a [`Command`](synod_auth_core::Command) | `{"Ok": null}`, or `{"Err": "why"}` |
 //! | `POST /auth/list` | `read` on `auth` | | a [`Listing`](synod_auth_core::Listing), linearizably |
 //! | `POST /auth/me` | to be a user | | the caller's name and permissions, once this node has all changes |
+//! | `POST /auth/secret` | `admin` on `auth` | `{"password": TEXT}`, or `"token"` | the password's hash, or a new token and its digest, for the console |
 //!
 //! Next: `gate`, which checks passwords and tokens; [`secrets`], which makes them.
 
 mod accounts;
+mod console;
 mod gate;
 mod grants;
 mod published;

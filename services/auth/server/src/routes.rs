@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::accounts::GroupAccounts;
 use crate::gate::Guard;
-use crate::{Published, grants};
+use crate::{Published, console, grants};
 
 /// More than the longest command that makes sense.
 const MAX_BYTES: usize = 256 << 10;
@@ -74,10 +74,12 @@ fn routes(group: Group, guard: Guard, services: Services) -> Hosted {
         )
         .route("/list", calls.read(|(): ()| ()))
         .route("/me", post(me).with_state(group))
+        .route("/secret", console::secret_route())
+        .needs("/auth/secret", Needs::Right(Kind::Admin))
         .needs("/auth/change", Needs::User)
         .needs("/auth/list", Needs::Right(Kind::Read))
         .needs("/auth/me", Needs::User);
-    Hosted::new(service.gate(Arc::new(guard)))
+    Hosted::new(service.gate(Arc::new(guard))).with_page(console::PAGE)
 }
 
 /// Whether this node has now applied all that was committed before. Its rights are open from then on.

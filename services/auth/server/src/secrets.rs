@@ -5,12 +5,27 @@ use ring::digest::{SHA256, digest};
 use synod_auth_core::{Digest, Password};
 use synod_tls::authority::hexadecimal;
 
+const MIN_PASSWORD_CHARS: usize = 8;
+const MAX_PASSWORD_BYTES: usize = 1_024;
+
 /// Returns bytes from the system's random number generator.
 #[must_use]
 pub fn random<const BYTES: usize>() -> [u8; BYTES] {
     let mut bytes = [0; BYTES];
     synod_io::random::fill(&mut bytes);
     bytes
+}
+
+/// The reason why a new password is not acceptable, if there is one.
+#[must_use]
+pub fn objection_to(password: &str) -> Option<String> {
+    let is_acceptable =
+        password.chars().count() >= MIN_PASSWORD_CHARS && password.len() <= MAX_PASSWORD_BYTES;
+    (!is_acceptable).then(|| {
+        format!(
+            "a password has at least {MIN_PASSWORD_CHARS} characters, and at most {MAX_PASSWORD_BYTES} bytes"
+        )
+    })
 }
 
 /// Hashes a new password with a random salt. Takes some tens of milliseconds.

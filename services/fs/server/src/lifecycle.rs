@@ -115,7 +115,8 @@ impl Lifecycle for FileLifecycle {
     }
 
     fn page(&self) -> Option<Page> {
-        Some(Page::new("Files", include_str!("page.js")))
+        let modules = &[("fs-views.js", include_str!("fs-views.js"))];
+        Some(Page::new("Files", include_str!("page.js")).with_modules(modules))
     }
 }
 

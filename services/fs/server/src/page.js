@@ -1,10 +1,11 @@
 // The console's page for files. It uses the WebHDFS routes, where `data=true` makes this node move
-// the bytes itself in place of a redirect. Buckets, the trash and the disks come from `/fs/console`.
+// the bytes itself in place of a redirect.
 
 import { MAX_PREVIEW_BYTES, RequestError, button, card, chooseFiles, crumbs, describe, dialog } from "/console/kit.js";
 import { empty, facts, field, form, formatBytes, formatTime, h, header, hint, icon, iconButton } from "/console/kit.js";
 import { meter, pager, plural, preview, shellQuote, submitButton, table, toast, upload } from "/console/kit.js";
-import { badge, formatCount, visible } from "/console/kit.js";
+import { badge, isImage, locate, output, toDatum, visible } from "/console/kit.js";
+import { showBuckets, showDisks, showTrash } from "./fs-views.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /**
@@ -23,6 +24,11 @@ import { badge, formatCount, visible } from "/console/kit.js";
 
 const PAGE_ENTRIES = 100;
 const PARALLEL_REQUESTS = 4;
+/** An image can only be shown whole. Larger ones must be downloaded. */
+const MAX_IMAGE_BYTES = 16 << 20;
+/** The header of a record: this mark, then its length and checksum in 4 bytes each (docs/reference/fs.md). */
+const RECORD_MARK = 0x1e;
+const RECORD_HEADER_BYTES = 9;
 
 /** The uploads of this tab. They go on while the user browses. @type {Set<{path: string, size: number, sent: number}>} */
 const uploads = new Set();
@@ -64,6 +70,11 @@ function join(folder, name) {
   return `${folder === "/" ? "" : folder}/${name}`;
 }
 
+/** Permissions name folders with a closing slash. @param {Page} page @param {string} path */
+function mayChange(page, path) {
+  return page.may("write", join(path, ""));
+}
+
 /** @param {Page} page @param {string} path */
 function trail(page, path) {
   const names = path.split("/").filter(Boolean);
@@ -81,93 +92,10 @@ function viewLinks(page, path) {
   return [link("buckets", "Buckets"), link("trash", "Trash"), link("disks", "Disks")];
 }
 
-/** @param {Page} page @param {string} title */
-function viewHeader(page, title) {
-  return header(
-    crumbs([
-      ["Files", page.link({})],
-      [title, undefined],
-    ]),
-  );
-}
-
-/** @param {Page} page */
-async function showBuckets(page) {
-  /** @type {{root: string, buckets: {name: string, path: string, entries: number, owner: string, acl: string | null}[]}} */
-  const { root, buckets } = await page.json("/fs/console", { json: "buckets" });
-  const access = (/** @type {string | null} */ acl) => {
-    if (acl === "public-read-write") return badge("anyone may write", "bad");
-    return acl === "public-read" ? badge("anyone may read", "warn") : "private";
-  };
-  const rows = buckets.map(({ name, path, entries, owner, acl }) => [
-    h("a", { class: "with-icon", href: page.link({ path }) }, icon("fs"), name),
-    access(acl),
-    formatCount(entries),
-    visible(owner),
-  ]);
-  const columns = ["Bucket", "Access", { title: "Entries", numeric: true }, { title: "Owner", wide: true }];
-  const none = empty("No buckets", `Each folder in ${visible(root)} is one. With S3 running:`, "aws s3 mb s3://NAME");
-  page.show(viewHeader(page, "Buckets"), card(null, table(columns, rows, none)));
-}
-
-/** @param {Page} page @param {string} folder */
-async function showTrash(page, folder) {
-  /** @type {{count: number, newest: {number: number, path: string, is_folder: boolean, length: number}[]}} */
-  const { count, newest } = await page.json("/fs/console", { json: { trash: folder } });
-  const rows = newest.map(({ number, path, is_folder, length }) => {
-    const restore = async () => {
-      await page.json("/fs/console", { json: { undelete: [path, number] } });
-      toast(`Restored ${visible(path)}`);
-      page.reload();
-    };
-    return [
-      h("span", { class: "with-icon" }, icon(is_folder ? "fs" : "file"), visible(path)),
-      is_folder ? h("span", { class: "muted" }, plural(length, "entry", "entries")) : formatBytes(length),
-      h("div", { class: "row end" }, button("Restore", restore)),
-    ];
-  });
-  const total = plural(count, "deletion", "deletions");
-  page.show(
-    viewHeader(page, folder === "/" ? "Trash" : `Trash of ${visible(folder)}`),
-    card(
-      null,
-      table(["Deleted", { title: "Size", numeric: true }, ""], rows, empty("The trash is empty")),
-      count > 0 && pager(count > rows.length ? `The newest ${rows.length} of ${total}` : total, null, null),
-    ),
-    count > 0 && hint("synod fs undelete FOLDER"),
-  );
-}
-
-/** @param {Page} page */
-async function showDisks(page) {
-  const columns = ["Disk", "State", "Used", ...["Address", "Chunks"].map((title) => ({ title, wide: true }))];
-  await page.poll(2000, async () => {
-    /** @type {{id: number, is_member: boolean, address: string, state: string, chunks: number, used_bytes: number, available_bytes: number, damaged: number}[]} */
-    const disks = await page.json("/fs/console", { json: "disks" });
-    const rows = disks.map((disk) => {
-      const tone = disk.state === "up" ? "good" : ["down", "full"].includes(disk.state) ? "bad" : "warn";
-      const room = `${formatBytes(disk.used_bytes)}, and ${formatBytes(disk.available_bytes)} free`;
-      return [
-        `${disk.is_member ? "Node" : "Disk"} ${disk.id}`,
-        h(
-          "div",
-          { class: "row" },
-          badge(disk.state, tone),
-          disk.damaged > 0 && badge(`${disk.damaged} damaged`, "bad"),
-        ),
-        meter(disk.used_bytes / (disk.used_bytes + disk.available_bytes || 1), room),
-        visible(disk.address),
-        formatCount(disk.chunks),
-      ];
-    });
-    page.show(viewHeader(page, "Disks"), card(null, table(columns, rows, empty("No disks"))), hint("synod fs health"));
-  });
-}
-
 /** @param {string} path @param {boolean} hasLabel */
 function downloadLink(path, hasLabel) {
   const name = path.slice(path.lastIndexOf("/") + 1);
-  const target = { href: url(path, "OPEN", { data: "true" }), download: name };
+  const target = { href: locate(url(path, "OPEN", { data: "true" })), download: name };
   if (hasLabel) return h("a", { class: "button primary", ...target }, icon("download"), "Download");
   return h(
     "a",
@@ -223,14 +151,15 @@ function copies({ live, replication }) {
 async function showFile(page, path, status) {
   const parent = path.slice(0, path.lastIndexOf("/")) || "/";
   const remove = () => confirmDelete(page, path, status, () => page.go({ path: parent }));
+  const deleteButton = () => mayChange(page, path) && button([icon("trash"), "Delete"], remove, "danger");
   if (status.type === "SYMLINK")
     return page.show(
-      header(trail(page, path), button([icon("trash"), "Delete"], remove, "danger")),
+      header(trail(page, path), deleteButton()),
       card("Symbolic link", facts([["Target", h("code", null, visible(status.symlink ?? ""))]])),
     );
   const draw = (/** @type {import("/console/kit.js").Child} */ contents) =>
     page.show(
-      header(trail(page, path), button([icon("trash"), "Delete"], remove, "danger"), downloadLink(path, true)),
+      header(trail(page, path), deleteButton(), downloadLink(path, true)),
       card(
         null,
         facts([
@@ -249,11 +178,49 @@ async function showFile(page, path, status) {
   status.live = await fetchCopies(page, path, status);
   if (status.live === 0) return note("A part of this file has no copy on a running server.");
   try {
-    const response = await page.request(url(path, "OPEN", { data: "true", length: String(MAX_PREVIEW_BYTES) }));
-    draw(preview(new Uint8Array(await response.arrayBuffer()), status.length));
+    draw(await fetchPreview(page, path, status.length));
   } catch (error) {
     note(describe(error));
   }
+}
+
+/** @param {Page} page @param {string} path @param {number} totalBytes */
+async function fetchPreview(page, path, totalBytes) {
+  const read = async (/** @type {number} */ length) => {
+    const response = await page.request(url(path, "OPEN", { data: "true", length: String(length) }));
+    return new Uint8Array(await response.arrayBuffer());
+  };
+  const start = await read(MAX_PREVIEW_BYTES);
+  const isCut = start.length < totalBytes;
+  if (isCut && isImage(start) && totalBytes <= MAX_IMAGE_BYTES) return preview(await read(totalBytes));
+
+  const records = parseRecords(start, isCut);
+  if (records.length === 0) return preview(start, totalBytes);
+  const count = plural(records.length, "record");
+  return [
+    output("Contents", records.map((record) => visible(toDatum(record))).join("\n")),
+    h("small", null, isCut ? `The first ${count}, one per line.` : `${count}, one per line.`),
+  ];
+}
+
+/**
+ * The records that `synod fs append` has written. Returns none if the bytes are anything else.
+ * @param {Uint8Array} bytes
+ * @param {boolean} isCut whether the bytes may end inside a record
+ */
+function parseRecords(bytes, isCut) {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  const records = [];
+  let offset = 0;
+  while (bytes[offset] === RECORD_MARK) {
+    const start = offset + RECORD_HEADER_BYTES;
+    const end = start > bytes.length ? Infinity : start + view.getUint32(offset + 1, true);
+    if (end > bytes.length) return isCut ? records : [];
+    records.push(bytes.subarray(start, end));
+    // Zeros fill the end of a chunk.
+    for (offset = end; bytes[offset] === 0; ) offset++;
+  }
+  return offset === bytes.length ? records : [];
 }
 
 /**
@@ -311,8 +278,7 @@ async function showFolder(page, path, status) {
       header(
         trail(page, path),
         ...viewLinks(page, path),
-        button([icon("plus"), "New folder"], () => createFolder(page, path)),
-        button([icon("upload"), "Upload"], async () => uploadAll(page, path, await chooseFiles(true)), "primary"),
+        mayChange(page, path) && folderActions(page, path),
       ),
       isPaged && search(),
       uploads.size > 0 && card("Uploading", [...uploads].map(progress)),
@@ -330,7 +296,7 @@ async function showFolder(page, path, status) {
   const { signal } = page;
   uploadEvents.addEventListener("progress", draw, { signal });
   uploadEvents.addEventListener("end", () => (document.querySelector("dialog") ? draw() : page.reload()), { signal });
-  acceptDrops(page, path);
+  if (mayChange(page, path)) acceptDrops(page, path);
   draw();
   // Few requests at a time leave the browser's connections free for the user's actions.
   const files = entries.filter((entry) => entry.type === "FILE");
@@ -341,6 +307,15 @@ async function showFolder(page, path, status) {
     await Promise.all(files.splice(0, PARALLEL_REQUESTS).map(count));
     draw();
   }
+}
+
+/** @param {Page} page @param {string} folder */
+function folderActions(page, folder) {
+  return [
+    button([icon("plus"), "New folder"], () => createFolder(page, folder)),
+    button("Upload a folder", async () => uploadAll(page, folder, await chooseFiles("folder"))),
+    button([icon("upload"), "Upload"], async () => uploadAll(page, folder, await chooseFiles(true)), "primary"),
+  ];
 }
 
 /** @param {Page} page @param {string} folder @param {Status} entry */
@@ -355,7 +330,7 @@ function entryCells(page, folder, entry) {
     isFile ? formatBytes(entry.length) : h("span", { class: "muted" }, summary),
     isFile ? copies(entry) : null,
     h("span", { class: "muted" }, formatTime(entry.modificationTime)),
-    h("div", { class: "row end" }, isFile && downloadLink(path, false), remove),
+    h("div", { class: "row end" }, isFile && downloadLink(path, false), mayChange(page, path) && remove),
   ];
 }
 
@@ -380,7 +355,7 @@ function acceptDrops(page, folder) {
     if (!event.dataTransfer?.files.length) return;
     event.preventDefault();
     const hasFolder = [...event.dataTransfer.items].some((item) => item.webkitGetAsEntry()?.isDirectory);
-    if (hasFolder) toast("Only files can be dropped. Upload folders with synod fs put.", "bad");
+    if (hasFolder) toast("Only files can be dropped. Use the button “Upload a folder”.", "bad");
     else void uploadAll(page, folder, [...event.dataTransfer.files]);
   };
   addEventListener("drop", drop, { signal });
@@ -399,7 +374,7 @@ function progress({ path, size, sent }) {
 /** @param {Page} page @param {string} folder @param {File[]} files */
 async function uploadAll(page, folder, files) {
   for (const file of files) {
-    const transfer = { path: join(folder, file.name), size: file.size, sent: 0 };
+    const transfer = { path: join(folder, file.webkitRelativePath || file.name), size: file.size, sent: 0 };
     const report = (/** @type {number} */ sent) => {
       uploads.add(Object.assign(transfer, { sent }));
       uploadEvents.dispatchEvent(new Event("progress"));

@@ -2,9 +2,12 @@
 //!
 //! The node checks the caller's [`Permit`], then passes the request to a [`Clerk`] of its own. The
 //! clerk finds the leader and retries within its session, so a request is applied at most once,
-//! even across a leader change. Watches and counts are served from this node's copy of the store.
+//! even across a leader change. Watches, counts and listings by folder or lease are served
+//! from this node's copy of the store.
 
+mod browse;
 mod leased;
+mod leases;
 mod range;
 mod request;
 mod response;
@@ -129,6 +132,8 @@ impl Gateway {
             }
             Operation::DeletePrefix(prefix) => self.delete_prefix(&permit, prefix).await,
             Operation::Range(range) => range::serve(self, &permit, range).await,
+            Operation::Leases(listing) => leases::list(self, permit, listing).await,
+            Operation::Revoke(lease) => leases::revoke(self, &permit, lease).await,
             Operation::Watch(watch) => watch::serve(self, permit, watch, context).await,
         }
     }

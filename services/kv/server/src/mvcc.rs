@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_auth_core::{Kind, Names};
+use synod_auth_core::Kind;
 use synod_consensus::Refusal;
 use synod_http::{Caller, Denial};
 use synod_kv_core::Demand;
@@ -23,7 +23,7 @@ use crate::feed::Feed;
 use crate::handle::{CallError, Consistency, StoreHandle};
 use crate::memory::max_history_bytes;
 use crate::outbox::ReplyTo;
-use crate::permit::KV;
+use crate::permit::check_lease_keys;
 use crate::queue::Ask;
 use crate::requests::Route;
 use crate::ticks::encoded;
@@ -240,11 +240,8 @@ async fn checked_lease(
         Err(CallError::Store(error)) => return Ok(Err(error)),
         Err(error) => return Err(Failure::Refused(refusal(error))),
     };
-    if let Done { output: Output::Lease(info), .. } = &done
-        && !info.keys.iter().all(|key| caller.has(kind.on(KV, Names::One(key))))
-    {
-        // A denial of the key itself would reveal its name.
-        caller.may(kind.on(KV, Names::All)).map_err(Failure::Denied)?;
+    if let Done { output: Output::Lease(info), .. } = &done {
+        check_lease_keys(caller, kind, &info.keys).map_err(Failure::Denied)?;
     }
     Ok(Ok(done))
 }

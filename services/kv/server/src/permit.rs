@@ -153,7 +153,7 @@ impl Permit {
     }
 
     /// The keys of a lease are checked [later](crate::mvcc::Task), because that needs the store.
-    fn mvcc_write(&self, write: &Write) -> Result<(), Denial> {
+    pub(crate) fn mvcc_write(&self, write: &Write) -> Result<(), Denial> {
         match write {
             Write::Put(put) => self.write(Names::One(&put.key), put.prev),
             Write::Delete(delete) => self.write(names(&delete.keys), delete.prev),
@@ -167,7 +167,7 @@ impl Permit {
         }
     }
 
-    fn mvcc_read(&self, read: &Read) -> Result<(), Denial> {
+    pub(crate) fn mvcc_read(&self, read: &Read) -> Result<(), Denial> {
         match read {
             Read::Range(range) => self.may(Kind::Read, names(&range.keys)),
             Read::Txn(txn) => self.use_any_key().and_then(|()| self.nested(txn)),
@@ -186,6 +186,17 @@ impl Permit {
             mvcc::Op::Txn(nested) => self.nested(nested),
         })
     }
+}
+
+/// Whether `caller` has the permission `kind` on all keys of a lease.
+pub(crate) fn has_lease_keys(caller: &Caller, kind: Kind, keys: &[Bytes]) -> bool {
+    keys.iter().all(|key| caller.has(kind.on(KV, Names::One(key))))
+}
+
+/// Like [`has_lease_keys`], with a denial.
+pub(crate) fn check_lease_keys(caller: &Caller, kind: Kind, keys: &[Bytes]) -> Result<(), Denial> {
+    // A denial of the key itself would reveal its name.
+    if has_lease_keys(caller, kind, keys) { Ok(()) } else { caller.may(kind.on(KV, Names::All)) }
 }
 
 fn names(keys: &Span) -> Names<'_> {

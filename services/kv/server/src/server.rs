@@ -34,6 +34,9 @@ use crate::shown::Shown;
 use crate::unread::Unread;
 use crate::watched::Watched;
 
+const PAGE: Page = Page::new("Keys", include_str!("page.js"))
+    .with_modules(&[("kv-leases.js", include_str!("kv-leases.js"))]);
+
 /// Idle time after which a connection may be evicted, in milliseconds.
 const MIN_REST_MS: u64 = 10_000;
 /// Time after which an unresponsive host counts as dead, in milliseconds.
@@ -117,7 +120,7 @@ impl Server {
             connections: metrics.connections.clone(),
             max_connections: limits.max_connections,
         });
-        let hosted = hosted.with_page(Page::new("Keys", include_str!("page.js")));
+        let hosted = hosted.with_page(PAGE);
         let http_limits = HttpLimits {
             max_connections: limits.max_http_connections as u32,
             idle_timeout_ms: limits.http_timeout_ms,

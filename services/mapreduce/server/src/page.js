@@ -141,7 +141,7 @@ async function showJob(page, id) {
       { title: `${verb} job ${id}?`, action: `${verb} job`, kind: "danger", submit: cancel },
       h("p", null, "The results of its finished tasks are deleted, and it cannot be resumed."),
     );
-  const canCancel = job.stage !== "done" && !job.is_released;
+  const canCancel = page.may("write") && job.stage !== "done" && !job.is_released;
   const decoder = new TextDecoder();
   const attempts = job.running.map((attempt) => [
     stack(attempt.attempt, attempt.is_slow ? `${attempt.worker}, slow` : attempt.worker),

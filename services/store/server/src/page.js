@@ -75,7 +75,7 @@ async function showScan(page, keyspace, prefix) {
     page.show(
       header(
         "Store",
-        button([icon("plus"), "New row"], () => create(page, keyspace, prefix), "primary"),
+        page.may("write") && button([icon("plus"), "New row"], () => create(page, keyspace, prefix), "primary"),
       ),
       prefixSearch(
         "Keys that start with…",
@@ -215,16 +215,17 @@ async function showRow(page, keyspace, key) {
       { title: "Delete this row?", action: "Delete", kind: "danger", submit: remove },
       h("code", null, visible(key)),
     );
+  const mayWrite = page.may("write", `${keyspace}/${new TextDecoder().decode(toBytes(key))}`);
   const about = (/** @type {Uint8Array} */ bytes, /** @type {number | null | undefined} */ leftMs) =>
     formatBytes(bytes.length) + (leftMs ? ` · expires in ${formatDuration(leftMs)}` : "");
   const editors = values.map((bytes, index) =>
     card(
       [values.length > 1 ? `Sibling ${index + 1}` : "Value", h("small", null, about(bytes, ttlMs[index]))],
-      valueEditor({ name: visible(key), version: replacing, bytes, save: (body) => save(body, index) }),
+      valueEditor({ name: visible(key), version: replacing, bytes, save: mayWrite ? (body) => save(body, index) : null }),
     ),
   );
   page.show(
-    header(title, button([icon("trash"), "Delete"], confirm, "danger")),
+    header(title, mayWrite && button([icon("trash"), "Delete"], confirm, "danger")),
     values.length > 1 &&
       notice(
         "warn",

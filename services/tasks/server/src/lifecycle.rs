@@ -131,6 +131,10 @@ impl Lifecycle for TasksLifecycle {
     async fn reclaim(&self) {}
 
     fn page(&self) -> Option<Page> {
-        Some(Page::new("Tasks", include_str!("page.js")))
+        let modules = &[
+            ("tasks-actions.js", include_str!("tasks-actions.js")),
+            ("tasks-log.js", include_str!("tasks-log.js")),
+        ];
+        Some(Page::new("Tasks", include_str!("page.js")).with_modules(modules))
     }
 }

@@ -1,8 +1,9 @@
 // The console's page for the cluster manager: apps, tasks and agents, and the output of one task.
 
-import { badge, button, card, crumbs, describe, dialog, empty, facts, field, formatBytes } from "/console/kit.js";
-import { formatDuration, h, header, hint, icon, meter, notice, output, plural, shellQuote } from "/console/kit.js";
-import { stack, stats, table, toast } from "/console/kit.js";
+import { badge, button, card, crumbs, empty, facts, formatBytes, formatDuration, h, header } from "/console/kit.js";
+import { hint, icon, meter, notice, output, plural, shellQuote, stack, stats, table } from "/console/kit.js";
+import { appActions, drainButton, runApp } from "./tasks-actions.js";
+import { Log } from "./tasks-log.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {{cpus?: number, mem?: number}} Resources */
@@ -14,9 +15,11 @@ import { stack, stats, table, toast } from "/console/kit.js";
  * @typedef {object} Task
  * @property {string} id
  * @property {string} name
+ * @property {string} framework
  * @property {string} agent
  * @property {string} agent_name
  * @property {number | null} version
+ * @property {boolean} is_latest whether it is the newest task of an instance of an app
  * @property {boolean} is_stopping
  * @property {boolean} [is_connected]
  * @property {string} container
@@ -50,8 +53,8 @@ import { stack, stats, table, toast } from "/console/kit.js";
 
 const REFRESH_MS = 1500;
 const MAX_ROWS = 100;
-/** The length of the tail of each log that is kept. */
-const LOG_LENGTH = 128 << 10;
+/** An app counts as failing if its tasks have failed this often within this time, although one runs just now. */
+const FAILING = { count: 3, seconds: 60 };
 
 /** @param {Page} page */
 export default async function (page) {
@@ -93,15 +96,32 @@ function taskBadge({ state, is_stopping, is_connected, healthy }) {
 /** A master of an earlier release counts only tasks, also unreachable ones. @param {App} app */
 const running = (app) => app.running ?? app.tasks;
 
-/** @param {App} app */
-function appState(app) {
+/**
+ * The newest failed task of an app whose tasks keep failing.
+ * @param {App} app
+ * @param {Task[]} tasks
+ */
+function lastFailure(app, tasks) {
+  const failed = tasks.filter((task) => isOfApp(task) && task.name === app.name && task.state === "failed");
+  failed.sort((a, b) => a.age_s - b.age_s);
+  const recent = failed.filter((task) => task.age_s < FAILING.seconds);
+  return failed.some((task) => task.is_latest) || recent.length >= FAILING.count ? failed[0] : undefined;
+}
+
+/** Other tasks belong to frameworks. @param {Task} task */
+const isOfApp = (task) => task.framework === "synod";
+
+/** @param {App} app @param {Task[]} allTasks */
+function appState(app, allTasks) {
   const { is_over, tasks, instances, version, rollout } = app;
   if (is_over) return stateBadge("ended");
   if (app.schedule)
     return stack(stateBadge(app.schedule.is_idle ? "scheduled" : "running"), `Next: ${app.schedule.next}`);
-  if (!rollout || ["done", "paused"].includes(rollout.state))
-    return stateBadge(tasks < instances ? "waiting" : running(app) < instances ? "degraded" : "running");
-  return stack(stateBadge(rollout.state), `${rollout.updated} of ${instances} ready on version ${version}`);
+  if (rollout && !["done", "paused"].includes(rollout.state))
+    return stack(stateBadge(rollout.state), `${rollout.updated} of ${instances} ready on version ${version}`);
+  const failure = lastFailure(app, allTasks);
+  if (failure) return stack(stateBadge("failing"), failure.message);
+  return stateBadge(tasks < instances ? "waiting" : running(app) < instances ? "degraded" : "running");
 }
 
 /** The reason why an update was given up. @param {Page} page @param {Rollout | null} rollout */
@@ -143,7 +163,7 @@ async function showAll(page) {
   const sum = (part, name) => connected.reduce((total, agent) => total + (agent[part][name] ?? 0), 0);
   const appCells = (/** @type {App} */ app) => [
     h("a", { href: page.link({ app: app.name }) }, app.name),
-    appState(app),
+    appState(app, tasks),
     app.version,
     `${running(app)} of ${app.instances}`,
     h("div", { class: "row end" }, appActions(page, app, "quiet")),
@@ -153,11 +173,13 @@ async function showAll(page) {
     "Run one here, or in a terminal:",
     "synod tasks run --name hello --wait -- echo hello",
   );
+  // An app that keeps failing would fill the list. Its own page has its earlier tasks.
+  const current = tasks.filter((task) => !isOfApp(task) || !task.has_ended || task.is_latest);
   const liveFirst = apps.toSorted((a, b) => Number(a.is_over) - Number(b.is_over));
   page.show(
     header(
       "Tasks",
-      button([icon("plus"), "Run an app"], () => run(page), "primary"),
+      page.may("write") && button([icon("plus"), "Run an app"], () => runApp(page), "primary"),
     ),
     stats([
       [
@@ -166,11 +188,11 @@ async function showAll(page) {
         `in ${plural(apps.filter((app) => !app.is_over).length, "app")}`,
       ],
       ["Agents", connected.length, `of ${agents.length} connected`],
-      ["CPUs in use", cores(sum("used", "cpus")), `of ${cores(sum("total", "cpus"))}`],
-      ["Memory in use", memory(sum("used", "mem")), `of ${memory(sum("total", "mem"))}`],
+      ["CPUs reserved", cores(sum("used", "cpus")), `of ${cores(sum("total", "cpus"))}`],
+      ["Memory reserved", memory(sum("used", "mem")), `of ${memory(sum("total", "mem"))}`],
     ]),
     card("Apps", shortTable(["App", "State", wide("Version"), wide("Instances"), ""], liveFirst, appCells, noApps)),
-    tasks.length > 0 && taskCard(page, overview),
+    current.length > 0 && taskCard(page, { ...overview, tasks: current }),
     agentCard(page, agents),
     frameworks.length > 0 && frameworkCard(frameworks),
     (roles.length > 1 || frameworks.length > 0) && roleCard(roles),
@@ -197,33 +219,13 @@ function taskCard(page, { tasks, more_tasks }) {
     wide("Version"),
     wide("Agent"),
     wide("Address"),
-    wide("Resources"),
+    wide("Reserved"),
     { title: "Since", numeric: true },
   ];
   return card(
     ["Tasks", h("small", null, "Open one to follow its output")],
     shortTable(columns, tasks, cells, empty("No tasks"), more_tasks),
   );
-}
-
-/** @param {Page} page @param {Agent} agent */
-function drainButton(page, { id, name, mode }) {
-  /** @param {"drain" | "undrain"} route @param {string} message */
-  const send = async (route, message) => {
-    await page.request(`/tasks/${route}`, { json: { agent: id } });
-    toast(message);
-  };
-  const drain = () =>
-    dialog(
-      { title: `Drain ${name}?`, action: "Drain", submit: () => send("drain", `Draining ${name}`) },
-      h("p", null, "Its tasks move to other agents, and it takes no new ones."),
-    );
-  const undrain = () =>
-    dialog(
-      { title: `Undrain ${name}?`, action: "Undrain", submit: () => send("undrain", `${name} is active`) },
-      h("p", null, "It takes tasks again. Tasks that have moved stay where they are."),
-    );
-  return mode === "active" ? button("Drain", drain, "quiet") : button("Undrain", undrain, "quiet");
 }
 
 /** @param {Page} page @param {Agent[]} agents */
@@ -243,7 +245,7 @@ function agentCard(page, agents) {
     agent.state === "connected" ? agent.tasks : "–",
     h("div", { class: "row end" }, drainButton(page, agent)),
   ];
-  const columns = ["Agent", "State", wide("CPUs"), wide("Memory"), { ...wide("Tasks"), numeric: true }, ""];
+  const columns = ["Agent", "State", wide("CPUs reserved"), wide("Memory reserved"), { ...wide("Tasks"), numeric: true }, ""];
   const sorted = agents.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
   return card("Agents", shortTable(columns, sorted, cells, empty("No agent has registered")));
 }
@@ -274,7 +276,7 @@ function roleCard(roles) {
   const columns = [
     "Role",
     "Dominant share",
-    wide("Used or offered"),
+    wide("Reserved or offered"),
     wide("Quota"),
     { title: "Weight", numeric: true },
   ];
@@ -302,7 +304,7 @@ async function showApp(page, name) {
     card(
       null,
       facts([
-        ["State", appState(app)],
+        ["State", appState(app, selection.tasks)],
         ["Version", app.version],
         ["Instances", `${running(app)} of ${app.instances}`],
         ["Role", app.role],
@@ -335,145 +337,6 @@ function versionCard(versions) {
   return card("Versions", table(["Version", "Update", { title: "Applied", numeric: true }], versions.map(cells)));
 }
 
-/** @param {Page} page @param {App} app @param {"quiet"} [kind] */
-function appActions(page, { name, instances, is_over, rollout }, kind) {
-  const scaleTo = async (/** @type {number} */ count) => {
-    await page.request("/tasks/scale", { json: { name, instances: count } });
-    toast(count === 0 ? `Stopping ${name}` : `Scaling ${name} to ${count}`);
-  };
-  const scale = () =>
-    dialog(
-      { title: `Scale ${name}`, action: "Scale", submit: (data) => scaleTo(Number(data.get("instances"))) },
-      field(
-        "Instances",
-        h("input", { name: "instances", type: "number", min: 0, value: Math.max(instances, 1), required: true }),
-      ),
-    );
-  const stop = () =>
-    dialog(
-      { title: `Stop ${name}?`, action: "Stop", kind: "danger", submit: () => scaleTo(0) },
-      h("p", null, "All of its tasks are ended."),
-    );
-  const submitRollback = async () => {
-    await page.request("/tasks/rollback", { json: { name } });
-    toast(`Rolling ${name} back`);
-  };
-  const rollBack = () =>
-    dialog(
-      { title: `Roll ${name} back?`, action: "Roll back", submit: submitRollback },
-      h("p", null, "Its instances return to the last good version, a few at a time."),
-    );
-  return [
-    !is_over && button("Stop", stop, kind ?? "danger"),
-    !kind && !is_over && rollout?.can_roll_back && button("Roll back", rollBack),
-    button("Scale", scale, kind),
-  ];
-}
-
-/** @param {Page} page */
-function run(page) {
-  // Lets the master recognize a repeated request.
-  const request = Math.floor(Math.random() * 2 ** 52);
-  const submit = async (/** @type {FormData} */ data) => {
-    const [name, amount] = [String(data.get("name")), (/** @type {string} */ key) => Number(data.get(key))];
-    const resources = { cpus: amount("cpus"), mem: amount("mem") };
-    const task = { command: { value: data.get("command") } };
-    const app = {
-      name,
-      request,
-      resources,
-      task,
-      instances: amount("instances"),
-      ports: amount("ports"),
-      restart: data.get("restart") || null,
-    };
-    await page.request("/tasks/run", { json: app });
-    page.go({ app: name });
-  };
-  /** @param {string} label @param {string} name @param {number} value @param {number} min */
-  const number = (label, name, value, min, step = "1") =>
-    field(label, h("input", { type: "number", name, value, min, step, required: true }));
-  const text = { required: true, autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
-  const policies = Object.entries({
-    "": "Always if it has ports, else if it fails",
-    "on-failure": "If it fails",
-    always: "Always",
-    never: "Never",
-  });
-  return dialog(
-    { title: "Run an app", action: "Run", submit },
-    field("Name", h("input", { name: "name", ...text })),
-    field(
-      "Command",
-      h("input", { name: "command", class: "mono", placeholder: "echo hello", ...text }),
-      "A shell runs it on an agent. $PORT is its first port.",
-    ),
-    h(
-      "div",
-      { class: "fields" },
-      number("Instances", "instances", 1, 1),
-      number("CPUs", "cpus", 0.1, 0.001, "any"),
-      number("Memory, MiB", "mem", 256, 1),
-      number("Ports", "ports", 0, 0),
-    ),
-    field(
-      "Restart",
-      h(
-        "select",
-        { name: "restart" },
-        policies.map(([value, label]) => h("option", { value }, label)),
-      ),
-    ),
-  );
-}
-
-/** The tail of one of a task's logs. */
-class Log {
-  text = "";
-  /** @type {string | null} */
-  problem = null;
-  #offset = String(-LOG_LENGTH);
-  #decoder = new TextDecoder();
-
-  /** @param {string} title @param {"stdout" | "stderr"} file */
-  constructor(title, file) {
-    this.title = title;
-    this.file = file;
-  }
-
-  /** @param {Page} page @param {Task} task */
-  async advance(page, { agent, container }) {
-    try {
-      const response = await page.request(
-        `/tasks/log?${new URLSearchParams({ agent, container, file: this.file, offset: this.#offset })}`,
-      );
-      const bytes = await response.arrayBuffer();
-      // A log that grows faster than it can be shown is read from its end again.
-      const isBehind = bytes.byteLength > LOG_LENGTH;
-      if (this.#offset.startsWith("-")) this.text = "";
-      this.#offset = isBehind ? String(-LOG_LENGTH) : (response.headers.get("synod-next-offset") ?? this.#offset);
-      this.text = (this.text + this.#decoder.decode(bytes, { stream: true })).slice(-LOG_LENGTH);
-      this.problem = null;
-    } catch (error) {
-      this.problem = describe(error);
-    }
-  }
-
-  /** @param {Task} task */
-  card(task) {
-    const isLive = !task.has_ended && !this.problem;
-    // eslint-disable-next-line no-control-regex -- removes the colour codes of terminals
-    const text = this.text.replace(/\x1b\[[\d;]*m/g, "");
-    return card(
-      [this.title, isLive && h("small", null, "Live")],
-      text
-        ? output(this.title, text, "follow")
-        : !this.problem && h("p", { class: "muted" }, isLive ? "Nothing yet." : "Nothing."),
-      this.problem && notice("warn", this.problem),
-    );
-  }
-}
-
 /** @param {Page} page @param {string} id */
 function followTask(page, id) {
   const logs = [new Log("Standard output", "stdout"), new Log("Standard error", "stderr")];
@@ -496,12 +359,12 @@ function followTask(page, id) {
         facts([
           ["State", stack(taskBadge(task), task.message)],
           ["Since", formatDuration(1000 * Math.max(task.age_s, 1))],
-          ["Resources", resourcesText(task.resources)],
+          ["Reserved", resourcesText(task.resources)],
           ["Address", task.addresses.join(" ") || "–"],
           ["Agent", task.agent_name],
         ]),
       ),
-      logs.map((log) => log.card(task)),
+      logs.map((log) => log.card(page, task)),
       hint(`synod tasks logs ${shellQuote(id)} --follow`),
     );
   });

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::browse::Browse;
 use super::response::{Refusal, entry_json, json_response, metadata_json};
 use super::{Gateway, TIMEOUT};
 use crate::outbox::ReplyTo;
@@ -30,11 +31,12 @@ pub(super) struct Range {
 }
 
 /// The contents of the response. The numbers are the maximum keys per page.
-#[derive(Clone, Copy, PartialEq, Debug)]
+#[derive(PartialEq, Debug)]
 pub(super) enum Shape {
     Entries(usize),
     Keys(usize),
     Count,
+    Browse(Browse),
 }
 
 pub(super) async fn serve(
@@ -50,7 +52,7 @@ pub(super) async fn serve(
             let range = clerk.range(start, end, limit as u64).await?;
             page(range.revision, &range.entries, range.more, entry_json)
         }
-        // The native protocol would transfer every value, so these two scan the local store.
+        // The native protocol would transfer every value, so the others scan the local store.
         Shape::Keys(limit) => {
             let list = move |store: &Store| {
                 let mut entries = scan(store, start, end);
@@ -58,6 +60,9 @@ pub(super) async fn serve(
                 page(store.revision(), &listed, entries.next().is_some(), key_json)
             };
             with_snapshot(gateway, reads, list).await?
+        }
+        Shape::Browse(browse) => {
+            with_snapshot(gateway, reads, move |store| browse.page(store, start, end)).await?
         }
         Shape::Count => {
             let count = move |store: &Store| {
@@ -82,7 +87,7 @@ fn page(
     json!({ "revision": revision, "entries": entries, "cursor": next.map(|key| format!("{key:x}")) })
 }
 
-fn key_json(key: &Bytes, entry: &Entry) -> Value {
+pub(super) fn key_json(key: &Bytes, entry: &Entry) -> Value {
     let mut object = metadata_json(key, entry);
     object["size"] = entry.value.len().into();
     object
@@ -90,11 +95,11 @@ fn key_json(key: &Bytes, entry: &Entry) -> Value {
 
 /// Runs `read` on a snapshot of this node's store, on another thread. The snapshot is at least as
 /// new as a read with this consistency.
-async fn with_snapshot(
+pub(super) async fn with_snapshot<T: Send + 'static>(
     gateway: &Gateway,
     reads: Reads,
-    read: impl FnOnce(&Store) -> Value + Send + 'static,
-) -> Result<Value, Refusal> {
+    read: impl FnOnce(&Store) -> T + Send + 'static,
+) -> Result<T, Refusal> {
     let revision = gateway.revision(reads).await?;
     let snapshot = async {
         gateway.feed.follow().wait_for(|applied| *applied >= revision).await.ok()?;
@@ -116,7 +121,11 @@ async fn with_snapshot(
 }
 
 /// All entries of a range, read page by page.
-fn scan(store: &Store, start: Bytes, end: Option<Bytes>) -> impl Iterator<Item = (Bytes, Entry)> {
+pub(super) fn scan(
+    store: &Store,
+    start: Bytes,
+    end: Option<Bytes>,
+) -> impl Iterator<Item = (Bytes, Entry)> {
     let mut next = Some(start);
     let pages = std::iter::from_fn(move || {
         let query =

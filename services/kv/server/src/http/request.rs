@@ -11,8 +11,11 @@ use percent_encoding::percent_decode_str;
 use synod_kv_client::Reads;
 use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_RANGE_ENTRIES};
 use synod_kv_core::message::{Compare, Rejected, Relation, Revision, Span, Target};
+use synod_kv_core::mvcc::LeaseId;
 use synod_kv_core::wire::{Filter, Watch};
 
+use super::browse::{Browse, Selection};
+use super::leases::Listing;
 use super::range::{Range, Shape, decode_cursor};
 use super::response::Refusal;
 
@@ -23,6 +26,8 @@ pub(super) enum Operation {
     Delete { key: Bytes, conditions: Conditions },
     DeletePrefix(Bytes),
     Range(Range),
+    Leases(Listing),
+    Revoke(LeaseId),
     Watch(Watch),
 }
 
@@ -61,13 +66,19 @@ pub(super) fn parse(key: &str, head: &Parts) -> Result<Operation, Refusal> {
     let operation = match (&head.method, key) {
         (_, key) if is_watch => Operation::Watch(parameters.watch(key)?),
         (_, Some(key)) if is_read => Operation::Get { key, reads: parameters.reads()?, conditions },
-        (_, None) if is_read => Operation::Range(parameters.range()?),
+        (_, None) if is_read => match parameters.listing()? {
+            Some(listing) => Operation::Leases(listing),
+            None => Operation::Range(parameters.range()?),
+        },
         (&Method::PUT, Some(key)) => Operation::Put { key, conditions },
         (&Method::PUT, None) => return Err(key_size()),
         (&Method::DELETE, Some(key)) => Operation::Delete { key, conditions },
-        (&Method::DELETE, None) => match parameters.key("prefix")? {
-            Some(prefix) if !prefix.is_empty() => Operation::DeletePrefix(prefix),
-            _ => return Err(Refusal::invalid("name a key, or a prefix that is not empty")),
+        (&Method::DELETE, None) => match (parameters.key("prefix")?, parameters.lease()?) {
+            (Some(prefix), None) if !prefix.is_empty() => Operation::DeletePrefix(prefix),
+            (None, Some(lease)) => Operation::Revoke(lease),
+            _ => {
+                return Err(Refusal::invalid("name a key, a lease, or a prefix that is not empty"));
+            }
         },
         (method, _) => {
             let why = format!("{method} is not supported: use GET, PUT or DELETE");
@@ -155,7 +166,31 @@ impl Parameters {
         Ok((prefix.max(self.key("start")?.unwrap_or_default()), end.into_iter().flatten().min()))
     }
 
+    fn lease(&mut self) -> Result<Option<LeaseId>, Refusal> {
+        let parse = |text: &str| u64::from_str_radix(text, 16).ok().map(u64::cast_signed);
+        self.value("lease", "the id of a lease, in hexadecimal digits", parse)
+    }
+
+    /// The request for leases or locks, if it is one. A second such parameter remains unused.
+    fn listing(&mut self) -> Result<Option<Listing>, Refusal> {
+        Ok(match self.lease()? {
+            Some(lease) => Some(Listing::Lease(lease)),
+            None if self.flag("leases")? => Some(Listing::Leases),
+            None => self.flag("locks")?.then_some(Listing::Locks),
+        })
+    }
+
+    fn selection(&mut self) -> Result<Option<Selection>, Refusal> {
+        match (self.bytes("separator"), self.bytes("contains")) {
+            (None, None) => Ok(None),
+            (Some(text), None) if !text.is_empty() => Ok(Some(Selection::Folders(text))),
+            (None, Some(text)) if !text.is_empty() => Ok(Some(Selection::Containing(text))),
+            _ => Err(Refusal::invalid("give either separator or contains, and not an empty one")),
+        }
+    }
+
     fn range(&mut self) -> Result<Range, Refusal> {
+        let prefix_bytes = self.unused.get("prefix").map_or(0, Bytes::len);
         let (mut start, end) = self.bounds()?;
         let reads = self.reads()?;
         if self.flag("count")? {
@@ -167,8 +202,12 @@ impl Parameters {
             text.parse().ok().filter(|limit| (1..=MAX_RANGE_ENTRIES).contains(limit))
         })?;
         let limit = limit.unwrap_or(MAX_RANGE_ENTRIES);
-        let shape =
-            if self.flag("keys_only")? { Shape::Keys(limit) } else { Shape::Entries(limit) };
+        let keys_only = self.flag("keys_only")?;
+        let shape = match self.selection()? {
+            Some(selection) => Shape::Browse(Browse { selection, prefix_bytes, limit, keys_only }),
+            None if keys_only => Shape::Keys(limit),
+            None => Shape::Entries(limit),
+        };
         Ok(Range { start, end, reads, shape })
     }
 

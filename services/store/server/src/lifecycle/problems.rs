@@ -1,6 +1,7 @@
 //! The problems that `status`, `doctor` and `/metrics` show for the store.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::time::Duration;
 
 use synod_lifecycle::{ClusterState, Problem, Severity};
@@ -77,7 +78,7 @@ fn unavailable(view: &View, troubled: &[&NodeView], cluster: &ClusterState) -> O
     if layout.keyspaces_without_quorum(&nodes).is_empty() {
         problem.severity = Severity::Warning;
     }
-    (!keyspaces.is_empty()).then(|| problem.affecting(keyspaces.len() as u64, keyspaces))
+    (!keyspaces.is_empty()).then(|| naming_keyspaces(problem, keyspaces))
 }
 
 fn blocked_repair(
@@ -97,7 +98,9 @@ fn blocked_repair(
     }
     let problem = Problem::warning(
         "repair_blocked",
-        format!("repair is blocked ({why}), so copies may be missing and no move ends"),
+        format!(
+            "repair is blocked ({why}), so rows may lack copies, and cannot move to other nodes"
+        ),
         "fix those nodes, or remove them with `synod members remove`",
     );
     (!why.is_empty()).then(|| affecting_all(problem, view))
@@ -105,5 +108,15 @@ fn blocked_repair(
 
 fn affecting_all(problem: Problem, view: &View) -> Problem {
     let keyspaces = view.ring.keyspaces.iter().filter(|keyspace| !keyspace.is_dropped());
-    problem.affecting(keyspaces.clone().count() as u64, keyspaces.map(|keyspace| &keyspace.name))
+    naming_keyspaces(problem, keyspaces.map(|keyspace| &keyspace.name))
+}
+
+fn naming_keyspaces(
+    mut problem: Problem,
+    keyspaces: impl IntoIterator<Item = impl Display>,
+) -> Problem {
+    // The names are printed after the text, and a bare `default` would mean nothing to the reader.
+    problem.what += "; this affects keyspaces of the store";
+    let keyspaces = Vec::from_iter(keyspaces);
+    problem.affecting(keyspaces.len() as u64, keyspaces)
 }

@@ -1,0 +1,225 @@
+// The console's page for users and roles. Every change is a command for `/auth/change`, as from `synod users`.
+
+import { button, card, confirmDanger, dialog, empty, field, formatTime, h, header, hint, icon } from "/console/kit.js";
+import { iconButton, output, table, toDatum, toast, visible } from "/console/kit.js";
+
+/** @typedef {import("/console/kit.js").Page} Page */
+/** @typedef {{service: string, prefix: string, kind: string}} Permission */
+/** @typedef {{range: {key: number[], range_end: number[]}, reads: boolean, writes: boolean}} KeyGrant */
+/** @typedef {{roles: string[], has_password: boolean, tokens: {name: string, expires_s: number | null}[]}} User */
+/** @typedef {{users: Record<string, User>, roles: Record<string, Permission[]>, key_grants: Record<string, KeyGrant[]>}} Listing */
+
+const DAY_S = 86_400;
+const KINDS = ["read", "read, write", "read, write, watch", "write", "watch", "admin"];
+
+/** @param {Page} page */
+export default async function (page) {
+  if (!page.hasLogin) {
+    const text = "Without TLS, everyone who reaches a node may use it. A secure cluster has users and roles:";
+    return page.show(header("Users"), card(null, empty("This connection has no login", text, "synod up --secure")));
+  }
+
+  /** @type {Listing} */
+  const listing = await page.json("/auth/list", { method: "POST" });
+  const roles = Object.keys(listing.roles);
+  const userRows = Object.entries(listing.users).map(([name, user]) => userCells(page, name, user, roles));
+  const roleRows = roles.map((role) => roleCells(page, role, listing));
+  const noRoles = empty("No roles yet", "A role is a list of permissions.", "synod roles grant shop read kv shop/");
+  page.show(
+    header(
+      "Users",
+      isAdmin(page) && button([icon("plus"), "New role"], () => grant(page, null)),
+      isAdmin(page) && button([icon("plus"), "New user"], () => addUser(page, roles), "primary"),
+    ),
+    card(null, table(["User", "Roles", { title: "Password", wide: true }, { title: "Tokens", wide: true }, ""], userRows)),
+    card("Roles", table(["Role", "Permissions", ""], roleRows, noRoles)),
+    hint("synod users list"),
+  );
+}
+
+/** @param {Page} page */
+const isAdmin = (page) => page.may("admin", "");
+
+/** @param {Page} page @param {object} command @param {string} confirmation */
+async function change(page, command, confirmation) {
+  /** @type {{Err?: string}} */
+  const answer = await page.json("/auth/change", { json: command });
+  if (answer.Err) throw new Error(`${answer.Err}; nothing was changed`);
+  toast(confirmation);
+}
+
+/**
+ * Shows the new state once a dialog has ended with a change. A reload would close an open dialog.
+ * @param {Page} page
+ * @param {Promise<boolean>} isChanged
+ */
+async function reloadAfter(page, isChanged) {
+  if ((await isChanged) && !page.signal.aborted) page.reload();
+}
+
+/**
+ * A button that removes something after a question.
+ * @param {Page} page
+ * @param {"close" | "trash"} symbol
+ * @param {string} what such as "the user ann"
+ * @param {object} command
+ */
+function removeButton(page, symbol, what, command) {
+  const submit = () => change(page, command, `Removed ${what}`);
+  const text = () => h("p", null, "This takes effect at once, also for open connections.");
+  const confirm = () => reloadAfter(page, confirmDanger(`Remove ${what}?`, "Remove", submit, text()));
+  return isAdmin(page) && iconButton(symbol, `Remove ${what}`, confirm);
+}
+
+/** @param {Page} page @param {string} label @param {() => Promise<unknown>} add */
+function addButton(page, label, add) {
+  return isAdmin(page) && iconButton("plus", label, add);
+}
+
+/** @param {import("/console/kit.js").Child[]} children */
+const tag = (...children) => h("span", { class: "tag wrapping" }, ...children);
+/** @param {import("/console/kit.js").Child[]} children */
+const tags = (...children) => h("div", { class: "tags" }, ...children);
+
+/** @param {Page} page @param {string} name @param {User} user @param {string[]} allRoles */
+function userCells(page, name, user, allRoles) {
+  const isRoot = name === "root";
+  const otherRoles = allRoles.filter((role) => !user.roles.includes(role));
+  const roles = user.roles.map((role) =>
+    tag(role, removeButton(page, "close", `the role ${role} from ${name}`, { revoke_role: [name, role] })),
+  );
+  const tokens = user.tokens.map(({ name: token, expires_s }) =>
+    tag(
+      expires_s === null ? token : `${token}, until ${formatTime(1000 * expires_s)}`,
+      removeButton(page, "close", `the token ${token} of ${name}`, { remove_token: [name, token] }),
+    ),
+  );
+  const setButton = button(user.has_password ? "Change" : "Set", () => setPassword(page, name), "quiet");
+  return [
+    h("strong", null, name),
+    isRoot
+      ? h("span", { class: "muted" }, "May do everything")
+      : tags(roles, otherRoles.length > 0 && addButton(page, `Give ${name} a role`, () => giveRole(page, name, otherRoles))),
+    h("div", { class: "row" }, user.has_password ? "Yes" : "None", isAdmin(page) && setButton),
+    tags(tokens, addButton(page, `New token for ${name}`, () => addToken(page, name))),
+    h("div", { class: "row end" }, !isRoot && removeButton(page, "trash", `the user ${name}`, { remove_user: name })),
+  ];
+}
+
+/** @param {Page} page @param {string} role @param {Listing} listing */
+function roleCells(page, role, { roles, key_grants }) {
+  const permissions = (roles[role] ?? []).map((permission) => {
+    const text = `${permission.kind} on ${permission.service} ${visible(permission.prefix)}`.trim();
+    return tag(text, removeButton(page, "close", `${text} from ${role}`, { revoke: [role, [permission]] }));
+  });
+  const ranges = new Map(Object.entries(key_grants)).get(role) ?? [];
+  return [
+    h("strong", null, role),
+    tags(permissions, ranges.map(rangeTag), addButton(page, `Grant ${role} a permission`, () => grant(page, role))),
+    h("div", { class: "row end" }, removeButton(page, "trash", `the role ${role}`, { remove_role: role })),
+  ];
+}
+
+/** A right that was granted through the etcd API, and can be revoked only there. @param {KeyGrant} grant */
+function rangeTag({ range, reads, writes }) {
+  const [start, end] = [range.key, range.range_end].map((bytes) => visible(toDatum(Uint8Array.from(bytes))));
+  const kinds = [reads && "read", writes && "write"].filter(Boolean).join(", ");
+  // In etcd, an end of one zero byte stands for all later keys.
+  const keys = end === "" ? start : end === "\\x00" ? `from ${start} on` : `from ${start} to ${end}`;
+  return tag(`${kinds} on kv ${keys} (etcd)`);
+}
+
+/** @param {string} name @param {Record<string, string | number | boolean>} attributes */
+function input(name, attributes = {}) {
+  return h("input", { name, required: true, autocomplete: "off", autocapitalize: "off", ...attributes });
+}
+
+/** @param {string} name @param {string[]} options */
+function select(name, options) {
+  return h("select", { name }, options.map((value) => h("option", { value }, value || "None")));
+}
+
+/** @param {boolean} required */
+const passwordInput = (required) => input("password", { type: "password", autocomplete: "new-password", required });
+
+/**
+ * Has the node hash the typed password. Null if none was typed.
+ * @param {Page} page
+ * @param {FormData} data
+ */
+async function hashPassword(page, data) {
+  const password = data.get("password");
+  return password ? page.json("/auth/secret", { json: { password } }) : null;
+}
+
+/** @param {Page} page @param {string[]} roles */
+function addUser(page, roles) {
+  const submit = async (/** @type {FormData} */ data) => {
+    const user = data.get("user");
+    const key = [...crypto.getRandomValues(new Uint8Array(32))];
+    const password = await hashPassword(page, data);
+    await change(page, { add_user: { user, roles: data.getAll("role").filter(Boolean), password, key } }, `Added ${user}`);
+  };
+  const fields = [
+    field("Name", input("user")),
+    field("Role", select("role", ["", ...roles])),
+    field("Password", passwordInput(false), "Without one, the user needs a token or a certificate."),
+  ];
+  return reloadAfter(page, dialog({ title: "New user", action: "Create", submit }, fields));
+}
+
+/** @param {Page} page @param {string} user */
+function setPassword(page, user) {
+  const submit = async (/** @type {FormData} */ data) =>
+    change(page, { set_password: [user, await hashPassword(page, data)] }, `Set the password of ${user}`);
+  const password = field("Password", passwordInput(true), "Logins with the old password end.");
+  return reloadAfter(page, dialog({ title: `Set the password of ${user}`, action: "Set", submit }, password));
+}
+
+/** @param {Page} page @param {string} user @param {string[]} roles */
+function giveRole(page, user, roles) {
+  const submit = (/** @type {FormData} */ data) =>
+    change(page, { grant_role: [user, data.get("role")] }, `${user} has the role ${data.get("role")}`);
+  const role = field("Role", select("role", roles));
+  return reloadAfter(page, dialog({ title: `Give ${user} a role`, action: "Give", submit }, role));
+}
+
+/** @param {Page} page @param {string} user */
+async function addToken(page, user) {
+  let token = "";
+  const submit = async (/** @type {FormData} */ data) => {
+    /** @type {{token: string, digest: number[]}} */
+    const secret = await page.json("/auth/secret", { json: "token" });
+    const days = Number(data.get("days"));
+    const expires_s = days > 0 ? Math.floor(Date.now() / 1000) + days * DAY_S : null;
+    await change(page, { add_token: { user, name: data.get("name"), digest: secret.digest, expires_s } }, "Token created");
+    token = secret.token;
+  };
+  const days = input("days", { type: "number", min: 1, max: 36_500, required: false });
+  const fields = [field("Name", input("name")), field("Days of validity", days, "Empty means until it is removed.")];
+  if (!(await dialog({ title: `New token for ${user}`, action: "Create", submit }, fields))) return;
+
+  const warning = h("p", null, "Copy it now. It cannot be shown again.");
+  await dialog({ title: `The token of ${user}`, action: "Done" }, warning, output("Token", token));
+  if (!page.signal.aborted) page.reload();
+}
+
+/** @param {Page} page @param {string | null} role null for a new one, which its first permission creates */
+function grant(page, role) {
+  const submit = (/** @type {FormData} */ data) => {
+    const [name, service] = [role ?? data.get("role"), String(data.get("service"))];
+    let prefix = String(data.get("prefix"));
+    // As in `synod roles grant`, `/data` must not cover `/database`.
+    if (service === "fs" && prefix) prefix = `/${prefix}/`.replace(/\/+/g, "/").replace(/^\/$/, "");
+    const permissions = String(data.get("kinds")).split(", ").map((kind) => ({ kind, service, prefix }));
+    return change(page, { grant: [name, permissions] }, `Granted to ${name}`);
+  };
+  const fields = [
+    role === null && field("Name", input("role")),
+    field("Permission", select("kinds", KINDS)),
+    field("Service", input("service"), "Such as kv, fs, tasks or cluster; * for all."),
+    field("Prefix", input("prefix", { class: "mono", required: false }), "Empty means the whole service."),
+  ];
+  const title = role === null ? "New role" : `Grant ${role} a permission`;
+  return reloadAfter(page, dialog({ title, action: "Grant", submit }, fields));
+}
