@@ -21,7 +21,7 @@ const KEYS = {
     2,
   ),
   "flags/new-checkout": "on",
-  "locks/nightly-report": "worker-7",
+  "config/log-level": "info",
 };
 const ROWS = { "carts/1041": "milk, eggs", "carts/1042": "tea", "sessions/9f2c": '{"user":1041}' };
 const FILES = {
@@ -35,7 +35,9 @@ const SERVER = 'echo "listening on $PORT"; n=0; while :; do n=$((n+1)); echo "GE
 
 const VIEWS = {
   overview: "",
-  keys: "kv",
+  node: "node?id=1",
+  keys: "kv?prefix=config/",
+  leases: "kv?view=leases",
   key: "kv?key=config/web",
   store: "store",
   row: "store?key=carts/1041",
@@ -51,6 +53,7 @@ const VIEWS = {
 
 async function seed(cluster) {
   for (const [key, value] of Object.entries(KEYS)) await cluster.run("kv", "put", key, value);
+  await cluster.run("kv", "put", "config/maintenance", "until 18:00", "--ttl", "1h");
   for (const [key, value] of Object.entries(ROWS)) await cluster.run("store", "put", key, value);
   for (const [path, contents] of Object.entries(FILES)) await cluster.feed(contents, "fs", "put", "-", path);
   await cluster.run(
@@ -114,7 +117,8 @@ try {
   await shoot(page, VIEWS.overview, join(dir, "console-overview.png"), false);
   isOver = true;
   await loading;
-  await page.setViewportSize({ width: 1100, height: 520 });
+  await page.setViewportSize({ width: 1100, height: 600 });
+  await shoot(page, VIEWS.keys, join(dir, "console-keys.png"), false);
   await shoot(page, VIEWS.files, join(dir, "console-files.png"), false);
   await page.emulateMedia({ colorScheme: "dark" });
   await page.setViewportSize({ width: 1100, height: 640 });

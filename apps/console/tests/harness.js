@@ -3,13 +3,15 @@
 // SYNOD_PROGRAM names the binary, and CHROMIUM the browser. With CONSOLE_FROM_SOURCE=1 the browser
 // gets scripts and styles from the working tree, so that a change needs no build.
 
+import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import axe from "axe-core";
 import { chromium } from "playwright-core";
 
 export const ROOT = resolve(import.meta.dirname, "../../..");
@@ -94,15 +96,20 @@ export async function newPage(browser, options = {}) {
   context.setDefaultTimeout(TIMEOUT_MS);
   if (process.env.CONSOLE_FROM_SOURCE) {
     await context.route(/\/console\/.*\.(js|css)$/, (route) => {
-      const name = new URL(route.request().url()).pathname.slice("/console/".length);
-      const service = /^pages\/(\w+)\.js$/.exec(name)?.[1];
+      const name = new URL(route.request().url()).pathname.split("/console/")[1];
+      // A page is `pages/SERVICE.js`, and its further modules are `pages/SERVICE-PART.js`.
+      const [, service, part] = /^pages\/(\w+)(-.+)?\.js$/.exec(name) ?? [];
+      const file = part ? `${service}${part}.js` : "page.js";
       const paths = [
         `apps/console/web/${name}`,
-        `services/${service}/server/src/page.js`,
-        `apps/host/src/${service}/page.js`,
+        `services/${service}/server/src/${file}`,
+        `apps/host/src/${service}/${file}`,
       ];
       const path = paths.map((path) => join(ROOT, path)).find(existsSync);
-      return path ? route.fulfill({ path }) : route.continue();
+      if (!path) return route.continue();
+      // The node makes the same replacement in `src/files.rs`.
+      const body = readFileSync(path, "utf8").replaceAll("/console/kit.js", "../kit.js");
+      return route.fulfill({ body, contentType: name.endsWith(".css") ? "text/css" : "text/javascript" });
     });
   }
   return context.newPage();
@@ -128,4 +135,17 @@ export async function press(page, name) {
 export async function chooseFile(page, button, name, buffer) {
   const [chooser] = await Promise.all([page.waitForEvent("filechooser"), press(page, button)]);
   await chooser.setFiles({ name, mimeType: "application/octet-stream", buffer });
+}
+
+/** Fails if axe-core finds anything in what the page shows now, in either theme. */
+export async function checkAccessibility(page) {
+  if (!(await page.evaluate(() => "axe" in globalThis))) await page.evaluate(axe.source);
+  for (const colorScheme of ["dark", "light"]) {
+    await page.emulateMedia({ colorScheme });
+    // Only the colours differ between the themes.
+    const options = { resultTypes: ["violations"], ...(colorScheme === "dark" && { runOnly: ["color-contrast"] }) };
+    const { violations } = await page.evaluate((options) => globalThis.axe.run(options), options);
+    const found = violations.map(({ id, nodes }) => `${id} at ${nodes[0].html}: ${nodes[0].failureSummary}`);
+    assert.deepEqual(found, [], `${page.url()}, ${colorScheme}`);
+  }
 }

@@ -1,8 +1,8 @@
-// A killed node turns red. The overview outlives the majority, and then its own node.
+// A killed node turns red, and is one finding. The overview outlives the majority, and then its own node.
 // The pages of services show what is left, and a dash for what is unknown.
 
 import assert from "node:assert/strict";
-import { until } from "../harness.js";
+import { checkAccessibility, until } from "../harness.js";
 
 /** Requests fail without a status once the serving node is dead. */
 export const expected = [0, 503];
@@ -21,8 +21,13 @@ export default async function ({ page, cluster }) {
   const colour = await down(1).evaluate((badge) => getComputedStyle(badge).color);
   const [red, green, blue] = colour.match(/\d+/g).map(Number);
   assert(red > 2 * green && red > 2 * blue, colour);
-  await page.getByText("Node 1 does not answer at").waitFor();
+  const finding = page.locator(".finding", { hasText: "Node 1 does not answer at" });
+  await finding.getByRole("listitem").getByText("fs", { exact: true }).first().waitFor();
   await page.getByText("Degraded").waitFor();
+  await checkAccessibility(page);
+  await page.getByRole("link", { name: "Node 1" }).click();
+  await page.getByRole("row", { name: "Node 2 Not connected" }).waitFor();
+  await checkAccessibility(page);
 
   await open("tasks");
   await page.getByRole("row", { name: "stranded" }).getByText("0 of 1").waitFor();
@@ -36,10 +41,12 @@ export default async function ({ page, cluster }) {
   kill(2);
   await open("cache");
   await until("the keys are unknown", async () => /Keys\s+–/i.test(await page.locator(".stats").innerText()));
+  await open("fs");
+  await page.getByText("The service fs has no leader.").waitFor();
   await page.getByRole("link", { name: "Overview" }).click();
   await page.reload();
   await down(2).waitFor();
-  await page.getByText("Unavailable").waitFor();
+  await page.getByText("Unavailable", { exact: true }).waitFor();
 
   kill(3);
   await page.getByRole("alert").getByText("Node 3 does not answer.").waitFor();

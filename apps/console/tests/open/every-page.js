@@ -1,7 +1,8 @@
 // Every page opens at two widths without scrolling sideways, and shows markup in names as text.
+// axe-core finds nothing.
 
 import assert from "node:assert/strict";
-import { DESKTOP, PHONE } from "../harness.js";
+import { DESKTOP, PHONE, checkAccessibility } from "../harness.js";
 
 const MARKUP = "<img src=x onerror=alert(1)><b>bold";
 const NAME = `${MARKUP}${"-long".repeat(30)}`;
@@ -17,7 +18,7 @@ export default async function ({ page, cluster }) {
   await page.getByRole("group", { name: "Checks that passed" }).getByText("clocks").waitFor();
   const links = await page.getByRole("navigation").getByRole("link").all();
   const titles = await Promise.all(links.map((link) => link.innerText()));
-  for (const title of ["Overview", "Keys", "Store", "Files", "Tasks", "Queue", "Jobs"])
+  for (const title of ["Overview", "Keys", "Store", "Files", "Tasks", "Queue", "Jobs", "Users"])
     assert(titles.includes(title), title);
 
   const check = async (what) => {
@@ -27,6 +28,7 @@ export default async function ({ page, cluster }) {
     });
     assert.deepEqual(overflowing, [], `${what} is too wide`);
     assert.equal(await page.locator("main :is(img, b, .empty[role=alert])").count(), 0, what);
+    if (page.viewportSize().width === DESKTOP.width) await checkAccessibility(page);
   };
   for (const size of [DESKTOP, PHONE]) {
     await page.setViewportSize(size);
@@ -40,6 +42,9 @@ export default async function ({ page, cluster }) {
       await page.locator("textarea, .output").getByText(MARKUP).waitFor();
       await check(`an item of ${title} at ${size.width}`);
     }
+    await page.goto(`${cluster.url}/#/node?id=2`);
+    await page.getByRole("row", { name: "cache plain" }).waitFor();
+    await check(`a node at ${size.width}`);
   }
 
   for (const [path, title] of [

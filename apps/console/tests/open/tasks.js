@@ -26,9 +26,12 @@ export default async function ({ page, cluster }) {
   await page.getByRole("group", { name: "Standard error" }).getByText("second").waitFor();
 
   await page.goBack();
+  await press(page, "Restart");
+  await press(page, "Restart");
+  await page.getByText("Restarting talker").waitFor();
   await press(page, "Stop");
   await press(page, "Stop");
-  await page.getByText("Killed", { exact: true }).waitFor();
+  await page.getByText("Killed", { exact: true }).first().waitFor();
 
   // The second version never passes its health check, so its update stays in progress.
   const apply = (lines, ...flags) =>

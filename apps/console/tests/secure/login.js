@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { chooseFile, press, until } from "../harness.js";
+import { checkAccessibility, chooseFile, press, until } from "../harness.js";
 
 export const expected = [401, 403];
 
@@ -22,14 +22,13 @@ export default async function ({ page, cluster }) {
   await page.goto(`${cluster.url}/#/kv`);
   await logIn("wrong");
   await page.getByText("Wrong user or password").waitFor();
+  await checkAccessibility(page);
   assert.equal(await status("/kv/shop/colour"), 401);
   await logIn("correct horse");
-  await page.getByRole("link", { name: "shop/colour" }).click();
-  await page.getByRole("textbox", { name: "Value" }).fill("red");
-  await press(page, "Save");
-  await page.getByText("ann lacks write on kv").waitFor();
-  assert.equal(await cluster.run("kv", "get", "shop/colour"), "green\n");
-  for (const address of ["kv?prefix=", "kv?key=vault/secret", "fs", "store", "tasks", "queue"]) {
+  await page.getByRole("link", { name: "colour" }).click();
+  assert.equal(await page.getByRole("textbox", { name: "Value" }).isEditable(), false);
+  assert.equal(await page.getByRole("button", { name: /Save|Delete|Replace/ }).count(), 0);
+  for (const address of ["kv?prefix=", "kv?key=vault/secret", "fs", "store", "tasks", "queue", "auth"]) {
     await page.goto(`${cluster.url}/#/${address}`);
     await page.getByText(new RegExp(`ann lacks read on (all of )?${address.split("?")[0]}`)).waitFor();
   }

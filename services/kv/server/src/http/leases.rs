@@ -105,7 +105,7 @@ fn describe(
 /// The locks that the caller may read. The store knows no locks: `synod kv lock` and the clients
 /// of etcd mark a contender by the key `NAME/LEASE`, which is attached to that lease.
 fn locks(store: &Store, caller: &Caller) -> Result<Value, Error> {
-    let mut prefixes = BTreeSet::new();
+    let mut prefixes = BTreeSet::<Bytes>::new();
     for lease in read_ids(store)? {
         let suffix = format!("/{lease:x}");
         let keys = read_lease(store, lease)?.keys.into_iter();
