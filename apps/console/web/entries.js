@@ -143,7 +143,11 @@ export function valueInput(text, rows = 6, readonly = false) {
     const area = /** @type {HTMLTextAreaElement} */ (event.currentTarget);
     area.nextElementSibling?.replaceChildren(jsonVerdict(area.value));
   };
-  const area = h("textarea", { name: "value", rows, readonly, spellcheck: "false", "aria-label": "Value", oninput }, text);
+  const area = h(
+    "textarea",
+    { name: "value", rows, readonly, spellcheck: "false", "aria-label": "Value", oninput },
+    text,
+  );
   return h("div", { class: "field" }, area, h("small", null, jsonVerdict(text)));
 }
 

@@ -84,7 +84,10 @@ function body(monitor, member, ports) {
         "Machine",
         facts([
           ["Disk", diskMeter(metrics, status.disk === "low")],
-          ["Memory of the process", memoryMeter(metrics?.synod_memory_resident_bytes, metrics?.synod_memory_limit_bytes)],
+          [
+            "Memory of the process",
+            memoryMeter(metrics?.synod_memory_resident_bytes, metrics?.synod_memory_limit_bytes),
+          ],
           ["Replicated state", memoryMeter(metrics?.synod_memory_state_bytes, metrics?.synod_memory_quota_bytes)],
         ]),
       ),
@@ -104,7 +107,10 @@ function serviceTable(monitor, status, metrics) {
     const diskBytes = metrics?.[`synod_service_disk_bytes{service="${name}"}`];
     return [
       name,
-      stack(service.ready ? badge("Ready", "good") : badge("Not ready", "warn"), service.reason && sentence(service.reason)),
+      stack(
+        service.ready ? badge("Ready", "good") : badge("Not ready", "warn"),
+        service.reason && sentence(service.reason),
+      ),
       service.role,
       lagText(monitor.lag(status, [name])),
       service.term,

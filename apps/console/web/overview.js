@@ -147,4 +147,3 @@ function charts({ samples }, session, pointing) {
     ),
   );
 }
-

@@ -77,6 +77,9 @@ export default async function ({ page, cluster }) {
     ["Previous", 150],
   ]) {
     await page.getByRole("link", { name: link }).click();
-    await page.locator("tbody tr:first-child").getByRole("link", { name: String(first) }).waitFor();
+    await page
+      .locator("tbody tr:first-child")
+      .getByRole("link", { name: String(first) })
+      .waitFor();
   }
 }

@@ -31,7 +31,10 @@ export default async function (page) {
       isAdmin(page) && button([icon("plus"), "New role"], () => grant(page, null)),
       isAdmin(page) && button([icon("plus"), "New user"], () => addUser(page, roles), "primary"),
     ),
-    card(null, table(["User", "Roles", { title: "Password", wide: true }, { title: "Tokens", wide: true }, ""], userRows)),
+    card(
+      null,
+      table(["User", "Roles", { title: "Password", wide: true }, { title: "Tokens", wide: true }, ""], userRows),
+    ),
     card("Roles", table(["Role", "Permissions", ""], roleRows, noRoles)),
     hint("synod users list"),
   );
@@ -99,9 +102,15 @@ function userCells(page, name, user, allRoles) {
     h("strong", null, name),
     isRoot
       ? h("span", { class: "muted" }, "May do everything")
-      : tags(roles, otherRoles.length > 0 && addButton(page, `Give ${name} a role`, () => giveRole(page, name, otherRoles))),
+      : tags(
+          roles,
+          otherRoles.length > 0 && addButton(page, `Give ${name} a role`, () => giveRole(page, name, otherRoles)),
+        ),
     h("div", { class: "row" }, user.has_password ? "Yes" : "None", isAdmin(page) && setButton),
-    tags(tokens, addButton(page, `New token for ${name}`, () => addToken(page, name))),
+    tags(
+      tokens,
+      addButton(page, `New token for ${name}`, () => addToken(page, name)),
+    ),
     h("div", { class: "row end" }, !isRoot && removeButton(page, "trash", `the user ${name}`, { remove_user: name })),
   ];
 }
@@ -115,7 +124,11 @@ function roleCells(page, role, { roles, key_grants }) {
   const ranges = new Map(Object.entries(key_grants)).get(role) ?? [];
   return [
     h("strong", null, role),
-    tags(permissions, ranges.map(rangeTag), addButton(page, `Grant ${role} a permission`, () => grant(page, role))),
+    tags(
+      permissions,
+      ranges.map(rangeTag),
+      addButton(page, `Grant ${role} a permission`, () => grant(page, role)),
+    ),
     h("div", { class: "row end" }, removeButton(page, "trash", `the role ${role}`, { remove_role: role })),
   ];
 }
@@ -136,7 +149,11 @@ function input(name, attributes = {}) {
 
 /** @param {string} name @param {string[]} options */
 function select(name, options) {
-  return h("select", { name }, options.map((value) => h("option", { value }, value || "None")));
+  return h(
+    "select",
+    { name },
+    options.map((value) => h("option", { value }, value || "None")),
+  );
 }
 
 /** @param {boolean} required */
@@ -158,7 +175,11 @@ function addUser(page, roles) {
     const user = data.get("user");
     const key = [...crypto.getRandomValues(new Uint8Array(32))];
     const password = await hashPassword(page, data);
-    await change(page, { add_user: { user, roles: data.getAll("role").filter(Boolean), password, key } }, `Added ${user}`);
+    await change(
+      page,
+      { add_user: { user, roles: data.getAll("role").filter(Boolean), password, key } },
+      `Added ${user}`,
+    );
   };
   const fields = [
     field("Name", input("user")),
@@ -192,7 +213,11 @@ async function addToken(page, user) {
     const secret = await page.json("/auth/secret", { json: "token" });
     const days = Number(data.get("days"));
     const expires_s = days > 0 ? Math.floor(Date.now() / 1000) + days * DAY_S : null;
-    await change(page, { add_token: { user, name: data.get("name"), digest: secret.digest, expires_s } }, "Token created");
+    await change(
+      page,
+      { add_token: { user, name: data.get("name"), digest: secret.digest, expires_s } },
+      "Token created",
+    );
     token = secret.token;
   };
   const days = input("days", { type: "number", min: 1, max: 36_500, required: false });
@@ -211,7 +236,9 @@ function grant(page, role) {
     let prefix = String(data.get("prefix"));
     // As in `synod roles grant`, `/data` must not cover `/database`.
     if (service === "fs" && prefix) prefix = `/${prefix}/`.replace(/\/+/g, "/").replace(/^\/$/, "");
-    const permissions = String(data.get("kinds")).split(", ").map((kind) => ({ kind, service, prefix }));
+    const permissions = String(data.get("kinds"))
+      .split(", ")
+      .map((kind) => ({ kind, service, prefix }));
     return change(page, { grant: [name, permissions] }, `Granted to ${name}`);
   };
   const fields = [

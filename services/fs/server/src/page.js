@@ -218,7 +218,7 @@ function parseRecords(bytes, isCut) {
     if (end > bytes.length) return isCut ? records : [];
     records.push(bytes.subarray(start, end));
     // Zeros fill the end of a chunk.
-    for (offset = end; bytes[offset] === 0; ) offset++;
+    for (offset = end; bytes[offset] === 0;) offset++;
   }
   return offset === bytes.length ? records : [];
 }
@@ -275,11 +275,7 @@ async function showFolder(page, path, status) {
     );
   const draw = () =>
     page.show(
-      header(
-        trail(page, path),
-        ...viewLinks(page, path),
-        mayChange(page, path) && folderActions(page, path),
-      ),
+      header(trail(page, path), ...viewLinks(page, path), mayChange(page, path) && folderActions(page, path)),
       isPaged && search(),
       uploads.size > 0 && card("Uploading", [...uploads].map(progress)),
       card(

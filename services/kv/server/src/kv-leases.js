@@ -85,7 +85,8 @@ export function showLease(page, id) {
   return page.poll(REFRESH_MS, async () => {
     const response = await page.request(path, { allow: [404] });
     const title = crumbs([["Keys", page.link()], ["Leases and locks", page.link({ view: "leases" })], [id]]);
-    if (!response.ok) return page.show(header(title), card(null, empty("No such lease", "It has expired, or was revoked.")));
+    if (!response.ok)
+      return page.show(header(title), card(null, empty("No such lease", "It has expired, or was revoked.")));
 
     /** @type {Lease} */
     const lease = await response.json();
@@ -94,7 +95,13 @@ export function showLease(page, id) {
     const rows = keys.map((key) => [keyLink(page, key)]);
     page.show(
       header(title, mayRevoke && button("Revoke", confirm, "danger")),
-      card(null, facts([["Time left", timeLeft(lease)], ["Keys", lease.key_count ?? "–"]])),
+      card(
+        null,
+        facts([
+          ["Time left", timeLeft(lease)],
+          ["Keys", lease.key_count ?? "–"],
+        ]),
+      ),
       card(null, table(["Key"], rows, empty(lease.keys ? "No keys" : HIDDEN_KEYS)), rest(lease.key_count ?? 0, keys)),
       hint(`synod kv lease show ${lease.lease}`),
     );

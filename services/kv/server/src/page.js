@@ -47,7 +47,9 @@ function prefixParams(prefix) {
 
 /** @param {Page} page */
 function prefixOf({ params, readable }) {
-  return keyOf(new URLSearchParams({ hex: params.get("prefix_hex") ?? "" })) ?? params.get("prefix") ?? readable[0] ?? "";
+  return (
+    keyOf(new URLSearchParams({ hex: params.get("prefix_hex") ?? "" })) ?? params.get("prefix") ?? readable[0] ?? ""
+  );
 }
 
 /**
@@ -115,7 +117,10 @@ async function showList(page, prefix) {
     ];
     const none =
       prefix || text || cursor
-        ? empty("No matching keys", text ? `No key here contains “${visible(text)}”.` : "A folder exists only while it has keys.")
+        ? empty(
+            "No matching keys",
+            text ? `No key here contains “${visible(text)}”.` : "A folder exists only while it has keys.",
+          )
         : empty("No keys yet", "Create one here, or in a terminal:", "synod kv put greeting hello");
     const counts = [folders.length > 0 && plural(folders.length, "folder"), plural(entries.length, "key")];
     const summary = counts.filter(Boolean).join(" and ") + (cursor || next ? " on this page" : "");
@@ -137,7 +142,10 @@ function search(page, prefix, text) {
   const attributes = { type: "search", name: "contains", class: "grow", value: text ?? "", placeholder: label };
   const plain = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
   return form(
-    { class: "row", submit: (data) => page.go({ ...prefixParams(prefix), contains: String(data.get("contains")) || null }) },
+    {
+      class: "row",
+      submit: (data) => page.go({ ...prefixParams(prefix), contains: String(data.get("contains")) || null }),
+    },
     h("input", { ...attributes, ...plain, "aria-label": label }),
     submitButton("Search", ""),
   );
@@ -159,7 +167,12 @@ function folderCells(page, folder, parent) {
 /** @param {Page} page @param {Entry} entry @param {Datum} parent */
 function keyCells(page, { key, value, mod_revision, lease }, parent) {
   return [
-    h("a", { class: "with-icon mono", href: page.link(keyParams(key)) }, icon("kv"), nameIn(key, parent) || "(no name)"),
+    h(
+      "a",
+      { class: "with-icon mono", href: page.link(keyParams(key)) },
+      icon("kv"),
+      nameIn(key, parent) || "(no name)",
+    ),
     valueCell(value),
     sizeCell(value),
     mod_revision,
@@ -177,7 +190,13 @@ async function deleteFolder(page, folder) {
     const { deleted } = await page.json(path, { method: "DELETE" });
     toast(`Deleted ${plural(deleted, "key")}`);
   };
-  const text = h("p", null, "Every key that starts with ", h("code", null, visible(folder)), " is deleted. There is no trash.");
+  const text = h(
+    "p",
+    null,
+    "Every key that starts with ",
+    h("code", null, visible(folder)),
+    " is deleted. There is no trash.",
+  );
   const isDeleted = await confirmDanger(`Delete this folder with its ${plural(count, "key")}?`, "Delete", submit, text);
   if (isDeleted && !page.signal.aborted) page.reload();
 }
@@ -200,7 +219,11 @@ function create(page, prefix) {
     autocomplete: "off",
     autocapitalize: "off",
   });
-  return dialog({ title: "New key", action: "Create", submit }, field("Key", name, "A slash in the key makes a folder."), field("Value", valueInput("")));
+  return dialog(
+    { title: "New key", action: "Create", submit },
+    field("Key", name, "A slash in the key makes a folder."),
+    field("Value", valueInput("")),
+  );
 }
 
 /** @param {Page} page @param {Datum} key */
@@ -261,7 +284,15 @@ async function showKey(page, key) {
         ]),
         lease && h("p", { class: "muted" }, "This key is deleted when its lease ends, also after you save it."),
       ),
-      card("Value", valueEditor({ name: visible(key), version: `${version} ${encodeKey(key)}`, bytes, save: mayWrite ? save : null })),
+      card(
+        "Value",
+        valueEditor({
+          name: visible(key),
+          version: `${version} ${encodeKey(key)}`,
+          bytes,
+          save: mayWrite ? save : null,
+        }),
+      ),
       key === visible(key) && hint(`synod kv get ${shellQuote(key)}`),
     );
   draw();

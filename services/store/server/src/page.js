@@ -221,7 +221,12 @@ async function showRow(page, keyspace, key) {
   const editors = values.map((bytes, index) =>
     card(
       [values.length > 1 ? `Sibling ${index + 1}` : "Value", h("small", null, about(bytes, ttlMs[index]))],
-      valueEditor({ name: visible(key), version: replacing, bytes, save: mayWrite ? (body) => save(body, index) : null }),
+      valueEditor({
+        name: visible(key),
+        version: replacing,
+        bytes,
+        save: mayWrite ? (body) => save(body, index) : null,
+      }),
     ),
   );
   page.show(

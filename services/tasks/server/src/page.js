@@ -177,10 +177,7 @@ async function showAll(page) {
   const current = tasks.filter((task) => !isOfApp(task) || !task.has_ended || task.is_latest);
   const liveFirst = apps.toSorted((a, b) => Number(a.is_over) - Number(b.is_over));
   page.show(
-    header(
-      "Tasks",
-      page.may("write") && button([icon("plus"), "Run an app"], () => runApp(page), "primary"),
-    ),
+    header("Tasks", page.may("write") && button([icon("plus"), "Run an app"], () => runApp(page), "primary")),
     stats([
       [
         "Live tasks",
@@ -245,7 +242,14 @@ function agentCard(page, agents) {
     agent.state === "connected" ? agent.tasks : "–",
     h("div", { class: "row end" }, drainButton(page, agent)),
   ];
-  const columns = ["Agent", "State", wide("CPUs reserved"), wide("Memory reserved"), { ...wide("Tasks"), numeric: true }, ""];
+  const columns = [
+    "Agent",
+    "State",
+    wide("CPUs reserved"),
+    wide("Memory reserved"),
+    { ...wide("Tasks"), numeric: true },
+    "",
+  ];
   const sorted = agents.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
   return card("Agents", shortTable(columns, sorted, cells, empty("No agent has registered")));
 }

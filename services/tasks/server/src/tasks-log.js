@@ -37,7 +37,9 @@ export class Log {
 
   /** @param {Page} page @param {Task} task @param {string} offset negative to count from the end */
   async #read(page, { agent, container }, offset) {
-    const response = await page.request(`/tasks/log?${new URLSearchParams({ agent, container, file: this.file, offset })}`);
+    const response = await page.request(
+      `/tasks/log?${new URLSearchParams({ agent, container, file: this.file, offset })}`,
+    );
     return { bytes: await response.arrayBuffer(), next: response.headers.get("synod-next-offset") ?? offset };
   }
 
@@ -46,7 +48,7 @@ export class Log {
     // The end is fixed first, because a task may write faster than its log can be read.
     const end = Number((await this.#read(page, task, "-1")).next);
     const pieces = [];
-    for (let offset = 0; offset < end; ) {
+    for (let offset = 0; offset < end;) {
       const { bytes, next } = await this.#read(page, task, String(offset));
       if (Number(next) <= offset) break;
       pieces.push(bytes);
@@ -80,7 +82,12 @@ export class Log {
         ? output(this.title, text, "follow")
         : !this.problem && h("p", { class: "muted" }, isLive ? "Nothing yet." : "Nothing."),
       this.problem && notice("warn", this.problem),
-      this.text !== "" && h("div", { class: "row" }, button([icon("download"), "Download"], () => this.#download(page, task))),
+      this.text !== "" &&
+        h(
+          "div",
+          { class: "row" },
+          button([icon("download"), "Download"], () => this.#download(page, task)),
+        ),
     );
   }
 }
