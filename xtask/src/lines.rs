@@ -22,9 +22,9 @@ const PARTS: &[(&str, &[&str])] = &[
     ),
     ("ZAB", &["protocols/zab/"]),
     ("all elections, of which ZAB uses one", &["protocols/election/"]),
-    ("what all three are made of", &["core/log/"]),
+    ("code that the three logs share", &["core/log/"]),
     (
-        "the contract and the one face",
+        "engine and log interfaces",
         &["core/engine/", "core/quorum/", "core/consensus/", "core/codec/"],
     ),
 ];

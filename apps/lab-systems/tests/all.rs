@@ -61,8 +61,11 @@ fn every_system_names_its_paper_and_its_differences() {
 }
 
 #[test]
-fn the_manual_lists_every_exercise_and_its_scenario_plays() {
+fn the_manual_lists_every_system_and_exercise_and_its_scenario_plays() {
     let manual = include_str!("../../../docs/understand/lab-teaching.md");
+    for spec in all() {
+        assert!(manual.contains(&format!("`{}`: ", spec.name)), "{}", spec.name);
+    }
     for exercise in Lab::new(all()).exercises() {
         assert!(manual.contains(&format!("`{exercise}`")), "{exercise}");
     }

@@ -70,12 +70,25 @@ fn printed_by_the_command() -> String {
     String::from_utf8(ran.stdout).expect("tables are text")
 }
 
+/// The rows of a table that the page shows. The page summarises the others in words.
+fn excerpt(mut table: Table) -> Option<Table> {
+    match table.title {
+        "A new leader" => table.rows.retain(|row| row[0] == "3"),
+        // A partition that begins to stall a log appears on the page, and so fails the test.
+        "Partitions of datagrams" => table.rows.retain(|row| {
+            row[..2] == ["3", "leader deaf"] || row.iter().any(|cell| cell.contains("never"))
+        }),
+        _ => return None,
+    }
+    Some(table)
+}
+
 #[test]
 fn the_page_matches_the_simulator() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/understand/comparison.md");
     let page = std::fs::read_to_string(&path).expect("the page is there");
     let mut expected = page.clone();
-    for table in tables(SEEDS) {
+    for table in tables(SEEDS).into_iter().filter_map(excerpt) {
         let begin = format!("<!-- synod sim compare: {} -->\n", table.title);
         let at = expected.find(&begin).unwrap_or_else(|| panic!("no {begin:?} in the page"));
         let at = at + begin.len();
@@ -87,7 +100,7 @@ fn the_page_matches_the_simulator() {
     } else {
         assert!(
             page == expected,
-            "docs/understand/comparison.md tells something else; SYNOD_REWRITE=1 writes this:\n{expected}"
+            "docs/understand/comparison.md is out of date; SYNOD_REWRITE=1 writes this:\n{expected}"
         );
     }
 }
