@@ -1,11 +1,19 @@
 //! The README and the guides, tried as a reader would try them, so that no example in them rots.
 //!
-//! Every `sh` and `console` block is run, page by page, in one working directory. The output must
-//! match a `console` block except for numbers; `…` matches any lines other than errors. An HTML
-//! comment above a block skips it: `<!-- not run: needs root -->`. A block that calls programs
-//! outside [`CALLS`], or other hosts, must have such a comment and is never run. Its commands are
-//! still parsed, as are those in tables and prose, up to the first placeholder (`FILE`, `N`). Rust
-//! blocks are excerpts of compiled examples.
+//! Every `sh` and `console` block is run, page by page. The output must match a `console` block
+//! except for numbers; `…` matches any lines other than errors. A `python` block whose first line
+//! is a comment with a file name is saved under that name. Another one is run if it has an address
+//! on 127.0.0.1. Rust blocks are excerpts of compiled examples.
+//!
+//! A page that runs `synod up` without `--dir` has its own working directory, and its cluster is
+//! stopped afterwards. The other pages share one directory, and find a cluster with `kv` running.
+//! Default ports such as `127.0.0.1:7301` stand for those of the cluster that an earlier block has
+//! started. A block that needs a missing [client](clients) is reported as skipped.
+//!
+//! An HTML comment above a block skips it: `<!-- not run: needs root -->`. A block that calls
+//! programs outside [`CALLS`] and [`CLIENTS`], or other hosts, must have such a comment and is never
+//! run. Its commands are still parsed, as are those in tables and prose, up to the first placeholder
+//! (`FILE`, `N`).
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,22 +21,18 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use self::clients::{Addresses, CLIENTS};
 use crate::cluster::{Ran, run};
 
-/// Pages that run first and start their own cluster. The others run in order of name and find one
-/// running.
-const FIRST: [&str; 5] = [
-    "README.md",
-    "docs/use/fs.md",
-    "docs/use/s3.md",
-    "docs/use/tasks.md",
-    "docs/use/first-hour.md",
-];
+mod clients;
+
 const FOLDERS: [&str; 5] =
     ["docs", "docs/use", "docs/operate", "docs/understand", "docs/reference"];
 /// The programs that examples may call. None reaches beyond the test directory and its cluster.
-const CALLS: [&str; 11] =
-    ["synod", "awk", "cat", "echo", "grep", "kill", "printf", "rm", "set", "sleep", "true"];
+const CALLS: [&str; 14] = [
+    "synod", "awk", "cat", "echo", "grep", "jobs", "kill", "printf", "rm", "set", "sleep", "true",
+    "wait", "wc",
+];
 /// The source files of the Rust code on the pages.
 const SOURCES: &[&str] = &[
     "sdk/examples/tickets.rs",
@@ -67,10 +71,8 @@ fn pages() -> Vec<String> {
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
         names.map(|name| format!("{folder}/{name}")).collect::<Vec<_>>()
     };
-    let others: BTreeSet<_> = FOLDERS.into_iter().flat_map(of).collect();
-    let others =
-        others.into_iter().filter(|page| page.ends_with(".md") && !FIRST.contains(&&**page));
-    FIRST.map(str::to_owned).into_iter().chain(others).collect()
+    let pages: BTreeSet<_> = FOLDERS.into_iter().flat_map(of).chain(["README.md".into()]).collect();
+    pages.into_iter().filter(|page| page.ends_with(".md")).collect()
 }
 
 /// The text of a fenced code block or of an inline code span.
@@ -79,6 +81,56 @@ struct Example {
     language: String,
     text: String,
     excuse: Option<String>,
+}
+
+impl Example {
+    /// The name under which a reader saves this Python program.
+    fn file_name(&self) -> Option<&str> {
+        let name = self.text.lines().next()?.strip_prefix("# ")?;
+        let is_name = name.ends_with(".py") && !name.contains([' ', '/']);
+        (self.language == "python" && is_name).then_some(name)
+    }
+
+    fn is_run(&self) -> bool {
+        let is_runnable = match &*self.language {
+            "sh" | "console" => true,
+            "python" => self.file_name().is_some() || self.text.contains("127.0.0.1:"),
+            _ => false,
+        };
+        is_runnable && self.excuse.is_none()
+    }
+
+    fn starts_default_cluster(&self) -> bool {
+        let starts = |line: &str| {
+            line.trim_start_matches("$ ").starts_with("synod up") && !line.contains("--dir")
+        };
+        self.is_run() && self.text.lines().any(starts)
+    }
+
+    /// The commands of a `console` block, each with the output that is shown below it.
+    fn steps(&self) -> Vec<(String, String)> {
+        let text = format!("\n{}\n", self.text);
+        let steps = text.split("\n$ ").skip(1);
+        let steps = steps.map(|step| step.split_once('\n').unwrap_or((step, "")));
+        steps.map(|(command, shown)| (command.into(), shown.into())).collect()
+    }
+
+    /// The script of an `sh` or `console` block. A record separator follows each step's output.
+    fn script(&self) -> String {
+        if self.language != "console" {
+            return format!("set -e\n{}", self.text);
+        }
+        self.steps().iter().map(|(command, _)| format!("{command}\nprintf '\\036'\n")).collect()
+    }
+
+    /// The outside clients that this example calls.
+    fn clients(&self) -> Vec<&'static str> {
+        if self.language == "python" {
+            return vec!["python3"];
+        }
+        let programs = programs(&self.script());
+        CLIENTS.into_iter().filter(|client| programs.contains(*client)).collect()
+    }
 }
 
 fn examples(page: &str) -> Vec<Example> {
@@ -140,38 +192,64 @@ impl Terminal {
 
     /// Runs a script. Its background jobs are killed when it exits.
     pub(crate) fn bash(&self, script: &str) -> Ran {
-        let (dir, path) = (self.0.path(), std::env::var("PATH").unwrap());
+        run(&mut self.command(script))
+    }
+
+    fn command(&self, script: &str) -> Command {
+        let dir = self.0.path();
+        let inherited = std::env::var_os("PATH").unwrap();
+        let path = [dir.to_owned()].into_iter().chain(clients::directories());
+        let path = std::env::join_paths(path.chain(std::env::split_paths(&inherited))).unwrap();
+
         let script =
             format!("exec 2>&1; trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{script}");
         let mut command = Command::new("timeout");
         command.args(["120", "bash", "-c", &script]).current_dir(dir).stdin(Stdio::null());
-        command.env("PATH", format!("{}:{path}", dir.display())).env("XDG_RUNTIME_DIR", dir);
+        command.env("PATH", path).env("XDG_RUNTIME_DIR", dir);
         command.env("XDG_STATE_HOME", dir.join("state"));
-        run(command.env_remove("SYNOD_CLUSTER").env_remove("SYNOD_LOG"))
+        command.env_remove("SYNOD_CLUSTER").env_remove("SYNOD_LOG");
+        command
+    }
+
+    /// The first client that an example needs and this machine lacks.
+    fn missing_client(&self, example: &Example) -> Option<&'static str> {
+        let lacks = |probe: String| self.bash(&probe).code != Some(0);
+        if example.language == "python" {
+            return lacks(clients::probe_of_python(&example.text)).then_some("a Python module");
+        }
+        example.clients().into_iter().find(|client| lacks(clients::probe_of(client)))
     }
 
     /// Runs an example and describes its failure, if any.
     fn fault(&self, example: &Example) -> Option<String> {
-        let text = format!("\n{}", example.text);
-        let is_shown = example.language == "console";
-        let steps: Vec<_> =
-            text.split("\n$ ").skip(1).map(|step| step.split_once('\n').unwrap()).collect();
-        let script = match is_shown {
-            true => {
-                steps.iter().map(|(command, _)| format!("{command}\nprintf '\\036'\n")).collect()
+        let mut addresses = Addresses::of(self.0.path());
+        let script = if example.language == "python" {
+            let name = example.file_name().unwrap_or("example.py");
+            fs::write(self.0.path().join(name), addresses.translate(&example.text)).unwrap();
+            if example.file_name().is_some() {
+                return None;
             }
-            false => format!("set -e{text}"),
+            format!("python3 {name}")
+        } else {
+            addresses.translate(&example.script())
         };
         if let Some(word) = unknown_program(&script) {
             return Some(format!("{word:?} is nothing to call here: excuse the example"));
         }
-        let ran = self.bash(&script);
-        if !is_shown {
+
+        let ran = if example.clients().is_empty() {
+            self.bash(&script)
+        } else {
+            let script = format!("{}\n{script}", clients::PRELUDE);
+            run(self.command(&script).envs(addresses.environment()))
+        };
+        if example.language != "console" {
             let last = ran.out.lines().rev().take(5).collect::<Vec<_>>();
             let last = last.into_iter().rev().collect::<Vec<_>>().join("\n");
             return (ran.code != Some(0)).then(|| format!("exit code {:?}\n{last}", ran.code));
         }
-        let differs = |((command, shown), printed): (&(&str, &str), &str)| {
+
+        let differs = |((command, shown), printed): (&(String, String), &str)| {
             let (shown, printed_shapes) = (shapes(shown), shapes(printed));
             let is_surprise = |line: &String| line.starts_with("error:") && !shown.contains(line);
             let is_so = match shown.contains("…") {
@@ -181,26 +259,57 @@ impl Terminal {
             };
             (!is_so).then(|| format!("{command}\n{printed}"))
         };
-        steps.iter().zip(ran.out.split('\x1e')).find_map(differs)
+        example.steps().iter().zip(ran.out.split('\x1e')).find_map(differs)
+    }
+
+    /// Runs the examples of one page, and describes their failures.
+    fn faults(&self, page: &[Example]) -> Vec<String> {
+        let mut faults = Vec::new();
+        for example in page.iter().filter(|example| example.is_run()) {
+            let place = &example.place;
+            if let Some(client) = self.missing_client(example) {
+                synod_skip::skipped(&format!("{place} needs {client}"));
+                // On a page with its own cluster, each block builds on the earlier ones.
+                if page.iter().any(Example::starts_default_cluster) {
+                    break;
+                }
+                continue;
+            }
+            faults.extend(self.fault(example).map(|what| format!("{place}: {what}")));
+        }
+        faults
     }
 }
 
-/// A program in a script that is none of [`CALLS`], or the address of another host.
-fn unknown_program(script: &str) -> Option<&str> {
+/// The programs that a script calls.
+fn programs(script: &str) -> BTreeSet<String> {
     let mut is_text = false;
-    let commands = script.lines().filter(|line| {
+    let lines = script.lines().filter(|line| {
         let was_text = is_text;
         is_text = if is_text { *line != "END" } else { line.contains("<<'END'") };
         !was_text
     });
-    let commands = commands.map(|line| line.split(" #").next().unwrap_or_default());
-    let calls = commands.flat_map(|line| line.split(['|', ';', '&', '(']));
+    let lines: Vec<_> = lines.map(|line| line.split(" #").next().unwrap_or_default()).collect();
+    let mut code = lines.join("\n").replace("\\\n", " ");
+
+    // Separators within single quotes, as in URLs and JSON, start no command. Quotes that do not
+    // pair up stay, because they would hide the rest of the script.
+    if code.matches('\'').count() % 2 == 0 {
+        code = code.split('\'').step_by(2).collect();
+    }
     let is_program = |word: &&str| !word.contains('=') && !["until", "do", "done"].contains(word);
-    let mut calls = calls.filter_map(|call| call.split_whitespace().find(is_program));
+    let calls = code.split(['\n', '|', ';', '&', '(']);
+    calls.filter_map(|call| call.split_whitespace().find(is_program)).map(str::to_owned).collect()
+}
+
+/// A program in a script that is none of [`CALLS`] and [`CLIENTS`], or the address of another host.
+fn unknown_program(script: &str) -> Option<String> {
+    let is_known = |program: &str| CALLS.contains(&program) || CLIENTS.contains(&program);
     let is_host = |word: &&str| word.split('.').count() == 4 && !word.contains("127.0.0.1:");
     let mut hosts =
         script.split([' ', ',', '=', '\n', '"']).filter(|word| word.contains(':')).filter(is_host);
-    calls.find(|call| !CALLS.contains(call)).or_else(|| hosts.next())
+    let unknown = programs(script).into_iter().find(|program| !is_known(program));
+    unknown.or_else(|| hosts.next().map(str::to_owned))
 }
 
 /// Lines without what differs from run to run: their order, their numbers, the widths of columns. A number that
@@ -273,45 +382,41 @@ fn the_files_for_three_machines_make_a_cluster() {
 
 #[test]
 fn every_example_of_the_manual_works() {
-    let terminal = Terminal::new();
-    let (mut faults, mut read, mut excused) = (Vec::new(), BTreeSet::new(), Vec::new());
+    let shared = Terminal::new();
+    assert_eq!(shared.bash("synod up --detach").code, Some(0));
+    let (mut faults, mut all) = (Vec::new(), Vec::new());
+    for page in pages().iter().map(|page| examples(page)) {
+        if page.iter().any(Example::starts_default_cluster) {
+            let own = Terminal::new();
+            faults.extend(own.faults(&page));
+            assert_eq!(own.bash("synod down").code, Some(0));
+        } else {
+            faults.extend(shared.faults(&page));
+        }
+        all.extend(page);
+    }
+
     // Examples in the documentation of a crate are compiled, too.
     let bare = |line: &str| line.trim_start_matches("//!").trim().to_owned();
     let flat = |text: &str| text.lines().map(bare).collect::<Vec<_>>().join("\n");
-    let sources = Vec::from_iter(
-        SOURCES.iter().map(|it| flat(&fs::read_to_string(root().join(it)).unwrap())),
-    );
-    let all: Vec<_> = pages().iter().flat_map(|page| examples(page)).collect();
-    let others =
-        all.iter().position(|example| !FIRST.iter().any(|page| example.place.starts_with(page)));
-    for (place, example) in all.iter().enumerate() {
-        if Some(place) == others {
-            assert_eq!(terminal.bash("synod up --detach").code, Some(0));
+    let source = |path: &&str| flat(&fs::read_to_string(root().join(path)).unwrap());
+    let sources: Vec<_> = SOURCES.iter().map(source).collect();
+    let (mut read, mut excused) = (BTreeSet::new(), Vec::new());
+    for example in all.iter().filter(|example| !example.is_run()) {
+        let is_compiled = || sources.iter().any(|source| source.contains(&flat(&example.text)));
+        if let Some(why) = &example.excuse {
+            excused.push(format!("{}: {why}", example.place));
+        } else if example.language == "rust" && !is_compiled() {
+            faults.push(format!("{}: it is in none of {SOURCES:?}", example.place));
         }
-        let is_run = matches!(&*example.language, "sh" | "console");
-        let fault = match &example.excuse {
-            Some(why) => {
-                excused.push(format!("{}: {why}", example.place));
-                None
-            }
-            None if is_run => terminal.fault(example),
-            None if example.language == "rust" => {
-                let is_compiled =
-                    sources.iter().any(|source| source.contains(&flat(&example.text)));
-                (!is_compiled).then(|| format!("it is in none of {SOURCES:?}"))
-            }
-            None => None,
-        };
-        faults.extend(fault.map(|what| format!("{}: {what}", example.place)));
-        if example.excuse.is_some() || !is_run {
-            read.extend(commands(&example.text).map(|command| (command, &example.place)));
-        }
+        read.extend(commands(&example.text).map(|command| (command, &example.place)));
     }
     let ask = |(command, place): &(String, &String)| {
         format!("synod {command} --help >/dev/null || echo {place}: synod {command}\n")
     };
-    faults.push(terminal.bash(&read.iter().map(ask).collect::<String>()).out);
-    assert_eq!(terminal.bash("synod down").code, Some(0));
+    faults.push(shared.bash(&read.iter().map(ask).collect::<String>()).out);
+    assert_eq!(shared.bash("synod down").code, Some(0));
+
     let blocks = all.iter().filter(|example| example.language != "text").count();
     println!("{blocks} blocks, {} not run:\n{}", excused.len(), excused.join("\n"));
     synod_skip::skipped(&format!("{} of {blocks} blocks are parsed, not run", excused.len()));
