@@ -29,9 +29,9 @@ mod clients;
 const FOLDERS: [&str; 5] =
     ["docs", "docs/use", "docs/operate", "docs/understand", "docs/reference"];
 /// The programs that examples may call. None reaches beyond the test directory and its cluster.
-const CALLS: [&str; 14] = [
-    "synod", "awk", "cat", "echo", "grep", "jobs", "kill", "printf", "rm", "set", "sleep", "true",
-    "wait", "wc",
+const CALLS: [&str; 15] = [
+    "synod", "awk", "cat", "echo", "export", "grep", "jobs", "kill", "printf", "rm", "set",
+    "sleep", "true", "wait", "wc",
 ];
 /// The source files of the Rust code on the pages.
 const SOURCES: &[&str] = &[
