@@ -30,7 +30,7 @@ export class RequestError extends Error {
  * @param {string} path such as `/status`
  */
 export function locate(path) {
-  return new URL(`.${path}`, location.href).href;
+  return new URL(path.startsWith("/") ? `.${path}` : path, location.href).href;
 }
 
 /** @param {string} method */

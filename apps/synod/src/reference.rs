@@ -113,7 +113,7 @@ impl Page {
                     );
                 }
                 _ if self.is_brief || is_explained => {
-                    explained.push(format!("`{}`", name(argument)))
+                    explained.push(format!("`{}`", name(argument)));
                 }
                 (Some(source), Some(long)) => {
                     named.push(format!("`--{long}`"));

@@ -88,7 +88,7 @@ pub fn use_json_objects() {
     JSON_OBJECTS.store(true, Ordering::Relaxed);
 }
 
-/// Prints a list that release 218941b printed as one array, which `--json` must therefore keep. With
+/// Prints a list that release 0.1.1 printed as one array, which `--json` must therefore keep. With
 /// `--json-objects`, each item gets a line, and an item that is not an object becomes the value of `field`.
 pub fn print_json_list(items: &Value, field: &str) {
     match items.as_array().filter(|_| JSON_OBJECTS.load(Ordering::Relaxed)) {

@@ -19,7 +19,7 @@ const RULE: &str = "----";
 /// The output of a block that produced none.
 const NOTHING: &str = "ok";
 
-/// Phrases that only the narration of release 218941b has. Every election or commit has one.
+/// Phrases that only the narration of release 0.1.1 has. Every election or commit has one.
 const OLD_WORDING: [&str; 5] = [
     " heard no leader, and ",
     " looked for a leader, and ",
@@ -50,7 +50,7 @@ pub fn check<L: Scripted<Rules: Default>>(path: impl AsRef<Path>) -> Result<(), 
 }
 
 /// Runs a script and compares its output with the output in the file. Sentences in the wording of
-/// release 218941b are not compared; [`rewrite`] replaces them.
+/// release 0.1.1 are not compared; [`rewrite`] replaces them.
 ///
 /// # Errors
 /// [`ScriptError`], with file and line.

@@ -134,9 +134,12 @@ async fn serve(
 
 impl Routes {
     async fn write(&self, request: &JsonRequest, change: Request) -> Reply {
+        // A busy node decides by the estimate alone. Workers must be able to drain a full queue.
+        let may_grow = change.action.may_grow();
         let command = Command::Request(change);
         let encoded = command.encode();
-        let admitted = self.handle.admit(&encoded, 2 * encoded.len()).await;
+        let estimate_bytes = if may_grow { 2 * encoded.len() } else { 0 };
+        let admitted = self.handle.admit(&encoded, estimate_bytes).await;
         let _memory = admitted.map_err(refuse_over_quota)?;
         self.calls.answer(request, || self.attempts.clone().write(command.clone())).await
     }

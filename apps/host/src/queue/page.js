@@ -40,13 +40,14 @@ export default async function (page) {
     /** @type {Summary} */
     const queue = status.Status;
     taken = taken.filter(({ deadline }) => deadline > Date.now());
+    const mayWrite = page.may("write", name);
     page.show(
       header(
         "Queue",
-        button("Take a task", actions.take),
-        button("Limit attempts", () => actions.limit(queue)),
-        queue.dead > 0 && button("Retry dead tasks", () => actions.retry()),
-        button("Purge", () => actions.purge(), "danger"),
+        mayWrite && button("Take a task", actions.take),
+        mayWrite && button("Limit attempts", () => actions.limit(queue)),
+        mayWrite && queue.dead > 0 && button("Retry dead tasks", () => actions.retry()),
+        mayWrite && button("Purge", () => actions.purge(), "danger"),
       ),
       stats([
         ["Waiting", formatCount(queue.waiting), "for a worker"],
@@ -54,7 +55,7 @@ export default async function (page) {
         ["Taken", formatCount(queue.taken), "by workers"],
         ["Dead", formatCount(queue.dead), queue.max_attempts ? `after ${plural(queue.max_attempts, "attempt")}` : "no limit"],
       ]),
-      card("Push a task", pushForm(name, actions)),
+      page.may("write") && card("Push a task", pushForm(name, actions)),
       h("div", { hidden: taken.length === 0 }, card("Taken by you", takenTable(actions))),
       card(`Tasks of ${name}`, taskTable(page, name, listing.Page, actions)),
       card("Queues", queueTable(page, queues)),
@@ -184,6 +185,7 @@ function taskTable(page, name, { tasks, more }, actions) {
     STATES.map((value) => h("option", { value, selected: value === state }, TITLES[value])),
   );
 
+  const mayWrite = page.may("write", name);
   const rows = tasks.map(({ task, state, failures, reason, work }) => [
     task,
     stack(preview(work), reason && preview(reason)),
@@ -192,8 +194,8 @@ function taskTable(page, name, { tasks, more }, actions) {
     h(
       "div",
       { class: "row end", "data-key": task },
-      state === "dead" && button("Retry", () => actions.retry(task)),
-      button("Purge", () => actions.purge(task), "quiet"),
+      mayWrite && state === "dead" && button("Retry", () => actions.retry(task)),
+      mayWrite && button("Purge", () => actions.purge(task), "quiet"),
     ),
   ]);
   const columns = [{ title: "Task", wide: true }, "Work", "State", { title: "Failures", numeric: true, wide: true }, ""];

@@ -7,12 +7,12 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, PipeReader, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::process::{ExitCode, ExitStatus, Stdio};
 
-use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionread};
 use synod_cli::exit::{Exit, Failure};
 use synod_io::process::{self, Child, Signal};
 use tokio::io::AsyncWriteExt;
@@ -20,8 +20,8 @@ use tokio::process::Command;
 
 /// Kills its argument once its input is closed, which happens when this process dies.
 const WATCHDOG: &str = r#"read -r _; kill -s KILL -- "$1""#;
-/// The program name of a gate. Its arguments are the path of a pipe, `json` or `text` for the
-/// format of errors, and the command.
+/// The program name of a gate. Its arguments are the paths of two pipes, `json` or `text` for the
+/// format of errors, and the command. The first pipe opens the gate, and the second reports a failure.
 const GATE: &str = "synod-kv-lock-gate";
 
 /// If this process is a gate, waits for a byte from its parent, and executes the command.
@@ -29,6 +29,7 @@ pub(crate) fn run_as_gate() -> Option<ExitCode> {
     let mut words = std::env::args_os();
     words.next().filter(|name| name == GATE)?;
     let pipe = words.next()?;
+    let failure = words.next()?;
     let json = words.next()? == "json";
     let program = words.next()?;
 
@@ -37,6 +38,8 @@ pub(crate) fn run_as_gate() -> Option<ExitCode> {
         Ok(()) => std::process::Command::new(&program).args(words).exec(),
         Err(error) => error,
     };
+    // The exit code alone could be the command's own. The write fails only if the holder has died.
+    std::fs::write(failure, [1]).ok();
     cannot_start(&program, &error).in_json(json).report();
     Some(Exit::Usage.into())
 }
@@ -51,6 +54,8 @@ pub(super) struct Running {
     /// The command's own process group. A command that reads from a terminal has none, because only
     /// the foreground group may read.
     group: Option<u32>,
+    /// Gets a byte if the gate cannot execute the command.
+    failure: PipeReader,
     /// Dropping this kills the watchdog before its input is closed.
     _watchdog: Child,
 }
@@ -66,13 +71,16 @@ impl Running {
     ) -> io::Result<Self> {
         let has_group = input.is_some() || !io::stdin().is_terminal();
         let (gate, mut opener) = io::pipe()?;
+        let (failure, reporter) = io::pipe()?;
         fcntl_setfd(&gate, FdFlags::empty())?;
+        fcntl_setfd(&reporter, FdFlags::empty())?;
         // An upgrade may have replaced the program's file during the wait for the lock.
         let mut command = match cfg!(target_os = "linux") {
             true => Command::new("/proc/self/exe"),
             false => Command::new(std::env::current_exe()?),
         };
-        command.arg0(GATE).arg(format!("/dev/fd/{}", gate.as_raw_fd()));
+        let pipes = [gate.as_raw_fd(), reporter.as_raw_fd()].map(|fd| format!("/dev/fd/{fd}"));
+        command.arg0(GATE).args(pipes);
         command.arg(if json { "json" } else { "text" }).arg(program);
         command.args(arguments).envs(environment).kill_on_drop(true);
         if has_group {
@@ -82,7 +90,7 @@ impl Running {
             command.stdin(Stdio::piped());
         }
         let mut process = command.spawn()?;
-        drop(gate);
+        drop((gate, reporter));
 
         let pid = process.id().expect("a new child has not been reaped");
         let target = if has_group { format!("-{pid}") } else { pid.to_string() };
@@ -96,7 +104,7 @@ impl Running {
             // A command need not read its input.
             synod_io::task::spawn(async move { drop(stdin.write_all(&input).await) });
         }
-        Ok(Self { process, group: has_group.then_some(pid), _watchdog: watchdog })
+        Ok(Self { process, group: has_group.then_some(pid), failure, _watchdog: watchdog })
     }
 
     /// Signals the command's group, or else the command. Does nothing if they have exited.
@@ -106,6 +114,11 @@ impl Running {
         } else if let Some(pid) = self.process.id() {
             process::signal(pid, signal).ok();
         }
+    }
+
+    /// Whether the gate has exited without running the command, as when a script lacks its interpreter.
+    pub(super) fn failed_to_start(&self) -> bool {
+        ioctl_fionread(&self.failure).is_ok_and(|bytes| bytes > 0)
     }
 
     /// Waits for the exit. Safe to cancel and to repeat.

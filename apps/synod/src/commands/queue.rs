@@ -25,7 +25,9 @@ const POLL: Duration = Duration::from_secs(5);
 
 async fn run(QueueArgs { cluster, queue, command }: QueueArgs) -> Result<Exit> {
     let done = dispatch(&cluster, queue, command).await;
-    done.map(|()| Exit::Done).map_err(|failure| failure.in_json(cluster.json))
+    let explain =
+        |failure| synod_cli::hosting::explain(failure, "queue", cluster.cluster.as_deref());
+    done.map(|()| Exit::Done).map_err(|failure| explain(failure).in_json(cluster.json))
 }
 
 async fn dispatch(cluster: &ClusterArgs, queue: Option<Name>, command: Command) -> Result<()> {
@@ -99,7 +101,7 @@ async fn take(
     };
     match escape {
         Some(escape) => {
-            escape.print(&[offer.attempt.to_string().as_bytes(), offer.work.as_bytes()])
+            escape.print(&[offer.attempt.to_string().as_bytes(), offer.work.as_bytes()]);
         }
         None => print_json(&json!(offer)),
     }

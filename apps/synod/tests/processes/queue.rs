@@ -165,6 +165,29 @@ async fn a_worker_passes_each_task_as_input_and_reports_the_exit_code() {
 }
 
 #[tokio::test]
+async fn a_worker_ends_the_processes_that_its_command_leaves_behind() {
+    let cluster = Cluster::start_with(1, SERVICES).await;
+    expect(&cluster, "queue push orphan", 0);
+    let script = "sleep 600 >/dev/null 2>&1 & echo $! >orphan";
+    let ran = finish(start_worker(&cluster, "--wait 0s", script)).await;
+    assert_eq!(ran.err, "task 1: done\n");
+    ended(started(&cluster, "orphan").await).await;
+}
+
+#[tokio::test]
+async fn a_script_without_its_interpreter_uses_up_no_attempt() {
+    let cluster = Cluster::start_with(1, SERVICES).await;
+    expect(&cluster, "queue limit 1", 0);
+    expect(&cluster, "queue push first", 0);
+    let script = cluster.path("handle");
+    fs::write(&script, "#!/bin/sh\r\ntrue\r\n").unwrap();
+    fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+
+    expect(&cluster, "queue work --wait 0s -- ./handle", 2);
+    expect(&cluster, "queue take", 0);
+}
+
+#[tokio::test]
 async fn a_worker_finishes_its_task_after_one_signal_and_gives_it_back_after_two() {
     let cluster = Cluster::start_with(1, SERVICES).await;
     for task in ["first", "second"] {

@@ -9,7 +9,8 @@ import { h, header, hint, keyParams, meter, plural, table, toast, visible } from
 /** @typedef {{key: Datum, lease: string | null, create_revision: number}} Contender */
 /** @typedef {{name: Datum, count: number, queue: Contender[]}} Lock */
 
-const REFRESH_MS = 2000;
+// A node reads the keys of all leases to find the locks.
+const REFRESH_MS = 5000;
 const HIDDEN_KEYS = "Has keys that you may not read";
 
 /** @param {Page} page @param {string} lease */

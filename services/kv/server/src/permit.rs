@@ -199,7 +199,7 @@ pub(crate) fn check_lease_keys(caller: &Caller, kind: Kind, keys: &[Bytes]) -> R
     if has_lease_keys(caller, kind, keys) { Ok(()) } else { caller.may(kind.on(KV, Names::All)) }
 }
 
-fn names(keys: &Span) -> Names<'_> {
+pub(crate) fn names(keys: &Span) -> Names<'_> {
     match keys {
         Span::One(key) => Names::One(key),
         Span::Range { start, end } => Names::Range(start, end.as_deref()),

@@ -112,7 +112,7 @@ impl Inquiry {
             for (service, answer) in self.departures(node).await {
                 match answer {
                     Some(answer) if !answer.losses.is_empty() => {
-                        // The command of release 218941b demotes a node before it removes it.
+                        // The command of release 0.1.1 demotes a node before it removes it.
                         let hint = match members.member(node).map(|member| member.seat) {
                             Some(MemberRole::Learner) => {
                                 ". The node is a learner now: `synod members promote` gives it a vote"

@@ -65,9 +65,10 @@ impl Progress {
             let files =
                 if status.reduces.tasks > 0 { status.reduces.tasks } else { status.maps.tasks };
             note!(
-                "job {}: {} in {files} files, {}/mr-out-*, after {}",
+                "job {}: {} in {}, {}/mr-out-*, after {}",
                 status.id,
                 size(status.output_bytes),
+                synod_cli::output::counted(files, "file"),
                 output.display(),
                 duration(status.elapsed_ms)
             );

@@ -18,7 +18,7 @@
 //! 3. After an offer or an extension, no other worker is offered the task for `silence_ms`, counted from
 //!    when the worker sent its request, unless that worker gives the task back.
 //! 4. A delayed task is not offered before its delay has passed. A new leader starts the delay again.
-//! 5. Releases up to 0.3.0 ran `synod_queue`. Until the first [`Request`] is applied, both crates give the
+//! 5. Releases up to 0.1.2 ran `synod_queue`. Until the first [`Request`] is applied, both crates give the
 //!    same responses and write the same snapshots, so their nodes can form one cluster.
 
 #![no_std]

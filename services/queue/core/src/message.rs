@@ -91,6 +91,21 @@ pub enum Action {
     },
 }
 
+/// Length up to which the reason for a failure is accepted beyond the memory quota.
+pub(crate) const FREE_REASON_BYTES: usize = 32;
+
+impl Action {
+    /// Whether the action counts against the memory quota, in some state of the queues.
+    #[must_use]
+    pub fn may_grow(&self) -> bool {
+        match self {
+            Self::Push { .. } | Self::Limit { max_attempts: Some(_) } => true,
+            Self::Fail(Failed { reason: Some(reason), .. }) => reason.len() > FREE_REASON_BYTES,
+            _ => false,
+        }
+    }
+}
+
 /// The end of an attempt that did not finish its task.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

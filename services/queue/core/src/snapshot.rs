@@ -74,7 +74,7 @@ fn encode_plain(state: &Queues, bytes: &mut Vec<u8>) {
     let waiting = Vec::from_iter(tasks.map(|(number, task)| (number, &task.work)));
     let offers = state.attempts().filter_map(|attempt| Some((attempt, state.offer(attempt)?)));
 
-    // Release 0.2.0 repeats a stored offer as it is, so the offer needs its description.
+    // Release 0.1.1 repeats a stored offer as it is, so the offer needs its description.
     let clients = state.clients.requests().iter().map(|((_, id), last)| {
         let mut last = last.clone();
         if let Response::Offered(stored) = &mut last.response

@@ -9,14 +9,13 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 
 use crate::clients::{Clients, Last};
+use crate::message::FREE_REASON_BYTES;
 use crate::tasks::{Address, QUEUE_BYTES, Task, Tasks, Timeout};
 use crate::{Action, Answer, Command, Done, Failed, MAX_TASKS, Name, Offer, Push, Query};
 use crate::{Request, Response, State, Take, snapshot};
 
 /// Maximum number of queues beside the default one.
 pub const MAX_QUEUES: usize = 1_000;
-/// Length up to which the reason for a failure is accepted beyond the memory quota.
-const FREE_REASON_BYTES: usize = 32;
 /// The reason for the failure of an attempt that expired.
 const SILENT: &str = "the worker was silent";
 
@@ -26,7 +25,7 @@ pub struct Queues {
     pub(crate) counters: Counters,
     /// The number of the newest delay.
     pub(crate) delays: u64,
-    /// Whether a [`Request`] was applied, which shows that no member runs release 0.3.0 or older.
+    /// Whether a [`Request`] was applied, which shows that no member runs release 0.1.2 or older.
     pub(crate) is_extended: bool,
     pub(crate) tasks: Tasks,
     pub(crate) clients: Clients,

@@ -122,7 +122,7 @@ impl Client {
             let response = client.send(&address, request).await?;
             if response.status() == StatusCode::NOT_FOUND {
                 let or_old =
-                    if call.path.starts_with(NAMED) { ", or is older than 0.4.0" } else { "" };
+                    if call.path.starts_with(NAMED) { ", or is older than 0.1.3" } else { "" };
                 let why = format!("this node hosts no queue{or_old}; `synod up queue` starts one");
                 return Err(Error::new(Outcome::Refused, &address, why));
             }

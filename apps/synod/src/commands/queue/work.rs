@@ -171,6 +171,12 @@ impl Worker {
             // Work that is finished is reported, even if the attempt may have been lost.
             biased;
             status = command.wait() => {
+                // Processes that the command has started must not overlap with the next attempt.
+                command.signal(Signal::KILL);
+                // The task is not to blame, and every other one would fail too.
+                if command.failed_to_start() {
+                    return Err(Failure::usage("the command cannot be started, so the task was given back"));
+                }
                 let cannot = |error| Failure::new(Exit::Fatal, format!("cannot wait for the command: {error}"));
                 return status.map(Ending::Exited).map_err(cannot);
             }
@@ -257,7 +263,7 @@ impl Worker {
             Response::Done => self.show(offer, "done", None),
             Response::Failed(state) => self.show(offer, state.name(), reason.as_deref()),
             Response::Over => {
-                self.show(offer, "lost", Some("the attempt ended before the command"))
+                self.show(offer, "lost", Some("the attempt ended before the command"));
             }
             other => return Err(unexpected(other)),
         }

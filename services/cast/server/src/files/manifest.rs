@@ -1,7 +1,7 @@
 //! The description of a transfer that precedes its data: the file list, and what the files are part of.
 //!
 //! Plain files are described by their list alone, which every release reads. Anything else appends
-//! to the list. Release d206b4d refuses a list with a suffix, so it never stores half of a folder.
+//! to the list. Release 0.1.2 refuses a list with a suffix, so it never stores half of a folder.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
@@ -20,7 +20,7 @@ pub(crate) const MAX_PATH_BYTES: usize = 4_095;
 /// Maximum size of a segment of a stream. Senders and receivers hold two segments in memory.
 pub(crate) const MAX_SEGMENT_BYTES: usize = 16 << 20;
 
-/// A receiver's reason for refusing a list. Release d206b4d sends exactly this text.
+/// A receiver's reason for refusing a list. Release 0.1.2 sends exactly this text.
 pub(crate) const INVALID: &str = "its list of files is invalid, or names files in other folders";
 
 /// The contents of a transfer.

@@ -14,7 +14,7 @@ use super::pacer::MIN_BITS_PER_SECOND;
 #[non_exhaustive]
 pub struct SendOptions {
     /// Whether plain files carry their permissions and modification times. They always do if a
-    /// folder is sent too. Receivers of release d206b4d refuse such a transfer.
+    /// folder is sent too. Receivers of release 0.1.2 refuse such a transfer.
     pub preserves_attributes: bool,
     /// The group's key, which encrypts and authenticates all datagrams. All receivers need it.
     pub key: Option<KeyFile>,

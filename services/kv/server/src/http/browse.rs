@@ -33,11 +33,11 @@ pub(super) enum Selection {
 
 impl Browse {
     /// One page of the keys from `start` on and before `end`, which all have the prefix.
-    pub(super) fn page(&self, store: &Store, start: Bytes, end: Option<Bytes>) -> Value {
+    pub(super) fn page(&self, store: &Store, start: Bytes, end: Option<&Bytes>) -> Value {
         let (Selection::Folders(text) | Selection::Containing(text)) = &self.selection;
         let (mut entries, mut folders) = (Vec::new(), Vec::new());
         let mut value_bytes = 0;
-        let mut remaining = scan(store, start, end.clone());
+        let mut remaining = scan(store, start, end.cloned());
 
         let cursor = loop {
             let Some((key, entry)) = remaining.next() else { break None };
@@ -54,7 +54,7 @@ impl Browse {
                 folders.push(bytes_json(&folder));
                 // A folder may hold millions of keys, so the scan starts again after it.
                 let Some(next) = after_prefix(folder) else { break None };
-                remaining = scan(store, next, end.clone());
+                remaining = scan(store, next, end.cloned());
             } else if self.keys_only {
                 entries.push(with_lease(store, &key, key_json(&key, &entry)));
             } else {

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use serde_json::{Value, json};
-use synod_auth_core::{Kind, Names};
+use synod_auth_core::Kind;
 use synod_http::Caller;
 use synod_kv_client::{Reads, RequestError};
 use synod_kv_core::Store;
@@ -19,7 +19,7 @@ use synod_kv_core::mvcc::{
 use super::Gateway;
 use super::range::with_snapshot;
 use super::response::{Refusal, bytes_json, json_response};
-use crate::permit::{KV, Permit, check_lease_keys, has_lease_keys};
+use crate::permit::{KV, Permit, check_lease_keys, has_lease_keys, names};
 
 /// Maximum number of leases or locks in a list. Further ones are only counted.
 const MAX_LISTED: usize = 100;
@@ -112,7 +112,8 @@ fn locks(store: &Store, caller: &Caller) -> Result<Value, Error> {
         let contenders = keys.filter(|key| key.ends_with(suffix.as_bytes()));
         prefixes.extend(contenders.map(|key| key.slice(..=key.len() - suffix.len())));
     }
-    prefixes.retain(|prefix| caller.has(Kind::Read.on(KV, Names::One(prefix))));
+    // A lock names all keys with its prefix, so a right to some of them is not enough.
+    prefixes.retain(|prefix| caller.has(Kind::Read.on(KV, names(&Span::prefix(prefix.clone())))));
 
     let listed = prefixes.iter().take(MAX_LISTED).map(|prefix| lock(store, prefix));
     Ok(json!({ "count": prefixes.len(), "locks": listed.collect::<Result<Value, _>>()? }))

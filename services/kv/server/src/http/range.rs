@@ -62,7 +62,8 @@ pub(super) async fn serve(
             with_snapshot(gateway, reads, list).await?
         }
         Shape::Browse(browse) => {
-            with_snapshot(gateway, reads, move |store| browse.page(store, start, end)).await?
+            with_snapshot(gateway, reads, move |store| browse.page(store, start, end.as_ref()))
+                .await?
         }
         Shape::Count => {
             let count = move |store: &Store| {

@@ -81,7 +81,7 @@ mod tests {
 
     use super::*;
 
-    /// The journal of a job with no input and no reduces, as release 218941b wrote it.
+    /// The journal of a job with no input and no reduces, as release 0.1.1 wrote it.
     const RELEASED: &[u8] = b"\x0f\0\0\0\xde\x30\xed\x40\xcf\xe7\xe4\xe9\x01\x02\0\0\0\0\0\x10\0\0\0\x9e\xa1\x80\x34\x9a\xeb\x8f\xae\x01\x02\0\0\0\0\x04\0";
 
     #[test]
