@@ -36,6 +36,13 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
                     --json; nothing was changed";
         return Err(Failure::usage(what));
     }
+    // Other tools have such subcommands. Here the word has always been the file's name.
+    if let Some(word @ ("list" | "ls" | "status" | "verify" | "restore")) = path.to_str() {
+        note!(
+            "saving to the file ./{word}; `synod backup --verify FILE` reads a backup, and `synod \
+             restore FILE --dir DIR` restores one"
+        );
+    }
     if is_piped && args.keep.is_some() {
         return Err(Failure::usage("--keep needs a folder; nothing was changed"));
     }

@@ -119,10 +119,14 @@ fn word_tips(line: &Line<'_>, corrections: u8) -> Vec<String> {
     }
     tips.extend(question(close.iter().map(|path| format!("synod {path}"))));
 
+    let (before, after) = line.words.split_at(line.end);
     if let Some(advice) = table::for_case(line, "<extra>") {
         tips.push(advice);
+    } else if after.contains(&"--") {
+        // The program is in its place, so a second `--` would make the stray word the program.
+        let named = typed(&[before, &["--name"], after].concat());
+        tips.extend(question(line.flags().any(|flag| flag == "name").then_some(named).into_iter()));
     } else if command.get_positionals().any(Arg::is_last_set) {
-        let (before, after) = line.words.split_at(line.end);
         tips.push(format!(
             "the program follows `--`: `{}`",
             typed(&[before, &["--"], after].concat())

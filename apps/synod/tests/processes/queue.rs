@@ -119,7 +119,7 @@ async fn bad_input_changes_nothing_and_names_the_right_form() {
 
 #[tokio::test]
 async fn a_full_node_refuses_pushes_and_still_takes_tasks_back() {
-    let settings = format!("{SERVICES}\n[limits]\nmemory_quota_bytes = 4_000_000");
+    let settings = format!("{SERVICES}\n[limits]\nmemory_quota_bytes = 4_194_304");
     let cluster = Cluster::start_with(1, &settings).await;
     expect(&cluster, "queue limit 1 -q mail", 0);
     let body = json!({ "work": "w".repeat(300_000) });
@@ -202,11 +202,14 @@ async fn a_worker_finishes_its_task_after_one_signal_and_gives_it_back_after_two
     let ran = finish(worker).await;
     assert!(ran.code == Some(0) && ran.err.ends_with("task 1: done\n"), "{ran:?}");
 
-    let worker = start_worker(&cluster, "--silence 10m", &format!("trap 'exit 0' TERM; {WAITS}"));
+    let script = format!("trap 'exit 0' TERM; {WAITS}");
+    let mut worker = start_worker(&cluster, "--silence 10m", &script);
     started(&cluster, "second").await;
-    for stop in [Signal::TERM, Signal::INT] {
-        signal(worker.id(), stop).unwrap();
-    }
+    until("a later signal has stopped the worker", async || {
+        signal(worker.id(), Signal::INT).unwrap();
+        worker.try_wait().unwrap()
+    })
+    .await;
     assert_eq!(finish(worker).await.code, Some(0));
     let back =
         json!({ "task": 2, "state": "waiting", "failures": 0, "reason": null, "work": "second" });

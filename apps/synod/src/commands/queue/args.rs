@@ -22,7 +22,8 @@ const WORK_HELP: &str = "\
 The command gets the task on standard input, and SYNOD_QUEUE_NAME, SYNOD_QUEUE_TASK and
 SYNOD_QUEUE_ATTEMPT. No shell is involved. Exit code 0 finishes the task; any other gives it back.
 If the attempt is lost, the command gets SIGTERM, and SIGKILL within five seconds.
-Processes that the command leaves behind are killed.
+Processes that the command leaves behind are killed. --timeout limits calls to the cluster;
+`-- timeout 60 COMMAND` limits a task.
 
 After SIGTERM or Ctrl-C, the worker finishes its task and exits with code 0. A second signal stops
 the command, and gives the task back without counting the attempt.";

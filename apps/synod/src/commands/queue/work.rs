@@ -7,7 +7,7 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::note;
-use synod_cli::output::print_json;
+use synod_cli::output::{confirm, print_json};
 use synod_io::process::{Signal, describe_exit, is_executable};
 use synod_net::Outcome;
 use synod_queue_core::{Answer, Failed, Offer, Response};
@@ -23,6 +23,8 @@ use crate::commands::guarded::{Running, cannot_start};
 const POLL: Duration = Duration::from_secs(2);
 /// Maximum time between SIGTERM and SIGKILL.
 const MAX_GRACE: Duration = Duration::from_secs(5);
+/// Signals within this time count as one. The program `timeout` signals a process and then its group.
+const SAME_SIGNAL: Duration = Duration::from_millis(200);
 
 /// The progress of the worker's shutdown. Each stop signal advances it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,6 +64,7 @@ pub(super) fn check_command(args: &WorkArgs) -> Result<()> {
 
 pub(super) async fn run(client: Client, args: WorkArgs, json: bool) -> Result<()> {
     let mut worker = Worker { client, args, json, phase: follow_signals()?, has_connected: false };
+    confirm(format_args!("taking tasks from the queue {}", worker.client.queue));
     while let Some((offer, asked)) = worker.take().await? {
         match worker.work_on(&offer, asked).await {
             Ok(ending) => worker.report(&offer, ending).await?,
@@ -81,7 +84,11 @@ fn follow_signals() -> Result<watch::Receiver<Phase>> {
         stop.requested().await;
         sender.send_replace(Phase::Finishing);
         note!("stopping after the current task, if any; a second signal gives it back");
+        let first = Instant::now();
         stop.requested().await;
+        while first.elapsed() < SAME_SIGNAL {
+            stop.requested().await;
+        }
         sender.send_replace(Phase::Aborting);
     });
     Ok(phase)

@@ -100,8 +100,12 @@ async fn talk(args: &ChatArgs) -> Result<Exit> {
     let [delay, drop_rate] =
         [&args.delay, &args.drop_rate].map(|word| word.as_deref().unwrap_or("0"));
     let member = id.parse::<usize>();
-    let member = member
-        .map_err(|_| usage_error(format!("PROCESS_ID must be a number from 0 on, not {id:?}")))?;
+    let member = member.map_err(|_| {
+        usage_error(format!(
+            "PROCESS_ID must be a number from 0 on, not {id:?}; `synod chat 0` sends the lines \
+             that you type, and has no further commands"
+        ))
+    })?;
     let faults = faults(delay, drop_rate)?;
     let plan = plan(args.config.as_deref())?;
     let count = plan.hosts.len();
