@@ -1,3 +1,5 @@
+//! Tests of the tips, and of the table of guesses against the commands that exist.
+
 use std::ffi::OsString;
 
 use clap::Command;

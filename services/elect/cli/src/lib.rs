@@ -11,7 +11,6 @@ mod watch;
 use synod_cli::LogFormat;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_elect_server::Error;
-use synod_runtime::{IdentityError, StartError};
 
 pub use args::ElectArgs;
 pub use watch::{WatchdogArgs, watch};
@@ -32,18 +31,18 @@ fn cannot_run(error: std::io::Error) -> Failure {
 }
 
 fn failure(error: Error) -> Failure {
+    // The error names two ids. They are hashes of flags, and mean nothing to the user.
+    if let Some(dir) = error.dir_of_another_group() {
+        let what = format!(
+            "{} belongs to a group with another --name, --algorithm or other ids in --peers; \
+             nothing was changed; give the earlier values, or start a new group: stop all nodes, \
+             and give each an empty --dir and the last epoch as --epochs-above",
+            dir.display()
+        );
+        return Failure::new(Exit::Data, what);
+    }
     let exit = match error {
         Error::Peers(error) => return error.into(),
-        // The id of the "cluster" is a hash of flags, and means nothing to the user.
-        Error::Start(StartError::Identity(IdentityError::Cluster { dir, .. })) => {
-            let what = format!(
-                "{} belongs to a group with another --name, --algorithm or other ids in --peers; \
-                 nothing was changed; give the earlier values, or start a new group: stop all \
-                 nodes, and give each an empty --dir and the last epoch as --epochs-above",
-                dir.display()
-            );
-            return Failure::new(Exit::Data, what);
-        }
         Error::Start(error) => return error.into(),
         Error::Senseless(_) => Exit::Usage,
         Error::Ended(_) => Exit::No,

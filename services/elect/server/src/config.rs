@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use synod_io::process::is_executable;
-use synod_runtime::StartError;
+use synod_runtime::{IdentityError, StartError};
 use synod_runtime::solo::{BadPeers, Peers};
 
 use crate::command::Ended;
@@ -85,6 +85,17 @@ pub enum Error {
     /// The election stopped by itself.
     #[error("{0}; the node stopped")]
     Stopped(String),
+}
+
+impl Error {
+    /// The node's directory, if the start failed because a node of another group has created it.
+    #[must_use]
+    pub fn dir_of_another_group(&self) -> Option<&std::path::Path> {
+        match self {
+            Self::Start(StartError::Identity(IdentityError::Cluster { dir, .. })) => Some(dir),
+            _ => None,
+        }
+    }
 }
 
 impl Config {
