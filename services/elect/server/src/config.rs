@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use synod_io::process::is_executable;
-use synod_runtime::{IdentityError, StartError};
 use synod_runtime::solo::{BadPeers, Peers};
+use synod_runtime::{IdentityError, StartError};
 
 use crate::command::Ended;
 
