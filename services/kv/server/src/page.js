@@ -139,12 +139,13 @@ async function showList(page, prefix) {
 /** @param {Page} page @param {Datum} prefix @param {string | null} text */
 function search(page, prefix, text) {
   const label = prefix ? "Search the keys in this folder…" : "Search all keys…";
-  const attributes = { type: "search", name: "contains", class: "grow", value: text ?? "", placeholder: label };
+  // A field named "contains" would hide the DOM method `contains` of its form.
+  const attributes = { type: "search", name: "text", class: "grow", value: text ?? "", placeholder: label };
   const plain = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
   return form(
     {
       class: "row",
-      submit: (data) => page.go({ ...prefixParams(prefix), contains: String(data.get("contains")) || null }),
+      submit: (data) => page.go({ ...prefixParams(prefix), contains: String(data.get("text")) || null }),
     },
     h("input", { ...attributes, ...plain, "aria-label": label }),
     submitButton("Search", ""),
