@@ -32,6 +32,10 @@ export default async function ({ page, cluster }) {
   await page.getByText("No task is in this state").waitFor();
   await page.getByRole("link", { name: "mail" }).click();
   await page.getByRole("row", { name: "greet Waiting" }).waitFor();
+  for (const name of ["default", "mail"]) {
+    await page.getByRole("combobox", { name: "Shown queue" }).selectOption(name);
+    await page.getByRole("heading", { name: `Tasks of ${name}` }).waitFor();
+  }
   await press(page, "Purge");
   await page.getByRole("dialog", { name: "Purge all tasks of mail?" }).waitFor();
   await press(page, "Purge");

@@ -1,7 +1,7 @@
 // The console's page for the work queues: their sizes, the tasks of one, and the actions on them.
 
-import { badge, button, card, dialog, empty, field, form, formatCount, formatDuration, h } from "/console/kit.js";
-import { header, hint, pager, plural, stack, stats, submitButton, table, toast, visible } from "/console/kit.js";
+import { badge, button, card, crumbs, dialog, empty, field, form, formatCount, formatDuration } from "/console/kit.js";
+import { h, header, hint, pager, plural, stats, submitButton, table, toast, visible } from "/console/kit.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {"waiting" | "delayed" | "taken" | "dead"} State */
@@ -43,7 +43,8 @@ export default async function (page) {
     const mayWrite = page.may("write", name);
     page.show(
       header(
-        "Queue",
+        crumbs([["Queue", page.link()], [name]]),
+        queues.some((other) => other.name !== name) && queueChooser(page, name, queues),
         mayWrite && button("Take a task", actions.take),
         mayWrite && button("Limit attempts", () => actions.limit(queue)),
         mayWrite && queue.dead > 0 && button("Retry dead tasks", () => actions.retry()),
@@ -53,7 +54,11 @@ export default async function (page) {
         ["Waiting", formatCount(queue.waiting), "for a worker"],
         ["Delayed", formatCount(queue.delayed), "until later"],
         ["Taken", formatCount(queue.taken), "by workers"],
-        ["Dead", formatCount(queue.dead), queue.max_attempts ? `after ${plural(queue.max_attempts, "attempt")}` : "no limit"],
+        [
+          "Dead",
+          formatCount(queue.dead),
+          queue.max_attempts ? `after ${plural(queue.max_attempts, "attempt")}` : "attempts are not limited",
+        ],
       ]),
       page.may("write") && card("Push a task", pushForm(name, actions)),
       h("div", { hidden: taken.length === 0 }, card("Taken by you", takenTable(actions))),
@@ -142,13 +147,24 @@ function actionsOn(page, name, refresh) {
   };
 }
 
+/** @param {Page} page @param {string} current @param {Summary[]} queues */
+function queueChooser(page, current, queues) {
+  const onchange = (/** @type {Event} */ event) =>
+    page.go({ name: /** @type {HTMLSelectElement} */ (event.target).value });
+  // A queue that has never had a task is not listed.
+  const names = [...new Set([...queues.map(({ name }) => name), current])];
+  const options = names.map((value) => h("option", { value, selected: value === current }, value));
+  // The key replaces the element, whose selection would otherwise outlive the Back button.
+  return h("select", { "aria-label": "Shown queue", "data-key": names.concat(current).join(), onchange }, options);
+}
+
 /** @param {string} name @param {Actions} actions */
 function pushForm(name, actions) {
   const common = { required: true, autocomplete: "off" };
   return form(
-    { class: "row", submit: actions.push },
-    h("input", { ...common, name: "queue", value: name, size: 12, "aria-label": "Queue" }),
-    h("input", { ...common, name: "work", class: "grow", placeholder: "resize cat.jpg", "aria-label": "Work" }),
+    { class: "row labelled", submit: actions.push },
+    field("Queue", h("input", { ...common, name: "queue", value: name, size: 12 })),
+    h("div", { class: "grow" }, field("Work", h("input", { ...common, name: "work", placeholder: "resize cat.jpg" }))),
     submitButton("Push"),
   );
 }
@@ -180,7 +196,7 @@ function taskTable(page, name, { tasks, more }, actions) {
     page.go({ name, state: /** @type {HTMLSelectElement} */ (event.target).value || null });
   const filter = h(
     "select",
-    { "aria-label": "State", onchange },
+    { "aria-label": "State", "data-key": state, onchange },
     h("option", { value: "" }, "All states"),
     STATES.map((value) => h("option", { value, selected: value === state }, TITLES[value])),
   );
@@ -188,7 +204,7 @@ function taskTable(page, name, { tasks, more }, actions) {
   const mayWrite = page.may("write", name);
   const rows = tasks.map(({ task, state, failures, reason, work }) => [
     task,
-    stack(preview(work), reason && preview(reason)),
+    [preview(work), reason && h("small", null, preview(reason))],
     badge(TITLES[state], TONES[state]),
     failures,
     h(
@@ -198,7 +214,13 @@ function taskTable(page, name, { tasks, more }, actions) {
       mayWrite && button("Purge", () => actions.purge(task), "quiet"),
     ),
   ]);
-  const columns = [{ title: "Task", wide: true }, "Work", "State", { title: "Failures", numeric: true, wide: true }, ""];
+  const columns = [
+    { title: "Task", wide: true },
+    "Work",
+    "State",
+    { title: "Failures", numeric: true, wide: true },
+    "",
+  ];
   const first = page.params.has("after") ? page.link({ name, state }) : null;
   const next = more ? page.link({ name, state, after: tasks.at(-1)?.task }) : null;
   return [
