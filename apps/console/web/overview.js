@@ -141,7 +141,7 @@ function charts({ samples }, session, pointing) {
         times,
         series: latencies,
         format: formatDuration,
-        whenEmpty: times.length > 0 ? "No recent writes" : waiting,
+        whenEmpty: times.length > 0 ? "No write was timed recently" : waiting,
         ...pointing,
       }),
     ),

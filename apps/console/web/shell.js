@@ -39,10 +39,11 @@ export function sidebar(session, monitor, current, actions) {
   const { text, tone } = monitor.health();
   const dot =
     ["warn", "bad"].includes(tone) && h("span", { class: `dot ${tone}`, role: "img", "aria-label": text, title: text });
+  const section = current === NODE.name ? OVERVIEW.name : current;
   const links = [OVERVIEW, ...session.pages].map(({ name, title }) =>
     h(
       "a",
-      { href: `#/${name}`, "aria-current": name === current && "page" },
+      { href: `#/${name}`, "aria-current": name === section && "page" },
       icon(name || "overview"),
       title,
       !name && dot,

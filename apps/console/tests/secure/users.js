@@ -20,7 +20,7 @@ export default async function ({ page, cluster }) {
   await page.goto(`${cluster.url}/#/auth`);
   await press(page, "New role");
   await fill({ role: "mail", service: "kv", prefix: "mail/" });
-  await page.getByLabel("Permission").selectOption("read, write");
+  await page.getByRole("combobox", { name: "Permission" }).selectOption("read, write");
   await press(page, "Grant");
   await page.getByText("write on kv mail/").waitFor();
 
@@ -38,7 +38,7 @@ export default async function ({ page, cluster }) {
   await press(page, "Create");
   const bo = `Bearer ${await page.getByRole("group", { name: "Token" }).innerText()}`;
   await press(page, "Done");
-  await page.getByText("script, until").waitFor();
+  await page.getByRole("cell", { name: "script, until" }).waitFor();
   await checkAccessibility(page);
 
   const lease = async (key) => JSON.parse(await cluster.run("kv", "put", key, "v", "--ttl", "1h", "--json")).lease;

@@ -1,7 +1,7 @@
 // The console's page for users and roles. Every change is a command for `/auth/change`, as from `synod users`.
 
-import { button, card, confirmDanger, dialog, empty, field, formatTime, h, header, hint, icon } from "/console/kit.js";
-import { iconButton, output, table, toDatum, toast, visible } from "/console/kit.js";
+import { button, card, confirmDanger, dialog, empty, facts, field, formatTime, h, header } from "/console/kit.js";
+import { hint, icon, iconButton, output, table, toDatum, toast, visible } from "/console/kit.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {{service: string, prefix: string, kind: string}} Permission */
@@ -91,26 +91,39 @@ function userCells(page, name, user, allRoles) {
   const roles = user.roles.map((role) =>
     tag(role, removeButton(page, "close", `the role ${role} from ${name}`, { revoke_role: [name, role] })),
   );
-  const tokens = user.tokens.map(({ name: token, expires_s }) =>
+  const tokenTag = (/** @type {User["tokens"][number]} */ { name: token, expires_s }) =>
     tag(
       expires_s === null ? token : `${token}, until ${formatTime(1000 * expires_s)}`,
       removeButton(page, "close", `the token ${token} of ${name}`, { remove_token: [name, token] }),
-    ),
-  );
-  const setButton = button(user.has_password ? "Change" : "Set", () => setPassword(page, name), "quiet");
+    );
+  const setButton = () => button(user.has_password ? "Change" : "Set", () => setPassword(page, name), "quiet");
+  const passwordCell = () =>
+    h("div", { class: "row" }, user.has_password ? "Yes" : "None", isAdmin(page) && setButton());
+  const tokenCell = () =>
+    tags(
+      user.tokens.map(tokenTag),
+      addButton(page, `New token for ${name}`, () => addToken(page, name)),
+    );
   return [
     h("strong", null, name),
-    isRoot
-      ? h("span", { class: "muted" }, "May do everything")
-      : tags(
-          roles,
-          otherRoles.length > 0 && addButton(page, `Give ${name} a role`, () => giveRole(page, name, otherRoles)),
-        ),
-    h("div", { class: "row" }, user.has_password ? "Yes" : "None", isAdmin(page) && setButton),
-    tags(
-      tokens,
-      addButton(page, `New token for ${name}`, () => addToken(page, name)),
-    ),
+    [
+      isRoot
+        ? h("span", { class: "muted" }, "May do everything")
+        : tags(
+            roles,
+            otherRoles.length > 0 && addButton(page, `Give ${name} a role`, () => giveRole(page, name, otherRoles)),
+          ),
+      h(
+        "div",
+        { class: "narrow" },
+        facts([
+          ["Password", passwordCell()],
+          ["Tokens", tokenCell()],
+        ]),
+      ),
+    ],
+    passwordCell(),
+    tokenCell(),
     h("div", { class: "row end" }, !isRoot && removeButton(page, "trash", `the user ${name}`, { remove_user: name })),
   ];
 }
