@@ -39,10 +39,15 @@ function unanswered(method) {
   return new RequestError(0, `this node does not answer${outcome}`);
 }
 
-/** @param {number} status @param {string} body */
-function refused(status, body) {
+/** @param {string} method @param {number} status @param {string} body */
+function refused(method, status, body) {
   if (status === 401) dispatchEvent(new Event(LOGGED_OUT));
   const fallback = `the node answered with status ${status}`;
+  // Errors in HTML come from a proxy. With these two statuses it reports that it got no answer.
+  if (body.trimStart().startsWith("<"))
+    return [502, 504].includes(status)
+      ? unanswered(method)
+      : new RequestError(status, `a proxy answered with status ${status}`);
   try {
     const parsed = JSON.parse(body);
     return new RequestError(status, parsed.error ?? parsed.RemoteException?.message ?? fallback);
@@ -65,7 +70,7 @@ export async function request(path, { json, allow = [], ...options } = {}) {
     throw error.name === "AbortError" ? error : unanswered(method);
   });
   if (response.ok || allow.includes(response.status)) return response;
-  throw refused(response.status, await response.text());
+  throw refused(method, response.status, await response.text());
 }
 
 /**
@@ -93,7 +98,7 @@ export function upload(path, file, onProgress) {
     transfer.upload.onprogress = (event) => onProgress(event.loaded);
     transfer.onerror = () => reject(unanswered("PUT"));
     transfer.onload = () =>
-      transfer.status < 300 ? resolve() : reject(refused(transfer.status, transfer.responseText));
+      transfer.status < 300 ? resolve() : reject(refused("PUT", transfer.status, transfer.responseText));
     transfer.send(file);
   });
 }

@@ -7,10 +7,14 @@ import { createServer, request } from "node:http";
 import { pipeline } from "node:stream";
 import { chooseFile } from "../harness.js";
 
+export const expected = [502];
+
 const SUB_PATH = "/tools/synod";
 
 export default async function ({ page, cluster }) {
+  let isCutOff = false;
   const proxy = createServer((incoming, outgoing) => {
+    if (isCutOff) return outgoing.writeHead(502).end("<html><h1>502 Bad Gateway</h1></html>");
     if (!incoming.url.startsWith(`${SUB_PATH}/`)) return outgoing.writeHead(404).end();
     const { method, headers } = incoming;
     const forwarded = request(cluster.url + incoming.url.slice(SUB_PATH.length), { method, headers }, (response) =>
@@ -34,4 +38,7 @@ export default async function ({ page, cluster }) {
   const link = page.getByRole("link", { name: "Download proxied.txt" });
   const [download] = await Promise.all([page.waitForEvent("download"), link.click()]);
   assert.equal(readFileSync(await download.path(), "utf8"), "through");
+
+  isCutOff = true;
+  await page.getByRole("alert").getByText("Node 1 does not answer.").waitFor();
 }
