@@ -9,7 +9,7 @@ const LOG = "10 %\r\x1b[2K\x1b]0;title\x07\x1b[1;31mbroken\x1b[0m\n";
 export default async function ({ page, cluster }) {
   const task = { command: { value: `printf %s '${LOG}'; exit 3` } };
   const app = { name: "crash", task, resources: { cpus: 0.01, mem: 64 }, restart: "always" };
-  await fetch(`${cluster.url}/tasks/run`, { method: "POST", body: JSON.stringify(app) });
+  await page.request.post(`${cluster.url}/tasks/run`, { data: app, failOnStatusCode: true });
   await until("two tasks have failed", async () => {
     const { tasks } = await (await fetch(`${cluster.url}/tasks/overview?name=crash`)).json();
     return tasks.filter(({ state }) => state === "failed").length >= 2;
