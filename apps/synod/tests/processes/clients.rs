@@ -166,7 +166,7 @@ async fn what_people_know_from_other_tools_is_understood() {
     assert!(synod("version").starts_with("synod "));
 
     let hint = cluster.synod(&["get", "b"]);
-    assert!(hint.code == Some(2) && hint.err.contains("'kv get'"), "{hint:?}");
+    assert!(hint.code == Some(2) && hint.err.contains("`synod kv get`"), "{hint:?}");
     let every = cluster.synod(&["kv", "delete", "--prefix", ""]);
     assert!(every.code == Some(2) && every.err.contains("nothing was changed"), "{every:?}");
     for wrong in [&["kv", "get"][..], &["kv", "get", "b", "--cluster", "127.0.0.1:1"]] {

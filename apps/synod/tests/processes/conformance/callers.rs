@@ -102,8 +102,9 @@ pub(super) async fn ended_access(node: &Node, targets: &[Target], ending: Ending
         let (user, token) = node.add_user(&everything, valid_s).await;
         match open_streams(targets, &token).await {
             Ok(streams) => break (user, token, streams),
-            Err(finding) if node.accepts(&token).await => return vec![finding],
-            // On a busy machine the token has expired before all streams were open.
+            Err(finding) if valid_s > 60 => return vec![finding],
+            // On a busy machine the token has expired before all streams were open. Asking whether
+            // it is still valid is not enough: the access key is older, and can expire first.
             Err(_) => valid_s *= 2,
         }
     };
