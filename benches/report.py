@@ -18,11 +18,11 @@ BEGIN = "<!-- benches/all writes from here -->"
 END = "<!-- benches/all writes up to here -->"
 
 # The chart's layout, in pixels.
-WIDTH = 900
+WIDTH = 960
 ROW = 20
 TOP = 56
-PLOT_LEFT = 500
-PLOT_RIGHT = 780
+PLOT_LEFT = 560
+PLOT_RIGHT = 820
 BETTER, LEVEL, WORSE = "#1a7f37", "#6e7781", "#cf222e"
 
 
@@ -54,8 +54,9 @@ def chart_row(comparison: Comparison, y: int, position: Callable[[float], float]
     colour = BETTER if min(ratios) > 1 else WORSE if max(ratios) < 1 else LEVEL
     low, middle, high = (position(ratio) for ratio in (min(ratios), statistics.median(ratios), max(ratios)))
     return [
-        text(10, y + 4, comparison.work),
-        text(PLOT_LEFT - 15, y + 4, comparison.peer, "end"),
+        text(10, y + 4, comparison.work.replace("`", "")),
+        # The peer's setup follows a comma, and only the table has room for it.
+        text(PLOT_LEFT - 15, y + 4, comparison.peer.split(",")[0], "end"),
         f'<path d="M{low:.1f} {y}H{high:.1f}" stroke="{colour}" stroke-width="2"/>',
         f'<circle cx="{middle:.1f}" cy="{y}" r="4" fill="{colour}"/>',
         text(PLOT_RIGHT + 12, y + 4, with_range(ratios)),
