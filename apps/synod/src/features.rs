@@ -67,8 +67,8 @@ fn explain_with<'a>(
     let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
     let engine = if typed == "vm" { " --features vm" } else { "" };
     let mut message = format!(
-        "this synod was built without '{typed}'. This builds a full one, which takes several \
-         minutes, and runs your command:\n\n  cargo run --release -p synod{engine} -- {}",
+        "this synod was built without '{typed}'. This builds a full one, which takes about 30 \
+         minutes on two cores, and runs your command:\n\n  cargo run --release -p synod{engine} -- {}",
         words.join(" ")
     );
     if is_command && feature.arguments.contains(&("up", typed)) {
