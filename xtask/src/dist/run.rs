@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use super::Outcome;
 
-/// Fails if `tool` is not installed. `source` says where to get it.
+/// Fails if `tool` is not installed. The error names `source` as the way to get it.
 pub(super) fn require(tool: &str, source: &str) -> Outcome {
     match Command::new(tool).arg("--help").output() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
