@@ -54,6 +54,15 @@ fn a_holder_whose_replica_vanished_before_the_commit_is_repaired() {
     assert!(report.verdict.is_sound(), "{report}");
 }
 
+/// A write to a logged chunk fails after it has created a replica.
+#[test]
+fn a_leftover_replica_of_a_logged_or_packed_chunk_is_deleted() {
+    for seed in [77, 407, 539] {
+        let report = run(plan(seed), Without::default()).report;
+        assert!(report.verdict.is_sound(), "{report}");
+    }
+}
+
 #[test]
 fn every_pass_of_the_audit_checks_listed_replicas_that_are_missing() {
     let (mut audit, mut inventory) = (Audit::new(NodeId(1)), Inventory::default());

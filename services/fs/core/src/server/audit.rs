@@ -4,6 +4,9 @@
 //! if a holder has just served that chunk. Otherwise it may be the last copy, and is offered to the
 //! master. The first pass offers all such replicas, since the directory may be another node's.
 //!
+//! A failed write can also leave a replica of a logged or composite chunk, which has no holders. It
+//! is deleted if the master has the bytes, or if a holder has just served the chunk's source.
+//!
 //! A replica that the master lists and the directory lacks is marked as damaged, and so is repaired.
 
 use alloc::collections::VecDeque;
@@ -62,14 +65,46 @@ pub enum Step {
 #[derive(Clone, Debug)]
 pub struct Locations {
     may_offer: bool,
-    /// Each handle, with its chunk if a file has it.
-    chunks: Vec<(Handle, Option<Chunk>)>,
+    chunks: Vec<(Handle, Location)>,
+}
+
+/// The place of one chunk's bytes.
+#[derive(Clone, Debug)]
+enum Location {
+    /// No disk is needed: no file has the chunk, or the master has its bytes.
+    NoDisk,
+    /// The holders of this chunk.
+    Holders(Chunk),
+    /// Other chunks, which all have a holder that is up. This is the first.
+    Sources(Chunk),
+    /// Other chunks, one of which has no holder that is up.
+    Unreachable,
+}
+
+impl Location {
+    fn find<R: Rules>(state: &Namespace<R>, handle: Handle) -> Self {
+        let Some(chunk) = state.chunk(handle) else { return Self::NoDisk };
+
+        // The `holders` of a logged or composite chunk only name the members that serve it. A probe
+        // of them would prove nothing, because a member falls back on the very replica in question.
+        if state.logged(handle, chunk.stamp).is_some() {
+            return Self::NoDisk;
+        }
+        let Some(reads) = state.composite_reads(handle, chunk.stamp, &(0..chunk.length)) else {
+            return Self::Holders(chunk);
+        };
+        if reads.iter().any(|(source, _)| !state.is_reachable(source)) {
+            return Self::Unreachable;
+        }
+        reads.into_iter().next().map_or(Self::NoDisk, |(source, _)| Self::Sources(source))
+    }
 }
 
 impl Locations {
     /// Looks `handles` up in `state`.
     pub fn find<R: Rules>(state: &Namespace<R>, handles: &[Handle]) -> Self {
-        let chunks = handles.iter().map(|&handle| (handle, state.chunk(handle))).collect();
+        let locate = |&handle| (handle, Location::find(state, handle));
+        let chunks = handles.iter().map(locate).collect();
         Self { may_offer: state.is_upgraded(), chunks }
     }
 
@@ -77,7 +112,9 @@ impl Locations {
     /// `handles`. A master that has disks accepts offers.
     #[must_use]
     pub fn of_answer(handles: Vec<Handle>, chunks: Vec<Option<Chunk>>) -> Self {
-        Self { may_offer: true, chunks: handles.into_iter().zip(chunks).collect() }
+        let locations =
+            chunks.into_iter().map(|chunk| chunk.map_or(Location::NoDisk, Location::Holders));
+        Self { may_offer: true, chunks: handles.into_iter().zip(locations).collect() }
     }
 }
 
@@ -100,8 +137,9 @@ struct Page {
     /// After one read has timed out, the rest of the page is kept without further reads.
     has_timed_out: bool,
     may_offer: bool,
-    /// The chunks of this batch that other servers hold. The first is being probed.
-    undecided: VecDeque<Chunk>,
+    /// The replicas of this batch whose bytes should be elsewhere, each with the chunk that has
+    /// those bytes. The first is being probed.
+    undecided: VecDeque<(Handle, Chunk)>,
     garbage: Vec<Handle>,
     kept: Vec<Chunk>,
 }
@@ -140,23 +178,28 @@ impl Audit {
             }
             Input::Located(Locations { may_offer, chunks }) => {
                 page.may_offer = may_offer;
-                for (handle, chunk) in chunks {
-                    match chunk {
-                        None => page.garbage.push(handle),
-                        Some(chunk) if chunk.holders.contains(&self.server) => {}
-                        Some(chunk) if self.is_first_pass && may_offer => page.kept.push(chunk),
-                        Some(chunk) => page.undecided.push_back(chunk),
+                for (handle, location) in chunks {
+                    match location {
+                        Location::NoDisk => page.garbage.push(handle),
+                        Location::Unreachable => {}
+                        Location::Holders(chunk) if chunk.holders.contains(&self.server) => {}
+                        Location::Holders(chunk) if self.is_first_pass && may_offer => {
+                            page.kept.push(chunk);
+                        }
+                        Location::Holders(chunk) | Location::Sources(chunk) => {
+                            page.undecided.push_back((handle, chunk));
+                        }
                     }
                 }
                 page.next_probe()
             }
             Input::Probed(result) => {
-                let chunk = page.undecided.pop_front().expect("a chunk was being probed");
+                let (handle, chunk) = page.undecided.pop_front().expect("a chunk was being probed");
                 match result {
-                    Ok(()) => page.garbage.push(chunk.handle),
+                    Ok(()) => page.garbage.push(handle),
                     Err(fault) => {
                         page.has_timed_out = !fault.needs_copy();
-                        page.kept.push(chunk);
+                        page.keep(handle, chunk);
                     }
                 }
                 page.next_probe()
@@ -189,11 +232,21 @@ impl Audit {
 impl Page {
     fn next_probe(&mut self) -> Step {
         if self.has_timed_out {
-            self.kept.extend(self.undecided.drain(..));
+            for (handle, chunk) in take(&mut self.undecided) {
+                self.keep(handle, chunk);
+            }
         }
         match self.undecided.front() {
-            Some(chunk) => Step::Probe(chunk.clone()),
+            Some((_, chunk)) => Step::Probe(chunk.clone()),
             None => Step::Delete(take(&mut self.garbage), self.horizon),
+        }
+    }
+
+    /// Keeps the replica of `handle`, since no holder of `probed` has answered.
+    fn keep(&mut self, handle: Handle, probed: Chunk) {
+        // The master adopts no replica of a composite chunk, so that is not offered.
+        if probed.handle == handle {
+            self.kept.push(probed);
         }
     }
 }
