@@ -1,12 +1,9 @@
 //! Soundness, determinism, and the injected bugs. `synod swarm fs` runs more seeds.
 
+mod audit;
 mod lab;
 
-use synod_engine::{NodeId, Without};
-use synod_fs_chunks::{Chunk, Version};
-use synod_fs_core::server::Inventory;
-use synod_fs_core::server::audit::{Audit, Input, Step};
-use synod_fs_namespace::Holdings;
+use synod_engine::Without;
 use synod_sim::{Chance, Mix, Plan, Swarm};
 
 use crate::{MIXES, POINTS, RULES, TRANSPORTS, repair_lost_disk, run};
@@ -61,18 +58,6 @@ fn a_leftover_replica_of_a_logged_or_packed_chunk_is_deleted() {
         let report = run(plan(seed), Without::default()).report;
         assert!(report.verdict.is_sound(), "{report}");
     }
-}
-
-#[test]
-fn every_pass_of_the_audit_checks_listed_replicas_that_are_missing() {
-    let (mut audit, mut inventory) = (Audit::new(NodeId(1)), Inventory::default());
-    let mut pass = |held| {
-        assert!(matches!(audit.step(Input::Ready, &mut inventory), Step::Holdings(_)));
-        let holdings = Holdings { next: None, held, leased: Vec::new(), horizon: Version(1) };
-        audit.step(Input::Holdings(holdings), &mut inventory)
-    };
-    assert!(matches!(pass(Vec::new()), Step::Pause));
-    assert!(matches!(pass(vec![Chunk::default()]), Step::Check(missing) if missing.len() == 1));
 }
 
 /// The example `repair_scale` does the same with 1,000 disks.

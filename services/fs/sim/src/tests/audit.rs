@@ -1,0 +1,133 @@
+//! The audit's decisions about single replicas.
+
+use synod_consensus::{Epoch, Index, StateMachine};
+use synod_engine::NodeId;
+use synod_fs_chunks::{Chunk, Commit, Fault, Handle, RequestId, Stamp, Version};
+use synod_fs_core::server::Inventory;
+use synod_fs_core::server::audit::{Audit, Input, Locations, Step};
+use synod_fs_namespace::inode::Op;
+use synod_fs_namespace::objects::{Attributes, Body, Key, ObjectOp, Put};
+use synod_fs_namespace::packs::PackOp;
+use synod_fs_namespace::{
+    Command, Done, Duty, Entry, Holdings, Layout, LeaseRequest, Namespace, Server, Target,
+};
+
+const SERVERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+const LAYOUT: Layout = Layout { copies: 2, chunk_bytes: 100 };
+
+/// A master with one small object.
+#[derive(Default)]
+struct Master {
+    state: Namespace,
+    requests: u64,
+}
+
+impl Master {
+    /// Also returns the handle of the object's logged chunk.
+    fn new() -> (Self, Handle) {
+        let mut master = Self::default();
+        SERVERS.iter().for_each(|id| master.register(*id, true));
+        master.apply(Command::Duty(Epoch(1), Duty::Drain([].into())));
+        master.apply(Command::Duty(Epoch(1), Duty::Extend));
+        master.perform(Op::EnableObjects);
+
+        let key = Key { bucket: "/b".parse().unwrap(), name: "k".into() };
+        let bucket = ObjectOp::MakeBucket(key.bucket.clone(), String::new(), Attributes::new());
+        master.perform(Op::Object(bucket.into()));
+        let body = Body::Bytes(LAYOUT, "x".into());
+        let (owner, attributes, conditions) = Default::default();
+        let put = Put { key, body, owner, attributes, conditions };
+        master.perform(Op::Object(ObjectOp::Put(put.into()).into()));
+
+        let handle = (0..100).map(Handle).find(|handle| master.state.chunk(*handle).is_some());
+        (master, handle.unwrap())
+    }
+
+    fn apply(&mut self, command: Command) -> Done {
+        self.state.apply(Index::ZERO, &Entry { now_ms: 1, command }.encode()).unwrap()
+    }
+
+    fn id(&mut self) -> RequestId {
+        self.requests += 1;
+        RequestId { session: 1, number: self.requests }
+    }
+
+    fn perform(&mut self, op: Op) -> Done {
+        let id = self.id();
+        self.apply(Command::Inode(id, None, op))
+    }
+
+    fn register(&mut self, id: NodeId, is_up: bool) {
+        let (address, rack) = Default::default();
+        let server = Server { address, rack, is_up, is_full: false, is_alone: false };
+        self.apply(Command::Duty(Epoch(1), Duty::Register(id, server)));
+    }
+
+    /// Moves the object into a pack, and returns the pack.
+    fn pack(&mut self) -> Chunk {
+        let drafted = self.perform(Op::Object(ObjectOp::Draft(LAYOUT, None).into()));
+        let Done::Inode(Ok(drafted)) = drafted else { panic!("{drafted:?}") };
+        let file = drafted.stats[0].status.id;
+
+        let (id, target) = (self.id(), Target::Index(0));
+        let request = LeaseRequest { id, file, target, failed: None, avoid: Vec::new() };
+        let Done::Leased(_, lease) = self.apply(Command::Lease(request)) else { unreachable!() };
+        let stamp = Stamp { version: lease.version, serial: 1, nonce: 0 };
+        let writes = [(self.id(), 0)].into();
+        self.apply(Command::Commit(Commit { handle: lease.handle, stamp, length: 1, writes }));
+
+        let members = self.state.plan_logged_pack().members.into_iter().map(|(member, _)| member);
+        self.perform(Op::Pack(PackOp::Pack(file, members.collect()).into()));
+        self.state.chunk(lease.handle).unwrap()
+    }
+
+    /// Audits a member whose only replica is unlisted. Returns the chunk that was probed, with
+    /// `probe` as the result, and the replicas that are then deleted.
+    fn audit(&self, replica: Handle, probe: Result<(), Fault>) -> (Option<Handle>, Vec<Handle>) {
+        let (mut audit, mut inventory) = (Audit::new(SERVERS[0]), Inventory::new([replica].into()));
+        let holdings = Input::Holdings(holdings(Vec::new()));
+        let Step::Locate(handles) = audit.step(holdings, &mut inventory) else { unreachable!() };
+
+        let located = Input::Located(Locations::find(&self.state, &handles));
+        let (probed, last) = match audit.step(located, &mut inventory) {
+            Step::Probe(chunk) => {
+                (Some(chunk.handle), audit.step(Input::Probed(probe), &mut inventory))
+            }
+            step => (None, step),
+        };
+        let Step::Delete(garbage, _) = last else { unreachable!() };
+        (probed, garbage)
+    }
+}
+
+fn holdings(held: Vec<Chunk>) -> Holdings {
+    Holdings { next: None, held, leased: Vec::new(), horizon: Version(1) }
+}
+
+#[test]
+fn every_pass_checks_listed_replicas_that_are_missing() {
+    let (mut audit, mut inventory) = (Audit::new(NodeId(1)), Inventory::default());
+    let mut pass = |held| {
+        assert!(matches!(audit.step(Input::Ready, &mut inventory), Step::Holdings(_)));
+        audit.step(Input::Holdings(holdings(held)), &mut inventory)
+    };
+    assert!(matches!(pass(Vec::new()), Step::Pause));
+    assert!(matches!(pass(vec![Chunk::default()]), Step::Check(missing) if missing.len() == 1));
+}
+
+#[test]
+fn a_replica_of_a_logged_chunk_is_deleted_at_once() {
+    let (master, object) = Master::new();
+    assert_eq!(master.audit(object, Ok(())), (None, vec![object]));
+}
+
+#[test]
+fn a_replica_of_a_packed_chunk_stays_until_the_pack_is_served() {
+    let (mut master, object) = Master::new();
+    let pack = master.pack();
+    assert_eq!(master.audit(object, Ok(())), (Some(pack.handle), vec![object]));
+    assert_eq!(master.audit(object, Err(Fault::Damaged)), (Some(pack.handle), Vec::new()));
+
+    pack.holders.iter().for_each(|holder| master.register(*holder, false));
+    assert_eq!(master.audit(object, Ok(())), (None, Vec::new()));
+}
