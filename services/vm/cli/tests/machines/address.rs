@@ -128,7 +128,7 @@ fn a_reset_is_an_error_for_the_guest() {
     finish_one_and_reset_one(|| connect(&site.client, SUMS));
 }
 
-/// `TEST_ARBITER` is the path of the program `synod`, which runs the arbiter.
+/// `TEST_ARBITER` is the path of the program `synod`, which runs the arbiter and the replicas.
 #[test]
 #[ignore = "takes minutes; .ci/long runs it"]
 fn twenty_power_failures_with_the_default_timeout() {

@@ -84,7 +84,11 @@ impl Sandbox {
             "127.0.0.1:0" => self.any_port.as_str(),
             word => word,
         };
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synod-vm"));
+        // The test that prints pauses must time the installed program.
+        let installed = std::env::var_os("TEST_ARBITER");
+        let own = env!("CARGO_BIN_EXE_synod-vm");
+        let mut command = Command::new(installed.as_deref().unwrap_or(own.as_ref()));
+        command.args(installed.map(|_| "vm"));
         command.args(words.into_iter().map(expand)).current_dir(&self.dir);
         command.env("XDG_STATE_HOME", self.path("state")).env("XDG_RUNTIME_DIR", self.dir.path());
         command.env("XDG_CACHE_HOME", Path::new(env!("CARGO_TARGET_TMPDIR")));
