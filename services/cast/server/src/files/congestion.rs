@@ -23,6 +23,13 @@ const SMALL_WINDOW: u64 = 8;
 /// Minimum number of blocks per loss sample.
 const SAMPLE_BLOCKS: u64 = 256;
 
+/// Minimum number of blocks that show an overflow before the sample is full. Fewer are too often
+/// lost together by chance.
+const OVERFLOW_BLOCKS: u64 = 32;
+
+/// Loss up to this multiple of the baseline may be an error of the baseline.
+const BASELINE_MARGIN: f64 = 1.5;
+
 /// A round trip that exceeds the minimum by this much has waited in a queue.
 const QUEUE_DELAY: Duration = Duration::from_millis(5);
 
@@ -56,6 +63,9 @@ pub(crate) struct Congestion {
     round: Option<Round>,
     /// The rounds since the last loss sample or reduction.
     sample: Loss,
+    /// The latest rounds of the steady phase, for as long as their total loss is above the margin
+    /// of the baseline.
+    lossy_rounds: Loss,
     /// The rounds with a small window since the baseline was last taken from such rounds.
     small_rounds: Loss,
     /// The share of blocks that the path loses at any rate.
@@ -73,7 +83,7 @@ enum Phase {
     /// The window doubles in each round.
     SlowStart,
     Steady,
-    /// The last sample had loss above the baseline, and the window was reduced.
+    /// The loss was above the baseline, and the window was reduced.
     Reduced,
     /// The reduction did not help. The window stays small for one sample, which gives the baseline.
     Measuring,
@@ -105,7 +115,8 @@ impl Loss {
     fn exceeds(self, baseline: f64) -> bool {
         // The margins cover the error of the baseline, and four standard deviations of chance.
         let expected = self.sent as f64 * baseline;
-        self.lost as f64 > expected * 1.5 + expected.sqrt() * 4.0 + self.sent as f64 / 100.0
+        self.lost as f64
+            > expected * BASELINE_MARGIN + expected.sqrt() * 4.0 + self.sent as f64 / 100.0
     }
 }
 
@@ -117,6 +128,7 @@ impl Congestion {
             phase: Phase::SlowStart,
             round: None,
             sample: Loss::default(),
+            lossy_rounds: Loss::default(),
             small_rounds: Loss::default(),
             baseline: 0.0,
             base_trip: Duration::MAX,
@@ -195,7 +207,7 @@ impl Congestion {
 
         let queue_delay = round_trip.saturating_sub(self.base_trip);
         let is_standing = self.queued_since.is_some_and(|since| now >= since + STANDING_TIME);
-        // On a lossy path, one round is too short to distinguish an overflow from chance. The samples decide.
+        // On a lossy path, one round is too short to distinguish an overflow from chance. Several decide.
         let is_random = self.has_random_loss();
         if is_standing && loss.lost > 0 && !is_random && !self.is_local {
             // The part of the window that is not in the queue keeps the link busy.
@@ -214,6 +226,15 @@ impl Congestion {
             Phase::SlowStart | Phase::Steady | Phase::Reduced | Phase::Measuring => {}
         }
 
+        // The steady window passes the size of a short queue in the middle of a sample. The earlier
+        // rounds hide that loss, and the window would keep growing until the end of the next sample.
+        self.track_lossy_rounds(loss);
+        let has_overflowed =
+            self.lossy_rounds.sent >= OVERFLOW_BLOCKS && self.lossy_rounds.exceeds(self.baseline);
+        if has_overflowed && is_random && !self.is_local {
+            return self.reduce_after_overflow(loss);
+        }
+
         self.sample.sent += loss.sent;
         self.sample.lost += loss.lost;
         // A doubling window overflows a short queue long before the sample is full.
@@ -226,6 +247,16 @@ impl Congestion {
 
     fn has_random_loss(&self) -> bool {
         self.baseline >= MIN_RANDOM_LOSS
+    }
+
+    /// Adds a round to `lossy_rounds`, and forgets them once the baseline explains their loss.
+    fn track_lossy_rounds(&mut self, round: Loss) {
+        self.lossy_rounds.sent += round.sent;
+        self.lossy_rounds.lost += round.lost;
+        let is_explained = self.lossy_rounds.share() <= self.baseline * BASELINE_MARGIN;
+        if is_explained || self.phase != Phase::Steady {
+            self.lossy_rounds = Loss::default();
+        }
     }
 
     /// Takes the baseline from rounds that were too small to fill a queue. A busy receiver looks like
@@ -263,11 +294,7 @@ impl Congestion {
                 self.baseline = sample.share().min(MAX_BASELINE);
                 self.phase = Phase::SlowStart;
             }
-            (Phase::SlowStart | Phase::Steady, true) => {
-                // The blocks that arrived are what the path holds.
-                self.phase = Phase::Reduced;
-                self.reduce(last_round.sent, (1.0 - last_round.share()) * 0.7);
-            }
+            (Phase::SlowStart | Phase::Steady, true) => self.reduce_after_overflow(last_round),
             (Phase::Reduced, true) => {
                 self.phase = Phase::Measuring;
                 self.reduce(SMALL_WINDOW, 1.0);
@@ -284,11 +311,18 @@ impl Congestion {
         }
     }
 
+    fn reduce_after_overflow(&mut self, last_round: Loss) {
+        // The blocks that arrived are what the path holds.
+        self.phase = Phase::Reduced;
+        self.reduce(last_round.sent, (1.0 - last_round.share()) * 0.7);
+    }
+
     /// Sets the window to `factor` times the part of it that a round of `used` blocks filled.
     fn reduce(&mut self, used: u64, factor: f64) {
         let used = self.window.min(used);
         self.window = ((used as f64 * factor) as u64).max(MIN_WINDOW);
         self.sample = Loss::default();
+        self.lossy_rounds = Loss::default();
         if let Some(round) = &mut self.round {
             round.is_outdated = true;
         }

@@ -33,6 +33,16 @@ fn a_one_way_transfer_begins_after_its_receivers_have_started() {
 }
 
 #[test]
+fn a_short_queue_on_a_lossy_link_is_not_flooded() {
+    // Each seed has a link of 10 Mbit/s with a queue of 12 datagrams and 15 % random loss.
+    for seed in [662, 1642, 2124] {
+        let report = report(seed, Without::default());
+        assert!(report.verdict.is_sound(), "{report}");
+        assert!(report.sometimes.count("queue overflowed") > 0, "{report}");
+    }
+}
+
+#[test]
 fn each_check_catches_an_injected_bug() {
     for (rule, verdict) in [
         ("encode_each_stripe", "safety: correct content"),
