@@ -161,7 +161,7 @@ impl FileLifecycle {
                 "chunk_disk_full",
                 match lacks_inodes {
                     true => format!("{place} takes no chunks: its disk has no free inodes"),
-                    false => format!("{place} takes no chunks: its disk is full up to the reserve"),
+                    false => format!("{place} takes no chunks: its disk has no room for one"),
                 },
                 "delete files or add a node; the trash is being emptied, oldest first",
             )),

@@ -5,7 +5,9 @@
 //! master. The first pass offers all such replicas, since the directory may be another node's.
 //!
 //! A failed write can also leave a replica of a logged or composite chunk, which has no holders. It
-//! is deleted if the master has the bytes, or if a holder has just served the chunk's source.
+//! is deleted if the master has the bytes, or if a holder has just served the chunk's first source.
+//!
+//! A probe reads only the first byte. The scrub finds damage in the rest.
 //!
 //! A replica that the master lists and the directory lacks is marked as damaged, and so is repaired.
 
