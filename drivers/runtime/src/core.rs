@@ -5,11 +5,20 @@
 //! Control traffic goes first, and each kind of input is limited per turn. Groups without input
 //! cost nothing. All records of a turn go to the disk together.
 //!
-//! Next: [`input`], the handling of each kind of input; [`crate::group`], the state per group;
-//! [`crate::links`], the peers; [`crate::outlets`], the effects; [`crate::publish`], the published
+//! Next: [`input`], the handling of each kind of input; [`crate::core::group`], the state per group;
+//! [`crate::core::links`], the peers; [`crate::core::outlets`], the effects; [`crate::core::publish`], the published
 //! status.
 
+pub(crate) mod followers;
+pub(crate) mod group;
+pub(crate) mod inbox;
+pub(crate) mod incarnations;
 mod input;
+pub(crate) mod links;
+pub(crate) mod log;
+pub(crate) mod outlets;
+pub(crate) mod publish;
+pub(crate) mod stall;
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -23,17 +32,17 @@ use tokio::sync::Notify;
 use tokio::time::{Sleep, sleep_until, timeout};
 use tracing::warn;
 
-use crate::followers::Followers;
-use crate::group::Group;
-use crate::groups::GroupSlot;
-use crate::inbox::{Arrivals, Inbox, Stop};
-use crate::links::Dial;
-use crate::log::LogInput;
+use crate::api::groups::GroupSlot;
+use crate::core::followers::Followers;
+use crate::core::group::Group;
+use crate::core::inbox::{Arrivals, Inbox, Stop};
+use crate::core::links::Dial;
+use crate::core::log::LogInput;
+use crate::core::outlets::Shared;
+use crate::core::stall::Stall;
+use crate::host::timers::Wheel;
 use crate::metrics::Metrics;
-use crate::outlets::Shared;
-use crate::request_queue::RequestSignal;
-use crate::stall::Stall;
-use crate::timers::Wheel;
+use crate::requests::queue::RequestSignal;
 use crate::{Disk, Limits, StopReason};
 
 /// Minimum interval between publications of a group's status. Also the longest delay before the

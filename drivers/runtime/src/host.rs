@@ -3,7 +3,10 @@
 //! A driver steps the host through a batch of inputs, ends the batch with [`Host::flush`], and
 //! reports disk progress with [`Host::durable`]. Effects go to [`Outlets`].
 //!
-//! Next: `core`, which drives hosts in a real node; `steps`, which logs each step.
+//! Next: `core`, which drives hosts in a real node; `step_log`, which logs each step.
+
+pub(crate) mod step_log;
+pub(crate) mod timers;
 
 use std::collections::VecDeque;
 
@@ -12,8 +15,7 @@ use synod_engine::{
     NodeId, Position, Random, TaskId, To, When,
 };
 
-use crate::steps;
-use crate::timers::Timers;
+use crate::host::timers::Timers;
 
 /// Performs an engine's effects. Calls come in the order in which the effects must happen.
 pub trait Outlets<E: Engine> {
@@ -125,11 +127,11 @@ impl<E: Engine> Host<E> {
     /// Takes one input; of a link's session that begins or ends, by [`link`](Self::link). Its effects are performed by the
     /// [`flush`](Self::flush) that ends the batch.
     pub fn step(&mut self, now: Instant, input: Input<E>) {
-        steps::log_input(self.group, &input);
+        step_log::log_input(self.group, &input);
         let gathered = self.effects.len();
         let mut context = Context::new(now, &mut self.random, &mut self.effects);
         self.engine.step(&mut context, input);
-        steps::log_effects(self.group, &self.effects[gathered..]);
+        step_log::log_effects(self.group, &self.effects[gathered..]);
     }
 
     /// Runs `act` on the engine outside any input. As with [`step`](Self::step), the next flush
@@ -177,7 +179,7 @@ impl<E: Engine> Host<E> {
     pub fn durable(&mut self, now: Instant, durable: Position, outlets: &mut impl Outlets<E>) {
         if durable > self.durable {
             self.durable = durable;
-            steps::durable(self.group, durable);
+            step_log::durable(self.group, durable);
         }
         self.release(now, outlets);
     }

@@ -10,7 +10,7 @@ use prometheus_client::registry::{Registry, Unit};
 use synod_consensus::{Role, Status};
 use synod_engine::GroupId;
 
-use crate::groups::{GroupSlot, Groups};
+use crate::api::groups::{GroupSlot, Groups};
 
 /// Groups up to which each has metrics of its own: every one of them is a dozen lines to be scraped.
 const MAX_LABELLED: usize = 16;

@@ -11,12 +11,15 @@
 
 pub(crate) mod contacts;
 pub(crate) mod dial;
+pub(crate) mod duplicates;
+pub(crate) mod endpoints;
 pub(crate) mod handshake;
 pub(crate) mod keepalive;
 pub(crate) mod lane;
 pub(crate) mod listen;
 pub(crate) mod names;
 pub(crate) mod outbox;
+pub(crate) mod own_addresses;
 pub(crate) mod peers;
 pub(crate) mod session;
 pub(crate) mod version;
@@ -32,15 +35,15 @@ use synod_engine::{Incarnation, NodeId};
 use synod_net::SharedPorts;
 use synod_tls::Connector;
 
-use crate::admissions::{Admission, Admissions};
+use crate::api::groups::Groups;
 use crate::blobs::{Store, Transfers};
-use crate::endpoints::RoundTrip;
-use crate::groups::Groups;
-use crate::inbox::Inbox;
-use crate::known_peers::{KnownPeers, PeerMatch};
-use crate::log::Decoder;
+use crate::core::inbox::Inbox;
+use crate::core::incarnations::{Admission, Admissions};
+use crate::core::log::Decoder;
 use crate::metrics::Metrics;
-use crate::twins::DuplicateDetector;
+use crate::storage::known_peers::{KnownPeers, PeerMatch};
+use crate::transport::duplicates::DuplicateDetector;
+use crate::transport::endpoints::RoundTrip;
 use crate::{Identity, Limits, Resolver};
 use contacts::Contacts;
 use handshake::{Hello, Purpose};

@@ -14,7 +14,7 @@ use synod_engine::{GroupId, Incarnation, NodeId};
 
 use super::Transfer;
 use super::stream::Stream;
-use crate::known_peers::PeerMatch;
+use crate::storage::known_peers::PeerMatch;
 use crate::transport::contacts::Route;
 use crate::transport::handshake::{self, Failure, Purpose};
 use crate::transport::version::PeerVersion;

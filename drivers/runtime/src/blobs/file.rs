@@ -244,7 +244,7 @@ mod tests {
     use synod_consensus::{Epoch, Index, RestoreError};
 
     use super::*;
-    use crate::disk::Room;
+    use crate::resources::disk::Room;
     use crate::{FreeSpace, Limits};
 
     /// A state machine whose state is its chunks. The line "panic" makes it panic.

@@ -90,7 +90,7 @@ mod tests {
 
     use super::*;
     use crate::blobs::Store;
-    use crate::disk::Room;
+    use crate::resources::disk::Room;
 
     fn store(dir: &Path) -> Store {
         Store::open(dir, Room::default(), |_| false).unwrap().0

@@ -15,9 +15,9 @@ use tracing::{debug, error, info};
 
 use super::stream::{CHUNK_BYTES, Stream};
 use super::{Claim, Direction, SYNC_EVERY_BYTES, Transfer, call};
-use crate::groups::GroupSlot;
-use crate::inbox::Arrived;
-use crate::log::AnyMessage;
+use crate::api::groups::GroupSlot;
+use crate::core::inbox::Arrived;
+use crate::core::log::AnyMessage;
 use crate::transport::handshake::Purpose;
 use crate::transport::{NO_GROUP, Net, kind};
 
@@ -246,7 +246,7 @@ impl<F: Durable> Part<'_, F> {
 mod tests {
     use super::*;
     use crate::blobs::Store;
-    use crate::disk::Room;
+    use crate::resources::disk::Room;
 
     /// A file whose syncs fail after `sound` successful ones.
     struct Broken {

@@ -19,7 +19,7 @@ use synod_io::file::{create_dir_durably, rename_durably};
 use synod_io::sync::lock;
 use tracing::{debug, warn};
 
-use crate::disk::Room;
+use crate::resources::disk::Room;
 
 /// Time for which an idle part is kept for resumption.
 const PART_RETENTION: Duration = Duration::from_secs(600);

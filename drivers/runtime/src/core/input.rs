@@ -5,11 +5,11 @@ use synod_engine::Instant;
 
 use super::Core;
 use crate::Disk;
-use crate::inbox::{Arrived, Control};
-use crate::log::LogInput;
-use crate::outlets::Session;
-use crate::request_limits::{RequestKind, RequestLimits};
-use crate::user::{Portion, Taken};
+use crate::core::inbox::{Arrived, Control};
+use crate::core::log::LogInput;
+use crate::core::outlets::Session;
+use crate::requests::admission::{RequestKind, RequestLimits};
+use crate::requests::user::{Portion, Taken};
 
 impl Core {
     pub(super) fn fire(&mut self, now: Instant) {

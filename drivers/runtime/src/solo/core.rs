@@ -15,17 +15,17 @@ use synod_engine::{
 use tokio::time::{sleep_until, timeout};
 use tracing::{debug, warn};
 
+use crate::api::hosted::HostedEngine;
 use crate::core::Clock;
+use crate::core::inbox::Stop;
 use crate::host::{Host, Outlets};
-use crate::hosted::HostedEngine;
-use crate::inbox::Stop;
-use crate::known_peers::{KnownPeers, PeerMatch};
 use crate::solo::counts::Counters;
 use crate::solo::datagram::{self, Envelope};
 use crate::solo::mail::{Mail, Waiting};
 use crate::solo::sockets::Sockets;
 use crate::solo::{Limits, Sight, User};
-use crate::sync::{Journal, Refused};
+use crate::storage::known_peers::{KnownPeers, PeerMatch};
+use crate::storage::sync::{Journal, Refused};
 use crate::transport::handshake::EXCLUDED;
 
 /// Timeout of a graceful stop for syncing the disk.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use synod_engine::NodeId;
 use tokio::time::sleep;
 
-use crate::hosted::HostedEngine;
+use crate::api::hosted::HostedEngine;
 use crate::solo::mail::Mail;
 use crate::transport::names::Names;
 use crate::{Endpoints, OwnAddresses, Resolver};

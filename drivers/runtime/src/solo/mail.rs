@@ -10,7 +10,7 @@ use synod_engine::{Engine, Input, NodeId, Position, TaskId, Token};
 use synod_io::sync::lock;
 use tokio::sync::Notify;
 
-use crate::inbox::Stop;
+use crate::core::inbox::Stop;
 
 /// Input that waits for the core.
 pub(crate) struct Mail<E: Engine> {

@@ -16,19 +16,19 @@ use tokio::runtime;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
+use crate::api::hosted::HostedEngine;
 use crate::core::Clock;
-use crate::directory::Home;
+use crate::core::inbox::Stop;
 use crate::host::Host;
-use crate::hosted::HostedEngine;
-use crate::inbox::Stop;
-use crate::known_peers::KnownPeers;
 use crate::solo::core::{Core, Me, Out, Peer};
 use crate::solo::counts::{Counters, Counts};
 use crate::solo::mail::{Asked, Busy, Mail, Waiting};
 use crate::solo::sockets::Sockets;
 use crate::solo::{Config, User, lookups};
-use crate::sync::{self, Journal, SyncReport};
-use crate::workers::{run_core, spawn};
+use crate::startup::threads::{run_core, spawn};
+use crate::storage::directory::Home;
+use crate::storage::known_peers::KnownPeers;
+use crate::storage::sync::{self, Journal, SyncReport};
 use crate::{Endpoints, Identity, Lock, StartError, StopReason};
 
 /// Interval between checks that the directory still exists.

@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::version::PeerVersion;
 use super::{NO_GROUP, Net, kind};
-use crate::known_peers::PeerMatch;
+use crate::storage::known_peers::PeerMatch;
 
 const MAGIC: &[u8; 8] = b"synod/p2";
 

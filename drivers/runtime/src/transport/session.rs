@@ -16,7 +16,7 @@ use super::outbox::{Load, Outbox};
 use super::version::PeerVersion;
 use super::{Net, kind, lane};
 use crate::blobs::receive;
-use crate::inbox::{Arrived, Control};
+use crate::core::inbox::{Arrived, Control};
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 128 << 10;
@@ -265,14 +265,14 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::admissions::{Admissions, Incarnations};
+    use crate::api::groups::Groups;
     use crate::blobs::Store;
-    use crate::disk::Room;
-    use crate::groups::Groups;
-    use crate::inbox::{Arrivals, Inbox};
-    use crate::known_peers::KnownPeers;
-    use crate::log::Decoder;
+    use crate::core::inbox::{Arrivals, Inbox};
+    use crate::core::incarnations::{Admissions, Incarnations};
+    use crate::core::log::Decoder;
     use crate::metrics::Metrics;
+    use crate::resources::disk::Room;
+    use crate::storage::known_peers::KnownPeers;
     use crate::transport::contacts::Contacts;
     use crate::transport::peers::Peers;
     use crate::{Limits, Lock};

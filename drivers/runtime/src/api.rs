@@ -1,0 +1,11 @@
+//! The types with which a program configures a node, starts it and sends it requests.
+
+pub(crate) mod config;
+pub(crate) mod duties;
+pub(crate) mod engine_group;
+pub(crate) mod freeze;
+pub(crate) mod groups;
+pub(crate) mod handle;
+pub(crate) mod hosted;
+pub(crate) mod node;
+pub(crate) mod reply;

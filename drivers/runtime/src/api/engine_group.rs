@@ -1,0 +1,279 @@
+//! A group whose engine is not a log, such as gossip or elections. It shares the node's identity,
+//! connections, disk and timers with the logs.
+//!
+//! Such a group has no membership of its own, no leader and no snapshots. Its peers are the members
+//! of the group that it [follows](crate::AnySeed::follows), or else the configured peers. Datagrams
+//! use the shared connections. Its [`User`] receives events on the core's thread and runs its
+//! tasks.
+//!
+//! Next: [`crate::solo`], which runs such an engine as a node of its own.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use synod_engine::{
+    Engine, GroupId, Input, Instant, LinkState, Message as _, NodeId, Position, Random, TaskId,
+    Token,
+};
+
+use crate::api::groups::GroupSlot;
+use crate::api::hosted::HostedWorker;
+use crate::apply::pool::Lane;
+use crate::core::inbox::Stop;
+use crate::core::log::{Decoder, GroupLog, LogInput, Replay, Replayed, replay_record};
+use crate::core::outlets::GroupOutlets;
+use crate::host::{Host, Outlets};
+use crate::requests::queue::RequestSignal;
+use crate::requests::user::Taken;
+use crate::solo::mail::{Asked, Mail, Waiting};
+use crate::solo::{Busy, Sight, User};
+use crate::startup::service::{NodeResources, Opened, Service};
+use crate::{AnySeed, NodeStatus};
+
+/// Maximum number of requests that wait for the core. Further ones are refused.
+const MAX_QUEUED_REQUESTS: usize = 8_192;
+
+impl AnySeed {
+    /// Creates a group whose engine is not a log and reports to `user`. The group has no
+    /// membership, leader or snapshots. See [`follows`](Self::follows) for its peers.
+    pub fn engine<E: HostedWorker, U: User<E>>(group: GroupId, config: E::Config, user: U) -> Self {
+        let mail = Arc::new(Mail::<E>::new(MAX_QUEUED_REQUESTS));
+        let engine = Replaying { engine: E::new(config), user, mail: mail.clone() };
+        let log = Box::new(engine);
+        let service = Box::new(Requests(mail));
+        Self { group, log, service, names: None, follows: None, keeps_leadership: false }
+    }
+}
+
+/// Sends requests to an engine that is not a log. Clones refer to the same engine.
+pub struct EngineHandle<E: Engine> {
+    mail: Arc<Mail<E>>,
+    signal: Arc<RequestSignal>,
+    slot: GroupSlot,
+}
+
+impl<E: Engine> Clone for EngineHandle<E> {
+    fn clone(&self) -> Self {
+        Self { mail: self.mail.clone(), signal: self.signal.clone(), slot: self.slot }
+    }
+}
+
+impl<E: Engine> EngineHandle<E> {
+    /// Sends a request to the engine. The user receives the result under `token`.
+    ///
+    /// # Errors
+    /// [`Busy`], if too many requests wait; nothing was changed.
+    pub fn request(&self, token: Token, request: E::Request) -> Result<(), Busy> {
+        self.ask(Asked::Request(token, request))
+    }
+
+    /// Cancels the request with this token.
+    ///
+    /// # Errors
+    /// [`Busy`], if too many requests wait; nothing was changed.
+    pub fn cancel(&self, token: Token) -> Result<(), Busy> {
+        self.ask(Asked::Cancel(token))
+    }
+
+    /// Reports the output of a task that the user was asked to [start](User::start_task). Never
+    /// refused.
+    pub fn done(&self, id: TaskId, output: E::Output)
+    where
+        E::Output: Send + 'static,
+    {
+        self.mail.put(|waiting| waiting.requests.push_back(Asked::Done(id, Box::new(|| output))));
+        self.signal.ring(self.slot);
+    }
+
+    fn ask(&self, asked: Asked<E>) -> Result<(), Busy> {
+        self.mail.ask(asked)?;
+        self.signal.ring(self.slot);
+        Ok(())
+    }
+}
+
+/// The request queue of an engine, before its node runs.
+struct Requests<E: Engine>(Arc<Mail<E>>);
+
+impl<E: HostedWorker> Service for Requests<E> {
+    fn open(
+        self: Box<Self>,
+        slot: GroupSlot,
+        _: Option<NodeStatus>,
+        around: &NodeResources,
+    ) -> Opened {
+        let handle = EngineHandle { mail: self.0, signal: around.signal.clone(), slot };
+        let handle: Box<dyn Any + Send + Sync> = Box::new(handle);
+        Opened { user: Box::new(()), lane: Arc::new(Idle), published_state: None, handle }
+    }
+}
+
+/// The lane of a group without a state machine.
+struct Idle;
+
+impl Lane for Idle {
+    fn take(&self, _: bool) -> usize {
+        0
+    }
+    fn serve(&self) -> Result<(), Stop> {
+        Ok(())
+    }
+    fn has_more(&self) -> bool {
+        false
+    }
+    fn drop_in_hand(&self) {}
+    fn drop_waiting(&self) {}
+    fn finish(&self) {}
+}
+
+/// An engine that is still replaying the records of earlier runs.
+pub(crate) struct Replaying<E: Engine, U> {
+    pub(crate) engine: E,
+    pub(crate) user: U,
+    pub(crate) mail: Arc<Mail<E>>,
+}
+
+impl<E: HostedWorker, U: User<E>> Replay for Replaying<E, U> {
+    fn replay(&mut self, record: &[u8]) -> Result<Replayed, String> {
+        replay_record(&mut self.engine, record)
+    }
+
+    fn decoder(&self) -> Decoder {
+        Decoder::of_engine::<E>()
+    }
+
+    fn host(
+        self: Box<Self>,
+        node: NodeId,
+        others: Vec<NodeId>,
+        name: Option<GroupId>,
+        random: Random,
+    ) -> Box<dyn GroupLog> {
+        let Self { engine, user, mail } = *self;
+        let host = Host::new(node, others, engine, random);
+        let host = match name {
+            Some(group) => host.one_of_many(group),
+            None => host,
+        };
+        Box::new(Running { node, host, user, mail, waiting: Waiting::default() })
+    }
+}
+
+/// An engine that runs, and its user.
+struct Running<E: Engine, U> {
+    node: NodeId,
+    host: Host<E>,
+    user: U,
+    mail: Arc<Mail<E>>,
+    /// Requests taken from `mail` and not yet handled.
+    waiting: Waiting<E>,
+}
+
+/// The destination of the engine's effects.
+struct Out<'a, 'b, U> {
+    node: NodeId,
+    group: &'a mut GroupOutlets<'b>,
+    user: &'a mut U,
+}
+
+impl<E: HostedWorker, U: User<E>> GroupLog for Running<E, U> {
+    fn take(&mut self, now: Instant, input: LogInput) {
+        let input = match input {
+            LogInput::Start => Input::Start,
+            LogInput::Message { from, message } => {
+                let message = message.read::<E::Message>();
+                self.user.saw(Sight::Heard { from, message: &message });
+                Input::Message { from, message }
+            }
+            LogInput::Linked(peer) => Input::Link { peer, state: LinkState::Opened },
+            // These inputs exist only for logs.
+            LogInput::TaskDone { .. } | LogInput::Applied(_) => return,
+        };
+        self.host.step(now, input);
+    }
+
+    fn take_requests(&mut self, now: Instant, most: usize) -> Taken {
+        // New mail is taken only after the previous batch is done. Remember to come back for it,
+        // since its wake-up is used.
+        let is_behind = !self.waiting.requests.is_empty();
+        self.mail.take(&mut self.waiting);
+        let mut taken = Taken::default();
+        for _ in 0..most {
+            let input = match self.waiting.requests.pop_front() {
+                None => break,
+                Some(asked) => asked.into_input(),
+            };
+            taken.is_any = true;
+            self.host.step(now, input);
+        }
+        taken.has_more = is_behind || !self.waiting.requests.is_empty();
+        taken
+    }
+
+    fn link(&mut self, now: Instant, peer: NodeId, state: LinkState, out: &mut GroupOutlets<'_>) {
+        let mut out = Out { node: self.node, group: out, user: &mut self.user };
+        self.host.link(now, peer, state, &mut out);
+    }
+
+    fn fire(&mut self, now: Instant, out: &mut GroupOutlets<'_>) {
+        let mut out = Out { node: self.node, group: out, user: &mut self.user };
+        self.host.fire(now, &mut out);
+    }
+
+    fn durable(&mut self, now: Instant, durable: Position, out: &mut GroupOutlets<'_>) {
+        let mut out = Out { node: self.node, group: out, user: &mut self.user };
+        self.host.durable(now, durable, &mut out);
+    }
+
+    fn flush(&mut self, now: Instant, out: &mut GroupOutlets<'_>) {
+        let mut out = Out { node: self.node, group: out, user: &mut self.user };
+        self.host.flush(now, &mut out);
+        self.user.settled(now, &self.host);
+    }
+
+    fn regroup(&mut self, others: Vec<NodeId>) -> Vec<NodeId> {
+        self.host.regroup(others)
+    }
+
+    fn others(&self) -> &[NodeId] {
+        self.host.others()
+    }
+
+    fn persisted(&self) -> Position {
+        self.host.persisted()
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.host.deadline()
+    }
+}
+
+impl<E: HostedWorker, U: User<E>> Outlets<E> for Out<'_, '_, U> {
+    fn persist(&mut self, position: Position, record: E::Record) {
+        self.user.saw(Sight::Persisted(&record));
+        self.group.write(position, &record);
+    }
+
+    fn send(&mut self, to: NodeId, message: E::Message) {
+        let class = message.class();
+        let attachment = message.attachment();
+        self.group.send_any(to, class, attachment, &message, &mut |out| {
+            synod_codec::encode(&message, out);
+        });
+        self.user.saw(Sight::Said { to, message: &message });
+    }
+
+    fn start(&mut self, id: TaskId, task: E::Task) {
+        self.user.start_task(id, task);
+    }
+
+    fn abort(&mut self, _: TaskId) {}
+
+    fn emit(&mut self, event: E::Event) {
+        self.user.told(event);
+    }
+
+    fn to_self(&mut self, message: &E::Message) {
+        self.user.saw(Sight::Heard { from: self.node, message });
+    }
+}

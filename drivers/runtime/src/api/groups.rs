@@ -1,0 +1,170 @@
+//! The groups that a node hosts, and their indexes (`GroupSlot`).
+//!
+//! The set of groups is fixed at startup. Each has the same index in every per-group list. A group
+//! is looked up by id only for outside input: a frame, a record or a request.
+//!
+//! Next: [`crate::core::group`], the core's state for each group.
+
+use synod_engine::{Engine, GroupId, Sound};
+
+use crate::Reply;
+use crate::api::hosted::{HostedDuties, HostedLog, HostedState};
+use crate::core::log::{Replay, Replaying};
+use crate::startup::service::{Empty, Service};
+
+/// A group's index in the per-group lists of a node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct GroupSlot(pub(crate) usize);
+
+/// The definition of a group that a node is to host.
+pub struct Seed<L: Engine, S> {
+    /// The group's id, equal on all nodes that host it.
+    pub group: GroupId,
+    /// The engine's configuration.
+    pub engine: L::Config,
+    /// The state machine before the first command.
+    pub empty: S,
+}
+
+/// A replicated log that keeps all its safety rules, with its type erased.
+pub struct SoundLog(pub(crate) Box<dyn Replay>);
+
+impl SoundLog {
+    /// Creates a log of type `L`. Each crate that calls this compiles the log and its codecs.
+    #[must_use]
+    pub fn new<L: HostedLog + Engine<Rules = Sound>>(config: L::Config) -> Self {
+        Self(Box::new(Replaying(L::new(config))))
+    }
+}
+
+/// The definition of a group, with the types of its log and state machine erased.
+pub struct AnySeed {
+    pub(crate) group: GroupId,
+    pub(crate) log: Box<dyn Replay>,
+    pub(crate) service: Box<dyn Service>,
+    /// The names of the service and of its log.
+    pub(crate) names: Option<(String, String)>,
+    /// The group whose membership this one copies.
+    pub(crate) follows: Option<GroupId>,
+    /// Whether leadership is transferred only on request.
+    pub(crate) keeps_leadership: bool,
+}
+
+impl AnySeed {
+    /// Erases the group's types. Replies go to `R`.
+    pub fn new<L, S, R>(seed: Seed<L, S>) -> Self
+    where
+        L: HostedLog + Engine<Rules = Sound>,
+        S: HostedState,
+        R: Reply<S>,
+    {
+        Self::with_duties::<L, S, R, ()>(seed)
+    }
+
+    /// Like `new`, for a service whose leader has [duties](synod_replica::Duties).
+    pub fn with_duties<L, S, R, D>(seed: Seed<L, S>) -> Self
+    where
+        L: HostedLog + Engine<Rules = Sound>,
+        S: HostedState,
+        R: Reply<S>,
+        D: HostedDuties<S>,
+    {
+        let Seed { group, engine, empty } = seed;
+        Self::on_log::<S, R, D>(group, SoundLog::new::<L>(engine), empty)
+    }
+
+    /// Like [`with_duties`](Self::with_duties), for a log that is chosen at run time. The calling
+    /// crate compiles no code of the log.
+    pub fn on_log<S, R, D>(group: GroupId, log: SoundLog, empty: S) -> Self
+    where
+        S: HostedState,
+        R: Reply<S>,
+        D: HostedDuties<S>,
+    {
+        let service = Box::new(Empty::<S, R, D>::new(empty));
+        Self { group, log: log.0, service, names: None, follows: None, keeps_leadership: false }
+    }
+
+    /// Names the group's `service` and the `log` that it runs on. The directory stores both and
+    /// refuses others for this group. A node may start without a named group. The group's data is
+    /// kept until the node starts with it again.
+    #[must_use]
+    pub fn named(self, service: &str, log: &str) -> Self {
+        Self { names: Some((service.to_owned(), log.to_owned())), ..self }
+    }
+
+    /// Makes the group copy the membership of another group of this node, as soon as it has a
+    /// leader. Additions, removals and replacements are repeated here automatically.
+    ///
+    /// If the group is new in an existing directory, this node does not found it. The node waits
+    /// until it is added, or is [given](crate::AnyNode::found) the founding members.
+    #[must_use]
+    pub fn follows(self, other: GroupId) -> Self {
+        Self { follows: Some(other), ..self }
+    }
+
+    /// Keeps the node from transferring this group's leadership when its disk is low, stalls or
+    /// fails. A transfer ends the [lease](crate::NodeStatus::lease) early, which is unsafe if work
+    /// outside the log relies on it. A node that must stop leaves its lease to expire.
+    #[must_use]
+    pub fn keeps_leadership(self) -> Self {
+        Self { keeps_leadership: true, ..self }
+    }
+
+    /// The number of the group.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.group
+    }
+}
+
+/// All groups of a node, sorted by id.
+#[derive(Clone, Debug)]
+pub(crate) struct Groups(Vec<GroupId>);
+
+impl Groups {
+    /// Sorts the groups. `None` if there are none or an id is repeated.
+    pub(crate) fn new(mut groups: Vec<GroupId>) -> Option<Self> {
+        groups.sort_unstable();
+        let names = groups.len();
+        groups.dedup();
+        (names > 0 && groups.len() == names).then_some(Self(groups))
+    }
+
+    /// The index of `group`.
+    pub(crate) fn slot(&self, group: GroupId) -> Option<GroupSlot> {
+        self.0.binary_search(&group).ok().map(GroupSlot)
+    }
+
+    /// The id of the group at `slot`.
+    pub(crate) fn name(&self, slot: GroupSlot) -> GroupId {
+        self.0[slot.0]
+    }
+
+    /// All groups, in index order.
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = GroupId> + '_ {
+        self.0.iter().copied()
+    }
+
+    /// The number of groups.
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_are_found_by_id_and_ids_are_unique() {
+        let groups = Groups::new(vec![GroupId(7), GroupId(2)]).unwrap();
+        assert_eq!(
+            (groups.slot(GroupId(2)), groups.slot(GroupId(7))),
+            (Some(GroupSlot(0)), Some(GroupSlot(1)))
+        );
+        assert_eq!(groups.slot(GroupId(3)), None);
+        assert!(Groups::new(vec![GroupId(1), GroupId(1)]).is_none());
+        assert!(Groups::new(Vec::new()).is_none());
+    }
+}

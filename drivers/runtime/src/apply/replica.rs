@@ -1,0 +1,217 @@
+//! The state machine of one group. It is fed by an ordered queue of commits, installs, reads and
+//! snapshots, so that consensus never waits for applying.
+//!
+//! Next: [`crate::apply::work`], the queue; [`crate::apply::pool`], the threads that run it;
+//! [`crate::apply::snapshots`], which writes snapshots.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Instant;
+
+use synod_consensus::{Epoch, Outcome, StateMachine};
+use synod_replica::Duties;
+use synod_replica::Work::{Commit, Install, Lead, Read};
+
+use crate::api::duties::Waker;
+use crate::api::freeze::{self, Frozen};
+use crate::api::groups::GroupSlot;
+use crate::api::hosted::{HostedDuties, HostedState};
+use crate::apply::duties_port::{DutyRequests, Port};
+use crate::apply::snapshots::GroupSnapshots;
+use crate::apply::work::Work;
+use crate::blobs::file;
+use crate::core::inbox::{Control, Inbox};
+use crate::{Answer, MemoryQuota, Reply};
+
+/// Answers are delivered in runs of at most this many.
+const RUN: usize = 512;
+
+/// The port of interactive duties, and the waker that their senders use.
+type ConnectedPort<S, D> = (Box<dyn Port<S, D>>, Arc<Waker>);
+
+/// The state machine and what it needs.
+pub(crate) struct Replica<S: StateMachine, R, D: Duties<S>> {
+    pub(crate) slot: GroupSlot,
+    pub(crate) machine: synod_replica::Replica<S, D>,
+    /// The highest epoch among the applied entries.
+    pub(crate) epoch: Epoch,
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) memory: MemoryQuota,
+    pub(crate) answers: Vec<(R, Answer<S>)>,
+    pub(crate) snapshots: GroupSnapshots,
+    pub(crate) schedule: DutySchedule,
+    /// The connection to the server, if the duties are interactive.
+    pub(crate) port: Option<ConnectedPort<S, D>>,
+}
+
+/// The schedule of the leader's duties.
+pub(crate) struct DutySchedule {
+    begun: Instant,
+    /// The deadline last reported to the core.
+    next: Option<synod_engine::Instant>,
+}
+
+impl DutySchedule {
+    pub(crate) fn new() -> Self {
+        Self { begun: Instant::now(), next: None }
+    }
+
+    fn now(&self) -> synod_engine::Instant {
+        synod_engine::Instant::START + self.begun.elapsed()
+    }
+}
+
+impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
+    /// Runs `works` in order and replies. After a failure, the remaining work was not done.
+    pub(crate) fn serve(&mut self, works: &mut VecDeque<Work<S, R>>) -> Result<(), String> {
+        if D::EXIST {
+            self.machine.set_time(self.schedule.now());
+        }
+
+        // Work stops at the first failure, because later entries build on the missing state.
+        let mut done = Ok(());
+        while done.is_ok()
+            && let Some(work) = works.pop_front()
+        {
+            done = self.perform(work);
+        }
+
+        // Settle before replying, so that a caller with an answer can observe its effect elsewhere.
+        self.machine.settle();
+        R::all(self.answers.drain(..));
+
+        // The duties run once per batch and after the replies, so that they do not delay those.
+        if D::EXIST && done.is_ok() {
+            self.attend();
+        }
+        done
+    }
+
+    /// Lets the leader's duties do what is due, and hands on what they propose.
+    fn attend(&mut self) {
+        let now = self.schedule.now();
+        let mut requests = DutyRequests::new(D::USES_DISK_RESERVE);
+        let next = match &mut self.port {
+            Some((port, waker)) => port.attend(&mut self.machine, now, waker, &mut requests),
+            None => self.machine.attend(now, |command| requests.commands.push(command)),
+        };
+
+        // The core owns the log and the timers. It is woken only if one of them is affected.
+        if !requests.is_empty() || next != self.schedule.next {
+            self.schedule.next = next;
+
+            // The core's clock has another origin, so the deadline is sent as a delay.
+            let after = next.map(|next| next.since(now));
+            let duties = Control::Duties { slot: self.slot, requests, after };
+            self.inbox.control(duties);
+        }
+    }
+
+    /// Reports the applied index to the core.
+    pub(crate) fn report_applied(&self) {
+        self.inbox.applied(self.slot, self.machine.applied().0);
+    }
+
+    /// Disconnects the duties, and waits for the snapshot writer so that the directory can be
+    /// unlocked.
+    pub(crate) fn finish(&mut self) {
+        self.port = None;
+        self.snapshots.finish();
+    }
+
+    fn perform(&mut self, work: Work<S, R>) -> Result<(), String> {
+        // A violation means that the log broke its contract, and the state cannot be trusted. The
+        // lane catches the panic and stops the node.
+        match work {
+            Work::Log(Commit { batch, own }, _) => {
+                self.epoch = self.epoch.max(batch.epoch());
+                let Self { machine, answers, .. } = self;
+                let done = machine.commit(&batch, own, |reply, answer| {
+                    answers.push((reply, answer));
+
+                    // The first callers of a large batch need not wait for its last entry.
+                    if answers.len() >= RUN {
+                        R::all(answers.drain(..));
+                    }
+                });
+                done.unwrap_or_else(|violation| panic!("{violation}"));
+                self.memory.report(self.machine.state().memory_bytes());
+            }
+            Work::Log(Read { index, reads }, _) => {
+                // A read never waits here: the commits up to its index precede it in the queue.
+                self.machine.reaches(index).unwrap_or_else(|violation| panic!("{violation}"));
+                self.read_all(reads, synod_replica::Replica::read);
+            }
+            Work::Local(reads) => {
+                self.read_all(reads, |machine, query| machine.state().read(query));
+            }
+            Work::Consult(look, reply) => look(self.machine.state(), reply),
+            Work::Log(Install(snapshot), claim) => {
+                let claim = claim.expect("a snapshot comes with a claim on its bytes");
+
+                // The new state is built beside the old one, and replaces it only if the whole file
+                // is intact.
+                let state = file::read(self.machine.state(), &claim, snapshot.blob)?;
+                let done = self.machine.install(snapshot, state);
+                done.unwrap_or_else(|violation| panic!("{violation}"));
+
+                self.epoch = self.epoch.max(snapshot.epoch);
+                self.snapshots.installed(snapshot);
+                self.memory.report(self.machine.state().memory_bytes());
+            }
+            Work::Log(Lead(epoch), _) => self.machine.lead(epoch),
+            Work::Snapshot(id) => {
+                // Only the freeze delays later work. Another thread encodes and writes the copy.
+                let frozen = Frozen::of(self.machine.state(), self.machine.applied(), self.epoch);
+                self.snapshots.write(id, frozen);
+            }
+            Work::Freeze(freeze_reply) => {
+                // A state that rejects the duties of earlier epochs needs a restored log to start
+                // above its epoch. Any other state can be restored in any epoch.
+                let is_fenced = D::begin(self.epoch).is_some();
+                let epoch = if is_fenced { self.epoch } else { Epoch(0) };
+                let frozen = Frozen::of(self.machine.state(), self.machine.applied(), epoch);
+                freeze::answer(freeze_reply, Ok(Some(frozen)));
+            }
+            // The core's timer may have fired. Forgetting the deadline makes `attend` report the
+            // next one even if it is unchanged.
+            Work::Attend => self.schedule.next = None,
+            Work::Confirmed(confirmation) => {
+                if let Some((port, _)) = &mut self.port {
+                    port.confirmed(self.schedule.now(), confirmation);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn read_all(
+        &mut self,
+        reads: Vec<(S::Query, R)>,
+        read: impl Fn(&mut synod_replica::Replica<S, D>, &S::Query) -> S::Answer,
+    ) {
+        for (query, reply) in reads {
+            // Answers must not pile up in memory for a client that does not read them.
+            if !reply.has_room() {
+                reply.postponed(query);
+                continue;
+            }
+
+            let answer = read(&mut self.machine, &query);
+            let is_large = R::is_large(&answer);
+            self.answer(reply, Answer::Read(Outcome::Done(answer)));
+
+            // A large answer is delivered at once, so that the next `has_room` accounts for it.
+            if is_large {
+                R::all(self.answers.drain(..));
+            }
+        }
+    }
+
+    fn answer(&mut self, reply: R, answer: Answer<S>) {
+        self.answers.push((reply, answer));
+        if self.answers.len() >= RUN {
+            R::all(self.answers.drain(..));
+        }
+    }
+}

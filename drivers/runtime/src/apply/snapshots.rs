@@ -1,0 +1,181 @@
+//! Writes snapshots in the background, and limits how many are written at once. Each holds a frozen
+//! state and shares the disk with the log.
+//!
+//! Next: [`crate::blobs::file`], their format.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use synod_consensus::{Output, Snapshot};
+use synod_engine::TaskId;
+use tracing::{error, info, warn};
+
+use crate::Frozen;
+use crate::api::groups::GroupSlot;
+use crate::blobs::{Claim, Store, file};
+use crate::core::inbox::{Control, Inbox};
+use crate::metrics::Metrics;
+use crate::startup::service::NodeResources;
+use crate::startup::threads::spawn;
+
+/// Pause before a snapshot is retried on a full disk.
+const FULL_PAUSE: Duration = Duration::from_secs(1);
+
+/// The nice value of snapshot threads. Each step costs a fifth of a thread's CPU share.
+#[cfg(target_os = "linux")]
+const SNAPSHOT_NICENESS: i32 = 5;
+
+/// Snapshots that are written at the same time.
+const AT_A_TIME: usize = 2;
+
+/// The queue of groups that want to write a snapshot. Each group has at most one request.
+#[derive(Default)]
+pub(crate) struct Snapshots {
+    waiting: VecDeque<(GroupSlot, TaskId)>,
+    writing: usize,
+}
+
+impl Snapshots {
+    /// Queues a request of the group at `slot`. Returns the request that may begin now.
+    pub(crate) fn ask(&mut self, slot: GroupSlot, id: TaskId) -> Option<(GroupSlot, TaskId)> {
+        self.waiting.push_back((slot, id));
+        self.begin()
+    }
+
+    /// Records that a snapshot finished or failed. Returns the request that may begin now.
+    pub(crate) fn done(&mut self) -> Option<(GroupSlot, TaskId)> {
+        assert!(self.writing > 0, "only a snapshot that has begun can finish");
+        self.writing -= 1;
+        self.begin()
+    }
+
+    fn begin(&mut self) -> Option<(GroupSlot, TaskId)> {
+        if self.writing == AT_A_TIME {
+            return None;
+        }
+        let next = self.waiting.pop_front()?;
+        self.writing += 1;
+        Some(next)
+    }
+}
+
+/// The snapshot handling of one group, as far as it does not depend on the state machine's type.
+pub(crate) struct GroupSnapshots {
+    writer: Writer,
+    /// The thread that writes the newest snapshot.
+    thread: Option<JoinHandle<()>>,
+}
+
+/// The resources of a thread that writes a snapshot.
+#[derive(Clone)]
+struct Writer {
+    slot: GroupSlot,
+    inbox: Arc<Inbox>,
+    store: Store,
+    metrics: Arc<Metrics>,
+    /// Set when the node stops, to abort a running snapshot.
+    stopped: Arc<AtomicBool>,
+}
+
+impl GroupSnapshots {
+    pub(crate) fn new(slot: GroupSlot, resources: &NodeResources) -> Self {
+        let writer = Writer {
+            slot,
+            inbox: resources.common.inbox.clone(),
+            store: resources.store.clone(),
+            metrics: resources.common.metrics.clone(),
+            stopped: resources.stopped.clone(),
+        };
+        Self { writer, thread: None }
+    }
+
+    /// Writes `frozen` on a new thread, which reports the result of task `id` to the core.
+    pub(crate) fn write(&mut self, id: TaskId, frozen: Frozen) {
+        let writer = self.writer.clone();
+        match spawn("synod-snapshot", move || writer.run(id, &frozen)) {
+            Ok(thread) => self.thread = Some(thread),
+            Err(error) => {
+                // The task must still end, or it would count against `AT_A_TIME` forever.
+                error!("no thread for a snapshot: {error}");
+                self.writer.report(id, Output::SnapshotFailed, None);
+            }
+        }
+    }
+
+    /// Counts and logs a snapshot that the state machine has installed.
+    pub(crate) fn installed(&self, snapshot: Snapshot) {
+        self.writer.metrics.installs.inc();
+        info!(%snapshot, "installed");
+    }
+
+    /// Waits for the thread that writes the newest snapshot.
+    pub(crate) fn finish(&mut self) {
+        if let Some(Err(_)) = self.thread.take().map(JoinHandle::join) {
+            warn!("the thread that wrote a snapshot panicked");
+        }
+    }
+}
+
+impl Writer {
+    fn run(&self, id: TaskId, frozen: &Frozen) {
+        yield_to_others();
+        match file::write(&self.store, frozen, &self.stopped) {
+            Ok((blob, claim)) => {
+                let index = frozen.index;
+                self.metrics.snapshots.inc();
+                info!(%index, %blob, "snapshot written");
+
+                // No record names the blob yet. Without the claim, the disk monitor would remove it.
+                self.report(id, Output::Snapshot { index, blob }, Some(claim));
+            }
+            Err(error) => {
+                // The failure is not fatal: the log still holds the entries since the last snapshot.
+                warn!("cannot write a snapshot: {error}; the log is not compacted");
+
+                // The engine tries again only after the report, so a late report spaces the attempts.
+                if error.kind() == io::ErrorKind::StorageFull {
+                    thread::sleep(FULL_PAUSE);
+                }
+                self.report(id, Output::SnapshotFailed, None);
+            }
+        }
+    }
+
+    fn report(&self, id: TaskId, output: Output, claim: Option<Claim>) {
+        self.inbox.control(Control::TaskDone { slot: self.slot, id, output, claim });
+    }
+}
+
+/// Lowers this thread to a third of a competing thread's CPU share (Linux only), since requests are
+/// more urgent than snapshots. With less, a busy machine's log would reach its limit before the
+/// snapshot is written.
+fn yield_to_others() {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::process::setpriority_process(None, SNAPSHOT_NICENESS) {
+        warn!("cannot lower the priority of the snapshot thread: {error}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn concurrent_snapshots_are_bounded_and_start_in_order() {
+        let mut snapshots = Snapshots::default();
+        let wanted: Vec<_> = (0..5).map(|group| (GroupSlot(group), TaskId(7))).collect();
+        let begun: Vec<_> =
+            wanted.iter().filter_map(|(slot, id)| snapshots.ask(*slot, *id)).collect();
+        assert_eq!(begun, wanted[..AT_A_TIME]);
+        let mut rest = Vec::new();
+        for _ in 0..5 {
+            rest.extend(snapshots.done());
+        }
+        assert_eq!(rest, wanted[AT_A_TIME..]);
+        assert_eq!(snapshots.ask(GroupSlot(9), TaskId(1)), Some((GroupSlot(9), TaskId(1))));
+    }
+}

@@ -1,0 +1,202 @@
+//! The work items of one group's state machine, and their queue.
+//!
+//! Next: [`crate::apply::replica`], which performs them; [`crate::apply::pool`], whose threads serve the queues
+//! of all groups.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Mutex;
+
+use synod_consensus::{Index, Outcome, Payload, Refusal, StateMachine};
+use synod_engine::TaskId;
+use synod_io::sync::lock;
+use synod_replica::Work::{Commit, Install, Lead, Read};
+use synod_replica::{Confirmation, Duties};
+
+use crate::api::freeze::FreezeReply;
+use crate::api::hosted::{HostedDuties, HostedState};
+use crate::apply::pool::{Lane, PIECE};
+use crate::apply::replica::Replica;
+use crate::blobs::Claim;
+use crate::core::inbox::Stop;
+use crate::{Answer, Look, Reply};
+
+/// A work item for a state machine. Items run in order.
+pub(crate) enum Work<S: StateMachine, R> {
+    /// Work from the log. The claim keeps a snapshot's blob until it is installed.
+    Log(synod_replica::Work<S, R>, Option<Claim>),
+    /// Answer these from the state as it is.
+    Local(Vec<(S::Query, R)>),
+    /// Run this function on the state. It is responsible for the reply.
+    Consult(Look<S, R>, R),
+    /// Freeze the state and write it in the background.
+    Snapshot(TaskId),
+    /// Freeze the state and give it away.
+    Freeze(FreezeReply),
+    /// Let the leader's duties do what is due.
+    Attend,
+    /// Release the outputs of the duties that waited for this confirmation.
+    Confirmed(Confirmation),
+}
+
+impl<S: StateMachine, R> Work<S, R> {
+    /// Entries and reads.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Self::Log(Commit { batch, .. }, _) => batch.len(),
+            Self::Log(Read { reads, .. }, _) | Self::Local(reads) => reads.len(),
+            Self::Log(Install(_) | Lead(_), _)
+            | Self::Consult(..)
+            | Self::Snapshot(_)
+            | Self::Freeze(_)
+            | Self::Attend
+            | Self::Confirmed(_) => 1,
+        }
+    }
+
+    /// Whether `state` does it in some microseconds for each entry or read.
+    fn is_brief(&self, state: &S) -> bool {
+        match self {
+            Self::Log(Commit { batch, .. }, _) => batch.iter().all(|(_, payload)| match payload {
+                Payload::Command(command) => state.is_brief(command),
+                Payload::Noop | Payload::Members(_) => true,
+            }),
+            Self::Log(Read { reads, .. }, _) | Self::Local(reads) => {
+                reads.iter().all(|(query, _)| state.is_brief_query(query))
+            }
+            Self::Log(Install(_) | Lead(_), _)
+            | Self::Consult(..)
+            | Self::Snapshot(_)
+            | Self::Freeze(_)
+            | Self::Attend
+            | Self::Confirmed(_) => false,
+        }
+    }
+
+    /// Replies to the callers of work that will not be done.
+    pub(crate) fn abandon(self, answers: &mut Vec<(R, Answer<S>)>) {
+        match self {
+            Self::Log(work, _) => work.abandon(answers),
+            Self::Local(reads) => {
+                // Local reads are refused like any other read. The index is not used.
+                let index = Index::ZERO;
+                Read { index, reads }.abandon(answers);
+            }
+            Self::Consult(_, reply) => {
+                let refusal = Refusal::NotLeader { leader: None };
+                answers.push((reply, Answer::Written(Outcome::Refused(refusal))));
+            }
+            Self::Snapshot(_) | Self::Freeze(_) | Self::Attend | Self::Confirmed(_) => {}
+        }
+    }
+}
+
+/// The work that waits for a state machine, and the machine with the work that is being done.
+pub(crate) struct Works<S: StateMachine, R, D: Duties<S>> {
+    waiting: Mutex<VecDeque<Work<S, R>>>,
+    /// Locked by the one thread that serves the lane.
+    applier: Mutex<Applier<S, R, D>>,
+}
+
+struct Applier<S: StateMachine, R, D: Duties<S>> {
+    replica: Replica<S, R, D>,
+    works: VecDeque<Work<S, R>>,
+}
+
+impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Works<S, R, D> {
+    pub(crate) fn new(replica: Replica<S, R, D>) -> Self {
+        let applier = Applier { replica, works: VecDeque::new() };
+        Self { waiting: Mutex::default(), applier: Mutex::new(applier) }
+    }
+
+    /// Adds `works` to those that wait.
+    pub(crate) fn append(&self, works: &mut Vec<Work<S, R>>) {
+        lock(&self.waiting).extend(works.drain(..));
+    }
+
+    /// Takes `works` if all of them are [brief](StateMachine::is_brief). The lane must be idle.
+    pub(crate) fn take_brief(&self, works: &mut Vec<Work<S, R>>) -> bool {
+        let applier = &mut *lock(&self.applier);
+
+        // The caller is the core. One slow item would delay the heartbeats of all groups.
+        let is_brief = works.iter().all(|work| work.is_brief(applier.replica.machine.state()));
+        if is_brief {
+            applier.works.extend(works.drain(..));
+        }
+        is_brief
+    }
+}
+
+impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Lane for Works<S, R, D> {
+    fn take(&self, all: bool) -> usize {
+        let works = &mut lock(&self.applier).works;
+        assert!(works.is_empty(), "the work that was taken before is done");
+
+        // The work moves to a second queue, so that the core can append while it runs.
+        let mut waiting = lock(&self.waiting);
+        if all {
+            std::mem::swap(&mut *waiting, works);
+        } else {
+            let piece = piece(&waiting);
+            works.extend(waiting.drain(..piece));
+        }
+        works.iter().map(Work::size).sum()
+    }
+
+    fn serve(&self) -> Result<(), Stop> {
+        let Applier { replica, works } = &mut *lock(&self.applier);
+
+        // A panic must stop the whole node. If only this thread ended, the group would keep
+        // committing and never answer.
+        let served = catch_unwind(AssertUnwindSafe(|| replica.serve(works)));
+
+        // Report the applied index before the work stops counting as pending.
+        replica.report_applied();
+        match served {
+            // The only error is a snapshot that cannot be read.
+            Ok(served) => served.map_err(Stop::Damaged),
+            Err(_) => Err(Stop::Fatal(
+                "the state machine panicked while it applied a command: a bug; the log is intact"
+                    .into(),
+            )),
+        }
+    }
+
+    fn has_more(&self) -> bool {
+        !lock(&self.waiting).is_empty()
+    }
+
+    fn drop_in_hand(&self) {
+        let works = std::mem::take(&mut lock(&self.applier).works);
+        abandon(works);
+    }
+
+    fn drop_waiting(&self) {
+        let works = std::mem::take(&mut *lock(&self.waiting));
+        abandon(works);
+    }
+
+    fn finish(&self) {
+        lock(&self.applier).replica.finish();
+    }
+}
+
+/// The number of items from the front that make one batch.
+fn piece<S: StateMachine, R>(works: &VecDeque<Work<S, R>>) -> usize {
+    let mut size = 0;
+    for (index, work) in works.iter().enumerate() {
+        size += work.size();
+        // The item that crosses the limit is included, so that a batch is never empty.
+        if size >= PIECE {
+            return index + 1;
+        }
+    }
+    works.len()
+}
+
+/// Replies to the callers of `works`, which will not be done.
+fn abandon<S: StateMachine, R: Reply<S>>(works: impl IntoIterator<Item = Work<S, R>>) {
+    let mut answers = Vec::new();
+    works.into_iter().for_each(|work| work.abandon(&mut answers));
+    R::all(answers.drain(..));
+}

@@ -1,0 +1,6 @@
+//! Operations on the directory of a stopped node.
+
+pub mod force;
+pub mod repair;
+pub mod restore;
+pub mod survivor;

@@ -1,0 +1,265 @@
+//! Repairs a node whose log or snapshots are damaged. The node returns as a newcomer, since it may
+//! have lost its promises.
+//!
+//! [`examine`] checks a directory as a start would, and changes nothing. [`give_up`] moves the data
+//! aside without deleting it, and gives the directory a new incarnation. Peers refuse that
+//! incarnation, and count it in no quorum, until a membership change names it: see
+//! [`Contact`](synod_consensus::Contact).
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use synod_codec::Hash;
+use synod_engine::{Blob, ClusterId, GroupId, Incarnation};
+use synod_io::file::create_dir_durably;
+use synod_wal::{Cut, Entry, Log, OpenError};
+
+use crate::api::engine_group;
+use crate::api::hosted::{HostedLog, HostedWorker};
+use crate::core::log::{Replay, Replayed, Replaying};
+use crate::solo::mail::Mail;
+use crate::storage::{commit_marks, group_kinds};
+use crate::{Identity, IdentityError, Lock, SoundLog};
+
+/// The result of examining a directory.
+#[derive(Debug)]
+pub struct Checkup {
+    /// The directory's identity.
+    pub identity: Identity,
+    /// The number of live records in the log; 0 if it cannot be read.
+    pub records: usize,
+    /// A torn end of the log, which the next start would cut: no damage.
+    pub torn: Option<Cut>,
+    /// All damage that prevents the use of the directory.
+    pub damage: Vec<Damage>,
+}
+
+/// A damaged file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Damage {
+    /// The file or directory.
+    pub file: PathBuf,
+    /// The byte offset in the file, if known.
+    pub offset: Option<u64>,
+    /// A description of the damage.
+    pub why: String,
+}
+
+/// The log of a group, of whatever kind, as [`examine_mixed`] needs it.
+pub struct AnyLog(Box<dyn Replay>);
+
+impl AnyLog {
+    /// Creates a log of type `L`.
+    #[must_use]
+    pub fn new<L: HostedLog>(config: L::Config) -> Self {
+        Self(Box::new(Replaying(L::new(config))))
+    }
+
+    /// Wraps an engine that is not a log.
+    #[must_use]
+    pub fn engine<E: HostedWorker>(config: E::Config) -> Self {
+        let mail = Arc::new(Mail::<E>::new(0));
+        Self(Box::new(engine_group::Replaying { engine: E::new(config), user: (), mail }))
+    }
+}
+
+impl From<SoundLog> for AnyLog {
+    fn from(log: SoundLog) -> Self {
+        Self(log.0)
+    }
+}
+
+/// The result of `give_up`.
+#[derive(Debug)]
+pub struct Renewed {
+    /// The node's new identity.
+    pub identity: Identity,
+    /// The directory with the old log and snapshots; `None` if there were none.
+    pub aside: Option<PathBuf>,
+}
+
+/// The reason why a directory cannot be examined or repaired.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    /// The directory's identity is unreadable, or another process uses it. Nothing was changed.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// The log cannot be read, which need not be damage. Nothing was changed.
+    #[error(transparent)]
+    Log(#[from] OpenError),
+    /// Another I/O error. Files already moved aside stay there; try again.
+    #[error("{path}: {error}; nothing was deleted")]
+    Io {
+        /// The path being read, moved or written.
+        path: PathBuf,
+        /// The underlying error.
+        error: io::Error,
+    },
+}
+
+/// Checks the locked directory: reads its log, replays the records, and verifies the checksum of
+/// every snapshot that they name. `engine` configures the engine of each group.
+///
+/// # Errors
+/// [`RepairError`]. Damage is reported in the result instead. Nothing was changed.
+pub fn examine<L: HostedLog>(
+    lock: &Lock,
+    engine: impl Fn(&Identity, GroupId) -> L::Config,
+) -> Result<Checkup, RepairError> {
+    examine_mixed(lock, &|identity, group| AnyLog::new::<L>(engine(identity, group)))
+}
+
+/// Like [`examine`], where `log_of` gives the log of each group.
+///
+/// # Errors
+/// [`RepairError`]. Damage is reported in the result instead. Nothing was changed.
+pub fn examine_mixed(
+    lock: &Lock,
+    log_of: &dyn Fn(&Identity, GroupId) -> AnyLog,
+) -> Result<Checkup, RepairError> {
+    let missing = || IdentityError::Damaged {
+        file: lock.dir().join("identity.toml"),
+        why: "it is missing".into(),
+    };
+    let identity = lock.read()?.ok_or_else(missing)?;
+    let log = lock.dir().join("log");
+    let blobs = lock.dir().join("blobs");
+    let mut checkup = Checkup { identity, records: 0, torn: None, damage: Vec::new() };
+    let mut recovered = match Log::examine(&log) {
+        Ok(Some(recovered)) => recovered,
+        Ok(None) if checkup.identity.had_log() => {
+            let why = "it is empty or gone, though this node had a log".into();
+            checkup.damage.push(Damage { file: log, offset: None, why });
+            return Ok(checkup);
+        }
+        Ok(None) => return Ok(checkup),
+        Err(OpenError::Damaged { file, offset, why }) => {
+            checkup.damage.push(Damage { file, offset: Some(offset), why });
+            return Ok(checkup);
+        }
+        Err(error) => return Err(error.into()),
+    };
+    checkup.records = recovered.entries.len();
+    checkup.torn = recovered.cut;
+    if let Ok(kinds) = group_kinds::Kinds::read(lock.dir()) {
+        recovered.entries.retain(|entry| kinds.is_log(entry.group));
+    }
+    match replay(&recovered.entries, &|group| log_of(&checkup.identity, group)) {
+        Err(why) => checkup.damage.push(Damage { file: log, offset: None, why }),
+        Ok(needed) => {
+            for blob in needed.into_values() {
+                let file = blobs.join(format!("{:016x}", blob.id));
+                if let Err(why) = check(&file, blob) {
+                    checkup.damage.push(Damage { file, offset: None, why });
+                }
+            }
+        }
+    }
+    Ok(checkup)
+}
+
+/// Whether an undamaged directory looks as if it was emptied and then started again: the node takes itself for a
+/// founder and has met peers, but holds no snapshot, knows of no commit, and has hardly more records than founding
+/// writes. Peers that knew the earlier directory refuse such a node. A founder that never saw a leader looks the same.
+#[must_use]
+pub fn looks_emptied(lock: &Lock, Checkup { identity, records, .. }: &Checkup) -> bool {
+    const FOUNDING_RECORDS: usize = 4;
+    let groups = lock.groups().map_or(0, |groups| groups.len()).max(1);
+    let marks = commit_marks::read(lock.dir(), identity.incarnation);
+    !identity.incarnation.is_newcomer()
+        && identity.has_met_peers()
+        && *records <= FOUNDING_RECORDS * groups
+        && marks.values().all(|(committed, _)| committed.0 == 0)
+        && fs::read_dir(lock.dir().join("blobs")).into_iter().flatten().next().is_none()
+}
+
+/// The blobs that the logs need after these records.
+fn replay(
+    entries: &[Entry],
+    log: &dyn Fn(GroupId) -> AnyLog,
+) -> Result<BTreeMap<u64, Blob>, String> {
+    let mut groups: BTreeMap<GroupId, (_, BTreeMap<u64, Blob>)> = BTreeMap::new();
+    for entry in entries {
+        let new = || (log(entry.group), BTreeMap::new());
+        let (AnyLog(log), needed) = groups.entry(entry.group).or_insert_with(new);
+        let Replayed { is_checkpoint, blob } = log
+            .replay(&entry.payload)
+            .map_err(|why| format!("record {} of {}: {why}", entry.position, entry.group))?;
+        if is_checkpoint {
+            needed.clear();
+        }
+        needed.extend(blob.map(|blob| (blob.id, blob)));
+    }
+    Ok(groups.into_values().flat_map(|(_, needed)| needed).collect())
+}
+
+/// Verifies the file's size and checksum.
+pub(crate) fn check(path: &Path, blob: Blob) -> Result<(), String> {
+    let mut file = File::open(path).map_err(|error| error.to_string())?;
+    let mut hash = Hash::default();
+    let mut size = 0;
+    let mut piece = vec![0; 1 << 20];
+    loop {
+        match file.read(&mut piece).map_err(|error| error.to_string())? {
+            0 => break,
+            read => {
+                hash.update(&piece[..read]);
+                size += read as u64;
+            }
+        }
+    }
+    if size != blob.size_bytes {
+        return Err(format!("it has {size} bytes of {}", blob.size_bytes));
+    }
+    if hash.finish() != blob.checksum {
+        return Err("its bytes are not what was written".into());
+    }
+    Ok(())
+}
+
+/// Moves the locked directory's log, snapshots and list of groups into its subdirectory
+/// `damaged-N`. The node keeps its id, gets a newcomer's incarnation, and belongs to no group. Its
+/// cluster stays unless `cluster` is given.
+///
+/// After a failure half-way the node does not start, since its log is gone. Run the repair again.
+///
+/// # Errors
+/// [`RepairError`]; nothing was deleted.
+pub fn give_up(lock: &Lock, cluster: Option<ClusterId>) -> Result<Renewed, RepairError> {
+    let dir = lock.dir();
+    let missing =
+        || IdentityError::Damaged { file: dir.join("identity.toml"), why: "it is missing".into() };
+    let mut identity = lock.read()?.ok_or_else(missing)?;
+    let failed = |path: &Path| {
+        let path = path.to_owned();
+        move |error| RepairError::Io { path, error }
+    };
+    let there =
+        ["log", "blobs", group_kinds::FILE].into_iter().filter(|name| dir.join(name).exists());
+    let there: Vec<_> = there.collect();
+    let aside = if there.is_empty() {
+        None
+    } else {
+        let aside = (1..).map(|number| dir.join(format!("damaged-{number}")));
+        let aside = aside.into_iter().find(|path| !path.exists()).expect("numbers do not end");
+        create_dir_durably(&aside).map_err(failed(&aside))?;
+        for name in there {
+            fs::rename(dir.join(name), aside.join(name)).map_err(failed(&dir.join(name)))?;
+        }
+        for changed in [&aside, dir] {
+            File::open(changed).and_then(|dir| dir.sync_all()).map_err(failed(changed))?;
+        }
+        Some(aside)
+    };
+    // Last: with the old incarnation and no log the node does not start.
+    let incarnation = Incarnation::newcomer(synod_io::random::u64());
+    if let Some(cluster) = cluster {
+        identity = identity.refounded(cluster);
+    }
+    let identity = identity.repaired(incarnation);
+    identity.write(dir).map_err(failed(&dir.join("identity.toml")))?;
+    Ok(Renewed { identity, aside })
+}

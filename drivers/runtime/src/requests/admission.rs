@@ -1,0 +1,121 @@
+//! Admission checks before a request reaches the log: resource limits, and membership changes that
+//! would add an unsafe node.
+
+use synod_consensus::{BadChange, Change, Membership, Refusal};
+use synod_engine::{Incarnation, NodeId};
+
+use crate::core::outlets::{GroupState, Shared};
+use crate::{Disk, PeerVersion};
+
+/// The kind of a request.
+#[derive(Clone, Copy)]
+pub(crate) enum RequestKind<'a> {
+    /// A command.
+    Write,
+    /// A membership change.
+    Change(&'a [Change]),
+    /// Anything else.
+    Else,
+}
+
+/// The state of a group that the admission checks need.
+pub(crate) struct RequestLimits<'a> {
+    shared: &'a Shared,
+    members: &'a Membership,
+    leads: bool,
+    disk: Disk,
+    has_room: bool,
+    /// Whether local reads must wait for a leader's confirmation.
+    pub(crate) is_behind: bool,
+}
+
+impl<'a> RequestLimits<'a> {
+    /// Collects the state of the group `own`.
+    pub(crate) fn of(shared: &'a Shared, own: &'a GroupState, disk: Disk) -> Self {
+        Self {
+            shared,
+            members: &own.members,
+            leads: own.leader == Some(shared.net.me),
+            disk,
+            has_room: shared.pool.has_room(own.slot),
+            is_behind: own.is_behind,
+        }
+    }
+
+    /// The reason to refuse a request, if any. `wait` is the group's number of unanswered requests.
+    pub(crate) fn refuse(&self, asks: RequestKind<'_>, wait: usize) -> Option<Refusal> {
+        let limits = &self.shared.net.limits;
+
+        // Every kind of request takes memory until it is answered. Only commands are limited by the
+        // disk, so that reads and membership changes still work when it is low.
+        if !self.has_room || !self.shared.unanswered.has_room(wait, 1) {
+            return Some(Refusal::Busy);
+        }
+
+        match asks {
+            RequestKind::Write if self.disk == Disk::Low => {
+                let reserve_bytes = limits.disk_reserve_bytes;
+                Some(Refusal::DiskFull { node: self.shared.net.me, reserve_bytes })
+            }
+            RequestKind::Write => {
+                let is_flooded = self.shared.journal.undurable_bytes() > limits.max_undurable_bytes;
+                is_flooded.then_some(Refusal::Busy)
+            }
+            RequestKind::Change(changes) => self.check_changes(changes).map(Refusal::BadChange),
+            RequestKind::Else => None,
+        }
+    }
+
+    fn check_changes(&self, changes: &[Change]) -> Option<BadChange> {
+        // An emptied founder has forgotten its votes, and could vote twice in one epoch.
+        let known = |node| self.shared.net.first_incarnation(node);
+        if let Some(node) = emptied(changes, self.members, known) {
+            return Some(BadChange::Founder(node));
+        }
+
+        let adds_arbiter = changes.iter().any(Change::adds_arbiter);
+        if adds_arbiter { self.too_old_for_arbiters().map(BadChange::TooOld) } else { None }
+    }
+
+    /// A member whose version cannot read a membership with arbiters. Only the leader checks.
+    fn too_old_for_arbiters(&self) -> Option<NodeId> {
+        let Self { shared, members, .. } = self;
+
+        // A member without a session has no known version, and counts as too old.
+        let knows = |node| {
+            let version = shared.links.get(&node).and_then(|link| link.outbox.version());
+            node == shared.net.me || version.is_some_and(PeerVersion::knows_arbiters)
+        };
+        let mut readers =
+            members.iter().map(|member| member.node).filter(|node| !members.is_arbiter(*node));
+        readers.find(|node| !knows(*node)).filter(|_| self.leads)
+    }
+}
+
+/// Finds a node that these changes would add or move although it wrongly claims to be a founding
+/// member, because its directory was emptied. `known` gives the first incarnation seen of a node. A
+/// founding member in `members` must have one.
+fn emptied(
+    changes: &[Change],
+    members: &Membership,
+    known: impl Fn(NodeId) -> Option<Incarnation>,
+) -> Option<NodeId> {
+    let is_founder = |node| members.member(node).is_some_and(|member| member.contact.is_none());
+    changes.iter().find_map(|change| match change {
+        Change::Add { node, contact } | Change::AddArbiter { node, contact }
+            if !contact.incarnation.is_newcomer() =>
+        {
+            let is_it = match known(*node) {
+                Some(first) => first == contact.incarnation,
+                None => !is_founder(*node),
+            };
+            (!is_it).then_some(*node)
+        }
+        Change::Add { .. }
+        | Change::AddArbiter { .. }
+        | Change::Promote(_)
+        | Change::Demote(_)
+        | Change::Remove(_)
+        | Change::Prioritise { .. } => None,
+    })
+}

@@ -1,0 +1,212 @@
+//! The disk monitor thread. Checks free space and that the directory exists, removes unclaimed
+//! blobs, and saves commit marks.
+//!
+//! Below the reserve, the node refuses proposals and a leader's entries, and writes snapshots if
+//! they shorten its log. Half of the reserve is kept for votes ([`Room`]). The disk is
+//! [`Disk::Ample`] again two segments of the log above the reserve.
+
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use rustix::fs::StatVfsMountFlags;
+use tracing::{info, warn};
+
+use crate::blobs::Store;
+use crate::core::inbox::{Inbox, Stop};
+use crate::metrics::Metrics;
+use crate::storage::commit_marks::Marks;
+use crate::storage::directory::Home;
+use crate::{Disk, Limits};
+
+/// Interval between repeated reports of a low disk. The last snapshots may have failed.
+const REMIND_EVERY: Duration = Duration::from_secs(60);
+
+/// Measures free space, on the real file system or on a test's fake one.
+#[derive(Clone)]
+pub struct FreeSpace(Arc<Measure>);
+
+type Measure = dyn Fn(&Path) -> io::Result<u64> + Send + Sync;
+
+impl FreeSpace {
+    /// Uses `bytes` to measure free space.
+    pub fn of(bytes: impl Fn(&Path) -> io::Result<u64> + Send + Sync + 'static) -> Self {
+        Self(Arc::new(bytes))
+    }
+
+    pub(crate) fn measure(&self, dir: &Path) -> io::Result<u64> {
+        (self.0)(dir)
+    }
+}
+
+impl Default for FreeSpace {
+    fn default() -> Self {
+        Self::of(|path| {
+            let system = rustix::fs::statvfs(path)?;
+            if system.f_flag.contains(StatVfsMountFlags::RDONLY) {
+                return Err(io::ErrorKind::ReadOnlyFilesystem.into());
+            }
+
+            // Without inodes no segment or snapshot can be created, however many bytes are free.
+            if crate::resources::reserve::lacks_inodes(&system) {
+                return Ok(0);
+            }
+            Ok(system.f_bavail.saturating_mul(system.f_frsize))
+        })
+    }
+}
+
+impl fmt::Debug for FreeSpace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("FreeSpace")
+    }
+}
+
+/// The space check for blobs, which may use at most half of the reserve.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Room {
+    free: FreeSpace,
+    kept_bytes: u64,
+}
+
+impl Room {
+    /// Keeps half of the reserve in `limits` free of blobs.
+    pub(crate) fn new(free: FreeSpace, limits: &Limits) -> Self {
+        Self { free, kept_bytes: limits.disk_reserve_bytes / 2 }
+    }
+
+    /// Whether `bytes` more fit on the file system of `dir`.
+    ///
+    /// # Errors
+    /// If they do not, or if it is not known.
+    pub(crate) fn fits(&self, dir: &Path, bytes: u64) -> io::Result<()> {
+        let free = self.free.measure(dir)?;
+        let kept = self.kept_bytes;
+        if free >= kept.saturating_add(bytes) {
+            return Ok(());
+        }
+        let why = format!(
+            "{free} bytes are free, {kept} are kept for the log, and it takes {bytes} more"
+        );
+        Err(io::Error::new(io::ErrorKind::StorageFull, why))
+    }
+}
+
+/// The disk of the log: a real directory, or a test's disk that fails or stalls.
+#[derive(Clone)]
+pub struct LogDisk(Arc<Open>);
+
+type Open = dyn Fn(&Path) -> io::Result<Arc<dyn synod_wal::disk::Disk>> + Send + Sync;
+
+impl LogDisk {
+    /// The disk that `open` makes of the log's directory.
+    pub fn of(
+        open: impl Fn(&Path) -> io::Result<Arc<dyn synod_wal::disk::Disk>> + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(open))
+    }
+
+    pub(crate) fn open(&self, path: &Path) -> io::Result<Arc<dyn synod_wal::disk::Disk>> {
+        (self.0)(path)
+    }
+}
+
+impl Default for LogDisk {
+    fn default() -> Self {
+        Self::of(|path| Ok(Arc::new(synod_wal::disk::Directory::open(path)?)))
+    }
+}
+
+impl fmt::Debug for LogDisk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("LogDisk")
+    }
+}
+
+/// The state of the disk monitor.
+pub(crate) struct DiskMonitor {
+    pub(crate) dir: PathBuf,
+    pub(crate) home: Home,
+    pub(crate) free: FreeSpace,
+    pub(crate) store: Store,
+    pub(crate) limits: Limits,
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) metrics: Arc<Metrics>,
+}
+
+impl DiskMonitor {
+    /// Measures the disk. The threshold depends on the previous state.
+    pub(crate) fn measure_state(&self, before: Disk) -> Disk {
+        let free = match self.free.measure(&self.dir) {
+            Ok(free) => free,
+            // Linux may remount a file system read-only after an I/O error. Waiting does not help.
+            Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
+                let why =
+                    format!("{} can only be read: {error}; check the disk", self.dir.display());
+                self.leave(Stop::Fatal(why));
+                return before;
+            }
+            Err(error) => {
+                warn!("the free space of {} is not known: {error}", self.dir.display());
+                return before;
+            }
+        };
+        self.metrics.disk_free_bytes.set(i64::try_from(free).unwrap_or(i64::MAX));
+
+        // Two thresholds keep the state from flapping while the free space is near the reserve.
+        let needed = match before {
+            Disk::Low => self.limits.ample_bytes(),
+            Disk::Ample => self.limits.disk_reserve_bytes,
+        };
+        if free < needed { Disk::Low } else { Disk::Ample }
+    }
+
+    fn leave(&self, why: Stop) {
+        self.inbox.put(|arrivals| arrivals.leave = Some(why));
+    }
+
+    /// The thread's main loop. A message on `stop` ends it after saving the marks. A closed channel
+    /// ends it at once.
+    pub(crate) fn run(self, mut marks: Marks, mut disk: Disk, stop: &Receiver<()>) {
+        let pause = Duration::from_millis(self.limits.disk_watch_ms.max(1));
+        let mut reported_at: Option<Instant> = None;
+        while let Err(waited) = stop.recv_timeout(pause) {
+            if waited == RecvTimeoutError::Disconnected {
+                return;
+            }
+            if let Some(why) = self.home.lacks() {
+                // Do not write to a directory that has taken its place.
+                return self.leave(Stop::Damaged(format!("{why} while the node ran")));
+            }
+
+            // The sweep comes first, so that the measurement includes the space that it frees.
+            self.store.sweep(Instant::now(), disk == Disk::Low);
+            marks.write_if_due();
+            let now = self.measure_state(disk);
+
+            // A low disk is reported repeatedly, because each report makes the log try to free
+            // space.
+            let was_reported =
+                reported_at.is_some_and(|reported_at| reported_at.elapsed() < REMIND_EVERY);
+            if now == disk && (now == Disk::Ample || was_reported) {
+                continue;
+            }
+
+            let reserve = self.limits.disk_reserve_bytes;
+            let ample = self.limits.ample_bytes();
+            match now {
+                Disk::Low => warn!(
+                    "less than {reserve} bytes are free: proposals are refused until {ample} are"
+                ),
+                Disk::Ample => info!("the disk has room again: proposals are taken"),
+            }
+            disk = now;
+            reported_at = Some(Instant::now());
+            self.inbox.put(|arrivals| arrivals.disk = Some(now));
+        }
+        marks.write();
+    }
+}

@@ -1,0 +1,113 @@
+//! Sets up an empty state machine with its request queue, handle and apply lane. After this step,
+//! the code that builds a node no longer knows its type.
+
+use std::any::Any;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use synod_consensus::{Epoch, Index, StateMachine};
+use synod_replica::Duties;
+
+use crate::api::duties::Waker;
+use crate::api::groups::GroupSlot;
+use crate::api::hosted::{HostedDuties, HostedState};
+use crate::apply::duties_port::Port;
+use crate::apply::pool::Lane;
+use crate::apply::replica::{DutySchedule, Replica};
+use crate::apply::snapshots::GroupSnapshots;
+use crate::apply::work::Works;
+use crate::blobs::Store;
+use crate::requests::queue::{Published, RequestQueue, RequestSignal};
+use crate::requests::user::{Common, GroupUser, User};
+use crate::resources::memory::{MemoryQuota, NodeMemory};
+use crate::transport::contacts::Contacts;
+use crate::transport::duplicates::DuplicateDetector;
+use crate::{Handle, NodeStatus, Reply};
+
+/// The resources that a node gives to each state machine.
+pub(crate) struct NodeResources {
+    pub(crate) common: Common,
+    pub(crate) signal: Arc<RequestSignal>,
+    pub(crate) memory: Arc<NodeMemory>,
+    pub(crate) store: Store,
+    pub(crate) stopped: Arc<AtomicBool>,
+    pub(crate) twins: Arc<DuplicateDetector>,
+    pub(crate) contacts: Arc<Contacts>,
+}
+
+/// The parts of a state machine that is ready for requests.
+pub(crate) struct Opened {
+    pub(crate) user: Box<dyn GroupUser>,
+    pub(crate) lane: Arc<dyn Lane>,
+    /// The published state, if the group is a log.
+    pub(crate) published_state: Option<Arc<Published>>,
+    /// A [`Handle`], or that of an engine that is no log.
+    pub(crate) handle: Box<dyn Any + Send + Sync>,
+}
+
+/// A state machine before the first command, of whatever kind.
+pub(crate) trait Service: Any + Send {
+    /// Sets up the state machine for the group at `slot`, and publishes its log's `status`, if
+    /// any.
+    fn open(
+        self: Box<Self>,
+        slot: GroupSlot,
+        status: Option<NodeStatus>,
+        resources: &NodeResources,
+    ) -> Opened;
+}
+
+/// An empty state machine of type `S`, with reply type `R` and leader duties `D`.
+pub(crate) struct Empty<S: StateMachine, R, D: Duties<S>> {
+    state: S,
+    /// The connection to the server, if the duties are interactive.
+    pub(crate) port: Option<Box<dyn Port<S, D>>>,
+    reply: PhantomData<fn(R)>,
+}
+
+impl<S: StateMachine, R, D: Duties<S>> Empty<S, R, D> {
+    pub(crate) fn new(state: S) -> Self {
+        Self { state, port: None, reply: PhantomData }
+    }
+}
+
+impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D> {
+    fn open(
+        self: Box<Self>,
+        slot: GroupSlot,
+        status: Option<NodeStatus>,
+        resources: &NodeResources,
+    ) -> Opened {
+        let status = status.expect("a state machine has a log");
+        let inbox = &resources.common.inbox;
+        let memory = MemoryQuota::new(resources.memory.clone());
+        memory.report(self.state.memory_bytes());
+        let replica = Replica::<S, R, D> {
+            slot,
+            machine: synod_replica::Replica::new(self.state, Index::ZERO),
+            epoch: Epoch(0),
+            inbox: inbox.clone(),
+            memory: memory.clone(),
+            answers: Vec::new(),
+            snapshots: GroupSnapshots::new(slot, resources),
+            schedule: DutySchedule::new(),
+            port: self.port.map(|port| (port, Arc::new(Waker::new(slot, inbox.clone())))),
+        };
+        let lane = Arc::new(Works::new(replica));
+        let request_queue =
+            Arc::new(RequestQueue::<S, R>::new(slot, resources.signal.clone(), status));
+        let user = User::new(slot, request_queue.clone(), lane.clone(), resources.common.clone());
+        Opened {
+            user: Box::new(user),
+            lane,
+            published_state: Some(request_queue.published_state().clone()),
+            handle: Box::new(Handle::new(
+                request_queue,
+                resources.twins.clone(),
+                resources.contacts.clone(),
+                memory,
+            )),
+        }
+    }
+}

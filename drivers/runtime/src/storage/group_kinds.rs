@@ -1,0 +1,234 @@
+//! The directory's record of each group's service and log.
+//!
+//! ```text
+//!   groups.toml    the format, and of each group that has a name its number, its service and its log; of one that is
+//!                  switched off also the snapshots that were there when it was
+//! ```
+//!
+//! The file is written at startup, before any data of a new group is durable. It is absent if the
+//! directory comes from a release with one kind of group, or has only unnamed groups. A node may
+//! start without a listed group, whose records and snapshots then stay. Its records are not read,
+//! so all snapshots that no other group needs are kept for it.
+//!
+//! Next: [`crate::startup::recovery`], which uses it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use synod_engine::GroupId;
+use synod_io::file::write_durably;
+
+use crate::api::groups::Groups;
+use crate::{IdentityError, Lock};
+
+/// The version of the file that is written; the only one read.
+const FORMAT: u32 = 1;
+
+pub(crate) const FILE: &str = "groups.toml";
+
+/// The service and log of a group in a directory.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct GroupKind {
+    /// The name of the service.
+    pub service: String,
+    /// The name of the replicated log that the group runs on.
+    pub log: String,
+    /// Whether the directory was last started with this group.
+    pub is_on: bool,
+}
+
+impl GroupKind {
+    /// The name in place of a log, for an engine that is no log and writes records. Recovery from
+    /// one survivor leaves its records alone, and a checkup verifies only their checksums.
+    pub const NO_LOG: &str = "none";
+}
+
+impl Lock {
+    /// Lists the named groups of the locked directory.
+    ///
+    /// # Errors
+    /// [`IdentityError`]; nothing in the directory was changed.
+    pub fn groups(&self) -> Result<BTreeMap<GroupId, GroupKind>, IdentityError> {
+        let kind = |(group, row): (GroupId, Row)| {
+            let Row { service, log, blobs, .. } = row;
+            (group, GroupKind { service, log, is_on: blobs.is_none() })
+        };
+        Ok(Kinds::read(self.dir())?.groups.into_iter().map(kind).collect())
+    }
+}
+
+/// The contents of `groups.toml`.
+#[derive(Debug)]
+pub(crate) struct Kinds {
+    file: PathBuf,
+    groups: BTreeMap<GroupId, Row>,
+    is_changed: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    format: u32,
+    #[serde(default, rename = "group")]
+    groups: Vec<Row>,
+}
+
+#[derive(Deserialize)]
+struct Version {
+    format: u32,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Row {
+    id: u32,
+    service: String,
+    log: String,
+    /// Of a group that is switched off: snapshots that its records may need, in hexadecimal digits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    blobs: Option<BTreeSet<String>>,
+}
+
+impl Kinds {
+    /// Reads the file in `dir`. A missing file lists no groups.
+    pub(crate) fn read(dir: &Path) -> Result<Self, IdentityError> {
+        let file = dir.join(FILE);
+        let text = match std::fs::read_to_string(&file) {
+            Ok(text) => text,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(Self { file, groups: BTreeMap::new(), is_changed: false });
+            }
+            Err(error) => return Err(IdentityError::Io { path: file, error }),
+        };
+        let damaged = |why: String| IdentityError::Damaged { file: file.clone(), why };
+        let version: Version = toml::from_str(&text).map_err(|error| damaged(error.to_string()))?;
+        if version.format != FORMAT {
+            let why = format!(
+                "it has format {}, and this version reads format {FORMAT}; run the version that wrote it",
+                version.format
+            );
+            return Err(damaged(why));
+        }
+        let written: Written = toml::from_str(&text).map_err(|error| damaged(error.to_string()))?;
+        let groups = written.groups.into_iter().map(|row| (GroupId(row.id), row)).collect();
+        Ok(Self { file, groups, is_changed: false })
+    }
+
+    /// Registers `group` as this service on this log.
+    ///
+    /// # Errors
+    /// If that contradicts the file.
+    pub(crate) fn name(&mut self, group: GroupId, service: &str, log: &str) -> Result<(), String> {
+        let is_it = |row: &Row| row.service == service && row.log == log;
+        if let Some(row) = self.groups.get(&group) {
+            let Row { service: had, log: on, .. } = row;
+            let why = || format!("{group} is {had} on {on} there, not {service} on {log}");
+            return if is_it(row) { Ok(()) } else { Err(why()) };
+        }
+        if let Some(row) = self.groups.values().find(|row| row.service == service) {
+            return Err(format!("{service} is {} there, not {group}", GroupId(row.id)));
+        }
+        let row = Row { id: group.0, service: service.into(), log: log.into(), blobs: None };
+        self.groups.insert(group, row);
+        self.is_changed = true;
+        Ok(())
+    }
+
+    /// Whether a group is a replicated log. Unnamed groups are taken for logs.
+    pub(crate) fn is_log(&self, group: GroupId) -> bool {
+        self.groups.get(&group).is_none_or(|row| row.log != GroupKind::NO_LOG)
+    }
+
+    /// The service that a group is, if it has a name.
+    pub(crate) fn service(&self, group: GroupId) -> Option<&str> {
+        self.groups.get(&group).map(|row| &*row.service)
+    }
+
+    /// Durably records which groups are hosted. A group that was just switched off keeps the
+    /// `spare` blobs, which no hosted group needs.
+    pub(crate) fn settle(&mut self, hosted: &Groups, spare: &BTreeSet<u64>) -> io::Result<()> {
+        for (group, row) in &mut self.groups {
+            let is_on = hosted.slot(*group).is_some();
+            if is_on != row.blobs.is_none() {
+                row.blobs = (!is_on).then(|| spare.iter().copied().map(name).collect());
+                self.is_changed = true;
+            }
+        }
+        if !std::mem::take(&mut self.is_changed) {
+            return Ok(());
+        }
+        let written = Written { format: FORMAT, groups: self.groups.values().cloned().collect() };
+        let text = toml::to_string(&written).map_err(io::Error::other)?;
+        write_durably(&self.file, text.as_bytes())
+    }
+
+    /// Whether a group that is switched off may need this blob.
+    pub(crate) fn keeps(&self, blob: u64) -> bool {
+        let mut kept = self.groups.values().filter_map(|row| row.blobs.as_ref());
+        kept.any(|blobs| blobs.contains(&name(blob)))
+    }
+}
+
+/// The name of a blob's file.
+fn name(blob: u64) -> String {
+    format!("{blob:016x}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KV: GroupId = GroupId(0);
+    const QUEUE: GroupId = GroupId(1);
+
+    fn hosted(groups: &[GroupId]) -> Groups {
+        Groups::new(groups.to_vec()).unwrap()
+    }
+
+    #[test]
+    fn a_group_cannot_change_its_service_or_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut kinds = Kinds::read(dir.path()).unwrap();
+        kinds.name(KV, "kv", "raft").unwrap();
+        kinds.settle(&hosted(&[KV]), &BTreeSet::new()).unwrap();
+        let mut kinds = Kinds::read(dir.path()).unwrap();
+        kinds.name(KV, "kv", "raft").unwrap();
+        let why = kinds.name(KV, "queue", "raft").unwrap_err();
+        assert_eq!(why, "g0 is kv on raft there, not queue on raft");
+        assert!(kinds.name(KV, "kv", "zab").is_err());
+        assert_eq!(kinds.name(QUEUE, "kv", "raft").unwrap_err(), "kv is g0 there, not g1");
+        assert_eq!((kinds.service(KV), kinds.service(QUEUE)), (Some("kv"), None));
+    }
+
+    #[test]
+    fn blobs_of_a_disabled_group_are_kept_until_it_is_enabled() {
+        let dir = tempfile::tempdir().unwrap();
+        let read = || Kinds::read(dir.path()).unwrap();
+        let mut kinds = read();
+        kinds.name(KV, "kv", "raft").unwrap();
+        kinds.name(QUEUE, "queue", "raft").unwrap();
+        kinds.settle(&hosted(&[KV, QUEUE]), &[7].into()).unwrap();
+        assert!(!kinds.keeps(7), "both groups are asked what they need");
+        read().settle(&hosted(&[KV]), &[7, 1 << 63].into()).unwrap();
+        read().settle(&hosted(&[KV]), &[7, 8].into()).unwrap();
+        let kinds = read();
+        assert!(kinds.keeps(7) && kinds.keeps(1 << 63) && !kinds.keeps(8), "8 came later");
+        read().settle(&hosted(&[KV, QUEUE]), &[7].into()).unwrap();
+        assert!(!read().keeps(7));
+    }
+
+    #[test]
+    fn a_damaged_file_and_one_of_another_version_are_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        for text in ["format = 2", "format = 1\ncolour = 3", "noise"] {
+            std::fs::write(dir.path().join(FILE), text).unwrap();
+            assert!(
+                matches!(Kinds::read(dir.path()), Err(IdentityError::Damaged { .. })),
+                "{text}"
+            );
+        }
+    }
+}

@@ -1,0 +1,457 @@
+//! The ownership of a data directory: the lock that keeps a second process out, and the file that
+//! names its node and cluster.
+//!
+//! `DIR/lock` is locked while the node runs and holds its pid. `DIR/identity.toml` is written when
+//! the directory is created, when its log begins, and when a peer is first seen.
+//!
+//! Next: [`crate::storage::known_peers`], which records the peers.
+
+use std::collections::BTreeMap;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read, Seek, Write};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::FlockOperation;
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+use synod_engine::{ClusterId, Incarnation, NodeId};
+use synod_io::file::{create_dir_durably, write_durably};
+
+use crate::NodeConfig;
+
+/// The version of the directory's layout that is written; the only one read.
+pub const FORMAT: u32 = 1;
+
+const FILE: &str = "identity.toml";
+
+/// The owner of a directory, and its known peers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Identity {
+    /// The cluster that the directory belongs to.
+    pub cluster: ClusterId,
+    /// The node that owns the directory.
+    pub node: NodeId,
+    /// The incarnation of this directory.
+    pub incarnation: Incarnation,
+    /// The name of the engine that wrote the directory, if the engine has a name.
+    pub engine: Option<String>,
+    peers: BTreeMap<NodeId, Incarnation>,
+    /// Whether there has been a log: if it is gone, it was lost.
+    pub(crate) log_begun: bool,
+    is_repaired: bool,
+}
+
+/// A directory that belongs to this process until the lock is dropped.
+#[derive(Debug)]
+pub struct Lock {
+    dir: PathBuf,
+    _file: File,
+}
+
+/// The reason why a directory cannot be used. Nothing in it was changed.
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    /// Another process runs on it.
+    #[error(
+        "{dir} is in use by a running process (pid {pid}); stop it, or choose another directory"
+    )]
+    Locked {
+        /// The directory.
+        dir: PathBuf,
+        /// The pid in the lock file; `?` if it is not written yet.
+        pid: String,
+    },
+    /// The directory belongs to another cluster.
+    #[error("{dir} belongs to cluster {found:016x}, not {expected:016x}; nothing was changed")]
+    Cluster {
+        /// The directory.
+        dir: PathBuf,
+        /// The directory's cluster id.
+        found: u64,
+        /// The configured cluster id.
+        expected: u64,
+    },
+    /// The directory belongs to another node.
+    #[error("{dir} belongs to node {found}, not {expected}; nothing was changed")]
+    Node {
+        /// The directory.
+        dir: PathBuf,
+        /// The directory's node id.
+        found: NodeId,
+        /// The configured node id.
+        expected: NodeId,
+    },
+    /// The directory belongs to another engine, whose records are incompatible.
+    #[error("{dir} was written by {}, and {} cannot read it; nothing was changed; start the node with the \
+             engine that the directory has, or with an empty directory", called(.found), called(.expected))]
+    Engine {
+        /// The directory.
+        dir: PathBuf,
+        /// The directory's engine.
+        found: Option<String>,
+        /// The configured engine.
+        expected: Option<String>,
+    },
+    /// The directory was written by a version with another layout.
+    #[error(
+        "{dir} has format {found} and this version reads format {FORMAT}; nothing was changed; run \
+         the version that wrote it"
+    )]
+    Version {
+        /// The directory.
+        dir: PathBuf,
+        /// The format it has.
+        found: u32,
+    },
+    /// The identity cannot be read, or is missing beside existing data.
+    #[error(
+        "{file} is damaged: {why}; nothing was changed; restore it, or start over in an empty directory"
+    )]
+    Damaged {
+        /// The path of the damaged file.
+        file: PathBuf,
+        /// A description of the damage.
+        why: String,
+    },
+    /// There was a log, and it is gone: this node has lost what it promised.
+    #[error(
+        "{dir} is empty or gone, though this node had a log; nothing was changed; put it back, or run \
+         `synod repair` so that the node rejoins"
+    )]
+    LogGone {
+        /// The missing log directory.
+        dir: PathBuf,
+    },
+    /// The directory cannot be written.
+    #[error("{dir} cannot be written: {error}; nothing was changed")]
+    NotWritable {
+        /// The directory.
+        dir: PathBuf,
+        /// The underlying error.
+        error: io::Error,
+    },
+    /// Something else failed.
+    #[error("{path}: {error}; nothing was changed")]
+    Io {
+        /// The path being read or written.
+        path: PathBuf,
+        /// The underlying error.
+        error: io::Error,
+    },
+}
+
+impl Lock {
+    /// Locks `dir`, making it if it is missing.
+    ///
+    /// # Errors
+    /// [`IdentityError`]; nothing in the directory was changed.
+    pub fn take(dir: &Path) -> Result<Self, IdentityError> {
+        let failed = |error: io::Error| match error.kind() {
+            io::ErrorKind::PermissionDenied
+            | io::ErrorKind::ReadOnlyFilesystem
+            | io::ErrorKind::StorageFull
+            | io::ErrorKind::NotADirectory
+            | io::ErrorKind::AlreadyExists => {
+                IdentityError::NotWritable { dir: dir.to_owned(), error }
+            }
+            _ => IdentityError::Io { path: dir.to_owned(), error },
+        };
+        create_dir_durably(dir).map_err(failed)?;
+        let open = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(dir.join("lock"));
+        let mut file = open.map_err(failed)?;
+        match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => {}
+            Err(Errno::WOULDBLOCK) => {
+                let mut pid = String::new();
+                file.read_to_string(&mut pid).map_err(failed)?;
+                let pid = Some(pid.trim()).filter(|pid| !pid.is_empty()).unwrap_or("?").to_owned();
+                return Err(IdentityError::Locked { dir: dir.to_owned(), pid });
+            }
+            Err(error) => return Err(failed(error.into())),
+        }
+        // Written in place: a node that was killed on a full disk must be able to start.
+        file.rewind()
+            .and_then(|()| writeln!(file, "{:<10}", std::process::id()))
+            .map_err(failed)?;
+        Ok(Self { dir: dir.to_owned(), _file: file })
+    }
+
+    /// Locks `dir`, which must be there.
+    ///
+    /// # Errors
+    /// [`IdentityError`]; nothing in the directory was changed.
+    pub fn take_existing(dir: &Path) -> Result<Self, IdentityError> {
+        let path = dir.join(FILE);
+        match std::fs::metadata(&path) {
+            Ok(_) => Self::take(dir),
+            Err(error) => Err(IdentityError::Io { path, error }),
+        }
+    }
+
+    /// The locked directory.
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Returns the identity of the locked directory. An empty directory gets a new identity with a
+    /// random incarnation. If the node `joins` an existing cluster, that incarnation marks it as a
+    /// [newcomer](Incarnation::is_newcomer).
+    ///
+    /// # Errors
+    /// [`IdentityError`]; nothing in the directory was changed.
+    pub fn identity(
+        &self,
+        cluster: ClusterId,
+        node: NodeId,
+        engine: Option<&str>,
+        joins: bool,
+    ) -> Result<Identity, IdentityError> {
+        let identity = match self.read()? {
+            Some(identity) => self.accept(identity, cluster, node, engine),
+            None => self.create(cluster, node, engine, joins),
+        }?;
+        crate::private::protect(&self.dir);
+        Ok(identity)
+    }
+
+    /// Returns `identity` if it matches the configured cluster, node and engine, and its log is
+    /// present.
+    fn accept(
+        &self,
+        identity: Identity,
+        cluster: ClusterId,
+        node: NodeId,
+        engine: Option<&str>,
+    ) -> Result<Identity, IdentityError> {
+        if identity.cluster != cluster {
+            let found = identity.cluster.0;
+            let expected = cluster.0;
+            return Err(IdentityError::Cluster { dir: self.dir.clone(), found, expected });
+        }
+        if identity.node != node {
+            let found = identity.node;
+            return Err(IdentityError::Node { dir: self.dir.clone(), found, expected: node });
+        }
+        if identity.engine.as_deref() != engine {
+            let found = identity.engine;
+            let expected = engine.map(str::to_owned);
+            return Err(IdentityError::Engine { dir: self.dir.clone(), found, expected });
+        }
+        if identity.had_log() && !self.has_log() {
+            return Err(IdentityError::LogGone { dir: self.dir.join("log") });
+        }
+        Ok(identity)
+    }
+
+    /// Reads the identity of the locked directory without checking its owner. `None` if it has
+    /// none.
+    ///
+    /// # Errors
+    /// [`IdentityError`]; nothing in the directory was changed.
+    pub fn read(&self) -> Result<Option<Identity>, IdentityError> {
+        let path = self.file();
+        let text = match std::fs::read_to_string(&path) {
+            Ok(text) => text,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(IdentityError::Io { path, error }),
+        };
+        let damaged = |why: String| IdentityError::Damaged { file: path.clone(), why };
+        let version: Version = toml::from_str(&text).map_err(|error| damaged(error.to_string()))?;
+        if version.format != FORMAT {
+            return Err(IdentityError::Version { dir: self.dir.clone(), found: version.format });
+        }
+        let written: Written = toml::from_str(&text).map_err(|error| damaged(error.to_string()))?;
+        written.read().ok_or_else(|| damaged("an id is not a number".into())).map(Some)
+    }
+
+    /// Takes durable note that this node has a log: it does not start without it again.
+    ///
+    /// # Errors
+    /// [`IdentityError`]; nothing in the directory was changed.
+    pub(crate) fn log_begun(&self, identity: &mut Identity) -> Result<(), IdentityError> {
+        if identity.log_begun {
+            return Ok(());
+        }
+        identity.log_begun = true;
+        identity.write(&self.dir).map_err(|error| IdentityError::Io { path: self.file(), error })
+    }
+
+    fn has_log(&self) -> bool {
+        let files = std::fs::read_dir(self.dir.join("log")).into_iter().flatten().flatten();
+        files.into_iter().any(|file| file.path().extension().is_some_and(|end| end == "wal"))
+    }
+
+    /// A directory without an identity has no data either.
+    fn is_blank(&self) -> Result<(), IdentityError> {
+        let data = ["log", "blobs"].into_iter().find(|name| self.dir.join(name).exists());
+        if let Some(name) = data {
+            let why = format!("it is missing, though {name}/ is there");
+            return Err(IdentityError::Damaged { file: self.file(), why });
+        }
+        Ok(())
+    }
+
+    fn create(
+        &self,
+        cluster: ClusterId,
+        node: NodeId,
+        engine: Option<&str>,
+        joins: bool,
+    ) -> Result<Identity, IdentityError> {
+        self.is_blank()?;
+        let io = |error| IdentityError::Io { path: self.dir.clone(), error };
+        let random = synod_io::random::u64();
+        let incarnation =
+            if joins { Incarnation::newcomer(random) } else { Incarnation::founder(random) };
+        let peers = BTreeMap::new();
+        let log_begun = false;
+        let is_repaired = false;
+        let engine = engine.map(str::to_owned);
+        let identity =
+            Identity { cluster, node, incarnation, engine, peers, log_begun, is_repaired };
+        identity.write(&self.dir).map_err(io)?;
+        Ok(identity)
+    }
+
+    fn file(&self) -> PathBuf {
+        self.dir.join(FILE)
+    }
+}
+
+impl Identity {
+    /// The identity that a start with `config` would find; `None` if it would make a new one. Nothing is locked or
+    /// changed, so the node may be running.
+    ///
+    /// # Errors
+    /// The [`IdentityError`] that a start with `config` would return.
+    pub fn peek(config: &NodeConfig) -> Result<Option<Self>, IdentityError> {
+        let dir = config.dir.clone();
+        let unlocked = match File::open(&dir) {
+            Ok(file) => Lock { dir, _file: file },
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(IdentityError::Io { path: dir, error }),
+        };
+        match unlocked.read()? {
+            Some(found) => {
+                unlocked.accept(found, config.cluster, config.node, config.engine).map(Some)
+            }
+            None => unlocked.is_blank().map(|()| None),
+        }
+    }
+
+    /// Whether the directory was repaired. Its promises are then lost, so the node belongs to no
+    /// group until it is added under its new incarnation. It must not found a group.
+    #[must_use]
+    pub fn is_repaired(&self) -> bool {
+        self.is_repaired
+    }
+
+    /// Whether this incarnation has had a log, so that a missing one was lost.
+    pub(crate) fn had_log(&self) -> bool {
+        self.log_begun || self.has_met_peers()
+    }
+
+    /// Whether this directory has recorded any peer.
+    #[must_use]
+    pub fn has_met_peers(&self) -> bool {
+        !self.is_repaired && !self.peers.is_empty()
+    }
+
+    /// The identity after a repair: a new incarnation without a log, with the same node, cluster
+    /// and peers.
+    pub(crate) fn repaired(&self, incarnation: Incarnation) -> Self {
+        Self { incarnation, log_begun: false, is_repaired: true, ..self.clone() }
+    }
+
+    /// The identity of this node in a new cluster, with no known peers.
+    pub(crate) fn refounded(&self, cluster: ClusterId) -> Self {
+        Self { cluster, peers: BTreeMap::new(), ..self.clone() }
+    }
+
+    /// Writes the identity durably to `dir`.
+    pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
+        let text = toml::to_string(&Written::of(self)).map_err(io::Error::other)?;
+        write_durably(&dir.join(FILE), text.as_bytes())
+    }
+
+    /// The incarnation by which `peer` is known.
+    pub(crate) fn peer(&self, peer: NodeId) -> Option<Incarnation> {
+        self.peers.get(&peer).copied()
+    }
+
+    /// Returns a copy that records this incarnation of `peer`.
+    pub(crate) fn with_peer(&self, peer: NodeId, incarnation: Incarnation) -> Self {
+        let mut next = self.clone();
+        next.peers.insert(peer, incarnation);
+        next
+    }
+}
+
+/// An engine's name for error messages.
+fn called(engine: &Option<String>) -> &str {
+    engine.as_deref().unwrap_or("the engine that has no name")
+}
+
+#[derive(Deserialize)]
+struct Version {
+    format: u32,
+}
+
+/// The file. Random ids are hexadecimal text, since TOML's integers end at 2^63.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    format: u32,
+    cluster: String,
+    node: String,
+    incarnation: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    engine: Option<String>,
+    #[serde(default)]
+    log_begun: bool,
+    #[serde(default)]
+    repaired: bool,
+    #[serde(default)]
+    peers: BTreeMap<String, String>,
+}
+
+impl Written {
+    fn of(identity: &Identity) -> Self {
+        let hex = |id: u64| format!("{id:016x}");
+        let peers = identity.peers.iter();
+        Self {
+            format: FORMAT,
+            cluster: hex(identity.cluster.0),
+            node: identity.node.0.to_string(),
+            incarnation: hex(identity.incarnation.0),
+            engine: identity.engine.clone(),
+            log_begun: identity.log_begun,
+            repaired: identity.is_repaired,
+            peers: peers
+                .map(|(node, incarnation)| (node.0.to_string(), hex(incarnation.0)))
+                .collect(),
+        }
+    }
+
+    fn read(&self) -> Option<Identity> {
+        let id = |text: &String| u64::from_str_radix(text, 16).ok();
+        let node = |text: &String| text.parse().ok().map(NodeId);
+        let peers = self.peers.iter();
+        let peers = peers.map(|(peer, hex)| Some((node(peer)?, Incarnation(id(hex)?))));
+        Some(Identity {
+            cluster: ClusterId(id(&self.cluster)?),
+            node: node(&self.node)?,
+            incarnation: Incarnation(id(&self.incarnation)?),
+            engine: self.engine.clone(),
+            peers: peers.collect::<Option<_>>()?,
+            log_begun: self.log_begun,
+            is_repaired: self.repaired,
+        })
+    }
+}

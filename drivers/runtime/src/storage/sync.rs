@@ -1,0 +1,320 @@
+//! The sync thread: while it makes one batch of records durable, the core gathers the next.
+//!
+//! Next: [`Journal`], the core's end of it.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Condvar, Mutex};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+use synod_engine::{GroupId, Position, Record};
+use synod_io::sync::{lock, wait};
+use synod_wal::{Batch, Kind, Log, SyncError};
+use tracing::warn;
+
+use crate::core::inbox::Backlog;
+
+/// Pause before a sync is retried on a full disk. Votes wait too.
+const FULL_PAUSE: Duration = Duration::from_millis(200);
+
+/// Interval between snapshot requests while the log is too large. `MAX_ASKED` limits the groups per
+/// request: their snapshots are written in turn, and other groups are the largest next time.
+const CROWDED_PAUSE: Duration = Duration::from_millis(250);
+const MAX_ASKED: usize = 16;
+
+/// The handover slot for batches between the core and the sync thread.
+pub(crate) struct Handover {
+    state: Mutex<HandoverState>,
+    changed: Condvar,
+    undurable_bytes: AtomicUsize,
+}
+
+struct HandoverState {
+    next: Option<Next>,
+    spare: Vec<Batch>,
+    closed: bool,
+}
+
+/// The next job of the sync thread.
+struct Next {
+    batch: Batch,
+    /// The position of the batch's last record.
+    position: Position,
+    /// Whether the disk is short of room.
+    wants_room: bool,
+}
+
+/// The core's end: records go in, and leave for the disk when the disk is ready for more.
+pub(crate) struct Journal {
+    filling: Batch,
+    position: Position,
+    /// A record was refused: no later one may become durable, or it would seem that this one is.
+    refused: bool,
+    wants_room: bool,
+    handover: Arc<Handover>,
+}
+
+/// The reason why the journal refused a record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Refused {
+    /// The log cannot take one of this size: the node must stop.
+    TooLarge(String),
+    /// An earlier one was refused, and the node stops.
+    Before,
+}
+
+impl Journal {
+    /// A journal that fills `filling` first and `spare` then.
+    pub(crate) fn new(filling: Batch, spare: Vec<Batch>) -> Self {
+        let handover = Handover {
+            state: Mutex::new(HandoverState { next: None, spare, closed: false }),
+            changed: Condvar::new(),
+            undurable_bytes: AtomicUsize::new(0),
+        };
+        let handover = Arc::new(handover);
+        Self { filling, position: Position::default(), refused: false, wants_room: false, handover }
+    }
+
+    /// The handover slot for the sync thread.
+    pub(crate) fn handover(&self) -> Arc<Handover> {
+        self.handover.clone()
+    }
+
+    /// Appends a record. `position` counts the records of this run.
+    ///
+    /// # Errors
+    /// [`Refused`]; all later records are refused too.
+    pub(crate) fn append<T: Record + Serialize>(
+        &mut self,
+        group: GroupId,
+        position: Position,
+        record: &T,
+    ) -> Result<(), Refused> {
+        let write = &mut |out: &mut Vec<u8>| synod_codec::encode(record, out);
+        self.append_with(group, position, record.checkpoint(), write)
+    }
+
+    /// Like `append`, for the record that `write` encodes. `checkpoint` is the number of earlier
+    /// records that a checkpoint keeps.
+    ///
+    /// # Errors
+    /// [`Refused`]; all later records are refused too.
+    pub(crate) fn append_with(
+        &mut self,
+        group: GroupId,
+        position: Position,
+        checkpoint: Option<u64>,
+        write: &mut dyn FnMut(&mut Vec<u8>),
+    ) -> Result<(), Refused> {
+        if self.refused {
+            return Err(Refused::Before);
+        }
+        assert!(position > self.position, "records are appended in order");
+
+        let kind = checkpoint.map_or(Kind::Fact, |keeps| Kind::Checkpoint { keeps });
+        let before = self.filling.size_bytes();
+        if let Err(error) = self.filling.append_with(group, kind, write) {
+            self.refused = true;
+            return Err(Refused::TooLarge(error.to_string()));
+        }
+
+        let bytes = self.filling.size_bytes() - before;
+        self.handover.undurable_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.position = position;
+        Ok(())
+    }
+
+    /// Refuses all further records, because the next one must not become durable or appear so.
+    pub(crate) fn refuse(&mut self) {
+        self.refused = true;
+    }
+
+    /// Bytes of records that are not durable yet.
+    pub(crate) fn undurable_bytes(&self) -> usize {
+        self.handover.undurable_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Asks the sync thread to free space, even if there is nothing to write.
+    pub(crate) fn wants_room(&mut self) {
+        self.wants_room = true;
+    }
+
+    /// Passes the gathered batch to the sync thread. If a batch already waits there, this one goes
+    /// in the turn that the next finished sync triggers.
+    pub(crate) fn hand_over(&mut self) {
+        if self.filling.is_empty() && !self.wants_room {
+            return;
+        }
+
+        // The core never waits for the disk. While the disk is busy the batch grows, so a slower
+        // disk gets more records per sync.
+        let mut state = lock(&self.handover.state);
+        if state.next.is_some() {
+            return;
+        }
+        let Some(empty) = state.spare.pop() else { return };
+        let batch = std::mem::replace(&mut self.filling, empty);
+        let wants_room = std::mem::take(&mut self.wants_room);
+        state.next = Some(Next { batch, position: self.position, wants_room });
+        drop(state);
+        self.handover.changed.notify_one();
+    }
+}
+
+impl Handover {
+    /// Ends the sync thread. `backlog` decides whether the waiting batch is still written.
+    pub(crate) fn close(&self, backlog: Backlog) {
+        let mut state = lock(&self.state);
+        state.closed = true;
+        if backlog == Backlog::Discard {
+            state.next = None;
+        }
+        drop(state);
+        self.changed.notify_one();
+    }
+
+    fn next(&self) -> Option<Next> {
+        let mut state = lock(&self.state);
+        loop {
+            if let Some(next) = state.next.take() {
+                return Some(next);
+            }
+            if state.closed {
+                return None;
+            }
+            state = wait(&self.changed, state);
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        lock(&self.state).closed
+    }
+
+    fn give_back(&self, batch: Batch) {
+        lock(&self.state).spare.push(batch);
+    }
+}
+
+/// A report from the sync thread to the core.
+pub(crate) enum SyncReport {
+    /// The disk has no space; the batch waits for some.
+    Full,
+    /// A batch is durable.
+    Durable(Synced),
+    /// A sync failed for this reason, and the node must stop.
+    Failed(String),
+}
+
+/// A batch that is durable.
+pub(crate) struct Synced {
+    /// The position up to which all records are durable.
+    pub(crate) position: Position,
+    pub(crate) records: usize,
+    pub(crate) bytes: usize,
+    pub(crate) took: Duration,
+    /// Whether the disk was full meanwhile.
+    pub(crate) waited: bool,
+    /// Groups whose checkpoints would make the log shorter, which is too long.
+    pub(crate) crowding: Vec<GroupId>,
+}
+
+/// The sync thread's main loop. Ends when `handover` is closed. A failed sync or a panic stops the
+/// node.
+pub(crate) fn run(log: &mut Log, handover: &Handover, report: impl Fn(SyncReport)) {
+    let synced = catch_unwind(AssertUnwindSafe(|| sync_all(log, handover, &report)));
+    if synced.is_err() {
+        report(SyncReport::Failed(
+            "the sync thread panicked: a bug; nothing more is durable".into(),
+        ));
+    }
+}
+
+fn sync_all(log: &mut Log, handover: &Handover, report: &impl Fn(SyncReport)) {
+    let mut asked: Option<Instant> = None;
+    while let Some(Next { mut batch, position, wants_room }) = handover.next() {
+        let records = batch.records();
+        let bytes = batch.size_bytes();
+        let begin = Instant::now();
+        let mut waited = false;
+        loop {
+            match log.sync(&mut batch) {
+                Ok(()) => break,
+                // The unwritten records are still in the batch, and the engines have acted on them.
+                // They can be delayed, but not dropped.
+                Err(SyncError::Full(error)) if !handover.is_closed() => {
+                    warn!("the log waits for space: {error}");
+                    report(SyncReport::Full);
+                    waited = true;
+                    thread::sleep(FULL_PAUSE);
+                }
+                // A failed sync is not retried: a second one could succeed without the data.
+                Err(error) => {
+                    report(SyncReport::Failed(format!(
+                        "the log could not be made durable: {error}; what was not acknowledged may \
+                         be lost; check the disk, then start the node again"
+                    )));
+                    return;
+                }
+            }
+        }
+        let took = begin.elapsed();
+
+        // The batch is returned before the report, so that the core has a spare one when it wakes.
+        handover.undurable_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        handover.give_back(batch);
+
+        // Snapshots take time. Asking after every sync would only repeat the same requests.
+        let may_ask = asked.is_none_or(|asked| asked.elapsed() >= CROWDED_PAUSE);
+        let crowding = match wants_room {
+            true => log.hoarding_groups(),
+            false if may_ask => log.crowding_groups(MAX_ASKED),
+            false => Vec::new(),
+        };
+        if !crowding.is_empty() {
+            asked = Some(Instant::now());
+        }
+
+        report(SyncReport::Durable(Synced { position, records, bytes, took, waited, crowding }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt;
+
+    use synod_wal::Options;
+
+    use super::*;
+
+    #[derive(Clone, Debug, Serialize)]
+    struct Text(String);
+
+    impl fmt::Display for Text {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("text")
+        }
+    }
+
+    impl Record for Text {}
+
+    #[test]
+    fn after_a_refused_record_the_journal_takes_no_more() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options { max_record_bytes: 1000, ..Options::default() };
+        let (log, _) = Log::open(dir.path(), options).unwrap();
+        let mut journal = Journal::new(log.batch(), vec![log.batch()]);
+        let mut append = |position, length| {
+            journal.append(GroupId(0), Position(position), &Text("x".repeat(length)))
+        };
+        assert_eq!(append(1, 10), Ok(()));
+        assert!(matches!(append(2, 2000), Err(Refused::TooLarge(_))));
+        // Were it taken, its sync would seem to cover the second as well.
+        assert_eq!(append(3, 10), Err(Refused::Before));
+        let handover = journal.handover();
+        journal.hand_over();
+        let Next { batch, position, .. } = handover.next().unwrap();
+        assert_eq!((batch.records(), position), (1, Position(1)));
+    }
+}
