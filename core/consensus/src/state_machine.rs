@@ -51,6 +51,14 @@ pub trait StateMachine: Sized {
         0
     }
 
+    /// Whether `command` may use the disk reserve, and so is accepted while other writes are refused.
+    /// Return `true` for commands that free space or keep clients alive: deletions, compactions,
+    /// renewals, sessions and logins. The runtime asks before the log, and only on a low disk.
+    fn uses_disk_reserve(command: &[u8]) -> bool {
+        let _ = command;
+        false
+    }
+
     /// Called when there is nothing more to apply for now. A state machine that publishes its state
     /// to others does so here. The call must not change the state itself.
     fn settle(&mut self) {}
