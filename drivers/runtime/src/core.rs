@@ -23,6 +23,7 @@ pub(crate) mod stall;
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use synod_consensus::{Request, Role, Status};
@@ -208,6 +209,7 @@ impl Core {
         self.take_durable(now);
         self.watch_stall(now);
         self.watch_disk(now);
+        self.watch_pressure();
         self.shorten_log(now);
 
         self.fire(now);
@@ -296,7 +298,7 @@ impl Core {
         self.groups[slot.0].log.ask(now, &mut self.asked);
     }
 
-    /// Handles changes of disk space. A low disk refuses proposals and transfers leadership only
+    /// Handles changes of disk space. A low disk transfers leadership only
     /// once, so that some node leads even if all disks are low. Each report of low space makes the
     /// log try to free some.
     fn watch_disk(&mut self, now: Instant) {
@@ -323,6 +325,17 @@ impl Core {
         }
         if free == Some(Disk::Low) {
             self.shared.journal.wants_room();
+        }
+    }
+
+    /// Decides whether ordinary writes are refused, and passes on the monitor's request for a sync.
+    fn watch_pressure(&mut self) {
+        let pressure = self.shared.net.budget.pressure();
+        let own = (self.disk == Disk::Low).then_some(self.shared.net.me);
+        // The services of a node follow the members of its first group.
+        pressure.update_low_node(own, &self.groups[0].own.members);
+        if pressure.wants_sync.swap(false, Relaxed) {
+            self.shared.journal.wants_sync();
         }
     }
 

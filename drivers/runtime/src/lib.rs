@@ -61,6 +61,8 @@ pub use api::reply::{Oneshot, Reply};
 pub use blobs::file::read_snapshot;
 pub use metrics::IoMetrics;
 pub use offline::{force, repair, restore, survivor};
+#[doc(hidden)]
+pub use resources::budget;
 pub use resources::disk::{FreeSpace, LogDisk};
 pub use resources::memory::{MemoryQuota, MemoryReservation, QuotaExceeded};
 pub use resources::reserve::DiskReserve;

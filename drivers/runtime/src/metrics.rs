@@ -10,6 +10,7 @@ use prometheus_client::registry::{Registry, Unit};
 use synod_consensus::{Role, Status};
 use synod_engine::GroupId;
 
+use crate::AnySeed;
 use crate::api::groups::{GroupSlot, Groups};
 
 /// Groups up to which each has metrics of its own: every one of them is a dozen lines to be scraped.
@@ -45,6 +46,8 @@ pub(crate) struct Metrics {
     totals: LogGauges,
     /// Gauges per group, if there are few groups.
     groups: Vec<LogGauges>,
+    /// For each group, the bytes that its service sends to peers. Empty if there are many groups.
+    group_bytes_out: Vec<Counter>,
 }
 
 impl Metrics {
@@ -79,6 +82,7 @@ impl Metrics {
             disk_free_bytes: Gauge::default(),
             totals: LogGauges::default(),
             groups: Vec::new(),
+            group_bytes_out: Vec::new(),
         };
         let registry = registry.sub_registry_with_prefix("synod");
         metrics.register(registry);
@@ -87,6 +91,21 @@ impl Metrics {
             metrics.groups = LogGauges::of_each(groups, registry.sub_registry_with_prefix("group"));
         }
         metrics
+    }
+
+    /// Adds a counter of the bytes for peers to each service. `seeds` are in the order of their slots.
+    pub(crate) fn with_services(mut self, registry: &mut Registry, seeds: &[AnySeed]) -> Self {
+        if seeds.len() > MAX_LABELLED {
+            return self;
+        }
+        let family = Family::<[(&str, String); 1], Counter>::default();
+        for seed in seeds {
+            let name = seed.names.clone().map_or(seed.group.0.to_string(), |(service, _)| service);
+            self.group_bytes_out.push(family.get_or_create_owned(&[("service", name)]));
+        }
+        let help = "Bytes of messages and snapshots for peers";
+        registry.register_with_unit("synod_service_peer_out", help, Unit::Bytes, family);
+        self
     }
 
     fn register(&self, registry: &mut Registry) {
@@ -150,6 +169,13 @@ impl Metrics {
         registry.register_with_unit("commit", help, Unit::Seconds, self.commit_seconds.clone());
         let help = "Entries committed at a time";
         registry.register("commit_batch_entries", help, self.batch_entries.clone());
+    }
+
+    /// Counts bytes that the group at `slot` sends to a peer.
+    pub(crate) fn group_sent(&self, slot: GroupSlot, bytes: usize) {
+        if let Some(counter) = self.group_bytes_out.get(slot.0) {
+            counter.inc_by(bytes as u64);
+        }
     }
 
     /// A batch became durable.

@@ -2,13 +2,14 @@
 //! blobs.
 //!
 //! A connection begins with a [`handshake`], in which either side may refuse the other. It then
-//! becomes a [`session`], which carries the messages of all groups in order, until it breaks or
+//! becomes a [`session`], which carries the messages of all groups, until it breaks or
 //! times out ([`keepalive`]). Both ends report its start and end to their engines. Outgoing messages
-//! wait in the peer's [`outbox`].
+//! wait in the peer's [`outbox`], where the groups take turns.
 //!
 //! Next: [`peers`] (the peer table), [`contacts`] and [`names`] (addresses), [`handshake`],
 //! [`version`], [`session`], [`outbox`], [`keepalive`], [`dial`], [`listen`].
 
+mod backlog;
 pub(crate) mod contacts;
 pub(crate) mod dial;
 pub(crate) mod duplicates;
@@ -21,6 +22,7 @@ pub(crate) mod names;
 pub(crate) mod outbox;
 pub(crate) mod own_addresses;
 pub(crate) mod peers;
+mod pieces;
 pub(crate) mod session;
 pub(crate) mod version;
 
@@ -47,11 +49,15 @@ use crate::transport::endpoints::RoundTrip;
 use crate::{Identity, Limits, Resolver};
 use contacts::Contacts;
 use handshake::{Hello, Purpose};
+use outbox::Outbox;
 use peers::Peers;
 use version::PeerVersion;
 
 /// The group id of frames that concern the connection itself.
 pub(crate) const NO_GROUP: u32 = 0;
+
+/// Bytes of bulk data that are sent before other messages get a turn: 2.6 ms at 200 Mbit/s.
+const SLICE_BYTES: usize = 64 << 10;
 
 /// Kinds of frames.
 pub(crate) mod kind {
@@ -66,6 +72,13 @@ pub(crate) mod kind {
     pub(crate) const CONTACTS: u8 = 19;
     /// From version 5 on: there is a snapshot to be fetched.
     pub(crate) const FETCH: u8 = 20;
+    /// From version 12 on: a part of a long message.
+    pub(crate) const PIECE: u8 = 21;
+    /// From version 12 on: the sender has ended the session for one group, which begins a new one
+    /// once both sides have sent this frame.
+    pub(crate) const RESET: u8 = 22;
+    /// From version 12 on: whether the sender's disk is low.
+    pub(crate) const DISK: u8 = 23;
     pub(crate) const OFFER: u8 = 32;
     pub(crate) const RESUME: u8 = 33;
     pub(crate) const CHUNK: u8 = 34;
@@ -84,6 +97,7 @@ pub(crate) struct Net {
     pub(crate) known_peers: KnownPeers,
     pub(crate) admissions: Admissions,
     pub(crate) store: Store,
+    pub(crate) budget: crate::budget::Budget,
     pub(crate) peers: Peers,
     /// The addresses that peers advertise.
     pub(crate) contacts: Arc<Contacts>,
@@ -187,6 +201,23 @@ impl Net {
         }
     }
 
+    /// Records whether this node's disk is low, and reports a change to the peers.
+    pub(crate) fn set_disk_low(&self, is_low: bool) {
+        if self.disk_low.swap(is_low, Ordering::Relaxed) != is_low {
+            for peer in self.peers.all() {
+                self.report_disk(&peer.outbox);
+            }
+        }
+    }
+
+    /// Reports the state of this node's disk to a peer. Runs on the core's thread, like the
+    /// sessions, so neither the session nor the state changes meanwhile.
+    fn report_disk(&self, outbox: &Outbox) {
+        if outbox.version().is_some_and(PeerVersion::reports_disk) {
+            outbox.push_control(kind::DISK, &self.disk_low.load(Ordering::Relaxed));
+        }
+    }
+
     /// The node stops: all sessions end, transfers too.
     pub(crate) fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
@@ -215,5 +246,11 @@ impl Net {
 pub(crate) fn tune<'a>(stream: impl Into<SockRef<'a>>, timeout: Duration) -> io::Result<()> {
     let socket = stream.into();
     socket.set_tcp_nodelay(true)?;
+
+    // The kernel would queue megabytes, which no heartbeat can overtake. This limits only unsent
+    // bytes, so a long link still fills its window. Some sandboxes lack the option.
+    if let Err(error) = socket.set_tcp_notsent_lowat(SLICE_BYTES as u32) {
+        tracing::debug!("the kernel's send queue cannot be limited: {error}");
+    }
     socket.set_tcp_user_timeout(Some(timeout))
 }

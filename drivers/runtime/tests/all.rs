@@ -5,6 +5,7 @@
 
 mod beside;
 mod brief;
+mod budget;
 mod bulk;
 mod disk;
 mod duties;

@@ -13,13 +13,13 @@ use synod_raft::Raft;
 use synod_runtime::{Disk, Node, NodeConfig, Oneshot, Outcome, start};
 
 /// A file system in memory, taken down when dropped.
-struct SmallDisk {
+pub(crate) struct SmallDisk {
     dir: tempfile::TempDir,
 }
 
 impl SmallDisk {
     /// Mounts the file system. Prints the reason and returns `None` if that is not permitted.
-    fn make(mebibytes: u32) -> Option<Self> {
+    pub(crate) fn make(mebibytes: u32) -> Option<Self> {
         let dir = tempfile::tempdir().unwrap();
         let size = format!("size={mebibytes}m");
         let mut mount = Command::new("mount");
@@ -38,7 +38,7 @@ impl SmallDisk {
         }
     }
 
-    fn node(&self) -> PathBuf {
+    pub(crate) fn node(&self) -> PathBuf {
         self.dir.path().join("node")
     }
 
@@ -47,7 +47,7 @@ impl SmallDisk {
     }
 
     /// Takes every byte that is left.
-    fn fill(&self) {
+    pub(crate) fn fill(&self) {
         let mut ballast = File::options().create(true).append(true).open(self.ballast()).unwrap();
         for size in [1 << 20, 1 << 12, 1] {
             let piece = vec![7; size];
@@ -55,7 +55,7 @@ impl SmallDisk {
         }
     }
 
-    fn free(&self) {
+    pub(crate) fn free(&self) {
         std::fs::remove_file(self.ballast()).unwrap();
     }
 }

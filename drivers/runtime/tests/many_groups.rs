@@ -187,6 +187,36 @@ fn metric(node: &SumNode, name: &str) -> u64 {
 }
 
 #[tokio::test]
+async fn a_full_outbox_resets_one_group_and_keeps_the_connection() {
+    // Two of the three groups share a leader, whose outbox holds only one large write.
+    let cluster = Cluster::new(2, 0..3);
+    let nodes = [0, 1].map(|node| {
+        let mut config = cluster.config(node);
+        config.limits.max_outbox_bytes = 1 << 20;
+        config.limits.link_timeout_ms = 60_000;
+        cluster.begin_with(&config, &cluster.gates[node]).unwrap()
+    });
+    let total = |name| nodes.iter().map(|node| metric(node, name)).sum::<u64>();
+    let write = async |group| {
+        let handles = nodes.each_ref().map(|node| node.group(GroupId(group)).unwrap());
+        let leader = usize::from(handles[1].status().log.role == Role::Leader);
+        let _outcome = handles[leader].write(vec![0; 700_000]).await;
+        add(&nodes, group, 1).await
+    };
+    tokio::join!(add(&nodes, 0, 1), add(&nodes, 1, 1), add(&nodes, 2, 1));
+    let sessions = total("synod_peer_sessions_total");
+
+    let overflow = async {
+        while total("synod_peer_overflows_total") < 3 {
+            tokio::join!(write(0), write(1), write(2));
+        }
+    };
+    tokio::time::timeout(TIMEOUT, overflow).await.expect("every group recovers");
+    assert_eq!(total("synod_peer_sessions_total"), sessions);
+    assert!(total("synod_service_peer_out_bytes_total{service=\"1\"}") > 700_000);
+}
+
+#[tokio::test]
 async fn each_group_has_its_own_log_and_all_survive_a_restart() {
     let cluster = Cluster::new(3, [3, 0, 70, 7]);
     let nodes = cluster.begin_all();

@@ -28,6 +28,8 @@ pub(crate) struct Copier {
     /// Room for a batch header, and the records to be written with the next sync.
     pub(crate) copied: Vec<u8>,
     pub(crate) records: u32,
+    /// Whether the last step ended at a record that did not fit the current segment.
+    pub(crate) lacks_room: bool,
 }
 
 /// A segment before the current one.
@@ -70,6 +72,7 @@ impl Copier {
         self.copied.clear();
         self.copied.resize(BATCH_HEADER_BYTES, 0);
         self.records = 0;
+        self.lacks_room = false;
 
         // One segment may take many syncs to copy. Each resumes where the previous one stopped.
         let source = match &mut self.source {
@@ -88,7 +91,8 @@ impl Copier {
                     // copied.
                     let gathered = self.copied.len() - BATCH_HEADER_BYTES;
                     let enough = self.records > 0 && gathered + record.size_bytes() > most;
-                    if enough || gathered + record.size_bytes() > room {
+                    self.lacks_room = gathered + record.size_bytes() > room;
+                    if enough || self.lacks_room {
                         return Ok(false);
                     }
                     record.encode(&mut self.copied);

@@ -55,6 +55,8 @@ pub struct Log {
     pub(crate) poisoned: bool,
     /// The number of spare segments that the disk currently has room for.
     pub(crate) spared: usize,
+    /// Whether spare segments count towards the size above which the log is trimmed.
+    pub(crate) trims_spares: bool,
 }
 
 /// The log's space usage.
@@ -189,6 +191,27 @@ impl Log {
         })
     }
 
+    /// Bytes of all files of the log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allocated_bytes(&self) -> u64 {
+        self.supply.allocated_bytes()
+    }
+
+    /// The bytes that can still be written, if the disk has no room for the next segment.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_room_bytes(&self) -> Option<u64> {
+        self.supply.is_short().then(|| self.left_bytes())
+    }
+
+    /// Replaces [`Options::copy_above_bytes`], and from now on keeps the spare segments within it too.
+    #[doc(hidden)]
+    pub fn trim_above(&mut self, bytes: u64) {
+        self.options.copy_above_bytes = bytes;
+        self.trims_spares = true;
+    }
+
     fn write_and_sync(&mut self, batch: &mut Batch) -> Result<(), SyncError> {
         let size_bytes = batch.size_bytes();
         let result = self.write(batch);
@@ -307,7 +330,11 @@ impl Log {
             return Ok(());
         }
 
-        // Copies use only the room in the current segment, so copying never needs a new one.
+        // Copies never wait for a new segment. Usually the next records start one, but an idle log
+        // must do so itself.
+        if written == 0 && self.copier.lacks_room && self.supply.ready_bytes() > 0 {
+            self.roll()?;
+        }
         let room = self.room();
         let mut copier = std::mem::take(&mut self.copier);
         let done = {
@@ -412,7 +439,14 @@ impl Log {
         // again.
         let taken = self.used_bytes() + self.supply.ready_bytes();
         let kept = self.supply.allocated_bytes().saturating_sub(taken);
-        let room = free.saturating_add(kept).saturating_sub(self.options.reserve_bytes);
+        let mut room = free.saturating_add(kept).saturating_sub(self.options.reserve_bytes);
+        if self.trims_spares {
+            // Segments below the floor are about to become spares.
+            let needed = self.older.iter().filter(|older| older.sequence >= self.floor);
+            let needed_bytes = needed.map(|older| older.size_bytes).sum();
+            let unused_bytes = self.options.copy_above_bytes.saturating_sub(needed_bytes);
+            room = room.min(unused_bytes.max(self.options.segment_bytes));
+        }
         let spared = usize::try_from(room / self.options.segment_bytes).unwrap_or(usize::MAX);
         let before = std::mem::replace(&mut self.spared, spared);
 

@@ -142,6 +142,7 @@ impl Log {
             synced_floor: floor,
             poisoned: false,
             spared: usize::MAX,
+            trims_spares: false,
         };
         Ok((log, Recovered { entries, cut }))
     }

@@ -75,7 +75,12 @@ impl Pool {
         let (file, from, size_bytes) = match self.spares.front().map(|spare| name(*spare)) {
             Some(spare) => (self.disk.open(&spare)?, spare, self.options.segment_bytes),
             None => {
-                let size_bytes = self.options.new_segment_bytes(sequence);
+                let mut size_bytes = self.options.new_segment_bytes(sequence);
+                // On a nearly full disk, a short segment still takes the records that free space.
+                let short_bytes = self.options.new_segment_bytes(1);
+                if short_bytes < size_bytes && self.disk.free_bytes()? < size_bytes {
+                    size_bytes = short_bytes;
+                }
                 (self.allocate(size_bytes)?, UNFINISHED.to_owned(), size_bytes)
             }
         };

@@ -26,6 +26,7 @@ use crate::deprecated::services::{ReleasedTable, is_unset};
 pub use crate::deprecated::{LimitKnobs, TlsKnobs};
 use crate::error::{Error, Kind, Result};
 
+mod budget;
 mod hosted;
 mod hosts;
 mod limits;
@@ -239,7 +240,7 @@ impl Node {
     /// The settings of the log.
     #[must_use]
     pub fn log_settings(&self) -> LogSettings {
-        let fitted = memory::fit_log(self.log.clone(), memory::usable_bytes());
+        let fitted = budget::fit_log(self.log.clone(), memory::usable_bytes(), self.disk_bytes());
         LogSettings { max_command_bytes: Some(MAX_COMMAND_BYTES), ..fitted }
     }
 

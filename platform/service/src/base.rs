@@ -24,7 +24,7 @@ pub struct Base<'a> {
     pub part: Part,
     /// The settings of the log.
     pub settings: &'a LogSettings,
-    /// The limit on what services write to the node's disk.
+    /// The limit on what the service that is being created writes to the node's disk.
     pub reserve: DiskReserve,
     /// The services that this node hosts.
     pub hosted: Vec<&'static Service>,
@@ -51,6 +51,7 @@ impl Base<'_> {
             self.front(move |node, _| {
                 Ok(Front { shown: (service.shown)(node, service.group), ..Front::default() })
             });
+            self.reserve = self.reserve.for_service(service.profile.name);
             seeds.extend((service.seed)(&mut self, service)?);
         }
         Ok(seeds)

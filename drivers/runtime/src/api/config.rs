@@ -90,7 +90,8 @@ pub struct Limits {
     /// Maximum size of a peer message. A longer one closes the connection. Must exceed the engine's
     /// longest message.
     pub max_message_bytes: usize,
-    /// Maximum bytes queued for one peer. Beyond it, the session is closed and reopened.
+    /// Maximum bytes queued for one peer. Beyond it, the session is closed and reopened for the
+    /// group that has queued the most. With a peer version below 12, this affects all groups.
     pub max_outbox_bytes: usize,
     /// Maximum bytes from peers that wait for the core. Reading from peers pauses at this limit.
     pub max_inbox_bytes: usize,
@@ -119,7 +120,7 @@ pub struct Limits {
     /// receiver's syncs.
     pub bulk_timeout_ms: u64,
     /// Free space of the directory's file system below which proposals are refused, in bytes. What is
-    /// left is kept for votes and for the log's own upkeep.
+    /// left is kept for deletions, renewals, votes and the log's own upkeep.
     pub disk_reserve_bytes: u64,
     /// Interval between checks of free disk space, in milliseconds.
     pub disk_watch_ms: u64,

@@ -292,7 +292,8 @@ pub struct NodeStatus {
 pub enum Disk {
     /// There is room.
     Ample,
-    /// Free space is below the reserve. Proposals are refused, but the node still votes.
+    /// Free space is below the reserve. Only the commands that
+    /// [may use it](StateMachine::uses_disk_reserve) are accepted.
     Low,
 }
 
@@ -320,7 +321,9 @@ impl<S: StateMachine, R> Call<S, R> {
     /// Classifies the request for the checks made before it reaches the log.
     pub(crate) fn asks(&self) -> RequestKind<'_> {
         match self {
-            Self::Propose { .. } => RequestKind::Write,
+            Self::Propose { command, .. } => {
+                RequestKind::Write { command, uses_reserve: S::uses_disk_reserve }
+            }
             Self::Operate { operation: Operation::Change(changes), .. } => {
                 RequestKind::Change(changes)
             }

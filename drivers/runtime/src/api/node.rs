@@ -262,6 +262,8 @@ fn enter(
         let own = endpoints.own_addresses(config.node, config.listen);
         endpoints.listen = own.bind(Reserved::take).map_err(taken)?;
     }
+    // Even the lock needs a block, which a full disk does not have.
+    config.free_space.release(1 << 19, crate::resources::space::Need::Other);
     let lock = Lock::take(&config.dir)?;
     let identity = lock.identity(config.cluster, config.node, config.engine, config.joins)?;
     Ok((lock, identity, endpoints))

@@ -20,13 +20,16 @@ use crate::{DutiesSender, DutiesSession};
 pub(crate) struct DutyRequests {
     pub(crate) commands: Vec<Bytes>,
     pub(crate) confirm: Option<Round>,
-    /// Whether the commands are proposed even if the disk is low.
-    pub(crate) uses_disk_reserve: bool,
+    /// Decides whether a command may use the disk reserve. `None` if the duties are exempt from all
+    /// limits.
+    pub(crate) uses_reserve: Option<fn(&[u8]) -> bool>,
 }
 
 impl DutyRequests {
-    pub(crate) fn new(uses_disk_reserve: bool) -> Self {
-        Self { commands: Vec::new(), confirm: None, uses_disk_reserve }
+    pub(crate) fn new<S: StateMachine, D: Duties<S>>() -> Self {
+        let uses_reserve =
+            (!D::USES_DISK_RESERVE).then_some(S::uses_disk_reserve as fn(&[u8]) -> bool);
+        Self { commands: Vec::new(), confirm: None, uses_reserve }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

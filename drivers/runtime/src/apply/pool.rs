@@ -16,7 +16,7 @@ use synod_io::sync::{lock, wait};
 
 use crate::api::groups::GroupSlot;
 use crate::core::inbox::{Backlog, Inbox, Stop};
-use crate::resources::queue_budget::Budget;
+use crate::resources::queue_budget::QueueBudget;
 
 /// Maximum number of entries and reads of one group before another group runs.
 pub(crate) const PIECE: usize = 4096;
@@ -47,7 +47,7 @@ pub(crate) struct Pool {
     lanes: Vec<Arc<dyn Lane>>,
     /// Number of pending entries and reads per group.
     unapplied: Vec<AtomicUsize>,
-    budget: Budget,
+    budget: QueueBudget,
     inbox: Arc<Inbox>,
 }
 
@@ -80,7 +80,7 @@ impl Pool {
             changed: Condvar::new(),
             lanes,
             unapplied: (0..groups).map(|_| AtomicUsize::new(0)).collect(),
-            budget: Budget::new(max_unapplied, groups),
+            budget: QueueBudget::new(max_unapplied, groups),
             inbox,
         }
     }

@@ -90,7 +90,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
     /// Lets the leader's duties do what is due, and hands on what they propose.
     fn attend(&mut self) {
         let now = self.schedule.now();
-        let mut requests = DutyRequests::new(D::USES_DISK_RESERVE);
+        let mut requests = DutyRequests::new::<S, D>();
         let next = match &mut self.port {
             Some((port, waker)) => port.attend(&mut self.machine, now, waker, &mut requests),
             None => self.machine.attend(now, |command| requests.commands.push(command)),
@@ -157,7 +157,9 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
 
                 self.epoch = self.epoch.max(snapshot.epoch);
                 self.snapshots.installed(snapshot);
-                self.memory.report(self.machine.state().memory_bytes());
+                let state_bytes = self.machine.state().memory_bytes();
+                self.memory.report_snapshot(snapshot.blob.size_bytes, state_bytes);
+                self.memory.report(state_bytes);
             }
             Work::Log(Lead(epoch), _) => self.machine.lead(epoch),
             Work::Snapshot(id) => {

@@ -14,13 +14,13 @@ use synod_consensus::{Output, Snapshot};
 use synod_engine::TaskId;
 use tracing::{error, info, warn};
 
-use crate::Frozen;
 use crate::api::groups::GroupSlot;
 use crate::blobs::{Claim, Store, file};
 use crate::core::inbox::{Control, Inbox};
 use crate::metrics::Metrics;
 use crate::startup::service::NodeResources;
 use crate::startup::threads::spawn;
+use crate::{Frozen, MemoryQuota};
 
 /// Pause before a snapshot is retried on a full disk.
 const FULL_PAUSE: Duration = Duration::from_secs(1);
@@ -76,15 +76,17 @@ struct Writer {
     slot: GroupSlot,
     inbox: Arc<Inbox>,
     store: Store,
+    memory: MemoryQuota,
     metrics: Arc<Metrics>,
     /// Set when the node stops, to abort a running snapshot.
     stopped: Arc<AtomicBool>,
 }
 
 impl GroupSnapshots {
-    pub(crate) fn new(slot: GroupSlot, resources: &NodeResources) -> Self {
+    pub(crate) fn new(slot: GroupSlot, memory: MemoryQuota, resources: &NodeResources) -> Self {
         let writer = Writer {
             slot,
+            memory,
             inbox: resources.common.inbox.clone(),
             store: resources.store.clone(),
             metrics: resources.common.metrics.clone(),
@@ -96,7 +98,8 @@ impl GroupSnapshots {
     /// Writes `frozen` on a new thread, which reports the result of task `id` to the core.
     pub(crate) fn write(&mut self, id: TaskId, frozen: Frozen) {
         let writer = self.writer.clone();
-        match spawn("synod-snapshot", move || writer.run(id, &frozen)) {
+        let state_bytes = writer.memory.group_bytes();
+        match spawn("synod-snapshot", move || writer.run(id, &frozen, state_bytes)) {
             Ok(thread) => self.thread = Some(thread),
             Err(error) => {
                 // The task must still end, or it would count against `AT_A_TIME` forever.
@@ -121,11 +124,12 @@ impl GroupSnapshots {
 }
 
 impl Writer {
-    fn run(&self, id: TaskId, frozen: &Frozen) {
+    fn run(&self, id: TaskId, frozen: &Frozen, state_bytes: usize) {
         yield_to_others();
         match file::write(&self.store, frozen, &self.stopped) {
             Ok((blob, claim)) => {
                 let index = frozen.index;
+                self.memory.report_snapshot(blob.size_bytes, state_bytes);
                 self.metrics.snapshots.inc();
                 info!(%index, %blob, "snapshot written");
 

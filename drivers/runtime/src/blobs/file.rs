@@ -63,6 +63,7 @@ fn write_part(
         size: 0,
     };
     let mut synced = 0;
+    let mut checked_bytes = 0;
     out.write(MAGIC)?;
     out.write(&VERSION.to_le_bytes())?;
 
@@ -78,17 +79,22 @@ fn write_part(
         if chunk.len() > MAX_CHUNK_BYTES {
             return Err(io::Error::other("a chunk of a snapshot is too long"));
         }
+
+        // The final size is unknown, so the room is checked ahead of the writes, in steps.
+        if out.size + chunk.len() as u64 > checked_bytes {
+            let step_bytes = chunk.len().max(BUFFER_BYTES) as u64;
+            claim.has_room(step_bytes + 2 * BUFFER_BYTES as u64)?;
+            checked_bytes = out.size + step_bytes;
+        }
         out.write(&(chunk.len() as u32).to_le_bytes())?;
         out.write(&hash(&chunk).to_le_bytes())?;
         out.write(&chunk)?;
 
-        // Syncing in steps keeps the log's syncs from waiting behind one large flush. The final
-        // size is unknown, so the free space is checked at each step too.
+        // Syncing in steps keeps the log's syncs from waiting behind one large flush.
         if out.size - synced > SYNC_EVERY_BYTES as u64 {
             out.out.flush()?;
             out.out.get_ref().sync_data()?;
             synced = out.size;
-            claim.has_room(0)?;
         }
     }
     out.write(&0u32.to_le_bytes())?;

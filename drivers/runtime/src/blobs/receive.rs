@@ -125,9 +125,6 @@ fn receive(
         let max = net.limits.max_blob_bytes;
         return Err(io::Error::other(format!("{blob} where at most {max} bytes are taken")));
     }
-    if net.disk_low.load(Ordering::Relaxed) {
-        return Err(io::Error::other("the disk is low"));
-    }
     if let Some(claim) = net.store.whole(blob.id) {
         if fs::metadata(claim.path())?.len() != blob.size_bytes {
             return Err(io::Error::other("another blob has the same id"));

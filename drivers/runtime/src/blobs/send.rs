@@ -76,6 +76,9 @@ fn stream(
         file.read_exact(&mut chunk[..length])?;
         stream.send(kind::CHUNK, |out| out.extend_from_slice(&chunk[..length]))?;
         net.metrics.bytes_out.inc_by(length as u64);
+        if let Some(slot) = net.groups.slot(group) {
+            net.metrics.group_sent(slot, length);
+        }
         left -= length as u64;
     }
     expect(&mut stream, kind::DONE).map(drop)

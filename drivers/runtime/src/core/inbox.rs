@@ -66,6 +66,12 @@ pub(crate) enum Control {
         peer: NodeId,
         session: u64,
     },
+    /// The peer has ended a session for one group, or has confirmed that this node did.
+    Reset {
+        peer: NodeId,
+        session: u64,
+        slot: GroupSlot,
+    },
     Message(Arrived),
     /// A peer sent node addresses.
     ContactsReceived,

@@ -8,7 +8,7 @@ use crate::Disk;
 use crate::core::inbox::{Arrived, Control};
 use crate::core::log::LogInput;
 use crate::core::outlets::Session;
-use crate::requests::admission::{RequestKind, RequestLimits};
+use crate::requests::admission::{LOW_UNDURABLE_BYTES, RequestKind, RequestLimits};
 use crate::requests::user::{Portion, Taken};
 
 impl Core {
@@ -66,9 +66,10 @@ impl Core {
                     // are not notified: any proposal may be lost, and they learn outcomes from the
                     // applied commands.
                     let limits = RequestLimits::of(&self.shared, &group.own, self.disk);
-                    if !requests.uses_disk_reserve && limits.refuse(RequestKind::Write, 0).is_some()
-                    {
-                        requests.commands.clear();
+                    if let Some(uses_reserve) = requests.uses_reserve {
+                        requests.commands.retain(|command| {
+                            limits.refuse(RequestKind::Write { command, uses_reserve }, 0).is_none()
+                        });
                     }
                     group.attended(now, requests, after, &mut self.asked);
                 }
@@ -77,6 +78,9 @@ impl Core {
                     self.link_opened(now, peer, Session { number: session, incarnation });
                 }
                 Some(Control::Closed { peer, session }) => self.link_closed(now, peer, session),
+                Some(Control::Reset { peer, session, slot }) => {
+                    self.link_reset(now, peer, session, slot);
+                }
                 Some(Control::ContactsReceived) => self.contacts_received(),
             }
         }
@@ -109,9 +113,17 @@ impl Core {
 
         // A leader commits without a slow follower, whose unsynced records would then grow without
         // bound. Dropped entries are not acknowledged, so the leader sends them again.
-        let flooded = self.shared.journal.undurable_bytes() > 2 * self.limits.max_undurable_bytes;
+        let undurable_bytes = self.shared.journal.undurable_bytes();
+        let lacks_room = match self.disk {
+            // The entries may be deletions, so a low disk takes them for as long as it can.
+            Disk::Low => {
+                undurable_bytes > LOW_UNDURABLE_BYTES
+                    || self.shared.net.budget.pressure().is_exhausted()
+            }
+            Disk::Ample => undurable_bytes > 2 * self.limits.max_undurable_bytes,
+        };
         // A message with a blob is kept: the blob is already on disk, and may free space.
-        if (self.disk == Disk::Low || flooded) && message.fills_disk && claim.is_none() {
+        if lacks_room && message.fills_disk && claim.is_none() {
             self.metrics.dropped.inc();
             return;
         }

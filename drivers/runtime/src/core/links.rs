@@ -1,6 +1,10 @@
 //! The core's side of the links: opens and closes sessions, and adds and removes peers as
 //! memberships change.
 //!
+//! A full outbox ends the session only for the group with the largest backlog. The node sends a
+//! reset, and drops the group's messages until the peer's reset arrives. To the engines at both ends,
+//! this looks like a link that closed and opened again.
+//!
 //! Next: [`crate::transport::peers`], the peer table that other tasks read.
 
 use std::sync::Arc;
@@ -28,14 +32,12 @@ impl Core {
         let Some(met) = self.shared.net.peers.get(peer) else { return };
         let link = self.shared.links.entry(peer).or_insert_with(|| Link::new(met.outbox.clone()));
         link.session = Some(session);
+        link.resetting.clear();
         let first = self.shared.net.known_peers.first(peer);
         for slot in (0..self.groups.len()).map(GroupSlot) {
             let group = &mut self.groups[slot.0];
             group.own.check_incarnation(peer, session.incarnation, first);
-            if group.has(peer) {
-                self.input(slot);
-                self.groups[slot.0].link(now, peer, LinkState::Opened, &mut self.shared);
-            }
+            self.report_link(now, slot, peer, LinkState::Opened);
         }
     }
 
@@ -46,10 +48,33 @@ impl Core {
             return;
         }
         for slot in (0..self.groups.len()).map(GroupSlot) {
-            if self.groups[slot.0].has(peer) {
-                self.input(slot);
-                self.groups[slot.0].link(now, peer, LinkState::Closed, &mut self.shared);
-            }
+            self.report_link(now, slot, peer, LinkState::Closed);
+        }
+    }
+
+    /// Handles a peer's reset: the session of one group ends, and its next one begins.
+    pub(crate) fn link_reset(&mut self, now: Instant, peer: NodeId, session: u64, slot: GroupSlot) {
+        let Some(link) = self.shared.links.get_mut(&peer) else { return };
+        if link.session.is_none_or(|current| current.number != session) {
+            return;
+        }
+        let group = self.groups[slot.0].own.group;
+        link.reset(session, group);
+        self.report_link(now, slot, peer, LinkState::Closed);
+
+        // Flush first, so that earlier messages are not sent in the new session.
+        self.flush(now);
+        if let Some(link) = self.shared.links.get_mut(&peer) {
+            link.resetting.remove(&group);
+        }
+        self.report_link(now, slot, peer, LinkState::Opened);
+    }
+
+    /// Reports the state of a link to a group, if the group has this peer.
+    fn report_link(&mut self, now: Instant, slot: GroupSlot, peer: NodeId, state: LinkState) {
+        if self.groups[slot.0].has(peer) {
+            self.input(slot);
+            self.groups[slot.0].link(now, peer, state, &mut self.shared);
         }
     }
 

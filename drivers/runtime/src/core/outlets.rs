@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use serde::Serialize;
 use synod_consensus::{Event, Index, Membership, Task};
@@ -31,7 +30,7 @@ use crate::host::Outlets;
 use crate::metrics::Metrics;
 use crate::requests::queue::Published;
 use crate::requests::user::GroupUser;
-use crate::resources::queue_budget::Budget;
+use crate::resources::queue_budget::QueueBudget;
 use crate::storage::old_log::{OldLog, ReadRequest};
 use crate::storage::sync::{Journal, Refused};
 use crate::transport::Net;
@@ -52,7 +51,7 @@ pub(crate) struct Shared {
     pub(crate) pool: Arc<Pool>,
     pub(crate) snapshots: Snapshots,
     pub(crate) old_log: Arc<OldLog>,
-    pub(crate) unanswered: Arc<Budget>,
+    pub(crate) unanswered: Arc<QueueBudget>,
     pub(crate) metrics: Arc<Metrics>,
 }
 
@@ -64,6 +63,8 @@ pub(crate) struct Link {
     pub(crate) session: Option<Session>,
     /// Whether a dial task was started for this peer.
     pub(crate) is_dialled: bool,
+    /// Groups that wait for the peer's reset. Their messages are dropped.
+    pub(crate) resetting: BTreeSet<GroupId>,
     /// Number of messages queued in this turn.
     queued: u64,
 }
@@ -78,7 +79,15 @@ pub(crate) struct Session {
 
 impl Link {
     pub(crate) fn new(outbox: Arc<Outbox>) -> Self {
-        Self { outbox, session: None, is_dialled: false, queued: 0 }
+        Self { outbox, session: None, is_dialled: false, resetting: BTreeSet::new(), queued: 0 }
+    }
+
+    /// Ends `session` for `group` alone.
+    pub(crate) fn reset(&mut self, session: u64, group: GroupId) {
+        // Each side sends one reset. If both begin at once, each reset answers the other.
+        if self.resetting.insert(group) {
+            self.outbox.reset(session, group);
+        }
     }
 
     /// Queues the message of `group` that `write` appends, in the session that the engines know.
@@ -90,8 +99,11 @@ impl Link {
         write: impl FnOnce(&mut Vec<u8>),
     ) -> Sent {
         let Some(session) = self.session else { return Sent::NoSession };
+        if self.resetting.contains(&group) {
+            return Sent::NoSession;
+        }
         let sent = self.outbox.push(session.number, control, group, max, write);
-        self.queued += u64::from(sent == Sent::Queued);
+        self.queued += u64::from(matches!(sent, Sent::Queued { .. }));
         sent
     }
 }
@@ -162,7 +174,7 @@ impl Shared {
 
     /// Records whether disk space is low.
     pub(crate) fn disk_low(&self, low: bool) {
-        self.net.disk_low.store(low, Ordering::Relaxed);
+        self.net.set_disk_low(low);
     }
 
     fn fail(&self, why: String) {
@@ -242,7 +254,7 @@ impl GroupOutlets<'_> {
     fn not_queued(&mut self, to: NodeId, class: Class, message: &dyn Display, sent: Sent) {
         match (sent, class) {
             // The engine is notified when the next session opens, and can send again then.
-            (Sent::Queued | Sent::NoSession, _) => {}
+            (Sent::Queued { .. } | Sent::NoSession, _) => {}
             (Sent::TooLong, _) => {
                 self.shared.metrics.dropped.inc();
                 let group = self.own.group;
@@ -315,9 +327,25 @@ impl GroupOutlets<'_> {
 
         let Some(link) = shared.links.get_mut(&to) else { return };
         let max = shared.net.limits.max_message_bytes;
-        let sent = link.push(is_control(class), own.group, max, write);
-        if sent != Sent::Queued {
-            self.not_queued(to, class, message, sent);
+        let mut sent = link.push(is_control(class), own.group, max, &mut *write);
+
+        // The group that has filled the outbox loses its messages, whichever group needs the room.
+        while sent == Sent::Full
+            && class != Class::Datagram
+            && let Some(session) = link.session
+            && let Some(group) = link.outbox.group_to_reset()
+        {
+            info!(peer = %to, %group, "the send queue is full: resetting the group's session");
+            shared.metrics.overflows.inc();
+            link.reset(session.number, group);
+            sent = link.push(is_control(class), own.group, max, &mut *write);
+        }
+
+        match sent {
+            Sent::Queued { bytes } => shared.metrics.group_sent(own.slot, bytes),
+            Sent::NoSession | Sent::Full | Sent::TooLong => {
+                self.not_queued(to, class, message, sent);
+            }
         }
     }
 
@@ -443,12 +471,12 @@ mod tests {
             "the engine was not notified of it"
         );
         link.session = session(1);
-        assert_eq!(link.push(true, GroupId(1), 10, hello), Sent::Queued);
+        assert_eq!(link.push(true, GroupId(1), 10, hello), Sent::Queued { bytes: 5 });
         // The connection is replaced before the engine is notified.
         assert_eq!(outbox.open(2, PeerVersion::NEWEST), Some(1));
         assert_eq!(link.push(true, GroupId(1), 10, hello), Sent::NoSession);
         assert!(outbox.is_empty());
         link.session = session(2);
-        assert_eq!(link.push(true, GroupId(1), 10, hello), Sent::Queued);
+        assert_eq!(link.push(true, GroupId(1), 10, hello), Sent::Queued { bytes: 5 });
     }
 }

@@ -7,11 +7,17 @@ use synod_engine::{Incarnation, NodeId};
 use crate::core::outlets::{GroupState, Shared};
 use crate::{Disk, PeerVersion};
 
+/// Maximum size of a command that is accepted while the log is flooded by larger ones.
+const SMALL_COMMAND_BYTES: usize = 4 << 10;
+
+/// Maximum bytes of records that wait for a low disk. They must fit in the rest of the last segment.
+pub(crate) const LOW_UNDURABLE_BYTES: usize = 2 << 20;
+
 /// The kind of a request.
 #[derive(Clone, Copy)]
 pub(crate) enum RequestKind<'a> {
-    /// A command.
-    Write,
+    /// A command, and the function that decides whether it may use the disk reserve.
+    Write { command: &'a [u8], uses_reserve: fn(&[u8]) -> bool },
     /// A membership change.
     Change(&'a [Change]),
     /// Anything else.
@@ -24,6 +30,9 @@ pub(crate) struct RequestLimits<'a> {
     members: &'a Membership,
     leads: bool,
     disk: Disk,
+    /// The node whose low disk makes this one refuse ordinary writes.
+    low_node: Option<NodeId>,
+    is_slowed: bool,
     has_room: bool,
     /// Whether local reads must wait for a leader's confirmation.
     pub(crate) is_behind: bool,
@@ -32,11 +41,14 @@ pub(crate) struct RequestLimits<'a> {
 impl<'a> RequestLimits<'a> {
     /// Collects the state of the group `own`.
     pub(crate) fn of(shared: &'a Shared, own: &'a GroupState, disk: Disk) -> Self {
+        let pressure = shared.net.budget.pressure();
         Self {
             shared,
             members: &own.members,
             leads: own.leader == Some(shared.net.me),
             disk,
+            low_node: pressure.low_node(),
+            is_slowed: pressure.is_slowed(own.group),
             has_room: shared.pool.has_room(own.slot),
             is_behind: own.is_behind,
         }
@@ -44,8 +56,6 @@ impl<'a> RequestLimits<'a> {
 
     /// The reason to refuse a request, if any. `wait` is the group's number of unanswered requests.
     pub(crate) fn refuse(&self, asks: RequestKind<'_>, wait: usize) -> Option<Refusal> {
-        let limits = &self.shared.net.limits;
-
         // Every kind of request takes memory until it is answered. Only commands are limited by the
         // disk, so that reads and membership changes still work when it is low.
         if !self.has_room || !self.shared.unanswered.has_room(wait, 1) {
@@ -53,17 +63,38 @@ impl<'a> RequestLimits<'a> {
         }
 
         match asks {
-            RequestKind::Write if self.disk == Disk::Low => {
-                let reserve_bytes = limits.disk_reserve_bytes;
-                Some(Refusal::DiskFull { node: self.shared.net.me, reserve_bytes })
-            }
-            RequestKind::Write => {
-                let is_flooded = self.shared.journal.undurable_bytes() > limits.max_undurable_bytes;
-                is_flooded.then_some(Refusal::Busy)
+            RequestKind::Write { command, uses_reserve } => {
+                self.refuse_write(command, uses_reserve)
             }
             RequestKind::Change(changes) => self.check_changes(changes).map(Refusal::BadChange),
             RequestKind::Else => None,
         }
+    }
+
+    fn refuse_write(&self, command: &[u8], uses_reserve: fn(&[u8]) -> bool) -> Option<Refusal> {
+        let net = &self.shared.net;
+        if let Some(node) = self.low_node
+            && (net.budget.pressure().is_exhausted() || !uses_reserve(command))
+        {
+            return Some(Refusal::DiskFull { node, reserve_bytes: net.limits.disk_reserve_bytes });
+        }
+
+        // Renewals and deletions of a slowed service need not wait for its snapshot.
+        let is_small = command.len() <= SMALL_COMMAND_BYTES;
+        if self.is_slowed && !(is_small && uses_reserve(command)) {
+            return Some(Refusal::Busy);
+        }
+
+        // Small commands of several groups have room above the limit, so that one group's bulk
+        // writes do not make the others busy.
+        let max_bytes = match self.disk {
+            Disk::Low => net.limits.max_undurable_bytes.min(LOW_UNDURABLE_BYTES),
+            Disk::Ample if is_small && net.groups.len() > 1 => {
+                net.limits.max_undurable_bytes.saturating_mul(2)
+            }
+            Disk::Ample => net.limits.max_undurable_bytes,
+        };
+        (self.shared.journal.undurable_bytes() > max_bytes).then_some(Refusal::Busy)
     }
 
     fn check_changes(&self, changes: &[Change]) -> Option<BadChange> {

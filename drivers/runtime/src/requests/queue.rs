@@ -11,15 +11,15 @@ use synod_io::sync::lock;
 use tokio::sync::{Notify, watch};
 
 use crate::api::groups::GroupSlot;
-use crate::resources::queue_budget::Budget;
+use crate::resources::queue_budget::QueueBudget;
 use crate::{Answer, Call, Leadership, Limits, NodeStatus};
 
 /// Wakes the core when a request enters an empty queue of any group.
 pub(crate) struct RequestSignal {
     ready: Mutex<Vec<GroupSlot>>,
     wake: Arc<Notify>,
-    requests: Budget,
-    bytes: Budget,
+    requests: QueueBudget,
+    bytes: QueueBudget,
     max_command_bytes: usize,
 }
 
@@ -29,8 +29,8 @@ impl RequestSignal {
         Self {
             ready: Mutex::default(),
             wake,
-            requests: Budget::new(limits.max_queued_requests, groups),
-            bytes: Budget::new(limits.max_queued_request_bytes, groups),
+            requests: QueueBudget::new(limits.max_queued_requests, groups),
+            bytes: QueueBudget::new(limits.max_queued_request_bytes, groups),
             max_command_bytes: limits.max_command_bytes,
         }
     }

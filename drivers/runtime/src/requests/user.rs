@@ -25,7 +25,7 @@ use crate::metrics::Metrics;
 use crate::requests::admission::{RequestKind, RequestLimits};
 use crate::requests::commit_timer::CommitTimer;
 use crate::requests::queue::RequestQueue;
-use crate::resources::queue_budget::Budget;
+use crate::resources::queue_budget::QueueBudget;
 use crate::{Answer, Call, Look, Operation, Reply};
 
 /// A group's limit on requests in one turn.
@@ -129,7 +129,7 @@ impl GroupUser for () {
 pub(crate) struct Common {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) unanswered: Arc<Budget>,
+    pub(crate) unanswered: Arc<QueueBudget>,
 }
 
 /// A state machine and its callers.
@@ -253,7 +253,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
             }
 
             match asks {
-                RequestKind::Write => taken.proposals += 1,
+                RequestKind::Write { .. } => taken.proposals += 1,
                 RequestKind::Change(_) | RequestKind::Else => taken.reads += 1,
             }
             bytes += call.size_bytes();

@@ -1,20 +1,25 @@
 //! The disk monitor thread. Checks free space and that the directory exists, removes unclaimed
 //! blobs, and saves commit marks.
 //!
-//! Below the reserve, the node refuses proposals and a leader's entries, and writes snapshots if
-//! they shorten its log. Half of the reserve is kept for votes ([`Room`]). The disk is
-//! [`Disk::Ample`] again two segments of the log above the reserve.
+//! Below the reserve, the disk is [`Disk::Low`]: see [`super::pressure`]. It is [`Disk::Ample`] again
+//! two segments of the log above the reserve.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use rustix::fs::StatVfsMountFlags;
+use synod_engine::GroupId;
+use synod_io::sync::lock;
 use tracing::{info, warn};
 
+use super::budget::{Budget, LastSnapshot, Resource};
+use super::space::Need;
 use crate::blobs::Store;
 use crate::core::inbox::{Inbox, Stop};
 use crate::metrics::Metrics;
@@ -25,20 +30,37 @@ use crate::{Disk, Limits};
 /// Interval between repeated reports of a low disk. The last snapshots may have failed.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
+/// Minimum interval between requests for the snapshot of a state that has shrunk.
+const SHRUNK_PAUSE: Duration = Duration::from_secs(2);
+
 /// Measures free space, on the real file system or on a test's fake one.
 #[derive(Clone)]
-pub struct FreeSpace(Arc<Measure>);
+pub struct FreeSpace {
+    measure: Arc<Measure>,
+    /// The budget that divides this space. It is here because the fields of `NodeConfig` are fixed.
+    pub(super) budget: Option<Budget>,
+}
 
 type Measure = dyn Fn(&Path) -> io::Result<u64> + Send + Sync;
 
 impl FreeSpace {
     /// Uses `bytes` to measure free space.
     pub fn of(bytes: impl Fn(&Path) -> io::Result<u64> + Send + Sync + 'static) -> Self {
-        Self(Arc::new(bytes))
+        Self { measure: Arc::new(bytes), budget: None }
     }
 
     pub(crate) fn measure(&self, dir: &Path) -> io::Result<u64> {
-        (self.0)(dir)
+        (self.measure)(dir)
+    }
+
+    /// Frees room that is held in advance, until `bytes` are free. Returns whether they are.
+    pub(crate) fn release(&self, bytes: u64, need: Need) -> bool {
+        self.budget.as_ref().and_then(Budget::space).is_some_and(|space| space.release(bytes, need))
+    }
+
+    /// The free space that is kept for votes. A node with a budget holds that room in advance.
+    fn floor_bytes(&self, limits: &Limits) -> u64 {
+        if self.budget.is_some() { 0 } else { limits.disk_reserve_bytes / 2 }
     }
 }
 
@@ -65,7 +87,7 @@ impl fmt::Debug for FreeSpace {
     }
 }
 
-/// The space check for blobs, which may use at most half of the reserve.
+/// The space check for blobs, which may use the reserve.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Room {
     free: FreeSpace,
@@ -73,9 +95,9 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    /// Keeps half of the reserve in `limits` free of blobs.
+    /// Keeps the room for votes free of blobs.
     pub(crate) fn new(free: FreeSpace, limits: &Limits) -> Self {
-        Self { free, kept_bytes: limits.disk_reserve_bytes / 2 }
+        Self { kept_bytes: free.floor_bytes(limits), free }
     }
 
     /// Whether `bytes` more fit on the file system of `dir`.
@@ -85,7 +107,7 @@ impl Room {
     pub(crate) fn fits(&self, dir: &Path, bytes: u64) -> io::Result<()> {
         let free = self.free.measure(dir)?;
         let kept = self.kept_bytes;
-        if free >= kept.saturating_add(bytes) {
+        if free >= kept.saturating_add(bytes) || self.free.release(bytes, Need::Compaction) {
             return Ok(());
         }
         let why = format!(
@@ -131,6 +153,7 @@ pub(crate) struct DiskMonitor {
     pub(crate) dir: PathBuf,
     pub(crate) home: Home,
     pub(crate) free: FreeSpace,
+    pub(crate) budget: Budget,
     pub(crate) store: Store,
     pub(crate) limits: Limits,
     pub(crate) inbox: Arc<Inbox>,
@@ -156,12 +179,55 @@ impl DiskMonitor {
         };
         self.metrics.disk_free_bytes.set(i64::try_from(free).unwrap_or(i64::MAX));
 
+        let is_below_floor = free < self.free.floor_bytes(&self.limits);
+        self.budget.pressure().is_below_floor.store(is_below_floor, Relaxed);
+        let free = self.budget.space().map_or(free, |space| {
+            let free = space.measure(&self.budget).unwrap_or(free);
+            space.size_log(&self.budget);
+            free
+        });
+
         // Two thresholds keep the state from flapping while the free space is near the reserve.
         let needed = match before {
             Disk::Low => self.limits.ample_bytes(),
             Disk::Ample => self.limits.disk_reserve_bytes,
         };
         if free < needed { Disk::Low } else { Disk::Ample }
+    }
+
+    /// Holds room in advance, and makes the log and the snapshots give back what they do not need.
+    /// `asked` has the time of the last request for each group's snapshot.
+    fn reclaim(&self, asked: &mut BTreeMap<GroupId, Instant>) {
+        let pressure = self.budget.pressure();
+        let mut wants_sync = pressure.is_exhausted();
+        if let Some(space) = self.budget.space() {
+            space.hold_room();
+            let target_bytes = pressure.log_target_bytes.load(Relaxed);
+            wants_sync |=
+                self.budget.log_bytes() > target_bytes + 2 * self.limits.log_segment_bytes;
+        }
+
+        // The log changes only in a sync, and a node that refuses writes may have none.
+        if wants_sync {
+            self.inbox.put(|_| pressure.wants_sync.store(true, Relaxed));
+        }
+        if !pressure.is_tight.load(Relaxed) {
+            return;
+        }
+
+        // Deleted data stays on the disk until the next snapshot. A state that has not shrunk may
+        // have lost history, so a service without room gets a snapshot now and then.
+        for account in self.budget.accounts() {
+            let LastSnapshot { group, state_bytes, .. } = *lock(account.last_snapshot());
+            let Some(group) = group else { continue };
+            let has_shrunk = account.used(Resource::Memory) + (1 << 20) < state_bytes / 8 * 7;
+            let pause = if has_shrunk { SHRUNK_PAUSE } else { REMIND_EVERY };
+            let is_due = asked.get(&group).is_none_or(|at| at.elapsed() >= pause);
+            if is_due && (has_shrunk || account.room(Resource::Disk) == 0) {
+                asked.insert(group, Instant::now());
+                self.inbox.put(|arrivals| arrivals.crowding.extend([group]));
+            }
+        }
     }
 
     fn leave(&self, why: Stop) {
@@ -173,6 +239,8 @@ impl DiskMonitor {
     pub(crate) fn run(self, mut marks: Marks, mut disk: Disk, stop: &Receiver<()>) {
         let pause = Duration::from_millis(self.limits.disk_watch_ms.max(1));
         let mut reported_at: Option<Instant> = None;
+        let mut asked = BTreeMap::new();
+        self.reclaim(&mut asked);
         while let Err(waited) = stop.recv_timeout(pause) {
             if waited == RecvTimeoutError::Disconnected {
                 return;
@@ -186,6 +254,7 @@ impl DiskMonitor {
             self.store.sweep(Instant::now(), disk == Disk::Low);
             marks.write_if_due();
             let now = self.measure_state(disk);
+            self.reclaim(&mut asked);
 
             // A low disk is reported repeatedly, because each report makes the log try to free
             // space.
@@ -199,9 +268,9 @@ impl DiskMonitor {
             let ample = self.limits.ample_bytes();
             match now {
                 Disk::Low => warn!(
-                    "less than {reserve} bytes are free: proposals are refused until {ample} are"
+                    "less than {reserve} bytes are free: new data is refused until {ample} are"
                 ),
-                Disk::Ample => info!("the disk has room again: proposals are taken"),
+                Disk::Ample => info!("the disk has room again: new data is taken"),
             }
             disk = now;
             reported_at = Some(Instant::now());

@@ -8,33 +8,31 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use synod_engine::NodeId;
+use synod_engine::{GroupId, NodeId};
 use synod_io::size;
+use synod_io::sync::lock;
 
-/// A group may always use the quota divided by this, so that one full service does not stop all.
-const GUARANTEED_DIVISOR: usize = 16;
+use super::budget::{Account, Resource};
+
 /// Bytes by which the last accepted command may exceed the quota. Commands of ordinary size are
 /// therefore refused exactly while the node reports that it is full.
 const SLACK_BYTES: usize = 4 << 20;
+/// Bytes of commands that are accepted after one check, while the limit is far.
+const UNCHECKED_BYTES: usize = 64 << 10;
 
 /// One group's account in the memory quota of its node. Clones refer to the same account.
 #[derive(Clone, Debug)]
-pub struct MemoryQuota(Arc<Account>);
+pub struct MemoryQuota(Arc<Group>);
 
 #[derive(Debug)]
-struct Account {
-    node: Arc<NodeMemory>,
+struct Group {
+    node: NodeId,
+    account: Account,
     used_bytes: AtomicUsize,
     /// The growth that the group's unanswered commands may cause.
     reserved_bytes: AtomicUsize,
-}
-
-/// The quota of a node, and the memory of all its groups.
-#[derive(Debug)]
-pub(crate) struct NodeMemory {
-    id: NodeId,
-    limit_bytes: AtomicUsize,
-    used_bytes: AtomicUsize,
+    /// The growth that is accepted before the room is computed again.
+    room_bytes: AtomicUsize,
 }
 
 /// Memory that is set aside for a command. Keep it until the command is answered.
@@ -48,39 +46,77 @@ pub struct QuotaExceeded {
     node: NodeId,
     limit_bytes: usize,
     is_transient: bool,
-}
-
-impl NodeMemory {
-    /// The memory of a node without a quota.
-    pub(crate) fn new(id: NodeId) -> Arc<Self> {
-        Arc::new(Self { id, limit_bytes: usize::MAX.into(), used_bytes: AtomicUsize::new(0) })
-    }
+    is_disk: bool,
 }
 
 impl MemoryQuota {
-    pub(crate) fn new(node: Arc<NodeMemory>) -> Self {
-        Self(Arc::new(Account {
+    pub(crate) fn new(node: NodeId, group: GroupId, account: Account) -> Self {
+        lock(account.last_snapshot()).group = Some(group);
+        Self(Arc::new(Group {
             node,
+            account,
             used_bytes: AtomicUsize::new(0),
             reserved_bytes: AtomicUsize::new(0),
+            room_bytes: AtomicUsize::new(0),
         }))
+    }
+
+    /// The account of the group's service in the node's budget.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn account(&self) -> &Account {
+        &self.0.account
+    }
+
+    /// Whether ordinary writes are refused, because this node's disk or those of a majority are low.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_disk_low(&self) -> bool {
+        self.account().budget().pressure().low_node().is_some()
+    }
+
+    /// Whether so many disks are low that no other node accepts ordinary writes either.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_majority_low(&self) -> bool {
+        self.account().budget().pressure().is_majority_low.load(Relaxed)
+    }
+
+    /// The bytes by which the state may still grow, within its shares of the memory and the disk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn room_bytes(&self) -> usize {
+        self.memory_room_bytes().min(self.disk_room_bytes())
+    }
+
+    fn memory_room_bytes(&self) -> usize {
+        saturate(self.account().room(Resource::Memory))
+    }
+
+    fn disk_room_bytes(&self) -> usize {
+        // Each new byte is in two snapshots. The room of deleted data is still in the account.
+        let account = self.account();
+        let snapshot_state_bytes = lock(account.last_snapshot()).state_bytes;
+        let deleted_bytes = snapshot_state_bytes.saturating_sub(account.used(Resource::Memory));
+        saturate(account.room(Resource::Disk) / 2 + deleted_bytes)
     }
 
     /// Sets the quota of the whole node. A node starts without one.
     pub fn set_limit_bytes(&self, bytes: usize) {
-        self.0.node.limit_bytes.store(bytes, Relaxed);
+        self.account().budget().set_total(Resource::Memory, bytes as u64);
+        self.0.room_bytes.store(0, Relaxed);
     }
 
     /// The quota of the whole node.
     #[must_use]
     pub fn limit_bytes(&self) -> usize {
-        self.0.node.limit_bytes.load(Relaxed)
+        saturate(self.account().budget().total(Resource::Memory))
     }
 
     /// The memory of all state machines of the node.
     #[must_use]
     pub fn node_bytes(&self) -> usize {
-        self.0.node.used_bytes.load(Relaxed)
+        saturate(self.account().budget().used(Resource::Memory))
     }
 
     /// The memory of this group's state machine.
@@ -93,7 +129,19 @@ impl MemoryQuota {
     pub(crate) fn report(&self, bytes: usize) {
         // The addition wraps around, so it also subtracts.
         let before = self.0.used_bytes.swap(bytes, Relaxed);
-        self.0.node.used_bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
+        self.account().take(Resource::Memory, (bytes as u64).wrapping_sub(before as u64));
+
+        // The state also grows by the commands of other nodes.
+        if bytes > before {
+            self.0.room_bytes.store(0, Relaxed);
+        }
+    }
+
+    /// Records the size of the newest snapshot, and the memory of the state in it.
+    pub(crate) fn report_snapshot(&self, size_bytes: u64, state_bytes: usize) {
+        let mut snapshot = lock(self.account().last_snapshot());
+        snapshot.size_bytes = size_bytes;
+        snapshot.state_bytes = state_bytes as u64;
     }
 
     /// Reserves memory for a command that adds up to `bytes` to the state.
@@ -105,12 +153,24 @@ impl MemoryQuota {
             return Ok(MemoryReservation(None));
         }
 
-        let limit_bytes = self.limit_bytes();
-        let shared_bytes = limit_bytes.saturating_sub(self.node_bytes());
-        let own_bytes = (limit_bytes / GUARANTEED_DIVISOR).saturating_sub(self.group_bytes());
-        let free_bytes = shared_bytes.max(own_bytes);
-        let exceeded =
-            |is_transient| QuotaExceeded { node: self.0.node.id, limit_bytes, is_transient };
+        // Computing the room reads every account. Far from the limit, an earlier result will do: each
+        // command uses up a part of it.
+        let spend = |known_bytes: usize| known_bytes.checked_sub(bytes);
+        if self.0.room_bytes.fetch_update(Relaxed, Relaxed, spend).is_ok() {
+            self.0.reserved_bytes.fetch_add(bytes, Relaxed);
+            return Ok(MemoryReservation(Some((self.clone(), bytes))));
+        }
+
+        let free_bytes = self.room_bytes();
+        let is_far = free_bytes.saturating_sub(self.0.reserved_bytes.load(Relaxed)) / 2
+            > bytes.max(SLACK_BYTES);
+        self.0.room_bytes.store(if is_far { UNCHECKED_BYTES } else { 0 }, Relaxed);
+        let exceeded = |is_transient| QuotaExceeded {
+            node: self.0.node,
+            limit_bytes: self.limit_bytes(),
+            is_transient,
+            is_disk: self.disk_room_bytes() < self.memory_room_bytes(),
+        };
         let strict_bytes = bytes.saturating_sub(SLACK_BYTES);
         if strict_bytes >= free_bytes {
             return Err(exceeded(false));
@@ -124,6 +184,10 @@ impl MemoryQuota {
         }
         Ok(reservation)
     }
+}
+
+fn saturate(bytes: u64) -> usize {
+    usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 impl Drop for MemoryReservation {
@@ -140,10 +204,24 @@ impl QuotaExceeded {
     pub fn is_transient(&self) -> bool {
         self.is_transient
     }
+
+    /// Whether the state has room in memory, but its snapshots have none on the disk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_disk(&self) -> bool {
+        self.is_disk
+    }
 }
 
 impl fmt::Display for QuotaExceeded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_disk {
+            let node = self.node.0;
+            return write!(
+                f,
+                "the disk of node {node} is full for this service: delete data, or free space"
+            );
+        }
         write!(
             f,
             "the memory quota of node {} ({}) has no room for this write: delete data, or raise \
@@ -161,8 +239,9 @@ mod tests {
     use super::*;
 
     fn groups() -> [MemoryQuota; 2] {
-        let node = NodeMemory::new(NodeId(1));
-        let groups = [MemoryQuota::new(node.clone()), MemoryQuota::new(node)];
+        let budget = crate::budget::Budget::default();
+        let groups =
+            ["a", "b"].map(|name| MemoryQuota::new(NodeId(1), GroupId(0), budget.account(name)));
         groups[0].set_limit_bytes(1_600);
         groups
     }

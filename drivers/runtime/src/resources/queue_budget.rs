@@ -6,13 +6,13 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A capacity and its current use.
-pub(crate) struct Budget {
+pub(crate) struct QueueBudget {
     max: usize,
     is_shared: bool,
     used: AtomicUsize,
 }
 
-impl Budget {
+impl QueueBudget {
     /// At most `max` for `groups` groups together.
     pub(crate) fn new(max: usize, groups: usize) -> Self {
         Self { max, is_shared: groups > 1, used: AtomicUsize::new(0) }
@@ -48,7 +48,7 @@ impl Budget {
 mod tests {
     use super::*;
 
-    fn fill(budget: &Budget) -> usize {
+    fn fill(budget: &QueueBudget) -> usize {
         let mut own = 0;
         while budget.has_room(own, 1) {
             budget.take(1);
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn one_group_alone_may_hold_all_and_no_more() {
-        let budget = Budget::new(100, 1);
+        let budget = QueueBudget::new(100, 1);
         assert_eq!(fill(&budget), 100);
         assert!(!budget.has_room(100, 1));
         budget.give_back(1);
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn a_greedy_group_leaves_room_for_the_others() {
-        let budget = Budget::new(100, 10);
+        let budget = QueueBudget::new(100, 10);
         assert_eq!(fill(&budget), 50);
         assert_eq!(fill(&budget), 25);
         assert!(budget.has_room(0, 1), "there is always room for one that has nothing");

@@ -5,35 +5,57 @@ use std::path::Path;
 
 use rustix::fs::StatVfs;
 
+use super::budget::{Account, Budget};
+use super::space::Need;
 use crate::{FreeSpace, NodeConfig};
 
 /// A file system with fewer free inodes counts as full. The log needs a few for segments and snapshots.
 const MIN_FREE_INODES: u64 = 64;
 
+/// With more room than this, the monitor's last measurement is recent enough.
+const AMPLE_ROOM_BYTES: u64 = 4 << 30;
+
 /// The limit on what services write beside the log: chunks, rows, hints and sandboxes.
 ///
-/// Services stop two log segments above `disk_reserve_bytes`, below which the log refuses writes.
-/// A disk that services have filled therefore still takes the commands that delete their data.
+/// On the disk of a node with a budget, a service stops at its share. Elsewhere it stops two log
+/// segments above `disk_reserve_bytes`.
 #[derive(Clone, Debug)]
 pub struct DiskReserve {
     free: FreeSpace,
     kept_bytes: u64,
+    account: Option<Account>,
 }
 
 impl DiskReserve {
     /// A reserve that keeps `kept_bytes` free.
     #[must_use]
     pub fn new(free: FreeSpace, kept_bytes: u64) -> Self {
-        Self { free, kept_bytes }
+        Self { free, kept_bytes, account: None }
     }
 
     /// The reserve of the node with this configuration.
     #[must_use]
     pub fn of(config: &NodeConfig) -> Self {
-        Self::new(config.free_space.clone(), config.limits.ample_bytes())
+        let account = config.budget().map(Budget::own_account);
+        Self { account, ..Self::new(config.free_space.clone(), config.limits.ample_bytes()) }
     }
 
-    /// The number of bytes that services leave free.
+    /// This reserve, within the share of `service`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_service(&self, service: &str) -> Self {
+        let account = self.free.budget.as_ref().map(|budget| budget.account(service));
+        Self { account, ..self.clone() }
+    }
+
+    /// Frees room that the node holds in advance, just before a write that deleting needs. Returns
+    /// whether `bytes` are then free on the node's disk; `false` without a budget.
+    #[doc(hidden)]
+    pub fn release(&self, bytes: u64) -> bool {
+        self.free.release(bytes, Need::Other)
+    }
+
+    /// The least number of bytes that services leave free.
     #[must_use]
     pub fn kept_bytes(&self) -> u64 {
         self.kept_bytes
@@ -44,7 +66,18 @@ impl DiskReserve {
     /// # Errors
     /// If the free space cannot be measured, or the file system is read-only.
     pub fn available(&self, dir: &Path) -> io::Result<u64> {
-        Ok(self.free.measure(dir)?.saturating_sub(self.kept_bytes))
+        let free_bytes = self.free.measure(dir)?;
+        if let Some(account) = &self.account
+            && let Some(space) = account.budget().space().filter(|space| space.contains(dir))
+        {
+            if account.file_room_bytes().min(free_bytes)
+                < AMPLE_ROOM_BYTES.saturating_add(self.kept_bytes)
+            {
+                space.measure(account.budget())?;
+            }
+            return Ok(account.file_room_bytes().min(free_bytes));
+        }
+        Ok(free_bytes.saturating_sub(self.kept_bytes))
     }
 
     /// Checks that a service may write `bytes` more on the file system of `dir`.
@@ -57,6 +90,9 @@ impl DiskReserve {
         }
         let why = match Self::lacks_inodes(dir) {
             true => "the disk is full: it has no free inodes".to_owned(),
+            false if self.account.is_some() => {
+                "the disk is full up to its reserve for the log and the other services".to_owned()
+            }
             false => format!("the disk is full up to its reserve of {} bytes", self.kept_bytes),
         };
         Err(io::Error::new(io::ErrorKind::StorageFull, why))

@@ -122,7 +122,7 @@ pub fn start_at<E: HostedEngine, U: User<E>>(
         let mut log = log;
         let handover = handover.clone();
         let mail = mail.clone();
-        move || sync::run(&mut log, &handover, |sync_report| report(&mail, sync_report))
+        move || sync::run(&mut log, None, &handover, |sync_report| report(&mail, sync_report))
     });
     let sync = sync.map_err(io)?;
     let (unwatch, watch) = watch_home(&config.dir, &mail).map_err(io)?;

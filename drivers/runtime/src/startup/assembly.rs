@@ -37,8 +37,9 @@ use crate::metrics::Metrics;
 use crate::requests::queue::{Published, RequestSignal};
 use crate::requests::user::Common;
 use crate::resources::disk::DiskMonitor;
-use crate::resources::memory::NodeMemory;
-use crate::resources::queue_budget::Budget;
+use crate::resources::memory::MemoryQuota;
+use crate::resources::pressure::LogSizer;
+use crate::resources::queue_budget::QueueBudget;
 use crate::startup::recovery::{Recovered, Recovery};
 use crate::startup::service::NodeResources;
 use crate::startup::threads::{Workers, run_core, spawn};
@@ -86,7 +87,8 @@ impl NodeParts {
         let own = Contact { incarnation: identity.incarnation, address, client_address };
 
         let mut registry = Registry::default();
-        let metrics = Arc::new(Metrics::new(&mut registry, &groups));
+        let metrics = Metrics::new(&mut registry, &groups).with_services(&mut registry, seeds);
+        let metrics = Arc::new(metrics);
         let runtime = runtime::Builder::new_current_thread().enable_all().build().map_err(io)?;
         let wake = Arc::new(Notify::new());
         let inbox = Arc::new(Inbox::new(wake.clone(), config.limits.max_inbox_bytes));
@@ -108,6 +110,7 @@ impl NodeParts {
         };
         let net = Net {
             me: config.node,
+            budget: config.budget().cloned().unwrap_or_default(),
             groups,
             decoders: seeds.iter().map(|seed| seed.log.decoder()).collect(),
             admissions: Admissions::new(seeds.iter().map(incarnations).collect()),
@@ -163,7 +166,7 @@ impl NodeParts {
 
         let net = self.net.clone();
         let inbox = self.inbox.clone();
-        let resources = self.resources(&config.limits);
+        let resources = self.resources(&config.limits, &seeds);
         let mut built = self.build_groups(seeds, identity.incarnation, disk, &resources);
         let handles = net.groups.iter().zip(std::mem::take(&mut built.handles)).collect();
         let (core_runtime, core, workers) = self
@@ -205,16 +208,20 @@ impl NodeParts {
     }
 
     /// Builds the resources that all state machines share.
-    fn resources(&self, limits: &Limits) -> NodeResources {
+    fn resources(&self, limits: &Limits, seeds: &[AnySeed]) -> NodeResources {
+        let quota = |seed: &AnySeed| {
+            let name = seed.names.clone().map_or(seed.group.to_string(), |(service, _)| service);
+            MemoryQuota::new(self.net.me, seed.group, self.net.budget.account(&name))
+        };
         let count = self.net.groups.len();
         NodeResources {
             common: Common {
                 inbox: self.inbox.clone(),
                 metrics: self.metrics.clone(),
-                unanswered: Arc::new(Budget::new(limits.max_unanswered_requests, count)),
+                unanswered: Arc::new(QueueBudget::new(limits.max_unanswered_requests, count)),
             },
             signal: Arc::new(RequestSignal::new(limits, count, self.wake.clone())),
-            memory: NodeMemory::new(self.net.me),
+            memory: seeds.iter().map(|seed| seed.log.status().map(|_| quota(seed))).collect(),
             store: self.recovery.store.clone(),
             stopped: self.net.stopped.clone(),
             twins: self.net.twins.clone(),
@@ -319,7 +326,8 @@ impl NodeParts {
         let journal = Journal::new(log.batch(), vec![log.batch(), log.batch()]);
         let inbox = self.inbox.clone();
         let metrics = self.metrics.clone();
-        let workers = Workers::start(journal.handover(), log, pool.clone(), inbox, metrics)?;
+        let sizer = LogSizer { budget: self.net.budget.clone(), limits: limits.clone() };
+        let workers = Workers::start(journal.handover(), log, sizer, pool.clone(), inbox, metrics)?;
 
         // At most one thread serves a group, so more threads than groups would be idle.
         let workers = workers.apply(limits.apply_threads.clamp(1, count))?;
@@ -392,6 +400,7 @@ impl NodeParts {
             dir: config.dir.clone(),
             home: Home::of(&config.dir)?,
             free: config.free_space.clone(),
+            budget: self.net.budget.clone(),
             store: self.recovery.store.clone(),
             limits: config.limits.clone(),
             inbox: self.inbox.clone(),

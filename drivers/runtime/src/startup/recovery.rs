@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use synod_consensus::{Index, Status};
 use synod_engine::{Blob, GroupId, Incarnation};
@@ -17,6 +18,7 @@ use crate::api::groups::{GroupSlot, Groups};
 use crate::blobs::{Store, ledger::Ledger};
 use crate::core::log::{Replay, Replayed};
 use crate::resources::disk::Room;
+use crate::resources::log_disk::BudgetedDisk;
 use crate::storage::commit_marks;
 use crate::storage::group_kinds::Kinds;
 use crate::{Limits, NodeConfig, StartError};
@@ -60,6 +62,8 @@ impl Recovery {
         };
         create_dir_durably(&dir).map_err(io(&dir))?;
         let disk = config.log_disk.open(&dir).map_err(io(&dir))?;
+        let disk =
+            Arc::new(BudgetedDisk { disk, budget: config.budget().cloned().unwrap_or_default() });
         let options = log_options(&config.limits);
         let (log, recovered) = Log::open_on(disk, options, Preparation::Background)?;
         if let Some(cut) = &recovered.cut {

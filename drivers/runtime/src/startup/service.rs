@@ -20,7 +20,7 @@ use crate::apply::work::Works;
 use crate::blobs::Store;
 use crate::requests::queue::{Published, RequestQueue, RequestSignal};
 use crate::requests::user::{Common, GroupUser, User};
-use crate::resources::memory::{MemoryQuota, NodeMemory};
+use crate::resources::memory::MemoryQuota;
 use crate::transport::contacts::Contacts;
 use crate::transport::duplicates::DuplicateDetector;
 use crate::{Handle, NodeStatus, Reply};
@@ -29,7 +29,8 @@ use crate::{Handle, NodeStatus, Reply};
 pub(crate) struct NodeResources {
     pub(crate) common: Common,
     pub(crate) signal: Arc<RequestSignal>,
-    pub(crate) memory: Arc<NodeMemory>,
+    /// The quota of each group that is a log, in index order.
+    pub(crate) memory: Vec<Option<MemoryQuota>>,
     pub(crate) store: Store,
     pub(crate) stopped: Arc<AtomicBool>,
     pub(crate) twins: Arc<DuplicateDetector>,
@@ -81,7 +82,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
     ) -> Opened {
         let status = status.expect("a state machine has a log");
         let inbox = &resources.common.inbox;
-        let memory = MemoryQuota::new(resources.memory.clone());
+        let memory = resources.memory[slot.0].clone().expect("a log has a quota");
         memory.report(self.state.memory_bytes());
         let replica = Replica::<S, R, D> {
             slot,
@@ -90,7 +91,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
             inbox: inbox.clone(),
             memory: memory.clone(),
             answers: Vec::new(),
-            snapshots: GroupSnapshots::new(slot, resources),
+            snapshots: GroupSnapshots::new(slot, memory.clone(), resources),
             schedule: DutySchedule::new(),
             port: self.port.map(|port| (port, Arc::new(Waker::new(slot, inbox.clone())))),
         };

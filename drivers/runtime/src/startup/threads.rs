@@ -15,6 +15,7 @@ use crate::apply::pool::Pool;
 use crate::core::inbox::{Backlog, Inbox, Stop};
 use crate::metrics::Metrics;
 use crate::resources::disk::DiskMonitor;
+use crate::resources::pressure::LogSizer;
 use crate::storage::commit_marks::Marks;
 use crate::storage::old_log::{self, Counted, OldLog};
 use crate::storage::sync::{self, Handover, SyncReport, Synced};
@@ -35,6 +36,7 @@ impl Workers {
     pub(crate) fn start(
         handover: Arc<Handover>,
         mut log: Log,
+        sizer: LogSizer,
         pool: Arc<Pool>,
         inbox: Arc<Inbox>,
         metrics: Arc<Metrics>,
@@ -42,7 +44,8 @@ impl Workers {
         let batches = handover.clone();
         let core_inbox = inbox.clone();
         let report = move |sync_report| report(&core_inbox, &metrics, sync_report);
-        let sync = spawn("synod-sync", move || sync::run(&mut log, &batches, report))?;
+        let sync =
+            spawn("synod-sync", move || sync::run(&mut log, Some(&sizer), &batches, report))?;
         Ok(Self { handover, pool, inbox, unwatch: None, old_log: None, threads: vec![sync] })
     }
 

@@ -15,6 +15,8 @@ use synod_wal::{Batch, Kind, Log, SyncError};
 use tracing::warn;
 
 use crate::core::inbox::Backlog;
+use crate::resources::pressure::LogSizer;
+use crate::resources::space::Need;
 
 /// Pause before a sync is retried on a full disk. Votes wait too.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
@@ -53,6 +55,7 @@ pub(crate) struct Journal {
     /// A record was refused: no later one may become durable, or it would seem that this one is.
     refused: bool,
     wants_room: bool,
+    wants_sync: bool,
     handover: Arc<Handover>,
 }
 
@@ -74,7 +77,14 @@ impl Journal {
             undurable_bytes: AtomicUsize::new(0),
         };
         let handover = Arc::new(handover);
-        Self { filling, position: Position::default(), refused: false, wants_room: false, handover }
+        Self {
+            filling,
+            position: Position::default(),
+            refused: false,
+            wants_room: false,
+            wants_sync: false,
+            handover,
+        }
     }
 
     /// The handover slot for the sync thread.
@@ -141,10 +151,15 @@ impl Journal {
         self.wants_room = true;
     }
 
+    /// Asks for a sync even if there is nothing to write. Each sync trims the log by one step.
+    pub(crate) fn wants_sync(&mut self) {
+        self.wants_sync = true;
+    }
+
     /// Passes the gathered batch to the sync thread. If a batch already waits there, this one goes
     /// in the turn that the next finished sync triggers.
     pub(crate) fn hand_over(&mut self) {
-        if self.filling.is_empty() && !self.wants_room {
+        if self.filling.is_empty() && !self.wants_room && !self.wants_sync {
             return;
         }
 
@@ -157,6 +172,7 @@ impl Journal {
         let Some(empty) = state.spare.pop() else { return };
         let batch = std::mem::replace(&mut self.filling, empty);
         let wants_room = std::mem::take(&mut self.wants_room);
+        self.wants_sync = false;
         state.next = Some(Next { batch, position: self.position, wants_room });
         drop(state);
         self.handover.changed.notify_one();
@@ -222,8 +238,13 @@ pub(crate) struct Synced {
 
 /// The sync thread's main loop. Ends when `handover` is closed. A failed sync or a panic stops the
 /// node.
-pub(crate) fn run(log: &mut Log, handover: &Handover, report: impl Fn(SyncReport)) {
-    let synced = catch_unwind(AssertUnwindSafe(|| sync_all(log, handover, &report)));
+pub(crate) fn run(
+    log: &mut Log,
+    sizer: Option<&LogSizer>,
+    handover: &Handover,
+    report: impl Fn(SyncReport),
+) {
+    let synced = catch_unwind(AssertUnwindSafe(|| sync_all(log, sizer, handover, &report)));
     if synced.is_err() {
         report(SyncReport::Failed(
             "the sync thread panicked: a bug; nothing more is durable".into(),
@@ -231,7 +252,14 @@ pub(crate) fn run(log: &mut Log, handover: &Handover, report: impl Fn(SyncReport
     }
 }
 
-fn sync_all(log: &mut Log, handover: &Handover, report: &impl Fn(SyncReport)) {
+fn sync_all(
+    log: &mut Log,
+    sizer: Option<&LogSizer>,
+    handover: &Handover,
+    report: &impl Fn(SyncReport),
+) {
+    let resize = |log: &mut Log, need| sizer.iter().for_each(|sizer| sizer.update(log, need));
+    resize(log, Need::Other);
     let mut asked: Option<Instant> = None;
     while let Some(Next { mut batch, position, wants_room }) = handover.next() {
         let records = batch.records();
@@ -248,6 +276,7 @@ fn sync_all(log: &mut Log, handover: &Handover, report: &impl Fn(SyncReport)) {
                     report(SyncReport::Full);
                     waited = true;
                     thread::sleep(FULL_PAUSE);
+                    resize(log, Need::Compaction);
                 }
                 // A failed sync is not retried: a second one could succeed without the data.
                 Err(error) => {
@@ -260,6 +289,7 @@ fn sync_all(log: &mut Log, handover: &Handover, report: &impl Fn(SyncReport)) {
             }
         }
         let took = begin.elapsed();
+        resize(log, Need::Other);
 
         // The batch is returned before the report, so that the core has a spare one when it wakes.
         handover.undurable_bytes.fetch_sub(bytes, Ordering::Relaxed);

@@ -67,7 +67,6 @@ impl Keepalive {
 mod tests {
     use synod_codec::frame;
 
-    use super::super::outbox::Load;
     use super::super::version::PeerVersion;
     use super::*;
 
@@ -106,12 +105,12 @@ mod tests {
     #[tokio::test]
     async fn an_idle_session_sends_keepalives() {
         let (outbox, keepalive) = (opened(), Keepalive::default());
-        let (mut load, mut written) = (Load::default(), 0);
+        let mut frames = Vec::new();
         tokio::select! {
             ended = keepalive.beat(&outbox, 1, TIMEOUT) => panic!("{ended:?}"),
-            more = outbox.take(1, &mut load, &mut written) => assert!(more),
+            more = outbox.take(1, 50, &mut frames) => assert!(more),
         }
-        assert_eq!(load.control.len(), frame::OVERHEAD_BYTES);
+        assert_eq!(frames.len(), frame::OVERHEAD_BYTES);
         let _ended = keepalive.beat(&outbox, 1, TIMEOUT).await;
         assert!(!outbox.is_empty(), "what is being written counts");
     }

@@ -27,72 +27,47 @@ pub(crate) struct Lane {
     open: Option<usize>,
 }
 
-/// A saved state of a lane, for `undo`.
-#[derive(Clone, Copy)]
-pub(crate) struct Mark {
-    bytes: usize,
-    open: Option<usize>,
-}
-
 impl Lane {
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    pub(crate) fn mark(&self) -> Mark {
-        Mark { bytes: self.bytes.len(), open: self.open }
-    }
-
-    /// Removes the last pushed message by restoring the state `before`.
-    pub(crate) fn undo(&mut self, before: Mark) {
-        self.bytes.truncate(before.bytes);
-        self.open = before.open;
-    }
-
-    /// Appends a message; returns its bytes. A frame of several has at most `max_bytes` of them.
+    /// Appends a message. A frame of several has at most `max_bytes` of them.
     pub(crate) fn push(
         &mut self,
         version: PeerVersion,
         group: GroupId,
         max_bytes: usize,
-        write: impl FnOnce(&mut Vec<u8>),
-    ) -> usize {
+        message: &[u8],
+    ) {
         if !version.packs() {
-            let before = self.bytes.len();
-            frame::write(kind::MESSAGE, group.0, &mut self.bytes, write);
-            return self.bytes.len() - before - frame::OVERHEAD_BYTES;
+            return self.push_frame(kind::MESSAGE, group.0, |out| out.extend_from_slice(message));
         }
-        if self.open.is_some_and(|start| self.bytes.len() - start >= FRAME_BYTES) {
-            self.close();
+
+        if let Some(start) = self.open {
+            let payload_bytes = self.bytes.len() - start - frame::OVERHEAD_BYTES;
+            let fits = payload_bytes + PREFIX_BYTES + message.len() <= max_bytes;
+            if payload_bytes >= FRAME_BYTES || !fits {
+                self.close();
+            }
         }
-        let begin = |bytes: &mut Vec<u8>| frame::begin(kind::MESSAGES, NO_GROUP, bytes);
-        let start = *self.open.get_or_insert_with(|| begin(&mut self.bytes));
-        let at = self.bytes.len();
+        self.open.get_or_insert_with(|| frame::begin(kind::MESSAGES, NO_GROUP, &mut self.bytes));
+
+        let length = u32::try_from(message.len()).expect("a message is below 4 GiB");
         self.bytes.extend_from_slice(&group.0.to_le_bytes());
-        self.bytes.extend_from_slice(&[0; 4]);
-        write(&mut self.bytes);
-        let length = self.bytes.len() - at - PREFIX_BYTES;
-        let prefix = u32::try_from(length).expect("a message is below 4 GiB").to_le_bytes();
-        self.bytes[at + 4..at + PREFIX_BYTES].copy_from_slice(&prefix);
-        let is_first = at == start + frame::OVERHEAD_BYTES;
-        if !is_first && self.bytes.len() - start - frame::OVERHEAD_BYTES > max_bytes {
-            let message = self.bytes.split_off(at);
-            self.close();
-            self.open = Some(begin(&mut self.bytes));
-            self.bytes.extend_from_slice(&message);
-        }
-        length
+        self.bytes.extend_from_slice(&length.to_le_bytes());
+        self.bytes.extend_from_slice(message);
     }
 
     /// Appends an empty keepalive frame.
     pub(crate) fn beat(&mut self) {
-        self.push_control(kind::BEAT, |_| {});
+        self.push_frame(kind::BEAT, NO_GROUP, |_| {});
     }
 
-    /// Appends a frame that is no message of a group.
-    pub(crate) fn push_control(&mut self, kind: u8, write: impl FnOnce(&mut Vec<u8>)) {
+    /// Appends a frame that takes no further messages.
+    pub(crate) fn push_frame(&mut self, kind: u8, group: u32, write: impl FnOnce(&mut Vec<u8>)) {
         self.close();
-        frame::write(kind, NO_GROUP, &mut self.bytes, write);
+        frame::write(kind, group, &mut self.bytes, write);
     }
 
     /// Closes the open frame and swaps all frames into `other`, which must be empty.
@@ -167,8 +142,7 @@ mod tests {
     fn frames(version: PeerVersion, messages: &[(u32, usize)]) -> Vec<Frame> {
         let mut lane = Lane::default();
         for (group, length) in messages {
-            let write = |out: &mut Vec<u8>| out.extend(vec![*group as u8; *length]);
-            assert_eq!(lane.push(version, GroupId(*group), MAX, write), *length);
+            lane.push(version, GroupId(*group), MAX, &vec![*group as u8; *length]);
         }
         let mut bytes = Vec::new();
         lane.swap(&mut bytes);
@@ -202,8 +176,8 @@ mod tests {
     #[test]
     fn the_bytes_of_version_3_stay() {
         let mut lane = Lane::default();
-        lane.push(PeerVersion(3), GroupId(7), MAX, |out| out.extend_from_slice(b"one"));
-        lane.push(PeerVersion(3), GroupId(0x0102_0304), MAX, |out| out.extend_from_slice(b"other"));
+        lane.push(PeerVersion(3), GroupId(7), MAX, b"one");
+        lane.push(PeerVersion(3), GroupId(0x0102_0304), MAX, b"other");
         lane.beat();
         let mut bytes = Vec::new();
         lane.swap(&mut bytes);
@@ -212,32 +186,6 @@ mod tests {
             hex,
             "2600000036e9b747b0a3839001120000000007000000030000006f6e6504030201050000006f746865720e000000c5fdd067f247a19a011100000000"
         );
-    }
-
-    #[test]
-    fn undo_removes_the_message() {
-        for version in [PeerVersion(2), PeerVersion(3)] {
-            let mut lane = Lane::default();
-            let push = |lane: &mut Lane, bytes: usize| {
-                let before = lane.mark();
-                lane.push(version, GroupId(1), MAX, |out| out.extend(vec![1; bytes]));
-                before
-            };
-            for bytes in [10, FRAME_BYTES, 10, MAX] {
-                let before = push(&mut lane, bytes);
-                lane.undo(before);
-                assert_eq!(lane.bytes(), before.bytes);
-                push(&mut lane, bytes);
-                let before = push(&mut lane, bytes);
-                lane.undo(before);
-            }
-            let mut bytes = Vec::new();
-            lane.swap(&mut bytes);
-            let mut bytes = BytesMut::from(&bytes[..]);
-            let next = || frame::read(&mut bytes, max_payload_bytes(MAX)).unwrap();
-            let sent = [(1, 10), (1, FRAME_BYTES), (1, 10), (1, MAX)];
-            assert_eq!(messages(version, std::iter::from_fn(next).collect()), sent);
-        }
     }
 
     #[test]

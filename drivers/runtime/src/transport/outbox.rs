@@ -1,6 +1,7 @@
 //! The send queue of one peer, bounded in bytes.
 //!
-//! Lane 0 messages and datagrams have priority, and wait for at most one slice of the others.
+//! Lane 0 messages and datagrams go out with the next write. So do other messages, while they fit in
+//! one slice. The rest waits in the [`Backlog`], of which each write takes only a slice.
 //! Without a session nothing is queued: the message is lost, as the engine expects.
 
 use std::sync::{Mutex, MutexGuard};
@@ -10,8 +11,10 @@ use synod_engine::GroupId;
 use synod_io::sync::lock;
 use tokio::sync::Notify;
 
+use super::backlog::{Backlog, cost_bytes};
 use super::lane::Lane;
 use super::version::PeerVersion;
+use super::{NO_GROUP, SLICE_BYTES, kind};
 
 /// The outbox of one peer.
 pub(crate) struct Outbox {
@@ -25,8 +28,11 @@ pub(crate) struct Outbox {
 #[derive(Default)]
 struct Contents {
     session: Option<Session>,
-    control: Lane,
-    bulk: Lane,
+    /// The frames of the next write.
+    next: Lane,
+    backlog: Backlog,
+    /// A buffer for encoding a message, whose length decides where it is queued.
+    encoded: Vec<u8>,
     /// Bytes that the writer has taken and not yet written.
     writing: usize,
 }
@@ -41,20 +47,13 @@ struct Session {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Sent {
     /// The message was queued.
-    Queued,
+    Queued { bytes: usize },
     /// The session is not open.
     NoSession,
     /// There is no room; nothing was queued.
     Full,
     /// The message exceeds the size limit; nothing was queued.
     TooLong,
-}
-
-/// The bytes that the writer has taken.
-#[derive(Default)]
-pub(crate) struct Load {
-    pub(crate) control: Vec<u8>,
-    pub(crate) bulk: Vec<u8>,
 }
 
 impl Outbox {
@@ -83,26 +82,51 @@ impl Outbox {
         else {
             return Sent::NoSession;
         };
-        let lane = if control { &mut contents.control } else { &mut contents.bulk };
-        let before = lane.mark();
-        let bytes = lane.push(version, group, max_message_bytes, write);
-        let sent = if bytes > max_message_bytes {
-            Sent::TooLong
-        } else if contents.bytes() > self.max_bytes {
-            Sent::Full
+        let room_bytes = self.max_bytes.saturating_sub(contents.bytes());
+        let Contents { next, backlog, encoded, .. } = &mut *contents;
+
+        encoded.clear();
+        write(encoded);
+        if encoded.len() > max_message_bytes {
+            *encoded = Vec::new();
+            return Sent::TooLong;
+        }
+        if cost_bytes(encoded) > room_bytes {
+            return Sent::Full;
+        }
+
+        // A lane is ordered, so even a small message must not overtake its own group's backlog.
+        if control || (next.bytes() + encoded.len() <= SLICE_BYTES && !backlog.contains(group)) {
+            next.push(version, group, max_message_bytes, encoded);
         } else {
-            return Sent::Queued;
-        };
-        let lane = if control { &mut contents.control } else { &mut contents.bulk };
-        lane.undo(before);
-        sent
+            backlog.push(group, encoded);
+        }
+        Sent::Queued { bytes: encoded.len() }
+    }
+
+    /// The group with the largest backlog, if the peer can reset single groups.
+    pub(crate) fn group_to_reset(&self) -> Option<GroupId> {
+        let contents = self.lock();
+        contents.session.filter(|session| session.version.isolates_groups())?;
+        contents.backlog.largest()
+    }
+
+    /// Discards the backlog of `group`, and queues a reset after the group's remaining messages.
+    pub(crate) fn reset(&self, session: u64, group: GroupId) {
+        let mut contents = self.lock();
+        if contents.is(session) {
+            contents.backlog.discard(group);
+            contents.next.push_frame(kind::RESET, group.0, |_| {});
+            drop(contents);
+            self.wake();
+        }
     }
 
     /// Queues a keepalive if the queue is empty.
     pub(crate) fn beat(&self, session: u64) {
         let mut contents = self.lock();
         if contents.bytes() == 0 && contents.is(session) {
-            contents.control.beat();
+            contents.next.beat();
             drop(contents);
             self.wake();
         }
@@ -114,7 +138,7 @@ impl Outbox {
         if contents.session.is_none() {
             return false;
         }
-        contents.control.push_control(kind, |out| synod_codec::encode(body, out));
+        contents.next.push_frame(kind, NO_GROUP, |out| synod_codec::encode(body, out));
         drop(contents);
         self.wake();
         true
@@ -197,25 +221,26 @@ impl Outbox {
         self.lock().bytes() == 0
     }
 
-    /// Waits for something to write in `session`; false if the session ended. Control messages are
-    /// taken whenever there are any, others only when the load has none left.
-    pub(crate) async fn take(&self, session: u64, load: &mut Load, written: &mut usize) -> bool {
-        load.control.clear();
+    /// Replaces `frames`, which have been written, by the next ones of `session`. Waits until there
+    /// are some; false if the session ended.
+    pub(crate) async fn take(
+        &self,
+        session: u64,
+        max_message_bytes: usize,
+        frames: &mut Vec<u8>,
+    ) -> bool {
+        frames.clear();
         loop {
             {
-                let mut contents = self.lock();
-                if !contents.is(session) {
+                let Contents { session: current, next, backlog, writing, .. } = &mut *self.lock();
+                let Some(current) = current.filter(|current| current.number == session) else {
                     return false;
-                }
-                contents.writing -= std::mem::take(written).min(contents.writing);
-                contents.control.swap(&mut load.control);
-                contents.writing += load.control.len();
-                if load.bulk.is_empty() {
-                    contents.bulk.swap(&mut load.bulk);
-                    contents.writing += load.bulk.len();
-                }
+                };
+                backlog.take_slice(current.version, max_message_bytes, next);
+                next.swap(frames);
+                *writing = frames.len();
             }
-            if !load.control.is_empty() || !load.bulk.is_empty() {
+            if !frames.is_empty() {
                 return true;
             }
             self.wake.notified().await;
@@ -229,7 +254,7 @@ impl Contents {
     }
 
     fn bytes(&self) -> usize {
-        self.writing + self.control.bytes() + self.bulk.bytes()
+        self.writing + self.next.bytes() + self.backlog.bytes()
     }
 }
 
@@ -238,6 +263,7 @@ mod tests {
     use synod_codec::frame;
 
     use super::*;
+    use crate::transport::{lane, pieces::Unfinished};
 
     const VERSION: PeerVersion = PeerVersion::OLDEST;
 
@@ -247,6 +273,56 @@ mod tests {
         outbox.push(session, control, GroupId(1), 50, |out| out.extend(payload))
     }
 
+    fn queued(bytes: usize) -> Sent {
+        Sent::Queued { bytes: bytes - frame::OVERHEAD_BYTES }
+    }
+
+    /// The lengths of the messages, in the order of their arrival. Group 1 has begun to send bulk
+    /// data when it queues a heartbeat, and the other groups queue entries.
+    async fn arrivals(version: PeerVersion) -> Vec<usize> {
+        const MAX: usize = 1 << 20;
+        let outbox = Outbox::new(4 * MAX);
+        outbox.open(1, version);
+        let push = |control, group, bytes| {
+            outbox.push(1, control, GroupId(group), MAX, |out| out.resize(bytes, 7));
+        };
+        for bytes in [900_000, 800_000, 700_000, 30] {
+            push(false, 1, bytes);
+        }
+        let mut frames = Vec::new();
+        assert!(outbox.take(1, MAX, &mut frames).await);
+        push(true, 1, 10);
+        push(false, 2, 100_000);
+        push(false, 3, 20);
+
+        let mut unfinished = Unfinished::default();
+        let mut lengths = Vec::new();
+        loop {
+            let mut buffer = frames[..].into();
+            while let Some(frame) = frame::read(&mut buffer, MAX).unwrap() {
+                if frame.kind == kind::PIECE {
+                    let joined = unfinished.join(GroupId(frame.group), &frame.payload, MAX);
+                    lengths.extend(joined.unwrap().map(|message| message.len()));
+                } else {
+                    lengths.extend(lane::split(version, frame).map(|split| split.unwrap().1.len()));
+                }
+            }
+            if lengths.len() == 7 {
+                assert_eq!(outbox.lock().backlog.bytes(), 0);
+                return lengths;
+            }
+            assert!(outbox.take(1, MAX, &mut frames).await);
+        }
+    }
+
+    #[tokio::test]
+    async fn bulk_data_delays_only_the_later_entries_of_its_own_group() {
+        let in_pieces = [10, 20, 100_000, 900_000, 800_000, 700_000, 30];
+        assert_eq!(arrivals(PeerVersion(12)).await, in_pieces);
+        let whole = [900_000, 10, 20, 800_000, 100_000, 700_000, 30];
+        assert_eq!(arrivals(PeerVersion(11)).await, whole);
+    }
+
     #[test]
     fn the_queue_and_each_message_are_bounded() {
         let outbox = Outbox::new(100);
@@ -254,9 +330,9 @@ mod tests {
         outbox.open(1, VERSION);
         assert_eq!(push(&outbox, 1, false, 69), Sent::TooLong);
         assert!(outbox.is_empty(), "nothing of it stays");
-        assert_eq!(push(&outbox, 1, false, 60), Sent::Queued);
+        assert_eq!(push(&outbox, 1, false, 60), queued(60));
         assert_eq!(push(&outbox, 1, true, 41), Sent::Full);
-        assert_eq!(push(&outbox, 1, true, 40), Sent::Queued);
+        assert_eq!(push(&outbox, 1, true, 40), queued(40));
         assert_eq!(push(&outbox, 1, true, 18), Sent::Full);
     }
 
@@ -264,29 +340,27 @@ mod tests {
     async fn bytes_count_as_queued_until_they_are_written() {
         let outbox = Outbox::new(100);
         outbox.open(1, VERSION);
-        let (mut load, mut written) = (Load::default(), 0);
-        assert_eq!(push(&outbox, 1, false, 60), Sent::Queued);
-        assert!(outbox.take(1, &mut load, &mut written).await);
+        let mut frames = Vec::new();
+        assert_eq!(push(&outbox, 1, false, 60), queued(60));
+        assert!(outbox.take(1, 50, &mut frames).await);
         assert_eq!(push(&outbox, 1, false, 41), Sent::Full);
-        assert_eq!(push(&outbox, 1, false, 40), Sent::Queued);
-        written = load.bulk.len();
-        load.bulk.clear();
-        assert!(outbox.take(1, &mut load, &mut written).await);
-        assert_eq!((load.bulk.len(), written), (40, 0));
-        assert_eq!(push(&outbox, 1, false, 60), Sent::Queued);
+        assert_eq!(push(&outbox, 1, false, 40), queued(40));
+        assert!(outbox.take(1, 50, &mut frames).await);
+        assert_eq!(frames.len(), 40);
+        assert_eq!(push(&outbox, 1, false, 60), queued(60));
     }
 
     #[tokio::test]
     async fn a_session_that_ends_takes_its_messages_and_its_writer_along() {
         let outbox = Outbox::new(100);
         outbox.open(1, VERSION);
-        assert_eq!(push(&outbox, 1, false, 20), Sent::Queued);
+        assert_eq!(push(&outbox, 1, false, 20), queued(20));
         assert_eq!(outbox.open(2, VERSION), Some(1));
         outbox.ended(1).await;
         assert!(outbox.is_empty());
-        assert!(!outbox.take(1, &mut Load::default(), &mut 0).await);
+        assert!(!outbox.take(1, 50, &mut Vec::new()).await);
         assert_eq!(push(&outbox, 1, false, 20), Sent::NoSession, "it was meant for the old one");
-        assert_eq!(push(&outbox, 2, false, 20), Sent::Queued);
+        assert_eq!(push(&outbox, 2, false, 20), queued(20));
         assert!(!outbox.close(1), "an old end does not end the new session");
         let ends = async {
             tokio::task::yield_now().await;

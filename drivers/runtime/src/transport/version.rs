@@ -19,6 +19,7 @@
 //! | 9 | the frames of 5; the program accepts the long attempt numbers of the queue |
 //! | 10 | the frames of 5; the program supports feature level 4 |
 //! | 11 | the frames of 5; the program supports feature level 5 |
+//! | 12 | long messages in pieces; resets of single groups; reports of a low disk |
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -34,7 +35,7 @@ impl PeerVersion {
     /// The oldest that this program speaks.
     pub const OLDEST: Self = Self(2);
     /// The newest that this program speaks.
-    pub const NEWEST: Self = Self(11);
+    pub const NEWEST: Self = Self(12);
 
     /// The range of supported versions.
     pub const SPOKEN: RangeInclusive<Self> = Self::OLDEST..=Self::NEWEST;
@@ -52,6 +53,16 @@ impl PeerVersion {
     /// Whether peers exchange addresses and can ask each other to fetch blobs.
     pub(crate) fn sends_contacts(self) -> bool {
         self >= Self(5)
+    }
+
+    /// Whether long messages are sent in pieces, and a group can be reset without the others.
+    pub(crate) fn isolates_groups(self) -> bool {
+        self >= Self(12)
+    }
+
+    /// Whether peers report the state of their disks.
+    pub(crate) fn reports_disk(self) -> bool {
+        self >= Self(12)
     }
 }
 

@@ -20,7 +20,7 @@ impl Node {
             .advertise(&me.peer, &me.client)
             .advertise_http(me.http.as_deref().unwrap_or_default())
             .on_round_trip(move |peer, round_trip| distance.observe(peer, round_trip));
-        let node = self.runtime_config(peers[0].address());
+        let node = self.runtime_config(peers[0].address()).with_budget(self.plan());
         (node, peers.into_iter().fold(endpoints, Endpoints::listen))
     }
 
@@ -28,7 +28,7 @@ impl Node {
     #[must_use]
     pub fn runtime_config(&self, listen: SocketAddr) -> NodeConfig {
         NodeConfig {
-            limits: self.limits.runtime(),
+            limits: self.limits.runtime_on(self.disk_bytes()),
             peer_version: self.limits.peer_version(),
             engine: self.engine.written(),
             joins: self.join,

@@ -1,5 +1,6 @@
 //! The limits in a node's file. Each default comes from the crate that enforces it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,7 @@ pub struct LimitSettings {
     disk_watch_ms: Option<u64>,
     stall_handover_ms: Option<u64>,
     log_segment_bytes: Option<u64>,
-    log_trim_above_bytes: Option<u64>,
+    pub(super) log_trim_above_bytes: Option<u64>,
     max_unanswered_requests: Option<usize>,
     max_connections: Option<u32>,
     max_in_flight: Option<u32>,
@@ -25,6 +26,9 @@ pub struct LimitSettings {
     stall_timeout_ms: Option<u64>,
     max_http_connections: Option<usize>,
     etcd_progress_notify_ms: Option<u64>,
+    /// The guaranteed percentage of the node's resources, by service.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) shares: BTreeMap<String, u8>,
 }
 
 impl LimitSettings {
@@ -35,8 +39,14 @@ impl LimitSettings {
     /// The limits of the runtime.
     #[must_use]
     pub fn runtime(&self) -> synod_runtime::Limits {
+        self.runtime_on(u64::MAX)
+    }
+
+    /// The limits of the runtime on a disk of this size.
+    pub(super) fn runtime_on(&self, disk_bytes: u64) -> synod_runtime::Limits {
         let mut limits =
             synod_runtime::Limits { max_command_bytes: MAX_COMMAND_BYTES, ..Default::default() };
+        super::budget::fit_limits(&mut limits, disk_bytes);
         super::memory::fit_queues(&mut limits, super::memory::usable_bytes());
         apply_settings!(
             limits,
@@ -112,7 +122,12 @@ impl LimitSettings {
                 PeerVersion::NEWEST
             ));
         }
+        let shared_percent: u32 = self.shares.values().copied().map(u32::from).sum();
         let faults = [
+            (
+                shared_percent > 75 || self.shares.values().any(|percent| *percent == 0),
+                "shares are percentages above 0, and together at most 75; the rest is for the other services",
+            ),
             (
                 self.memory_quota_bytes.is_some_and(|bytes| bytes < 4 << 20),
                 "memory_quota_bytes must be at least 4 MiB (4194304)",

@@ -26,6 +26,8 @@ pub struct Profile {
     pub ports: &'static [OwnPort],
     /// A service that the node's file must name too. `synod up` adds it.
     pub requires: Option<&'static str>,
+    /// The service whose data this one serves, and whose share of the node it uses.
+    pub front_end_of: Option<&'static str>,
     /// A service that is hosted with this one, even if the file does not name it.
     pub implies: Option<&'static str>,
     /// The services whose followers must forward proposals, because this service's clients do not
@@ -46,6 +48,7 @@ impl Profile {
             is_always_on: false,
             ports: &[],
             requires: None,
+            front_end_of: None,
             implies: None,
             forwards: &[],
             reports_readiness: false,

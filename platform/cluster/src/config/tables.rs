@@ -101,7 +101,7 @@ impl Node {
         self
     }
 
-    /// Checks the addresses in each table, and that no table would be ignored.
+    /// Checks the addresses in each table, and that no table or share would be ignored.
     pub(super) fn check_tables(&self) -> Result<(), String> {
         for profile in Profile::declared() {
             let name = profile.name;
@@ -115,7 +115,7 @@ impl Node {
                 ));
             }
         }
-        Ok(())
+        self.check_shares()
     }
 }
 

@@ -96,3 +96,13 @@ fn errors_name_the_invalid_setting() {
         assert!(what.contains("nothing was changed"));
     }
 }
+
+#[test]
+fn shares_are_percentages_of_hosted_services() {
+    let with = |shares| read(&format!("limits.shares = {{ {shares} }}\n{}", node().to_toml()));
+    let valid = with("kv = 40").unwrap();
+    assert_eq!(read(&valid.to_toml()).unwrap().plan().shares["kv"], 40);
+    assert!(with("kv = 76").unwrap_err().contains("at most 75"));
+    assert!(with("kv = 0").unwrap_err().contains("above 0"));
+    assert!(with("queue = 5").unwrap_err().contains("`services` does not name it"));
+}

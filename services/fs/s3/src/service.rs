@@ -11,6 +11,7 @@ pub(crate) static PROFILE: Profile = Profile {
     table: Some(TableType::of::<Settings>()),
     ports: &[OwnPort { name: "client", address_key: "address", listen_key: "listen", offset: 800 }],
     requires: Some("fs"),
+    front_end_of: Some("fs"),
     reports_readiness: true,
     ..Profile::new("s3")
 };

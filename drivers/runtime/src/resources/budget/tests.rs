@@ -1,0 +1,66 @@
+//! The division of resources among accounts.
+
+use synod_engine::ClusterId;
+
+use super::Resource::{Connections, Disk, Memory};
+use super::*;
+
+const GIB: u64 = 1 << 30;
+
+/// The accounts `a` to `d` of a budget that has 1 GiB of each resource.
+fn accounts(shares: &[(&str, u8)]) -> [Account; 4] {
+    let shares = shares.iter().map(|(name, percent)| (name.to_string(), *percent)).collect();
+    let plan = Plan { shares, disk_bytes: GIB, ..Plan::default() };
+    let listen = "127.0.0.1:0".parse().unwrap();
+    let config = NodeConfig::new(NodeId(1), ClusterId(1), "", listen, [].into()).with_budget(plan);
+    let budget = config.budget().unwrap();
+    for resource in [Disk, Memory, Connections] {
+        budget.set_total(resource, GIB);
+    }
+    ["a", "b", "c", "d"].map(|name| budget.account(name))
+}
+
+fn fill(account: &Account, resource: Resource) -> u64 {
+    while account.room(resource) > 0 {
+        account.take(resource, account.room(resource).min(1 << 20));
+    }
+    account.used(resource)
+}
+
+#[test]
+fn every_service_gets_its_guarantee_and_connections_never_exceed_the_total() {
+    let all = accounts(&[("c", 30)]);
+    for account in &all {
+        assert!(fill(account, Connections) >= account.guaranteed(Connections));
+    }
+    assert!(all[2].used(Connections) >= GIB / 100 * 30);
+    assert_eq!(all[0].budget().used(Connections), GIB);
+}
+
+#[test]
+fn a_service_above_its_guarantee_has_room_when_the_largest_has_none() {
+    for resource in [Memory, Connections] {
+        let [greedy, bystander, ..] = accounts(&[]);
+        bystander.take(resource, bystander.guaranteed(resource) + 1);
+        fill(&greedy, resource);
+        assert!(bystander.room(resource) >= GIB / 32);
+    }
+}
+
+#[test]
+fn one_service_gets_the_whole_memory_quota_unless_another_has_a_share() {
+    assert_eq!(fill(&accounts(&[])[0], Memory), GIB);
+    assert_eq!(fill(&accounts(&[("b", 40)])[0], Memory), GIB - GIB / 100 * 40);
+}
+
+#[test]
+fn a_state_takes_disk_for_two_snapshots_and_its_share_of_the_disk_covers_no_more() {
+    let [state, files, ..] = accounts(&[("a", 50)]);
+    state.take(Memory, 1_000);
+    assert_eq!(state.used(Disk), 2_000);
+
+    state.budget().set_total(Disk, 1_000 * GIB);
+    assert!(files.file_room_bytes() > 998 * GIB);
+    state.budget().set_total(Disk, 0);
+    assert_eq!(files.file_room_bytes(), 0);
+}

@@ -1,0 +1,122 @@
+//! The state of the disk that the monitor, the sync thread and the core exchange.
+//!
+//! As a disk fills, the log is first trimmed, and then its largest writer is slowed. Below the
+//! reserve, ordinary writes are refused. When the reserve is used up too, only votes and checkpoints
+//! are written.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use synod_consensus::Membership;
+use synod_engine::{GroupId, NodeId};
+use synod_io::sync::lock;
+use synod_wal::Log;
+
+use super::budget::Budget;
+use super::space::Need;
+use crate::Limits;
+
+/// The length of a segment that the log makes on a full disk.
+const SMALL_SEGMENT_BYTES: u64 = 16 << 20;
+
+/// The pressure on a node's disk. Each field has one writer.
+#[derive(Debug, Default)]
+pub(crate) struct Pressure {
+    /// The size above which the log is trimmed. 0 leaves it to the node's limits.
+    pub(super) log_target_bytes: AtomicU64,
+    /// Whether the services leave the log no room to borrow.
+    pub(super) is_tight: AtomicBool,
+    /// Whether the free space is below what is kept for votes.
+    pub(super) is_below_floor: AtomicBool,
+    /// The size of the log's files.
+    pub(super) log_bytes: AtomicU64,
+    /// Whether the log is in the last part of its last segment.
+    is_log_ending: AtomicBool,
+    /// Whether a record waits for a segment.
+    pub(super) is_log_blocked: AtomicBool,
+    /// Whether the log needs syncs in order to shrink or to get a segment. The core resets it.
+    pub(crate) wants_sync: AtomicBool,
+    /// The group whose writes must wait until its log is trimmed.
+    slowed: Mutex<Option<GroupId>>,
+    low_peers: Mutex<BTreeSet<NodeId>>,
+    /// The node whose low disk makes this node refuse ordinary writes.
+    low_node: Mutex<Option<NodeId>>,
+    /// Whether every quorum has a member with a low disk.
+    pub(super) is_majority_low: AtomicBool,
+}
+
+impl Pressure {
+    /// Whether even the commands that may use the reserve are refused.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.is_below_floor.load(Relaxed) || self.is_log_ending.load(Relaxed)
+    }
+
+    pub(crate) fn is_slowed(&self, group: GroupId) -> bool {
+        *lock(&self.slowed) == Some(group)
+    }
+
+    pub(crate) fn low_node(&self) -> Option<NodeId> {
+        *lock(&self.low_node)
+    }
+
+    pub(super) fn set_peer_low(&self, peer: NodeId, is_low: bool) {
+        let mut low_peers = lock(&self.low_peers);
+        match is_low {
+            true => low_peers.insert(peer),
+            false => low_peers.remove(&peer),
+        };
+    }
+
+    /// Decides whether ordinary writes are refused. `own` is this node, if its disk is low.
+    pub(crate) fn update_low_node(&self, own: Option<NodeId>, members: &Membership) {
+        // Followers cannot pick among entries. If a commit needs one with a low disk, ordinary writes
+        // would use up the reserve that deletions need.
+        let low_peers = lock(&self.low_peers);
+        let low = own.or_else(|| low_peers.iter().copied().find(|peer| members.contains(*peer)));
+        let has_room = |node| own != Some(node) && !low_peers.contains(&node);
+        let is_majority_low = low.is_some() && !members.quorum().is_quorum(has_room);
+        self.is_majority_low.store(is_majority_low, Relaxed);
+        *lock(&self.low_node) = if is_majority_low { low } else { own };
+    }
+}
+
+/// The sync thread's part: keeps the log at its size, and reports on it.
+pub(crate) struct LogSizer {
+    pub(crate) budget: Budget,
+    pub(crate) limits: Limits,
+}
+
+impl LogSizer {
+    /// Runs after each attempt to sync. `need` is that of a segment, if the log cannot make one.
+    pub(crate) fn update(&self, log: &mut Log, need: Need) {
+        let pressure = self.budget.pressure();
+        let segment_bytes = self.limits.log_segment_bytes;
+        let target_bytes = pressure.log_target_bytes.load(Relaxed);
+        if target_bytes > 0 {
+            log.trim_above(target_bytes);
+        }
+        let log_bytes = log.allocated_bytes();
+        pressure.log_bytes.store(log_bytes, Relaxed);
+        pressure.is_log_blocked.store(need == Need::Compaction, Relaxed);
+
+        // Half a segment is kept for votes, and for the checkpoints that free older segments.
+        let small_bytes = segment_bytes.min(SMALL_SEGMENT_BYTES);
+        let last_bytes = log.last_room_bytes();
+        pressure
+            .is_log_ending
+            .store(last_bytes.is_some_and(|left| left < small_bytes / 2), Relaxed);
+        if let (Some(_), Some(space)) = (last_bytes, self.budget.space()) {
+            space.release(small_bytes + (1 << 20), need);
+        }
+
+        // A writer that is faster than its snapshots would push the log into the reserve. Groups
+        // that hold less than a segment are not the cause.
+        let is_overgrown =
+            pressure.is_tight.load(Relaxed) && log_bytes > target_bytes + 3 * segment_bytes;
+        let largest = is_overgrown.then(|| log.largest_group()).flatten();
+        let largest = largest.filter(|(_, live_bytes)| *live_bytes > segment_bytes);
+        *lock(&pressure.slowed) = largest.map(|(group, _)| group);
+    }
+}
