@@ -39,6 +39,7 @@ const FILES: &[(&str, &str)] = embed![
     "shell.js",
     "theme.css",
     "theme.js",
+    "usage.js",
 ];
 
 pub(crate) fn routes() -> Router {

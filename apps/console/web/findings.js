@@ -3,7 +3,7 @@
 import { RequestError, card, describe, h, icon, notice, sentence } from "./kit.js";
 
 /** @typedef {{level: string, what: string, advice: string, service: string, kind?: string, cause?: string}} Finding */
-/** @typedef {{check: string, findings: Finding[]}} Check */
+/** @typedef {{check: string, findings: Finding[], usage?: Record<string, import("./usage.js").Usage>}} Check */
 /** @typedef {{causes: Finding[], effects: Finding[]}} Group */
 
 /** @param {Finding} finding */

@@ -1,10 +1,11 @@
-// The first page: health, nodes, charts and the doctor's findings.
+// The first page: health, nodes, charts, resources and the doctor's findings.
 
 import { permittedPrefixes } from "./context.js";
 import { doctorCard, groupByCause } from "./findings.js";
 import { badge, card, chart, empty, formatDuration, formatShort, h, header, notice, plural, sentence } from "./kit.js";
 import { stack, stats, table } from "./kit.js";
 import { diskMeter, lagText, nodeLink } from "./node.js";
+import { usageCard } from "./usage.js";
 
 /** @typedef {import("./monitor.js").Monitor} Monitor */
 /** @typedef {import("./shell.js").Session} Session */
@@ -35,6 +36,7 @@ export default function (page, monitor, session) {
       nodes(monitor),
       charts(monitor, session, { pointer, onPoint }),
       doctorCard(checks),
+      Array.isArray(checks) && usageCard(checks),
     );
   const update = async () => {
     draw();

@@ -13,7 +13,7 @@ mod services;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
@@ -23,6 +23,7 @@ use synod_cli::exit::{Exit, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
 use synod_cli::target::Target;
+use synod_cli::usage::{self, Usage};
 use synod_http::{Machine, Unreachable};
 use synod_io::clock;
 use synod_lifecycle::NodeHealth;
@@ -69,6 +70,16 @@ struct Examined {
     unreachable: Vec<(u64, Unreachable)>,
 }
 
+impl Examined {
+    /// The use of resources on each node that reports it.
+    fn usage(&self) -> BTreeMap<u64, Usage<'_>> {
+        let healths = self.healths.iter();
+        healths
+            .filter_map(|(node, health)| Some((*node, usage::of(health.as_ref().ok()?)?)))
+            .collect()
+    }
+}
+
 /// The machine of one node.
 #[derive(Clone, Default)]
 struct Host {
@@ -104,6 +115,11 @@ pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
         outln!(
             "         unless you take them otherwise, set `dir` under [{BACKUP}] in the nodes' files"
         );
+    }
+    if !args.json
+        && let Some(table) = usage::table(&examined.usage())
+    {
+        outln!("\n{}", table.trim_fmt());
     }
     Ok(if report.has_problem() { Exit::No } else { Exit::Done })
 }

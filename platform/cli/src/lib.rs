@@ -11,6 +11,7 @@
 //! | [`oom`] | the kernel's choice of a process to kill for memory |
 //! | [`target`], [`hosting`] | selection of the cluster, and the message for a service that it lacks |
 //! | [`program`] | printing commands that can be pasted into a shell |
+//! | `usage` | the table of the resources that services use |
 //!
 //! A service's commands are a crate on top of this one, which declares them with the types of
 //! `synod-service`.
@@ -27,6 +28,8 @@ pub mod oom;
 pub mod output;
 pub mod program;
 pub mod target;
+#[doc(hidden)]
+pub mod usage;
 
 use exit::Result;
 pub use output::LogFormat;

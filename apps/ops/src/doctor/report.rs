@@ -1,6 +1,9 @@
 //! The results of all checks, with each finding related to its probable cause.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
+use synod_cli::usage::Usage;
 
 use super::{CHECKS, Examined, services};
 use crate::finding::Finding;
@@ -50,6 +53,9 @@ const CAUSES: &[(&str, &[&str])] = &[
 pub(super) struct Checked<'a> {
     check: &'a str,
     findings: Vec<Finding>,
+    /// The use of resources by node, in the check `cluster`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    usage: Option<BTreeMap<u64, Usage<'a>>>,
 }
 
 /// The results of the checks, in the order in which they are shown.
@@ -63,9 +69,12 @@ impl<'a> Report<'a> {
         let own = CHECKS.iter().filter(|(name, _)| !skipped.contains(name));
         let own = own.map(|(name, check)| (*name, check(examined)));
         let all = own.chain(services::problems(examined));
-        let checks = all.map(|(check, findings)| Checked { check, findings }).collect();
+        let checks = all.map(|(check, findings)| {
+            let usage = (check == services::CLUSTER).then(|| examined.usage());
+            Checked { check, findings, usage }
+        });
 
-        let mut report = Self { checks };
+        let mut report = Self { checks: checks.collect() };
         for (cause, effects) in CAUSES {
             report.attribute(cause, effects);
         }
@@ -105,7 +114,7 @@ impl<'a> Report<'a> {
     /// The report for a terminal. A check whose findings are all effects has no line of its own.
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        for Checked { check, findings } in &self.checks {
+        for Checked { check, findings, .. } in &self.checks {
             if findings.is_empty() {
                 lines.push(format!("ok       {check}"));
             }

@@ -9,7 +9,7 @@ use super::Examined;
 use crate::finding::Finding;
 
 /// The name under which a node reports problems that belong to no service.
-const CLUSTER: &str = "cluster";
+pub(super) const CLUSTER: &str = "cluster";
 
 /// Members that run can reach each other's ports, and those of processes outside the members.
 pub(super) fn connections(Examined { survey, unreachable, .. }: &Examined) -> Vec<Finding> {

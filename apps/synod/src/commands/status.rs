@@ -10,7 +10,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::program::{program, shell_quote};
 use synod_cli::target::Target;
-use synod_cli::{note, outln};
+use synod_cli::{note, outln, usage};
 use synod_cluster::discovery;
 use synod_consensus::Role;
 use synod_engine::NodeId;
@@ -55,6 +55,10 @@ pub(crate) async fn run(args: StatusArgs) -> Result<Exit> {
         let services = nodes.services();
         if services.len() > 1 {
             outln!("\n{}", services_as_table(&services, &problems));
+        }
+        let used = healths.iter().filter_map(|(node, health)| Some((node.0, usage::of(health)?)));
+        if let Some(table) = usage::table(&used.collect()) {
+            outln!("\n{}", table.trim_fmt());
         }
         show_problems(&problems);
         let is_missing = |node: &Node| node.report.is_err() && !nodes.is_removed(node);
@@ -289,6 +293,7 @@ fn as_json(node: &Node, nodes: &Nodes, healths: &Healths) -> Value {
                 "draining": health.map(|health| health.cluster.draining.contains(&log.node)),
                 "feature_level": health.map(|health| health.cluster.level),
                 "problems": health.map(problems_as_json),
+                "usage": health.and_then(usage::of),
                 "version": version,
                 "uptime_ms": uptime_ms,
                 "services": services_as_json(&node.services),

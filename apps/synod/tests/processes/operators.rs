@@ -26,6 +26,25 @@ async fn doctor_reports(cluster: &Cluster, code: i32, lines: &[&str]) {
 }
 
 #[tokio::test]
+async fn status_and_doctor_show_who_uses_what() {
+    let cluster = Cluster::start(1).await;
+    for (command, usage) in [("status", "/usage"), ("doctor", "/usage/1")] {
+        until("the table shows the log", async || {
+            let text = cluster.synod(&[command]).out;
+            text.lines().any(|row| row.starts_with(" disk ") && row.contains(" log ")).then_some(())
+        })
+        .await;
+        until("JSON has the share of a service", async || {
+            cluster.synod(&[command, "--json"]).out.lines().find_map(|line| {
+                let line: serde_json::Value = serde_json::from_str(line).unwrap();
+                line.pointer(usage)?["kv"]["memory_guaranteed_bytes"].as_u64()
+            })
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn the_doctor_finds_members_that_are_refused_full_or_down() {
     let mut cluster = Cluster::start(3).await;
     doctor_reports(&cluster, 0, &["ok       members", "ok       machines", "ok       clocks"])
