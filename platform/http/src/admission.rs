@@ -143,6 +143,11 @@ pub(crate) async fn admit(
     {
         return denial.into_response();
     }
+    if service.is_some()
+        && let Some(context) = request.extensions_mut().get_mut::<RequestContext>()
+    {
+        context.buffers = context.buffers.in_service(name);
+    }
     // A change of users may end its own caller's access, and must still be answered.
     if caller.can_change() && name != AUTH {
         return crate::revocable::run(caller, request, next).await;

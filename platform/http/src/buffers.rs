@@ -1,63 +1,66 @@
 //! Bounds the memory that a node holds for its clients: requests, unread responses and watches.
 //!
-//! Each connection has an account, whatever its protocol. When their sum exceeds the limit, the
-//! largest connection of the address that holds the most is *evicted*: its server closes it. Refusing
-//! the next request instead would let a client that never reads lock out all others.
+//! Each connection has an account in the share of its service. A service without room takes these
+//! steps, none of which affects another service:
+//!
+//! 1. Large requests and responses are *reserved* before they exist, and wait in turn.
+//! 2. A connection that holds memory and makes no progress is *evicted*: its server closes it.
+//!    Otherwise a client that never reads could lock out all others.
+//! 3. As a last resort, the largest connection is evicted although it makes progress.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+mod pool;
+#[cfg(test)]
+mod tests;
+
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use bytes::Bytes;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
-use synod_io::capacity::own_memory_bytes;
 use synod_io::sync::lock;
+use synod_runtime::budget::{Account, Budget, Resource};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout};
 
 use crate::{HttpServer, Origin};
+pub(crate) use pool::BufferPool;
+use pool::{STARVED_TICKS, Share, TICK, Usage};
 
-/// The lowest limit. The largest request of any protocol fits several times.
-const MIN_LIMIT_BYTES: usize = 32 << 20;
+/// The account of operators, probes and the console.
+pub(crate) const OPERATORS: &str = "cluster";
+/// Size up to which nothing waits for room, so that renewals and small requests always pass.
+pub(crate) const SMALL_BYTES: usize = 16 << 10;
 /// Memory of a queued piece of data, beside its bytes.
 const PIECE_BYTES: usize = 256;
-/// Time for which a request waits for room before it evicts a connection.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(2);
-const ROOM_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The accounts of a node.
-#[derive(Debug, Default)]
-pub(crate) struct BufferPool {
-    limit_bytes: usize,
-    used_bytes: Gauge,
-    evictions: Counter,
-    next_id: AtomicU64,
-    /// The connections that are not evicted, oldest first.
-    connections: Mutex<BTreeMap<u64, (IpAddr, Arc<Usage>)>>,
+/// The account of one connection in the buffers of its service. Clones refer to the same account.
+#[derive(Clone, Debug)]
+pub struct Buffers(Arc<Entry>);
+
+#[derive(Debug)]
+struct Entry {
+    pool: Arc<BufferPool>,
+    share: Arc<Share>,
+    id: u64,
+    usage: Arc<Usage>,
 }
 
-#[derive(Debug, Default)]
-struct Usage {
-    bytes: AtomicUsize,
+/// A connection. Over HTTP, it has accounts in several services.
+#[derive(Debug)]
+struct Connection {
+    address: IpAddr,
     is_evicted: AtomicBool,
     evicted: Notify,
 }
 
-/// The account of one connection in the buffers of its node. Clones refer to the same account.
-#[derive(Clone, Debug)]
-pub struct Buffers(Arc<Account>);
-
-#[derive(Debug)]
-struct Account {
-    pool: Arc<BufferPool>,
-    id: u64,
-    usage: Arc<Usage>,
+/// The way in which memory was taken. The holder of an input may wait for an output, so the two have
+/// separate queues.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Kind {
+    Input,
+    Output,
+    Unreserved,
 }
 
 /// Memory that counts towards an account until this is dropped.
@@ -65,60 +68,28 @@ struct Account {
 #[must_use]
 pub struct BufferCharge {
     buffers: Buffers,
+    kind: Kind,
     bytes: usize,
 }
 
 impl HttpServer {
-    /// Opens the account of a connection. Close the connection when it is [evicted](Buffers::evicted).
+    /// Opens the account of a connection to `service`. Close the connection when it is
+    /// [evicted](Buffers::evicted).
+    #[must_use]
+    pub fn buffers_of(&self, service: &str, origin: &Origin) -> Buffers {
+        self.common.buffers.open(service, Connection::new(origin.address()))
+    }
+
+    /// Like [`buffers_of`](Self::buffers_of), for a connection that belongs to no service.
     #[must_use]
     pub fn buffers(&self, origin: &Origin) -> Buffers {
-        self.common.buffers.open(origin.address())
+        self.buffers_of(OPERATORS, origin)
     }
 }
 
-impl BufferPool {
-    pub(crate) fn new(quota_bytes: usize, registry: &mut Registry) -> Arc<Self> {
-        // A lowered quota means that the node shares its machine. A raised one adds no memory.
-        let limit_bytes = (quota_bytes / 2).min(own_memory_bytes() / 8).max(MIN_LIMIT_BYTES);
-        let pool = Self { limit_bytes, ..Self::default() };
-        let help = "Memory of the requests, unread responses and watches of clients";
-        registry.register("synod_memory_buffers_bytes", help, pool.used_bytes.clone());
-        let help = "Connections that were closed because the buffers were full";
-        registry.register("synod_memory_evicted_connections", help, pool.evictions.clone());
-        Arc::new(pool)
-    }
-
-    fn open(self: &Arc<Self>, address: IpAddr) -> Buffers {
-        let id = self.next_id.fetch_add(1, Relaxed);
-        let usage = Arc::new(Usage::default());
-        lock(&self.connections).insert(id, (address, usage.clone()));
-        Buffers(Arc::new(Account { pool: self.clone(), id, usage }))
-    }
-
-    /// Evicts connections until the others fit.
-    fn evict(&self) {
-        let mut connections = lock(&self.connections);
-        loop {
-            // Evicted connections do not count here, because their memory is about to be freed.
-            let mut by_address = BTreeMap::<IpAddr, usize>::new();
-            for (address, usage) in connections.values() {
-                *by_address.entry(*address).or_default() += usage.bytes.load(Relaxed);
-            }
-            if by_address.values().sum::<usize>() <= self.limit_bytes {
-                return;
-            }
-
-            // Among equals, the oldest connection is the likeliest to be stalled.
-            let ranks = connections.iter().map(|(id, (address, usage))| {
-                (by_address[address], usage.bytes.load(Relaxed), Reverse(*id))
-            });
-            let (.., Reverse(id)) = ranks.max().expect("a connection holds the memory");
-            let (address, usage) = connections.remove(&id).expect("the id is in the map");
-            usage.is_evicted.store(true, Relaxed);
-            usage.evicted.notify_one();
-            self.evictions.inc();
-            tracing::warn!(%address, "the buffers of clients are full: closing the largest connection");
-        }
+impl Connection {
+    fn new(address: IpAddr) -> Arc<Self> {
+        Arc::new(Self { address, is_evicted: AtomicBool::new(false), evicted: Notify::new() })
     }
 }
 
@@ -127,39 +98,155 @@ impl Buffers {
     #[doc(hidden)]
     #[must_use]
     pub fn alone(limit_bytes: usize) -> Self {
-        Arc::new(BufferPool { limit_bytes, ..BufferPool::default() }).open([127, 0, 0, 1].into())
+        let pool = BufferPool::with_limit(Budget::default(), limit_bytes);
+        pool.open(OPERATORS, Connection::new([127, 0, 0, 1].into()))
     }
 
-    /// The limit of all connections together.
+    /// Opens an account of the same connection in another service.
+    pub(crate) fn in_service(&self, service: &str) -> Self {
+        self.0.pool.open(service, self.0.usage.connection.clone())
+    }
+
+    pub(crate) fn account(&self) -> &Account {
+        &self.0.share.account
+    }
+
+    /// The limit of all services together.
     #[must_use]
     pub fn limit_bytes(&self) -> usize {
         self.0.pool.limit_bytes
     }
 
-    /// Counts `bytes`, which may evict this connection or another.
+    /// Counts `bytes` that exist already. As a last resort, this evicts a connection.
     pub fn charge(&self, bytes: usize) -> BufferCharge {
-        let mut charge = BufferCharge { buffers: self.clone(), bytes: 0 };
+        self.take(Kind::Unreserved, bytes)
+    }
+
+    /// Like [`charge`](Self::charge), for work that cannot wait but can be refused. `None` if the
+    /// connection would hold more than three quarters of the limit or is evicted, and for a large
+    /// amount in a [congested](Self::is_congested) service.
+    #[must_use]
+    pub fn try_charge(&self, bytes: usize) -> Option<BufferCharge> {
+        let fits = self.0.usage.bytes.of(Kind::Unreserved) + bytes <= self.limit_bytes() / 4 * 3
+            && (bytes <= SMALL_BYTES || !self.is_congested());
+        (fits && !self.is_evicted()).then(|| self.charge(bytes))
+    }
+
+    /// Waits in turn until the service has room for a response. One that is larger than the share
+    /// passes alone. Keep the charge until the response is sent. Cancel safe.
+    pub async fn reserve(&self, bytes: usize) -> BufferCharge {
+        let _waiting = self.0.usage.waiting.clone();
+        self.take_in_turn(Kind::Output, bytes).await
+    }
+
+    /// Like [`reserve`](Self::reserve), but `None` instead of waiting.
+    #[must_use]
+    pub fn try_reserve(&self, bytes: usize) -> Option<BufferCharge> {
+        self.try_take(Kind::Output, bytes)
+    }
+
+    /// Like [`reserve`](Self::reserve), for a request or other data from which a response is made. Its
+    /// holder can reserve that response without a deadlock.
+    pub async fn reserve_input(&self, bytes: usize) -> BufferCharge {
+        self.take_in_turn(Kind::Input, bytes).await
+    }
+
+    /// Like [`reserve_input`](Self::reserve_input), but `None` instead of waiting.
+    #[must_use]
+    pub fn try_reserve_input(&self, bytes: usize) -> Option<BufferCharge> {
+        self.try_take(Kind::Input, bytes)
+    }
+
+    /// Runs a read whose size only its result shows. Without room for the result, drops it, waits in
+    /// turn, and reads again.
+    pub(crate) async fn read_in_turn<T, F: Future<Output = T>>(
+        &self,
+        mut read: impl FnMut() -> F,
+        size_bytes: impl Fn(&T) -> usize,
+    ) -> (T, BufferCharge) {
+        let result = read().await;
+        let bytes = size_bytes(&result);
+        if let Some(charge) = self.try_reserve(bytes) {
+            return (result, charge);
+        }
+        drop(result);
+
+        let mut charge = self.reserve(bytes).await;
+        let _working = self.working();
+        let result = read().await;
+        charge.set(size_bytes(&result));
+        (result, charge)
+    }
+
+    fn take(&self, kind: Kind, bytes: usize) -> BufferCharge {
+        let mut charge = BufferCharge { buffers: self.clone(), kind, bytes: 0 };
         charge.set(bytes);
         charge
     }
 
-    /// Like [`charge`](Self::charge), for work that can be refused. `None` if the connection would
-    /// hold more than three quarters of the limit, or is evicted.
-    #[must_use]
-    pub fn try_charge(&self, bytes: usize) -> Option<BufferCharge> {
-        let fits = self.0.usage.bytes.load(Relaxed) + bytes <= self.limit_bytes() / 4 * 3;
-        (fits && !self.is_evicted()).then(|| self.charge(bytes))
+    fn try_take(&self, kind: Kind, bytes: usize) -> Option<BufferCharge> {
+        if bytes <= SMALL_BYTES {
+            return Some(self.charge(bytes));
+        }
+        let _first = self.0.share.queues[kind as usize].try_lock().ok()?;
+        self.take_if_room(kind, bytes)
     }
 
-    /// Like [`charge`](Self::charge), for a request that is not read yet. It first waits a while for
-    /// room, so that a burst of large requests is served in turn.
-    pub(crate) async fn charge_in_turn(&self, bytes: usize) -> BufferCharge {
-        let deadline = Instant::now() + ROOM_TIMEOUT;
-        let room_bytes = (self.limit_bytes() / 4 * 3).saturating_sub(bytes);
-        while self.0.pool.used_bytes.get() as usize > room_bytes && Instant::now() < deadline {
-            sleep(ROOM_INTERVAL).await;
+    fn take_if_room(&self, kind: Kind, bytes: usize) -> Option<BufferCharge> {
+        let Entry { pool, share, .. } = &*self.0;
+        let held_bytes = share.bytes.of(kind);
+        // Inputs leave a quarter of the share to their responses.
+        let kept_bytes = if kind == Kind::Input { held_bytes / 3 } else { 0 };
+        let fits = bytes.saturating_add(kept_bytes) <= share.room_bytes();
+        if fits || held_bytes == 0 && !self.is_congested() {
+            return Some(self.take(kind, bytes));
         }
-        self.charge(bytes)
+        share.is_wanted.store(true, Relaxed);
+        pool.watch(share);
+        None
+    }
+
+    async fn take_in_turn(&self, kind: Kind, bytes: usize) -> BufferCharge {
+        if bytes <= SMALL_BYTES {
+            return self.charge(bytes);
+        }
+        let Entry { pool, share, .. } = &*self.0;
+        let _first = share.queues[kind as usize].lock().await;
+        let mut since = Instant::now();
+        loop {
+            let freed = share.freed.notified();
+            if let Some(charge) = self.take_if_room(kind, bytes) {
+                return charge;
+            }
+            // Watches can fill a share for ever. They must only slow the queue.
+            if share.bytes.of(kind) == 0 && since.elapsed() >= 10 * TICK {
+                return self.take(kind, bytes);
+            }
+            // A client can make progress with small calls, and never read its large ones.
+            if since.elapsed() >= STARVED_TICKS * TICK {
+                pool.evict_largest(share, kind);
+                since = Instant::now();
+            }
+            // Only the service's own reservations signal their end.
+            timeout(TICK, freed).await.ok();
+        }
+    }
+
+    /// Whether memory that was not reserved has filled the service's share. Postpone what can wait.
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
+        self.0.pool.is_congested(&self.0.share)
+    }
+
+    /// Notes that bytes of a long transfer have moved. A charge that shrinks counts as progress too.
+    pub fn progress(&self) {
+        self.0.usage.idle_ticks.store(0, Relaxed);
+    }
+
+    /// Notes that the client waits for the node, and so is not stalled, until the result is dropped.
+    #[must_use]
+    pub fn working(&self) -> Arc<()> {
+        self.0.usage.working.clone()
     }
 
     /// Counts `data` until its last reference is dropped, for example by the transport.
@@ -172,37 +259,52 @@ impl Buffers {
     /// Whether the connection must be closed. Produce nothing more for it.
     #[must_use]
     pub fn is_evicted(&self) -> bool {
-        self.0.usage.is_evicted.load(Relaxed)
+        self.0.usage.connection.is_evicted.load(Relaxed)
     }
 
-    /// Waits until the connection must be closed. Only one task may wait at a time.
+    /// Waits until the connection must be closed.
     pub async fn evicted(&self) {
+        let evicted = self.0.usage.connection.evicted.notified();
         if !self.is_evicted() {
-            self.0.usage.evicted.notified().await;
+            evicted.await;
         }
     }
 }
 
-impl Drop for Account {
+impl Drop for Entry {
     fn drop(&mut self) {
-        lock(&self.pool.connections).remove(&self.id);
+        lock(&self.share.connections).remove(&self.id);
     }
 }
 
 impl BufferCharge {
-    /// Changes the amount. An increase may evict this connection or another.
+    /// Changes the amount without waiting. As a last resort, an increase evicts a connection.
     pub fn set(&mut self, bytes: usize) {
         let change = bytes as i64 - std::mem::replace(&mut self.bytes, bytes) as i64;
         if change == 0 {
             return;
         }
 
-        // The addition wraps around, so it also subtracts.
-        let Account { pool, usage, .. } = &*self.buffers.0;
-        usage.bytes.fetch_add(change as usize, Relaxed);
-        let used_bytes = (pool.used_bytes.inc_by(change) + change) as usize;
-        if change > 0 && used_bytes > pool.limit_bytes && !self.buffers.is_evicted() {
-            pool.evict();
+        let Entry { pool, share, usage, .. } = &*self.buffers.0;
+        let is_reserved = self.kind != Kind::Unreserved;
+        usage.bytes.add(self.kind, change);
+        share.bytes.add(self.kind, change);
+        if !is_reserved {
+            pool.unreserved_bytes.fetch_add(change as usize, Relaxed);
+        }
+
+        if change < 0 {
+            share.account.give_back(Resource::Buffers, change.unsigned_abs());
+            self.buffers.progress();
+            if is_reserved {
+                share.freed.notify_waiters();
+            }
+            return;
+        }
+        share.account.take(Resource::Buffers, change.unsigned_abs());
+        if pool.is_congested(share) && !self.buffers.is_evicted() {
+            pool.watch(share);
+            pool.enforce_ceiling();
         }
     }
 
@@ -227,25 +329,5 @@ struct Charged {
 impl AsRef<[u8]> for Charged {
     fn as_ref(&self) -> &[u8] {
         &self.data
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_address_that_holds_the_most_loses_its_largest_connection() {
-        let pool = Arc::new(BufferPool { limit_bytes: 100, ..BufferPool::default() });
-        let accounts = [1, 1, 1, 2].map(|host: u8| pool.open([192, 0, 2, host].into()));
-        assert!(accounts[0].try_charge(76).is_none());
-
-        let sizes = accounts.iter().zip([20, 30, 30, 40]);
-        let mut charges = Vec::from_iter(sizes.map(|(account, bytes)| account.charge(bytes)));
-        charges[3].set(50);
-        assert_eq!(accounts.each_ref().map(Buffers::is_evicted), [false, true, false, false]);
-
-        drop((accounts, charges));
-        assert_eq!((pool.used_bytes.get(), lock(&pool.connections).len()), (0, 0));
     }
 }

@@ -9,7 +9,7 @@ use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_engine::NodeId;
 use synod_io::task::next_tick;
 use synod_lifecycle::{ClusterState, Departure, FeatureLevel, NodeHealth, Problem, ServiceHealth};
-use synod_runtime::{Disk, DiskReserve, PeerVersion};
+use synod_runtime::{DiskReserve, PeerVersion};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -21,14 +21,12 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between calls of `follow` while the cluster's state does not change.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between checks of the free space.
-const RECLAIM_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The cluster and the disk around the services of a node.
 pub(crate) struct Environment {
     cluster: watch::Receiver<ClusterState>,
-    reserve: DiskReserve,
-    dir: PathBuf,
+    pub(crate) reserve: DiskReserve,
+    pub(crate) dir: PathBuf,
 }
 
 impl HttpServer {
@@ -103,7 +101,8 @@ impl HttpServer {
     /// Returns only if the server was not [attached](Self::attach).
     pub async fn run_lifecycles(&self) {
         let Some(environment) = self.common.environment.get() else { return };
-        let run = |hosted| join(self.follow(hosted, environment), reclaim(hosted, environment));
+        let run =
+            |hosted| join(self.follow(hosted, environment), self.watch_files(hosted, environment));
         join_all(self.services.iter().map(run)).await;
     }
 
@@ -138,13 +137,14 @@ impl HttpServer {
                 )),
             }
             hosted.add_memory_gauge(&mut report.health);
+            self.add_usage(name, &mut report.health);
             (name.to_owned(), report)
         };
         let reports = join_all(self.present().map(ask).collect::<Vec<_>>()).await;
         let mut own = ServiceHealth::default();
         own.health.problems = self.cluster_problems();
-        own.health.problems.extend(self.memory_problems());
-        own.health.problems.extend(self.disk_problem());
+        own.health.problems.extend(self.process_problem());
+        self.add_usage(CLUSTER, &mut own.health);
         reports.into_iter().chain([(CLUSTER.to_owned(), own)]).chain(self.backup_health()).collect()
     }
 
@@ -187,37 +187,10 @@ impl HttpServer {
         let disk = rustix::fs::statvfs(&self.common.environment.get()?.dir).ok()?;
         Some(disk.f_blocks.saturating_mul(disk.f_frsize))
     }
-
-    fn disk_problem(&self) -> Option<Problem> {
-        let Environment { reserve, dir, .. } = self.common.environment.get()?;
-        let (node, error) = (self.common.node.0, reserve.check(dir, 0).err()?);
-        let advice = "free space on that disk, or add a node; writes resume by themselves";
-        Some(match self.services[0].service.status().disk {
-            Disk::Low => Problem::error(
-                "disk_low",
-                format!("node {node} refuses all writes: {error}"),
-                advice,
-            ),
-            Disk::Ample => Problem::warning(
-                "disk_full",
-                format!("node {node} stores no new files or rows: {error}"),
-                advice,
-            ),
-        })
-    }
-}
-
-async fn reclaim(hosted: &Hosted, Environment { reserve, dir, .. }: &Environment) {
-    loop {
-        next_tick(RECLAIM_INTERVAL).await;
-        if is_founded(hosted) && reserve.available(dir).is_ok_and(|bytes| bytes == 0) {
-            hosted.lifecycle.reclaim().await;
-        }
-    }
 }
 
 /// A node that joins hosts every service, also those that its cluster does not have.
-fn is_founded(hosted: &Hosted) -> bool {
+pub(crate) fn is_founded(hosted: &Hosted) -> bool {
     !hosted.service.status().log.members.is_empty()
 }
 

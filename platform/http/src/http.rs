@@ -1,7 +1,7 @@
 //! The HTTP server of a node, shared by all its services.
 //!
 //! A connection is idle while it has no request to a [`Service`](crate::Service) in flight, and may
-//! then be evicted by a new one. Service requests may use at most three quarters of the slots.
+//! then be evicted by a new one. Service requests may use at most seven eighths of the slots.
 //! Neither idle connections nor waiting requests can thus keep a health check out.
 //!
 //! Next: `pages`, the routes of every node; [`RequestContext`], the context of a service's requests.
@@ -25,12 +25,14 @@ use synod_runtime::NodeStatus;
 use synod_tls::Tls;
 use tokio::net::TcpListener;
 use tokio::runtime;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::accept::{accept_passed, accept_shared};
 use crate::admission::admit;
-use crate::buffers::BufferPool;
+use crate::bodies::reads_in_turn;
+use crate::buffers::{BufferPool, OPERATORS};
+use crate::descriptors::{DescriptorPool, PER_HTTP_CONNECTION};
 use crate::health::Environment;
 use crate::health_metrics::HealthMetrics;
 use crate::memory::MemoryMetrics;
@@ -130,8 +132,9 @@ pub(crate) struct Common {
     pub(crate) started: Instant,
     pub(crate) slots: Arc<ConnectionSlots>,
     pub(crate) buffers: Arc<BufferPool>,
-    /// Limits the requests to services that are in flight.
-    pub(crate) requests: Arc<Semaphore>,
+    pub(crate) descriptors: DescriptorPool,
+    /// The requests in flight. Each has a clone of its service's entry.
+    pub(crate) requests: Mutex<Vec<Arc<str>>>,
     /// The routes of other protocols. They are weak, because they refer to this server.
     pub(crate) shared_routes: Mutex<Vec<Weak<dyn SharedRoutes>>>,
     /// The ports of this server's own listeners.
@@ -175,7 +178,11 @@ impl HttpServer {
         let health_metrics = HealthMetrics::default();
         registry.register_collector(Box::new(health_metrics.clone()));
         let quota_bytes = first.service.memory().map_or(usize::MAX, |quota| quota.limit_bytes());
-        let buffers = BufferPool::new(quota_bytes, &mut registry);
+        let budget = first.service.memory().map(|quota| quota.account().budget().clone());
+        let budget = budget.unwrap_or_default();
+        let buffers = BufferPool::new(budget.clone(), quota_bytes, &mut registry);
+        let descriptors = DescriptorPool::new(budget);
+        descriptors.add_port(OPERATORS, &slots, PER_HTTP_CONNECTION);
         let common = Common {
             cluster,
             node,
@@ -189,7 +196,8 @@ impl HttpServer {
             started: Instant::now(),
             slots,
             buffers,
-            requests: Arc::new(Semaphore::new((max - max / 4) as usize)),
+            descriptors,
+            requests: Mutex::default(),
             shared_routes: Mutex::default(),
             http_ports: Mutex::default(),
             announced: Mutex::default(),
@@ -370,8 +378,8 @@ impl HttpServer {
             let own = hosted.service.routes();
             if own.has_routes() {
                 let body = DefaultBodyLimit::max(self.common.limits.max_request_bytes);
-                let own =
-                    own.layer(body).layer(from_fn(apply_timeout)).layer(from_fn(limit_requests));
+                let own = own.layer(body).layer(from_fn(reads_in_turn));
+                let own = own.layer(from_fn(apply_timeout)).layer(from_fn(limit_requests));
                 routes = routes
                     .nest(&format!("/{}", hosted.service.name()), own.layer(admission.clone()));
             }

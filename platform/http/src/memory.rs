@@ -14,8 +14,6 @@ use synod_runtime::{MemoryQuota, QuotaExceeded};
 
 use crate::{Hosted, HttpServer, refuse};
 
-/// The part of the quota from which a node warns.
-const QUOTA_WARNING_PERCENT: usize = 80;
 /// The part of the process's memory limit from which a node warns.
 const PROCESS_WARNING_PERCENT: usize = 90;
 
@@ -69,32 +67,7 @@ impl Hosted {
 }
 
 impl HttpServer {
-    pub(crate) fn memory_problems(&self) -> impl Iterator<Item = Problem> {
-        self.quota_problem().into_iter().chain(self.process_problem())
-    }
-
-    fn quota_problem(&self) -> Option<Problem> {
-        let quota = self.services[0].service.memory()?;
-        if quota.node_bytes() < quota.limit_bytes() / 100 * QUOTA_WARNING_PERCENT {
-            return None;
-        }
-
-        let sizes = self.present().map(|hosted| (hosted.state_bytes(), hosted.service.name()));
-        let (_, largest) = sizes.max()?;
-        let what = format!(
-            "node {} uses {} of its memory quota of {}, the largest part for {largest}",
-            self.common.node.0,
-            size::format(quota.node_bytes() as u64),
-            size::format(quota.limit_bytes() as u64),
-        );
-        let advice = "delete data, or give every node more memory or a higher `memory_quota_bytes`";
-        Some(match quota.node_bytes() < quota.limit_bytes() {
-            true => Problem::warning("memory_quota_low", what, advice),
-            false => Problem::error("memory_quota_full", what + ", and refuses new data", advice),
-        })
-    }
-
-    fn process_problem(&self) -> Option<Problem> {
+    pub(crate) fn process_problem(&self) -> Option<Problem> {
         let limit_bytes = capacity::own_memory_bytes();
         let used_bytes = capacity::resident_bytes()?;
         if used_bytes < limit_bytes / 100 * PROCESS_WARNING_PERCENT {

@@ -129,7 +129,6 @@ impl Hosted {
         if leader.is_none() {
             Some(Unready::Leaderless)
         } else if status.disk == Disk::Low {
-            // A node with a low disk also accepts no entries, and falls behind.
             Some(Unready::DiskLow)
         } else if !self.readiness.0.borrow().answers(Instant::now()) {
             Some(Unready::Behind { applied, commit })

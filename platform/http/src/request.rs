@@ -1,34 +1,23 @@
 //! The context and the limits of an HTTP request to a service.
 
-use std::pin::Pin;
-use std::sync::{Arc, Mutex, Weak};
-use std::task::{Context, Poll};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use futures_util::TryStreamExt;
-use hyper::body::{Frame, SizeHint};
 use serde_json::json;
 use synod_io::sync::lock;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, timeout};
 
 use crate::admission::ConnectionAuth;
-use crate::buffers::{BufferCharge, Buffers};
-use crate::http::HttpServer;
+use crate::bodies::{charge_body, track};
+use crate::buffers::Buffers;
+use crate::http::{Common, HttpServer};
 use crate::slots::ConnectionSlot;
-
-/// Size up to which a body is not counted, like the connection's own buffer.
-const SMALL_BODY_BYTES: usize = 16 << 10;
-/// The most memory that a request counts. Routes stream the bodies that are longer.
-const MAX_REQUEST_BYTES: usize = 8 << 20;
 
 /// The context of a request. Routes receive it as an `Extension`.
 #[derive(Clone)]
@@ -36,7 +25,7 @@ pub struct RequestContext {
     pub(crate) server: HttpServer,
     slot: Arc<ConnectionSlot>,
     pub(crate) auth: Arc<ConnectionAuth>,
-    buffers: Buffers,
+    pub(crate) buffers: Buffers,
     /// The original URI, including the service's name.
     pub(crate) uri: Uri,
 }
@@ -64,7 +53,7 @@ impl RequestContext {
         &self.server
     }
 
-    /// The account of the request's connection, which lasts beyond an upgrade.
+    /// The account of the request's connection in the route's service. It lasts beyond an upgrade.
     #[must_use]
     pub fn buffers(&self) -> &Buffers {
         &self.buffers
@@ -93,13 +82,10 @@ pub(crate) async fn limit_requests(
     next: Next,
 ) -> Response {
     let common = context.server.common.clone();
-    let Ok(permit) = common.requests.clone().try_acquire_owned() else {
-        common.slots.refused.inc();
-        let why = "too many requests are in flight (max_http_connections); nothing was changed; try again";
-        return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+    let Some(permit) = common.admit_request(&context.buffers) else {
+        return common.refuse_request();
     };
-    context.slot.set_idle(false);
-    let in_flight = InFlight { slot: context.slot.clone(), _permit: permit };
+    let in_flight = InFlight::new(context.slot.clone(), Some(permit));
     let cut_off = async {
         context.stopping().await;
         sleep(Duration::from_millis(common.limits.drain_ms)).await;
@@ -114,47 +100,32 @@ pub(crate) async fn limit_requests(
             refuse(StatusCode::GATEWAY_TIMEOUT, "the node is stopping; the request may or may not take effect")
         }
     };
-    response.map(|body| {
-        Body::new(TrackedBody { body, buffers: context.buffers, _in_flight: in_flight })
-    })
+    track(response, context.buffers, in_flight)
 }
 
-/// The charge for a request's body. It is `None` once the route has exempted the body.
-type BodyCharge = Mutex<Option<BufferCharge>>;
+impl Common {
+    /// Counts a request to the service of `buffers` until the result is dropped.
+    pub(crate) fn admit_request(&self, buffers: &Buffers) -> Option<Arc<str>> {
+        let service = buffers.account().name();
+        let capacity = self.slots.capacity();
+        let mut services = lock(&self.requests);
+        let position = services.iter().position(|name| **name == *service).unwrap_or_else(|| {
+            services.push(service.into());
+            services.len() - 1
+        });
 
-/// Counts the body of a request until the returned charge is dropped.
-async fn charge_body(buffers: &Buffers, request: Request) -> (Request, Option<Arc<BodyCharge>>) {
-    // A route holds the body, its decoded form, and a command.
-    let memory_bytes = |body_bytes: usize| body_bytes.saturating_mul(3).min(MAX_REQUEST_BYTES);
-    let length = request.body().size_hint().exact().map(|length| length as usize);
-    let (mut request, charge) = match length {
-        Some(..=SMALL_BODY_BYTES) => return (request, None),
-        Some(length) => {
-            let charge = buffers.charge_in_turn(memory_bytes(length)).await;
-            (request, Arc::new(BodyCharge::new(Some(charge))))
-        }
-        None => {
-            let charge = Arc::new(BodyCharge::new(Some(buffers.charge(0))));
-            let growing = charge.clone();
-            let mut received_bytes = 0;
-            let count = move |chunk: &Bytes| {
-                received_bytes += chunk.len();
-                if let Some(charge) = lock(&growing).as_mut() {
-                    charge.set(memory_bytes(received_bytes));
-                }
-            };
-            let counted = |body: Body| Body::from_stream(body.into_data_stream().inspect_ok(count));
-            (request.map(counted), charge)
-        }
-    };
-    request.extensions_mut().insert(Arc::downgrade(&charge));
-    (request, Some(charge))
-}
+        // A quarter of the slots is kept for probes. Services with few requests may use half of that,
+        // so that the waiting requests of one service do not lock out the others.
+        let count = |name| Arc::strong_count(name) - 1;
+        let own = &services[position];
+        let kept = if count(own) < capacity / 32 { capacity / 8 } else { capacity / 4 };
+        (services.iter().map(count).sum::<usize>() < capacity - kept).then(|| own.clone())
+    }
 
-/// Takes a request's body out of the node's [`Buffers`], for a route that bounds its transfers itself.
-pub fn exempt_body(request: &Request) {
-    if let Some(charge) = request.extensions().get::<Weak<BodyCharge>>().and_then(Weak::upgrade) {
-        *lock(&charge) = None;
+    pub(crate) fn refuse_request(&self) -> Response {
+        self.slots.refused.inc();
+        let why = "too many requests are in flight (max_http_connections); nothing was changed; try again";
+        refuse(StatusCode::SERVICE_UNAVAILABLE, why)
     }
 }
 
@@ -174,44 +145,20 @@ pub(crate) async fn apply_timeout(
 }
 
 /// Keeps the connection busy, and the request counted, until the response is sent.
-struct InFlight {
+pub(crate) struct InFlight {
     slot: Arc<ConnectionSlot>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<Arc<str>>,
+}
+
+impl InFlight {
+    pub(crate) fn new(slot: Arc<ConnectionSlot>, permit: Option<Arc<str>>) -> Self {
+        slot.set_idle(false);
+        Self { slot, _permit: permit }
+    }
 }
 
 impl Drop for InFlight {
     fn drop(&mut self) {
         self.slot.set_idle(true);
-    }
-}
-
-/// A response body that keeps its request in flight until it is sent.
-struct TrackedBody {
-    body: Body,
-    buffers: Buffers,
-    _in_flight: InFlight,
-}
-
-impl HttpBody for TrackedBody {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let frame = Pin::new(&mut self.body).poll_frame(context);
-        let hold = |data: Bytes| {
-            if data.len() > SMALL_BODY_BYTES { self.buffers.hold(data) } else { data }
-        };
-        frame.map_ok(|frame| frame.map_data(hold))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
     }
 }

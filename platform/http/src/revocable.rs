@@ -16,6 +16,7 @@ use hyper::body::Frame;
 use hyper::upgrade::Upgraded;
 use serde_json::json;
 
+use crate::descriptors::Descriptors;
 use crate::{Caller, Denial, refuse};
 
 /// Runs a route and sends its response, for as long as `caller` keeps the permissions that it uses.
@@ -58,6 +59,8 @@ pub fn serve_upgraded<F: Future<Output = ()> + Send>(
     synod_io::task::spawn(async move {
         // An error means that the client has left.
         let Ok(connection) = upgrade.await else { return };
+        // The connection has left its slot. Its service limits the number of such connections.
+        let _descriptor = buffers.as_ref().map(|buffers| Descriptors::take(buffers.account(), 1));
         // A standalone server knows no users. Its routes ask a member about each request.
         let Some(revoked) = revoked else { return serve(connection).await };
         tokio::select! {

@@ -6,24 +6,29 @@
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use axum::body::{Body, Bytes, HttpBody};
-use axum::http::{Method, Request, StatusCode, Uri};
+use axum::http::{Method, Request, Uri};
 use axum::response::Response;
-use hyper::body::{Frame, Incoming, SizeHint};
+use hyper::body::Incoming;
 use synod_io::sync::lock;
 use synod_tls::Stream;
-use tokio::sync::OwnedSemaphorePermit;
 
-use crate::{Buffers, ConnectionSlot, HttpServer, Origin, refuse};
+use crate::bodies::{Counted, track};
+use crate::buffers::OPERATORS;
+use crate::request::InFlight;
+use crate::{Buffers, ConnectionSlot, HttpServer, Origin};
 
 /// The HTTP/1 routes of a protocol that identifies its callers itself.
 pub trait SharedRoutes: Send + Sync + 'static {
     /// Whether a request for `uri` belongs to the protocol.
     fn claims(&self, uri: &Uri, connection: &HttpConnection) -> bool;
 
-    /// Answers a claimed request.
+    /// The service in whose share the requests count.
+    fn service(&self) -> &'static str {
+        OPERATORS
+    }
+
+    /// Answers a claimed request, and counts the memory of the response.
     fn answer(
         &self,
         request: Request<Incoming>,
@@ -75,54 +80,19 @@ pub(crate) async fn answer(
     connection: &HttpConnection,
     slot: Arc<ConnectionSlot>,
 ) -> Response {
+    let buffers = connection.buffers.in_service(routes.service());
+    let connection = HttpConnection { buffers, origin: connection.origin.clone(), ..*connection };
+
     // A call may last for ever. In the node's own slots it counts like any request to a service,
     // so that a part of them stays free for probes.
     let is_limited = slot.is_of(&server.common.slots) && request.method() != Method::GET;
-    let permit = is_limited.then(|| server.common.requests.clone().try_acquire_owned());
-    let Ok(permit) = permit.transpose() else {
-        server.common.slots.refused.inc();
-        let why = "too many requests are in flight (max_http_connections); nothing was changed; try again";
-        return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+    let permit = match is_limited.then(|| server.common.admit_request(&connection.buffers)) {
+        Some(None) => return server.common.refuse_request(),
+        permit => permit.flatten(),
     };
 
-    slot.set_idle(false);
-    let busy = Busy { slot, _permit: permit };
-    let response = routes.answer(request, connection).await;
-    response.map(|body| Body::new(BusyBody { body, _busy: busy }))
-}
-
-struct Busy {
-    slot: Arc<ConnectionSlot>,
-    _permit: Option<OwnedSemaphorePermit>,
-}
-
-impl Drop for Busy {
-    fn drop(&mut self) {
-        self.slot.set_idle(true);
-    }
-}
-
-struct BusyBody {
-    body: Body,
-    _busy: Busy,
-}
-
-impl HttpBody for BusyBody {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
+    let in_flight = InFlight::new(slot, permit);
+    let mut response = routes.answer(request, &connection).await;
+    response.extensions_mut().insert(Counted);
+    track(response, connection.buffers, in_flight)
 }

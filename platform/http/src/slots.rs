@@ -11,13 +11,15 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::counter::Counter;
 use synod_io::sync::lock;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+
+use crate::descriptors::{Descriptors, PortShare};
 
 /// Maximum number of connections that wait for a slot or are being refused. Further ones are closed
 /// silently.
@@ -64,6 +66,7 @@ pub struct ConnectionSlots {
     began: Instant,
     pub(crate) reserve: Option<Arc<Self>>,
     is_reserve: bool,
+    pub(crate) share: OnceLock<PortShare>,
 }
 
 /// The slot of a connection. Dropping it frees the slot.
@@ -74,6 +77,7 @@ pub struct ConnectionSlot {
     occupant: Arc<Occupant>,
     /// The time at which the slot was taken, in milliseconds since `ConnectionSlots::began`.
     taken_ms: u64,
+    _descriptors: Option<Descriptors>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -112,6 +116,7 @@ impl ConnectionSlots {
             began: Instant::now(),
             reserve: None,
             is_reserve: false,
+            share: OnceLock::new(),
         }
     }
 
@@ -126,24 +131,33 @@ impl ConnectionSlots {
 
     /// Takes a free slot, if any.
     pub(crate) fn free(self: &Arc<Self>) -> Option<ConnectionSlot> {
-        self.free.clone().try_acquire_owned().ok().map(|permit| self.occupy(permit))
+        self.occupy(self.free.clone().try_acquire_owned().ok()?).ok()
     }
 
     /// Evicts an idle connection and takes its slot, in arrival order. `None` if none is idle or
     /// will be soon.
     pub(crate) async fn take_over(self: &Arc<Self>) -> Option<ConnectionSlot> {
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        let permit = self.wait_for_eviction().await;
+        let slot = self.wait_for_eviction().await;
         self.waiting.fetch_sub(1, Ordering::Relaxed);
-        permit.map(|permit| self.occupy(permit))
+        slot
     }
 
-    async fn wait_for_eviction(&self) -> Option<OwnedSemaphorePermit> {
+    async fn wait_for_eviction(self: &Arc<Self>) -> Option<ConnectionSlot> {
         let until = self.now() + self.limits.patience_ms;
-        let mut left = pin!(self.free.clone().acquire_owned());
+        let mut left = pin!(async {
+            let mut permit = self.free.clone().acquire_owned().await.ok()?;
+            loop {
+                match self.occupy(permit) {
+                    Ok(slot) => return Some(slot),
+                    Err(unused) => permit = unused,
+                }
+                sleep(RETRY_PAUSE / 4).await;
+            }
+        });
         while self.evict_if_needed(self.now(), until, self.waiting.load(Ordering::Relaxed)) {
-            if let Ok(permit) = timeout(RETRY_PAUSE, left.as_mut()).await {
-                return permit.ok();
+            if let Ok(slot) = timeout(RETRY_PAUSE, left.as_mut()).await {
+                return slot;
             }
         }
         None
@@ -165,7 +179,20 @@ impl ConnectionSlots {
         }
     }
 
-    fn occupy(self: &Arc<Self>, permit: OwnedSemaphorePermit) -> ConnectionSlot {
+    /// The number of connections that the limit and the descriptors allow now.
+    pub(crate) fn capacity(&self) -> usize {
+        self.share.get().map_or(usize::MAX, PortShare::capacity).min(self.limits.max as usize)
+    }
+
+    /// Returns the permit if the service has no descriptor left.
+    fn occupy(
+        self: &Arc<Self>,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<ConnectionSlot, OwnedSemaphorePermit> {
+        let descriptors = match self.share.get().map(|share| share.take(self.lock().len())) {
+            Some(None) => return Err(permit),
+            taken => taken.flatten(),
+        };
         let occupant = Arc::new(Occupant {
             idle_since: AtomicU64::new(BUSY),
             is_evicted: AtomicBool::new(false),
@@ -173,7 +200,14 @@ impl ConnectionSlots {
         });
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         self.lock().insert(id, occupant.clone());
-        ConnectionSlot { slots: self.clone(), id, occupant, taken_ms: self.now(), _permit: permit }
+        Ok(ConnectionSlot {
+            slots: self.clone(),
+            id,
+            occupant,
+            taken_ms: self.now(),
+            _descriptors: descriptors,
+            _permit: permit,
+        })
     }
 
     /// Asks the longest idle connection to close, if more are waiting than closing. Returns whether

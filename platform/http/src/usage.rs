@@ -1,0 +1,218 @@
+//! Reports who uses the node's resources, and makes services give back disk space under pressure.
+
+use std::time::Duration;
+
+use futures_util::future::join;
+use synod_auth_core::CLUSTER;
+use synod_io::size;
+use synod_io::task::next_tick;
+use synod_lifecycle::{Health, Problem};
+use synod_runtime::budget::{Account, Budget, Resource};
+use synod_runtime::{Disk, DiskReserve};
+
+use crate::health::{Environment, is_founded};
+use crate::{Hosted, HttpServer};
+
+/// Interval between reports of a service's files, and between attempts to reclaim space.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// With less room than this, a writer could fill the disk within a few intervals.
+const SCARCE_BYTES: u64 = 2 << 30;
+/// Room below which the disk counts as full. A large write is refused before the room is 0.
+const FULL_BYTES: u64 = 16 << 20;
+/// The part of a limit from which a node warns.
+const WARNING_PERCENT: u64 = 80;
+
+/// Each resource with its name and its unit in metrics.
+const RESOURCES: [(Resource, &str, &str); 4] = [
+    (Resource::Disk, "disk", "_bytes"),
+    (Resource::Memory, "memory", "_bytes"),
+    (Resource::Buffers, "buffers", "_bytes"),
+    (Resource::Connections, "connections", ""),
+];
+
+impl HttpServer {
+    /// The account of `service`. `None` for a front end, which uses that of another service.
+    fn own_account(&self, service: &str) -> Option<Account> {
+        let budget = self.services[0].service.memory()?.account().budget().clone();
+        Some(budget.account(service)).filter(|account| account.name() == service)
+    }
+
+    /// Reports the size of a service's files to the budget, and has it reclaim space while the disk
+    /// is full.
+    pub(crate) async fn watch_files(&self, hosted: &Hosted, environment: &Environment) {
+        let report = async {
+            let Some(account) = self.own_account(hosted.service.name()) else { return };
+            loop {
+                account.report_files(hosted.lifecycle.disk_usage().await.used_bytes);
+                let is_scarce = account.room(Resource::Disk) < SCARCE_BYTES;
+                next_tick(if is_scarce { INTERVAL / 8 } else { INTERVAL }).await;
+            }
+        };
+        let reclaim = async {
+            loop {
+                next_tick(INTERVAL).await;
+                let room = environment.reserve.available(&environment.dir);
+                if is_founded(hosted) && room.is_ok_and(|bytes| bytes < FULL_BYTES) {
+                    hosted.lifecycle.reclaim().await;
+                }
+            }
+        };
+        join(report, reclaim).await;
+    }
+
+    /// Adds the figures of the service's account.
+    pub(crate) fn add_usage(&self, service: &str, health: &mut Health) {
+        let Some(account) = self.own_account(service) else { return };
+        let budget = account.budget();
+        for (resource, name, unit) in RESOURCES {
+            if budget.total(resource) == u64::MAX {
+                continue;
+            }
+            let used = account.used(resource);
+            for (figure, help, value) in [
+                ("used", "The amount that the service uses.", used),
+                (
+                    "guaranteed",
+                    "The amount that is guaranteed to the service.",
+                    account.guaranteed(resource),
+                ),
+                (
+                    "limit",
+                    "The amount at which the service would be refused now.",
+                    used + account.room(resource),
+                ),
+            ] {
+                health.gauge(&format!("budget_{name}_{figure}{unit}"), help, value);
+            }
+        }
+
+        if service == CLUSTER {
+            health.gauge("budget_log_bytes", "The size of the log's files.", budget.log_bytes());
+            health.gauge(
+                "budget_held_bytes",
+                "Disk space that is held in advance.",
+                budget.held_bytes(),
+            );
+            health.problems.extend(self.quota_problem(budget));
+            health.problems.extend(self.disk_problem(budget));
+            health.problems.extend(self.connections_problem(budget));
+        }
+    }
+
+    fn quota_problem(&self, budget: &Budget) -> Option<Problem> {
+        let largest = largest(budget, Resource::Memory)?;
+        let used_bytes = budget.used(Resource::Memory);
+        let room_bytes = largest.room(Resource::Memory);
+        if used_bytes < used_bytes.saturating_add(room_bytes) / 100 * WARNING_PERCENT {
+            return None;
+        }
+
+        let name = largest.name();
+        let what = format!(
+            "node {} uses {} of its memory quota of {}, the largest part for {name}",
+            self.common.node.0,
+            size::format(used_bytes),
+            size::format(budget.total(Resource::Memory)),
+        );
+        let advice = format!(
+            "delete data of {name}, or give every node more memory or a higher `memory_quota_bytes`{}",
+            propose_shares(&largest, Resource::Memory)
+        );
+        Some(match room_bytes {
+            0 => Problem::error("memory_quota_full", what + ", which refuses new data", advice),
+            _ => Problem::warning("memory_quota_low", what, advice),
+        })
+    }
+
+    fn disk_problem(&self, budget: &Budget) -> Option<Problem> {
+        let Environment { reserve, dir, .. } = self.common.environment.get()?;
+        let error = reserve.check(dir, FULL_BYTES).err()?;
+        let largest = largest(budget, Resource::Disk)?;
+        let name = largest.name();
+        let largest_bytes = largest.used(Resource::Disk);
+
+        // Deleting helps only if the service holds more than the disk lacks.
+        let helps = largest_bytes > FULL_BYTES && !DiskReserve::lacks_inodes(dir);
+        let node = self.common.node.0;
+        let users = format!(
+            "{name} is the largest service, with {}, and the log has {}",
+            size::format(largest_bytes),
+            size::format(budget.log_bytes())
+        );
+        let free = format!(
+            "free space on that disk until {} more than the states' snapshots are free, or enlarge it",
+            size::format(reserve.kept_bytes())
+        );
+        Some(match self.services[0].service.status().disk {
+            // Services stop above the reserve, so something else has taken the space.
+            Disk::Low => Problem::error(
+                "disk_low",
+                format!(
+                    "node {node} refuses all writes except deletions and renewals: {error}; {users}"
+                ),
+                format!("{free}; writes resume by themselves"),
+            ),
+            Disk::Ample => Problem::warning(
+                "disk_full",
+                format!("node {node} has no room for more data: {error}; {users}"),
+                match helps {
+                    true => format!(
+                        "delete data of {name}, or enlarge the disk; writes resume by themselves{}",
+                        propose_shares(&largest, Resource::Disk)
+                    ),
+                    false => {
+                        "free space on that disk, or enlarge it; writes resume by themselves".into()
+                    }
+                },
+            ),
+        })
+    }
+
+    fn connections_problem(&self, budget: &Budget) -> Option<Problem> {
+        let resource = Resource::Connections;
+        let largest = largest(budget, resource).filter(|largest| largest.room(resource) == 0)?;
+        let name = largest.name();
+        let what = format!(
+            "{name} has {} of the {} connections of node {}, and refuses new ones",
+            largest.used(resource),
+            budget.total(resource),
+            self.common.node.0,
+        );
+        let advice = format!(
+            "close connections to {name}, or raise LimitNOFILE or `ulimit -n` and restart the node{}",
+            propose_shares(&largest, resource)
+        );
+        Some(Problem::warning("connections_full", what, advice))
+    }
+}
+
+fn largest(budget: &Budget, resource: Resource) -> Option<Account> {
+    let is_service =
+        |account: &Account| resource == Resource::Connections || account.name() != CLUSTER;
+    budget.accounts().into_iter().filter(is_service).max_by_key(|account| account.used(resource))
+}
+
+/// Advice that guarantees half as much again to each other service that depends on borrowing. Empty
+/// if there is none.
+fn propose_shares(largest: &Account, resource: Resource) -> String {
+    let budget = largest.budget();
+    let total = budget.total(resource).max(budget.used(resource)).max(1);
+    let mut shares = Vec::new();
+    let mut left_percent = 75;
+    for account in budget.accounts() {
+        let wanted = account.used(resource) / 2 * 3;
+        let percent = (wanted * 100).div_ceil(total).min(left_percent);
+        let is_other = ![largest.name(), CLUSTER].contains(&account.name());
+        if is_other && wanted > account.guaranteed(resource) && percent > 0 {
+            left_percent -= percent;
+            shares.push(format!("{} = {percent}", account.name()));
+        }
+    }
+    match shares.is_empty() {
+        true => String::new(),
+        false => format!(
+            "; to keep room for the others, set `shares = {{ {} }}` under `[limits]` on every node",
+            shares.join(", ")
+        ),
+    }
+}
