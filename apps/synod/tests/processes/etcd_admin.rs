@@ -2,7 +2,7 @@
 //!
 //! Tests that need `etcd` or `etcdctl` are skipped unless `SYNOD_TEST_ETCD` names their directory.
 
-mod auth;
+pub(crate) mod auth;
 mod bad_days;
 mod certificates;
 mod command_line;
@@ -15,7 +15,7 @@ mod import;
 mod installers;
 mod monitoring;
 mod pki;
-mod ports;
+pub(crate) mod ports;
 mod runbooks;
 mod tls;
 

@@ -79,7 +79,7 @@ pub(crate) struct Peer {
 impl Peer {
     pub(crate) fn of(stream: &Stream, http: &HttpServer, is_reserved: bool) -> Self {
         let origin = Origin::of(stream);
-        Self { buffers: http.buffers(&origin), origin, is_reserved }
+        Self { buffers: http.buffers_of("etcd", &origin), origin, is_reserved }
     }
 
     /// Counts memory for the connection, or refuses the call that needs it.

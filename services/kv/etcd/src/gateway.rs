@@ -14,7 +14,7 @@ use hyper::header::{CONTENT_TYPE, HeaderName, ORIGIN};
 use hyper::http::request::Parts;
 use hyper::{Request, StatusCode};
 use serde_json::json;
-use synod_http::Buffers;
+use synod_http::{BufferCharge, Buffers};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -154,12 +154,14 @@ async fn unary(
     mut responses: OutboundMessages,
     buffers: &Buffers,
 ) -> Result<Response, Status> {
-    let message = responses.next().await?.unwrap_or_default();
+    let message = responses.next_counted().await?;
+    let message = message.unwrap_or_else(|| (Bytes::new(), buffers.charge(0)));
     Ok((JSON, to_json(method.response, message, ["", ""], buffers).await?).into_response())
 }
 
 async fn streamed(method: &Method, mut responses: OutboundMessages, buffers: Buffers) -> Response {
-    let (schema, first) = (method.response, timeout(HEAD_DELAY, responses.next()).await.ok());
+    let (schema, first) =
+        (method.response, timeout(HEAD_DELAY, responses.next_counted()).await.ok());
     let status = match &first {
         Some(Err(status)) => http_status(status.code),
         _ => StatusCode::OK,
@@ -168,7 +170,7 @@ async fn streamed(method: &Method, mut responses: OutboundMessages, buffers: Buf
         let (first, mut responses, buffers) = state?;
         let response = match first {
             Some(first) => first,
-            None => responses.next().await,
+            None => responses.next_counted().await,
         };
         let line = match response.transpose()? {
             Ok(message) => to_json(schema, message, ["{\"result\":", "}\n"], &buffers).await,
@@ -186,20 +188,21 @@ async fn streamed(method: &Method, mut responses: OutboundMessages, buffers: Buf
 /// Converts a response, and puts it between a prefix and a suffix.
 async fn to_json(
     schema: &'static Schema,
-    message: Bytes,
+    (message, mut charge): (Bytes, BufferCharge),
     [prefix, suffix]: [&'static str; 2],
     buffers: &Buffers,
 ) -> Result<Bytes, Status> {
-    let mut charge = buffers.charge(2 * message.len());
+    let _working = buffers.working();
     let is_large = message.len() > MAX_INLINE_BYTES;
     let convert = move || {
-        let mut text = prefix.to_owned();
+        // Base64 adds a third.
+        let mut text = String::with_capacity(message.len() / 2 * 3) + prefix;
         json::write(schema, &message, &mut text).map(|()| text + suffix)
     };
     let text = if is_large { spawn_blocking(convert).await.ok().flatten() } else { convert() };
     let text =
         text.ok_or(Status::constant(Code::Internal, "synod: the response has no JSON form"))?;
-    charge.set(text.len());
+    charge.set(text.capacity());
     Ok(charge.attach(text.into()))
 }
 

@@ -97,8 +97,21 @@ fn is_serializable(txn: &TxnRequest) -> bool {
 async fn read(call: &Call, read: Read, is_serializable: bool) -> Result<Outbound, Status> {
     let consistency =
         if is_serializable { Consistency::Serializable } else { Consistency::Linearizable };
+    let done = call.api.read(read.clone(), consistency).await?;
+    let buffers = &call.peer.buffers;
+    let bytes = response::memory_bytes(&done);
+    // The result counts as an input, because the gateway goes on to reserve its JSON.
+    if let Some(charge) = buffers.try_reserve_input(bytes) {
+        return response::encode(call, done, Some(charge)).await;
+    }
+
+    // A waiting call must hold no keys, so it reads them again in its turn.
+    drop(done);
+    let mut charge = buffers.reserve_input(bytes).await;
+    let _working = buffers.working();
     let done = call.api.read(read, consistency).await?;
-    response::encode(call, done, |keys| response::reserve(call, keys).map(Some)).await
+    charge.set(response::memory_bytes(&done));
+    response::encode(call, done, Some(charge)).await
 }
 
 async fn write(call: &Call, request: &impl Message, write: Write) -> Result<Outbound, Status> {
@@ -106,5 +119,6 @@ async fn write(call: &Call, request: &impl Message, write: Write) -> Result<Outb
         return Err(Status::REQUEST_TOO_LARGE);
     }
     let charge = admission::admit(call, &write).await?;
-    response::encode(call, call.api.write(&write).await?, |_| Ok(charge)).await
+    let _working = charge.as_ref().map(|_| call.peer.buffers.working());
+    response::encode(call, call.api.write(&write).await?, charge).await
 }

@@ -75,6 +75,7 @@ impl Server {
         options: Options,
         backups: Sources,
     ) -> impl Future<Output = ()> + Send + use<> {
+        http.share_descriptors("etcd", &self.slots);
         let api = Arc::new(Api {
             config: self.config,
             metrics: self.metrics.clone(),

@@ -224,15 +224,25 @@ pub(crate) struct OutboundMessages {
 impl OutboundMessages {
     /// The next response. `Ok(None)` or an error ends the call. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        Ok(self.next_counted().await?.map(|(message, _)| message))
+    }
+
+    /// Like [`next`](Self::next), with a charge that also covers a converted copy of the response.
+    pub(crate) async fn next_counted(&mut self) -> Result<Option<(Bytes, BufferCharge)>, Status> {
+        const COPIES: usize = 3;
         loop {
-            self.incomplete = None;
             if let Some(message) = self.deframer.next()? {
-                return Ok(Some(message));
+                let charge = self.incomplete.take();
+                let charge = charge.unwrap_or_else(|| self.buffers.charge(COPIES * message.len()));
+                return Ok(Some((message, charge)));
             }
-            // The reader needs as much again, to decode the message or to convert it.
-            if let bytes @ 1.. = self.deframer.buffered_bytes() {
-                self.incomplete =
-                    Some(self.buffers.try_charge(2 * bytes).ok_or(RESPONSE_TOO_LARGE)?);
+            // The producer pauses after its first chunks, until there is room for the whole.
+            if let (None, Some(bytes)) = (&self.incomplete, self.deframer.expected_bytes()) {
+                if bytes > self.buffers.limit_bytes() / 8 * 3 {
+                    return Err(RESPONSE_TOO_LARGE);
+                }
+                self.incomplete = Some(self.buffers.reserve(COPIES * bytes).await);
+                self.deframer.allocate();
             }
             match poll_fn(|context| self.outbound.poll_chunk(context)).await? {
                 Some(chunk) => self.deframer.push(chunk),

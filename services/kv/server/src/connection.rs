@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_http::{ConnectionSlot, Origin, send_and_close};
+use synod_http::{Buffers, ConnectionSlot, Origin, send_and_close};
 use synod_kv_core::wire::{
     self, FromClient, Garbled, Goodbye, Hello, Limits, MEMBERS_PROTOCOL, OLDEST_PROTOCOL, PROTOCOL,
     Welcome,
@@ -65,17 +65,17 @@ pub(crate) async fn run(shared: &Arc<Shared>, arrival: Arrival, place: &Connecti
         }
     };
     let hello = hello_deadline(shared);
-    let buffers = shared.http.buffers(&Origin::of(&stream));
+    let buffers = shared.http.buffers_of("kv", &Origin::of(&stream));
     let serve = async {
         let mut input = Input::new(&buffers);
         let welcomed = timeout_at(hello, welcome(shared, &mut stream, &mut input)).await;
         let (protocol, permit) = welcomed.map_err(|_| End::Part(late()))??;
-        converse(shared, &mut stream, &mut input, protocol, permit, place).await
+        converse(shared, &mut stream, &mut input, protocol, permit, place, &buffers).await
     };
     let (Ok(end) | Err(end)) = tokio::select! {
         end = serve => end,
         // A reply may be half sent, so no goodbye can follow. A clerk repeats its requests.
-        () = buffers.evicted() => return,
+        () = buffers.evicted() => Ok(End::Stalled),
     };
     match end {
         End::Gone => {}
@@ -195,8 +195,9 @@ async fn converse(
     protocol: u16,
     mut permit: Permit,
     place: &ConnectionSlot,
+    buffers: &Buffers,
 ) -> Result<End, End> {
-    let outbox = Arc::new(shared.outbox().veiled(permit.veil.clone()));
+    let outbox = Arc::new(shared.outbox(buffers.clone()).veiled(permit.veil.clone()));
     let mut stopping = pin!(shared.stopping());
     let stall_timeout = Duration::from_millis(shared.limits.stall_timeout_ms);
     let mut drained_by = None;
@@ -238,18 +239,22 @@ async fn converse(
         tokio::select! {
             count = writer.write(unsent), if !unsent.is_empty() => {
                 sent += count?;
+                buffers.progress();
                 progress = Instant::now();
             }
             count = reader.read_buf(room), if is_listening => {
                 if count? == 0 {
                     return Ok(End::Gone);
                 }
+                if !is_owed {
+                    buffers.progress();
+                }
                 submit(shared, &outbox, &mut permit, &mut watches, &mut queue, input, &mut output)?;
             }
             () = place.evicted(), if rests => {
                 return Ok(End::Part(Goodbye::TooManyConnections { max: shared.limits.max_connections }));
             }
-            filled = outbox.filled(is_paused) => filled?,
+            () = outbox.filled(is_paused) => {}
             () = permit.caller.changed(), if unsent.is_empty() && !watches.is_empty() => {}
             () = members.changed(), if unsent.is_empty() && members.is_supported => {}
             () = watches.filled(), if unsent.is_empty() && !watches.is_empty() && !is_paused => {}

@@ -20,13 +20,14 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::header::ETAG;
+use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any};
 use axum::{Extension, Router};
 use bytes::Bytes;
 use serde_json::json;
 use synod_engine::ClusterId;
-use synod_http::{Caller, RequestContext};
+use synod_http::{Caller, RequestContext, reads_in_turn};
 use synod_kv_client::{Clerk, Deleted, Options, Reads};
 use synod_kv_core::limits::MAX_VALUE_BYTES;
 use synod_kv_core::message::{Action, Done, Op, Query, Rejected, Revision, Span, Txn};
@@ -85,7 +86,7 @@ impl Gateway {
 
     /// The route `/kv/`, which a nested router cannot match.
     pub(crate) fn slash_route(self: &Arc<Self>) -> Router {
-        Router::new().route("/kv/", self.route("/kv/"))
+        Router::new().route("/kv/", self.route("/kv/").layer(from_fn(reads_in_turn)))
     }
 
     /// A route whose key is the part of the path after `root`.

@@ -20,7 +20,7 @@ use crate::queue::{Ask, Asked};
 use crate::unread::Unread;
 use crate::watched::{Answered, Question, Watched};
 
-/// Interval at which a connection with unread replies or paused watches checks the node's congestion.
+/// Interval at which a connection with paused watches checks the node's congestion.
 const CONGESTION_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum capacity of an empty buffer that is kept for later replies.
 const MAX_SPARE_BYTES: usize = 64 << 10;
@@ -99,20 +99,12 @@ impl Outbox {
 
     /// Waits until there is something to take, or the congestion may have changed. `is_paused` says
     /// that the connection waits for the end of a congestion.
-    pub(crate) async fn filled(&self, is_paused: bool) -> Result<(), Overflowed> {
-        let is_charged = {
-            let waiting = self.lock();
-            if waiting.unread.is_overdue() {
-                return Err(Overflowed);
-            }
-            waiting.unread.is_charged()
-        };
-        if is_charged || is_paused {
+    pub(crate) async fn filled(&self, is_paused: bool) {
+        if is_paused {
             tokio::time::timeout(CONGESTION_INTERVAL, self.wake.notified()).await.ok();
         } else {
             self.wake.notified().await;
         }
-        Ok(())
     }
 
     /// Whether the node's clients together have too many unread replies.
@@ -123,7 +115,7 @@ impl Outbox {
     /// Records that all earlier output is sent, and that the connection now sends `size_bytes`.
     pub(crate) fn begin_batch(&self, size_bytes: usize) {
         let waiting = &mut *self.lock();
-        waiting.unread.begin_batch(size_bytes);
+        waiting.unread.sending_bytes = size_bytes;
         waiting.unread.charge(waiting.bytes.len());
     }
 

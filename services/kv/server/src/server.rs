@@ -10,8 +10,8 @@ use prometheus_client::registry::Registry;
 use synod_consensus::Contact;
 use synod_engine::{ClusterId, NodeId};
 use synod_http::{
-    ConnectionSlot, ConnectionSlots, Hosted, HttpLimits, HttpServer, NodeAddresses, Page, Protocol,
-    SharedProtocol, SlotLimits, accept_passed, accept_shared,
+    Buffers, ConnectionSlot, ConnectionSlots, Hosted, HttpLimits, HttpServer, NodeAddresses, Page,
+    Protocol, SharedProtocol, SlotLimits, accept_passed, accept_shared,
 };
 use synod_kv_core::wire::{Goodbye, Leader, NodeReport, ServiceReport};
 use synod_net::{Arrival, Port};
@@ -132,6 +132,7 @@ impl Server {
         });
         let http = HttpServer::new((cluster, node), http_limits, hosted.clone(), registry);
         let http = http.located(located.collect());
+        http.share_descriptors("kv", &places);
         let shared = Shared {
             cluster,
             node,
@@ -276,10 +277,9 @@ impl Shared {
         StoreHandle::new(self.handle.clone(), self.feed.clone())
     }
 
-    pub(crate) fn outbox(&self) -> Outbox {
+    pub(crate) fn outbox(&self, buffers: Buffers) -> Outbox {
         let Limits { max_unread_bytes, max_output_bytes, .. } = self.limits;
-        let unread =
-            Unread::new(self.metrics.unread_bytes.clone(), self.handle.memory().limit_bytes());
+        let unread = Unread::new(self.metrics.unread_bytes.clone(), buffers);
         Outbox::new(max_unread_bytes, max_output_bytes, self.addresses.clone(), unread)
     }
 

@@ -1,47 +1,34 @@
-//! Bounds the replies that all clients of a node together have not read.
+//! Counts the replies that a client has not read in the buffers of the service.
 //!
-//! While the bound is exceeded, the node is *congested*. Small replies are still sent. A large reply
-//! is replaced by one that makes the client repeat its request, watches pause, and connections that
-//! do not drain are closed.
-
-use std::time::Duration;
+//! While they fill its share, the node is *congested*. Small replies are still sent. A large reply
+//! is replaced by one that makes the client repeat its request, and watches pause.
 
 use prometheus_client::metrics::gauge::Gauge;
 use synod_consensus::Refusal;
+use synod_http::{BufferCharge, Buffers};
 use synod_kv_core::message::{Answer, Event, Response, Written};
 use synod_kv_core::wire::Outcome;
-use tokio::time::Instant;
 
 /// Bytes of each connection that do not count, so that small replies touch no shared counter.
 const ALLOWANCE_BYTES: usize = 16 << 10;
-/// The lowest bound, which is what one connection can hold by default.
-const MIN_BOUND_BYTES: usize = 32 << 20;
-/// Time that a connection of a congested node has to send one batch of replies.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Replies that all connections may hold even if watches, which never drain, have filled the share.
+const MIN_NODE_BYTES: i64 = 4 << 20;
 
 /// One connection's part in the unread replies of the node.
 #[derive(Debug)]
 pub(crate) struct Unread {
+    buffers: Buffers,
+    charge: BufferCharge,
     node_bytes: Gauge,
-    max_node_bytes: usize,
     /// This connection's part of `node_bytes`.
     charged_bytes: usize,
     /// The size of the batch that is being sent.
-    sending_bytes: usize,
-    /// The time since which the connection is charged without having finished a batch.
-    since: Option<Instant>,
+    pub(crate) sending_bytes: usize,
 }
 
 impl Unread {
-    pub(crate) fn new(node_bytes: Gauge, quota_bytes: usize) -> Self {
-        let max_node_bytes = (quota_bytes / 4).max(MIN_BOUND_BYTES);
-        Self { node_bytes, max_node_bytes, charged_bytes: 0, sending_bytes: 0, since: None }
-    }
-
-    /// Records that the previous batch is sent, and the size of the next.
-    pub(crate) fn begin_batch(&mut self, size_bytes: usize) {
-        self.sending_bytes = size_bytes;
-        self.since = None;
+    pub(crate) fn new(node_bytes: Gauge, buffers: Buffers) -> Self {
+        Self { charge: buffers.charge(0), buffers, node_bytes, charged_bytes: 0, sending_bytes: 0 }
     }
 
     /// Charges the current batch, and the `waiting_bytes` of replies behind it.
@@ -50,23 +37,12 @@ impl Unread {
         if bytes != self.charged_bytes {
             self.node_bytes.inc_by(bytes as i64 - self.charged_bytes as i64);
             self.charged_bytes = bytes;
-        }
-        if bytes > 0 && self.sending_bytes > 0 {
-            self.since.get_or_insert_with(Instant::now);
+            self.charge.set(bytes);
         }
     }
 
     pub(crate) fn is_congested(&self) -> bool {
-        self.node_bytes.get() as usize > self.max_node_bytes
-    }
-
-    pub(crate) fn is_charged(&self) -> bool {
-        self.charged_bytes > 0
-    }
-
-    /// Whether the connection must be closed to make room for others.
-    pub(crate) fn is_overdue(&self) -> bool {
-        self.is_congested() && self.since.is_some_and(|since| since.elapsed() >= DRAIN_TIMEOUT)
+        self.node_bytes.get() > MIN_NODE_BYTES && self.buffers.is_congested()
     }
 
     /// The reply to send instead of `outcome`, if that has no room behind `waiting_bytes`.

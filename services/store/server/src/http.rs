@@ -12,7 +12,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use synod_auth_core::{Kind, Names};
-use synod_http::{Caller, Calls, Denial, Hosted, JsonService, Needs, refuse};
+use synod_http::{
+    BufferCharge, Buffers, Caller, Calls, Denial, Hosted, JsonService, Needs, RequestContext,
+    refuse,
+};
 use synod_lifecycle::FeatureLevel;
 use synod_store_core::{
     Answer, Call, Command, Conflicts, Deadline, Entry, Error, Keyspace, MAX_VALUE_BYTES, Operation,
@@ -170,6 +173,7 @@ async fn one(
 async fn many<C: DeserializeOwned + Into<TimedCall>>(
     State(server): State<Server>,
     Extension(caller): Extension<Caller>,
+    Extension(context): Extension<RequestContext>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Response, Refused> {
@@ -186,7 +190,8 @@ async fn many<C: DeserializeOwned + Into<TimedCall>>(
         (is_scan, permit(&caller, &timed.call).map(|()| permitted.push(timed)))
     };
     let checked: Vec<_> = calls.into_iter().map(Into::into).map(check).collect();
-    let mut results = server.call_all(permitted).await.into_iter();
+    let (results, charge) = call_in_turn(&server, permitted, context.buffers()).await;
+    let mut results = results.into_iter();
     let takes_deadlines =
         headers.get(header::ACCEPT).is_some_and(|accepted| accepted == TimedAnswer::MEDIA_TYPE);
 
@@ -206,11 +211,43 @@ async fn many<C: DeserializeOwned + Into<TimedCall>>(
 
     if takes_deadlines {
         synod_codec::encode(&answers, &mut bytes);
-        return Ok(([(header::CONTENT_TYPE, TimedAnswer::MEDIA_TYPE)], bytes).into_response());
+        let response = charge.respond(bytes.into());
+        return Ok(([(header::CONTENT_TYPE, TimedAnswer::MEDIA_TYPE)], response).into_response());
     }
     let answers = answers.into_iter().map(|answer| answer.map(|timed| timed.answer));
     synod_codec::encode(&Vec::from_iter(answers), &mut bytes);
-    Ok(bytes.into_response())
+    Ok(charge.respond(bytes.into()))
+}
+
+/// Runs calls, and counts the memory of their answers and of the encoded copy.
+async fn call_in_turn(
+    server: &Server,
+    calls: Vec<TimedCall>,
+    buffers: &Buffers,
+) -> (Vec<Result<TimedAnswer, Error>>, BufferCharge) {
+    let is_read =
+        |(_, timed): &(usize, &TimedCall)| !matches!(timed.call.operation, Operation::Put { .. });
+    let reads = calls.iter().enumerate().filter(is_read);
+    let (positions, reads): (Vec<_>, Vec<_>) = reads.map(|(at, read)| (at, read.clone())).unzip();
+    let mut results = server.call_all(calls).await;
+
+    let values = results.iter().flatten().flat_map(|timed| &timed.answer.entries);
+    let parts = values.flat_map(|entry| entry.values.iter().chain([&entry.key]));
+    let bytes = 2 * parts.map(Bytes::len).sum::<usize>();
+    if let Some(charge) = buffers.try_reserve(bytes) {
+        return (results, charge);
+    }
+
+    // A waiting request must hold no values. The calls are independent, so its reads can run again.
+    for at in &positions {
+        results[*at].iter_mut().for_each(|timed| timed.answer.entries = Vec::new());
+    }
+    let charge = buffers.reserve(bytes).await;
+    let _working = buffers.working();
+    for (at, result) in positions.into_iter().zip(server.call_all(reads).await) {
+        results[at] = result;
+    }
+    (results, charge)
 }
 
 async fn status(

@@ -22,6 +22,8 @@ pub(crate) struct Reading<'a> {
     /// The connection's output, for the events that precede an answer.
     pub(crate) events: &'a mut Vec<u8>,
     pub(crate) restored_watches_catch_up: bool,
+    /// A larger answer is discarded and its read repeated later, so it must set no watch.
+    pub(crate) max_answer_bytes: usize,
 }
 
 impl<'a> Reading<'a> {
@@ -40,7 +42,7 @@ impl<'a> Reading<'a> {
             Request::GetData { path, watch } => {
                 let node = self.readable(path)?;
                 node.stat().write(out.buffer(node.data.as_deref()));
-                if watch {
+                if watch && out.len() <= self.max_answer_bytes {
                     self.watches.add(connection, path, DATA);
                 }
             }
@@ -50,7 +52,7 @@ impl<'a> Reading<'a> {
                 if with_stat {
                     node.stat().write(out);
                 }
-                if watch {
+                if watch && out.len() <= self.max_answer_bytes {
                     self.watches.add(connection, path, CHILDREN);
                 }
             }
@@ -159,12 +161,10 @@ impl<'a> Reading<'a> {
 
 /// An estimate of the size of the answer to a read.
 pub(crate) fn answer_bytes(tree: &Tree, request: &Request<'_>) -> usize {
-    /// A generous length of a child's name.
-    const NAME_BYTES: usize = 64;
     match request {
         Request::GetData { path, .. } => tree.get(path).map_or(0, |node| node.bytes().len()),
         Request::GetChildren { path, .. } => {
-            tree.get(path).map_or(0, |node| node.stat().num_children as usize * NAME_BYTES)
+            tree.children(path).map(|(name, _)| 4 + name.len()).sum()
         }
         Request::MultiRead(_) | Request::GetEphemerals { .. } => MAX_MULTI_BYTES,
         _ => 0,

@@ -42,6 +42,8 @@ pub struct Config {
     pub enforces_quotas: bool,
     /// Whether `reconfig` is enabled.
     pub reconfigures: bool,
+    /// The size beyond which the answer to a read [waits for room](Server::wanted_bytes).
+    pub large_answer_bytes: usize,
 }
 
 impl Default for Config {
@@ -54,6 +56,7 @@ impl Default for Config {
             sweep_interval_ms: 60_000,
             enforces_quotas: true,
             reconfigures: false,
+            large_answer_bytes: usize::MAX,
         }
     }
 }

@@ -18,6 +18,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::access::Access;
 use crate::host::Host;
 use crate::replica::Client;
+use crate::room::Room;
+use crate::service::PROFILE;
 use crate::settings::PortTls;
 use crate::words;
 
@@ -54,7 +56,7 @@ impl Protocol for Port {
         let Some((stream, access, handshake)) = opened.filter(|_| !slot.is_reserved()) else {
             return;
         };
-        let buffers = host.http.buffers(&Origin::of(&stream));
+        let buffers = host.http.buffers_of(PROFILE.name, &Origin::of(&stream));
         if let Some(connection) = Connection::new(host, &stream, access, handshake) {
             connection.run(stream, &slot, &buffers).await.ok();
         }
@@ -150,7 +152,7 @@ impl<'a> Connection<'a> {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let (mut input, mut output) = (Vec::with_capacity(FIRST_READ_BYTES), Vec::new());
         let (mut sent, mut is_flushed) = (0, true);
-        let mut charge = buffers.charge(0);
+        let mut room = Room::new(buffers);
         let login_deadline = Instant::now() + OPENING_TIMEOUT;
 
         // The permissions are checked before each poll, so no event passes after they have ended.
@@ -160,9 +162,9 @@ impl<'a> Connection<'a> {
                 output.shrink_to(KEPT_BYTES);
                 sent = 0;
             }
-            let (used, progress) = self.host.shared.drive(|inner| {
+            let (used, progress, wanted_bytes) = self.host.shared.drive(|inner| {
                 let used = self.pass_on(&input, &mut inner.server);
-                (used, inner.server.poll(self.id, &mut output))
+                (used, inner.server.poll(self.id, &mut output), inner.server.wanted_bytes(self.id))
             });
             input.drain(..used);
             if !progress.is_open && output.is_empty() {
@@ -173,7 +175,8 @@ impl<'a> Connection<'a> {
                 continue;
             }
             self.make_room(&mut input, buffers)?;
-            charge.set(progress.held_bytes + input.capacity() + output.capacity());
+            let held_bytes = progress.held_bytes + input.capacity() + output.capacity();
+            room.update(held_bytes, wanted_bytes, &output);
             let is_logged_in = self.access.is_logged_in();
             slot.set_idle(!is_logged_in);
 
@@ -195,8 +198,10 @@ impl<'a> Connection<'a> {
             tokio::select! {
                 biased;
                 () = buffers.evicted() => break,
+                () = room.granted() => self.host.shared.lock().server.grant_room(self.id),
                 count = write, if !is_flushed || !unsent.is_empty() => {
                     sent += count?;
+                    buffers.progress();
                     is_flushed = unsent.is_empty();
                 }
                 count = reader.read_buf(&mut input), if progress.wants_input => {

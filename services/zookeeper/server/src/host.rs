@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use synod_cluster::config::Node;
-use synod_cluster::listening::allow_connections;
 use synod_consensus::Role;
 use synod_http::{ConnectionSlots, HttpServer, SlotLimits};
 use synod_io::sync::lock;
@@ -153,10 +152,6 @@ impl Dormant {
 impl Facts {
     fn listen(&self) -> Result<Listeners, String> {
         let Self { file, settings, .. } = self;
-        let limits = file.limits.native();
-        let others = limits.max_connections.saturating_add(limits.max_http_connections as u32);
-        allow_connections(others.saturating_mul(2).saturating_add(settings.max_connections));
-
         let open = |address: &String| {
             let found = Resolver::default().find(address);
             let listener = found.and_then(|found| Reserved::take(found[0])?.listen());
@@ -187,6 +182,7 @@ impl Facts {
 }
 
 fn start(facts: &Arc<Facts>, http: &HttpServer, listeners: Listeners) -> Result<(), String> {
+    http.share_descriptors(PROFILE.name, &facts.slots);
     let host = Arc::new(Host {
         facts: facts.clone(),
         http: http.clone(),

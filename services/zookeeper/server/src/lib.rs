@@ -19,6 +19,7 @@ mod http;
 mod jaas;
 mod members;
 mod replica;
+mod room;
 mod sasl;
 mod service;
 mod settings;

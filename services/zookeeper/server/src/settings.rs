@@ -195,6 +195,7 @@ impl Settings {
         config.sweep_interval_ms = self.sweep_interval_ms;
         config.enforces_quotas = self.enforce_quotas;
         config.reconfigures = self.reconfig;
+        config.large_answer_bytes = crate::room::LARGE_ANSWER_BYTES;
         config
     }
 

@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, TIMEOUT, run, synod, three_ports, until};
 pub(super) type Watch = (Sender<WatchRequest>, Receiver<WatchResponse>);
 
 /// Opens a watch of the key `a`.
-pub(super) async fn watch(client: &Client) -> Result<Watch, Status> {
+pub(crate) async fn watch(client: &Client) -> Result<Watch, Status> {
     let (mut sender, mut receiver) = client.stream().await?;
     let create = WatchCreateRequest { key: Bytes::from("a"), ..WatchCreateRequest::default() };
     sender.send(&WatchRequest { request_union: Some(WatchAction::Create(create)) })?;

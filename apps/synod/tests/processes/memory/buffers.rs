@@ -1,13 +1,21 @@
-//! The buffers of clients: those that hold the most are disconnected, and the others are served.
+//! The buffers of clients: large responses wait in turn, and stalled clients are disconnected.
 
+use std::path::Path;
+
+use futures_util::future::join_all;
 use synod_kv_core::wire::{Hello, PROTOCOL};
 use synod_kv_etcd::client::{Client, Receiver};
 use synod_kv_etcd::messages::{PutRequest, RangeRequest, RangeResponse};
+use synod_zookeeper_client::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::cluster::{Cluster, TIMEOUT, until};
+use crate::cluster::{Cluster, TIMEOUT, synod_of, until};
 use crate::serving::counter_of;
+use crate::zookeeper;
+
+const WITH_ZOOKEEPER: &str =
+    "['kv', 'etcd', 'store', 'zookeeper']\nzookeeper.listen = '127.0.0.1:0'";
 
 /// Starts a node with 32 MiB of buffers.
 async fn start(services: &str) -> Cluster {
@@ -138,4 +146,69 @@ async fn uploads_that_exceed_the_buffers_together_all_finish() {
         assert!(response.contains("201 Created"), "{response}");
     }
     assert_eq!(evictions(&cluster), 0);
+}
+
+/// Makes a request, and returns the length of its successful response.
+async fn fetch(cluster: &Cluster, request: &str, body: &[u8]) -> Option<usize> {
+    let mut stream = TcpStream::connect(&cluster.https[0]).await.ok()?;
+    let head = format!("{request} HTTP/1.0\r\ncontent-length: {}\r\n\r\n", body.len());
+    stream.write_all(&[head.as_bytes(), body].concat()).await.ok()?;
+    // The responses of all clients pile up meanwhile.
+    tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.ok()?;
+    (response.get(9) == Some(&b'2')).then_some(response.len())
+}
+
+#[tokio::test]
+async fn responses_that_exceed_the_buffers_together_all_arrive() {
+    let cluster = start(WITH_ZOOKEEPER).await;
+    let servers = [zookeeper::address(&cluster.https[0]).await];
+    let clients = [(); 8].map(|()| zookeeper::client(&servers));
+    zookeeper::create(&clients[0], "/a", &vec![7; 500_000], 0).await;
+    let read = Request::MultiRead(vec![Request::GetData { path: "/a", watch: false }; 30]);
+    let answers = join_all(clients.iter().map(|client| client.call(&read))).await;
+    assert!(answers.iter().all(Result::is_ok));
+
+    put(&Client::connect(&cluster.clients[0]).await.unwrap(), "a".into(), 900_000).await;
+    let store = async || fetch(&cluster, "PUT /store/keys/default/k", &vec![7; 500_000]).await;
+    until("the store takes a value", store).await;
+    let ranges = [r#"{"request_range": {"key": "YQ=="}}"#; 5].join(",");
+    let requests = [
+        ("POST /v3/kv/txn", format!(r#"{{"success": [{ranges}]}}"#)),
+        ("GET /kv?prefix=a", String::new()),
+        ("POST /store/v1/calls", "\x10".to_owned() + &"\x07default\0\x01k\0\0\0".repeat(16)),
+    ];
+    for (request, body) in requests {
+        let sizes = join_all((0..8).map(|_| fetch(&cluster, request, body.as_bytes()))).await;
+        assert!(sizes.iter().all(Option::is_some), "{request}");
+        assert!(sizes.iter().any(|bytes| *bytes > Some(5_000_000)), "{request}: {sizes:?}");
+        assert_eq!(evictions(&cluster), 0, "{request}");
+    }
+}
+
+#[tokio::test]
+async fn a_service_without_descriptors_refuses_its_clients_and_others_get_in() {
+    let settings = format!("services = {WITH_ZOOKEEPER}\nlimits.max_connections = 1000");
+    let mut cluster = Cluster::make(1, &settings);
+    let mut shell = synod_of(Path::new("sh"), &cluster.path(""));
+    shell.args(["-c", "ulimit -n 400 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_synod")]);
+    cluster.run_command(1, shell);
+    cluster.ready().await;
+
+    let mut watches = Vec::new();
+    let refusal = loop {
+        assert!(watches.len() < 200, "the node keeps half of so few descriptors for itself");
+        let client = Client::connect(&cluster.clients[0]).await.unwrap();
+        match crate::etcd_admin::ports::watch(&client).await {
+            Ok(watch) => watches.push(watch),
+            Err(status) => break status,
+        }
+    };
+    assert!(refusal.message.contains("all connections are taken"), "{refusal}");
+
+    cluster.clerk(TIMEOUT).await.put("k", "v").await.unwrap();
+    let servers = [zookeeper::address(&cluster.https[0]).await];
+    zookeeper::create(&zookeeper::client(&servers), "/a", b"", 0).await;
+    assert!(fetch(&cluster, "GET /healthz", b"").await.is_some());
 }

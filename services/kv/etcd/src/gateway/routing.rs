@@ -44,6 +44,10 @@ impl SharedRoutes for Routes {
             }
     }
 
+    fn service(&self) -> &'static str {
+        "etcd"
+    }
+
     fn answer(
         &self,
         request: Request<Incoming>,

@@ -61,6 +61,16 @@ impl Deframer {
         self.partial.capacity()
     }
 
+    /// The size that the incomplete message will have, once its prefix has arrived.
+    pub(crate) fn expected_bytes(&self) -> Option<usize> {
+        self.frame_bytes(&self.partial).ok().flatten()
+    }
+
+    /// Allocates the rest of the incomplete message. Only for a sender that is trusted.
+    pub(crate) fn allocate(&mut self) {
+        self.partial.reserve(self.expected_bytes().unwrap_or(0).saturating_sub(self.partial.len()));
+    }
+
     /// Returns the next complete message.
     pub(crate) fn next(&mut self) -> Result<Option<Bytes>, Status> {
         if self.partial.is_empty()

@@ -65,6 +65,7 @@ impl<S: Service> Connection<S> {
                     let length = stream.unsent.len().min(MAX_PAYLOAD_BYTES).min(window as usize);
                     frame::put(Kind::DATA, 0, id, &stream.unsent[..length], output);
                     stream.unsent.advance(length);
+                    self.buffers.progress();
                     stream.send_window -= length as i64;
                     self.send_window -= length as i64;
                     continue;

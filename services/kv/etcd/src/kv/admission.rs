@@ -3,10 +3,9 @@
 
 use synod_http::BufferCharge;
 use synod_kv_core::message::Span;
-use synod_kv_core::mvcc::{Delete, Done, Op, Output, Range, Read, SortOrder, Txn, Write};
+use synod_kv_core::mvcc::{Delete, Done, KeyValue, Op, Output, Range, Read, SortOrder, Txn, Write};
 use synod_kv_server::Consistency;
 
-use super::response;
 use crate::call::Call;
 use crate::limits::MAX_KEYS_READ_BY_WRITE;
 use crate::{Code, Status};
@@ -66,7 +65,8 @@ pub(super) async fn admit(call: &Call, write: &Write) -> Result<Option<BufferCha
     if read > MAX_KEYS_READ_BY_WRITE {
         return Err(TOO_EXPENSIVE);
     }
-    response::reserve(call, read + count(call, ranges.deleted).await?).map(Some)
+    let keys = read + count(call, ranges.deleted).await?;
+    Ok(Some(call.peer.buffers.reserve_input(keys * size_of::<KeyValue>()).await))
 }
 
 /// The number of keys that this node has in the ranges among `spans`.

@@ -18,16 +18,19 @@ use crate::{Code, Status};
 /// A response with more keys is measured in a thread of its own.
 const MAX_INLINE_KEYS: usize = 2_000;
 
-/// Reserves the memory of a response's list of keys.
-pub(super) fn reserve(call: &Call, keys: usize) -> Result<BufferCharge, Status> {
-    call.peer.reserve(keys * size_of::<KeyValue>())
+/// The memory that a response holds while it is sent: its list of keys, and the chunks on their way.
+/// The values are shared with the store.
+pub(super) fn memory_bytes(done: &Done) -> usize {
+    let keys = count_keys(done);
+    let is_whole = keys <= MAX_INLINE_KEYS && done.output.size_bytes() <= CHUNK_BYTES;
+    if is_whole { 0 } else { keys * size_of::<KeyValue>() + 4 * CHUNK_BYTES }
 }
 
-/// Encodes `done`. A large response holds the charge for its number of keys until it has been sent.
+/// Encodes `done`. A large response holds `charge` until it has been sent.
 pub(super) async fn encode(
     call: &Call,
     done: Done,
-    charge_for: impl FnOnce(usize) -> Result<Option<BufferCharge>, Status>,
+    charge: Option<BufferCharge>,
 ) -> Result<Outbound, Status> {
     let (header, keys) = (call.api.header(done.revision).unwrap_or_default(), count_keys(&done));
     let (shared_bytes, done, length) = if keys <= MAX_INLINE_KEYS {
@@ -42,6 +45,7 @@ pub(super) async fn encode(
             let length = size_bytes(&header, &done.output);
             (retained_bytes(&done), done, length)
         };
+        let _working = call.peer.buffers.working();
         spawn_blocking(measure).await.map_err(|_| Status::STOPPED)?
     };
     if length > MAX_RESPONSE_BYTES {
@@ -50,7 +54,6 @@ pub(super) async fn encode(
         );
         return Err(Status::new(Code::ResourceExhausted, message));
     }
-    let charge = charge_for(keys)?;
     let retained = call.retain(done.revision, shared_bytes);
     Ok(Outbound::spawn(call, |responses| async move {
         let _charge = charge;

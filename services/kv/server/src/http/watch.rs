@@ -13,8 +13,9 @@ use axum::response::{IntoResponse, Response};
 use bytes::BytesMut;
 use futures_util::stream::unfold;
 use serde_json::{Value, json};
-use synod_http::RequestContext;
+use synod_http::{Buffers, RequestContext};
 use synod_kv_client::{Reads, WatchError};
+use synod_kv_core::limits::MAX_VALUE_BYTES;
 use synod_kv_core::message::{Event, Revision};
 use synod_kv_core::wire::{Ended, FromServer, Watch, WatchMessage};
 use synod_runtime::Handle;
@@ -47,6 +48,7 @@ pub(super) async fn serve(
         watches: Watches::new(gateway.feed.clone(), gateway.limits),
         handle: gateway.handle.clone(),
         stopping: Box::pin(context.stopping()),
+        buffers: context.buffers().clone(),
         lines: String::new(),
         through: 0,
         had_leader: true,
@@ -66,6 +68,7 @@ struct Stream {
     watches: Watches,
     handle: Handle<Watched, ReplyTo>,
     stopping: Pin<Box<dyn Future<Output = ()> + Send>>,
+    buffers: Buffers,
     /// Output that is not sent yet.
     lines: String,
     /// All events up to this revision are sent, or in `lines`.
@@ -92,6 +95,10 @@ impl Stream {
     async fn fill(&mut self) -> Result<(), Refusal> {
         let heartbeat = Instant::now() + HEARTBEAT;
         while self.lines.is_empty() {
+            // Each watcher gets its own copy of an event. The server counts the lines once they exist.
+            if self.buffers.is_congested() {
+                drop(self.buffers.reserve(MAX_VALUE_BYTES).await);
+            }
             let mut frames = Vec::new();
             self.watches.write_updates(&mut frames);
             self.translate(&frames)?;

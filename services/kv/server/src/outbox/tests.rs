@@ -17,7 +17,7 @@ fn outbox(max_bytes: usize) -> Arc<Outbox> {
         max_bytes / 2,
         max_bytes,
         Arc::new(addresses),
-        Unread::new(Gauge::default(), 0),
+        Unread::new(Gauge::default(), synod_http::Buffers::alone(1 << 30)),
     ))
 }
 

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::{ConnectionInfo, Effects, Progress, Proposal, Purpose, Server, Ticket};
-use crate::command::{Batch, Entry};
+use crate::command::{Batch, Command, Entry, stores_data};
 use crate::reads::{Reading, answer_bytes};
 use crate::response::write_answer;
 use crate::tree::NODE_BYTES;
@@ -53,6 +53,15 @@ pub(super) struct Connection {
     proposals: u64,
     received: u64,
     is_woken: bool,
+    room: Room,
+}
+
+/// The memory for a large answer to the read at the front of a queue.
+#[derive(Clone, Copy, Debug)]
+enum Room {
+    NotNeeded,
+    Wanted { bytes: usize },
+    Granted,
 }
 
 #[derive(Debug)]
@@ -102,6 +111,7 @@ impl Connection {
             proposals: 0,
             received: 0,
             is_woken: false,
+            room: Room::NotNeeded,
         }
     }
 
@@ -225,6 +235,20 @@ impl<R: Rules> Server<R> {
         }
     }
 
+    /// The size of the large answer for which a connection waits, until the driver
+    /// [grants](Self::grant_room) the memory.
+    pub fn wanted_bytes(&self, id: ConnectionId) -> Option<usize> {
+        let Room::Wanted { bytes } = self.connections.get(&id)?.room else { return None };
+        Some(bytes)
+    }
+
+    /// Allows one large answer. Poll the connection afterwards.
+    pub fn grant_room(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.room = Room::Granted;
+        }
+    }
+
     /// Answers the requests up to the next write, and proposes that with those that follow it.
     pub(super) fn advance(&mut self, id: ConnectionId) {
         self.answer_reads(id, MAX_OUTPUT_BYTES);
@@ -281,6 +305,14 @@ impl<R: Rules> Server<R> {
             ) {
                 return;
             }
+            let max_answer_bytes = match connection.room {
+                // A read within a batch cannot wait. The size of the batch bounds it.
+                _ if max_output_bytes == usize::MAX => usize::MAX,
+                Room::NotNeeded => self.config.large_answer_bytes,
+                Room::Wanted { .. } => return,
+                Room::Granted => usize::MAX,
+            };
+            connection.room = Room::NotNeeded;
             let Queued { work, bytes, received_ms } = connection.pop();
             self.body.clear();
             let (xid, result) = match work {
@@ -295,8 +327,16 @@ impl<R: Rules> Server<R> {
                         identities: &connection.identities,
                         events: &mut connection.output,
                         restored_watches_catch_up: self.rules.restored_watches_catch_up(),
+                        max_answer_bytes,
                     };
                     let result = decode(&bytes).and_then(|read| reading.run(&read, &mut self.body));
+                    // All connections share the buffer for the body, so a waiting read holds no memory.
+                    if result.is_ok() && self.body.len() > max_answer_bytes {
+                        connection.room = Room::Wanted { bytes: self.body.len() };
+                        connection.push(work, &bytes, received_ms);
+                        connection.queue.rotate_right(1);
+                        return;
+                    }
                     (Op::split(&bytes).0, result.map(|()| &*self.body))
                 }
             };
@@ -340,14 +380,18 @@ impl<R: Rules> Server<R> {
             _ if flight.span == 0 => self.close(id),
             Failure::DiskFull | Failure::OverQuota if !flight.is_in_doubt => {
                 let span = flight.span;
+                // A batch of deletions alone is refused only if the reserve is used up.
+                let is_exhausted = Command::uses_disk_reserve(&flight.command);
                 connection.flight = None;
                 for Queued { work, bytes, .. } in connection.queue.range_mut(..span) {
                     let Work::Write { may_grow } = work else { continue };
                     let grows = |request| writes::grows(&self.state.tree, &request);
                     let error = match failure {
-                        Failure::DiskFull => Error::NotReadOnly,
+                        Failure::DiskFull if is_exhausted || stores_data(bytes) => {
+                            Error::NotReadOnly
+                        }
                         _ if decode(bytes).is_ok_and(grows) => Error::QuotaExceeded,
-                        // Deletions must work in a full memory. They are proposed again.
+                        // Deletions must work in a full node. They are proposed again.
                         _ => {
                             *may_grow = false;
                             continue;
