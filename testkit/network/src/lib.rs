@@ -27,7 +27,7 @@ mod deprecated;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -37,10 +37,11 @@ use synod_codec::frame;
 use synod_engine::{ClusterId, Incarnation, NodeId};
 use synod_net::{Framed, Port};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 #[doc(hidden)]
 pub use LinkState as Fate;
@@ -69,10 +70,24 @@ pub struct LinkSpeed {
     pub bytes_per_second: u64,
 }
 
-impl LinkSpeed {
-    /// The time needed to forward a chunk of `bytes` bytes.
-    fn time(self, bytes: usize) -> Duration {
-        self.delay + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1) as f64)
+/// A slow link. All its connections share the bandwidth.
+#[derive(Debug)]
+struct SlowLink {
+    speed: LinkSpeed,
+    /// The time at which all accepted bytes are sent.
+    free_at: Instant,
+    /// The total time of sending.
+    busy: Duration,
+}
+
+impl SlowLink {
+    /// Queues a chunk of `bytes` bytes, and returns the time of its arrival.
+    fn send(&mut self, bytes: usize) -> Instant {
+        let time =
+            Duration::from_secs_f64(bytes as f64 / self.speed.bytes_per_second.max(1) as f64);
+        self.busy += time;
+        self.free_at = self.free_at.max(Instant::now()) + time;
+        self.free_at + self.speed.delay
     }
 }
 
@@ -95,7 +110,7 @@ struct Shared {
     /// Links without an entry deliver normally.
     states: watch::Sender<BTreeMap<DirectedLink, LinkState>>,
     /// Links without an entry run at full speed.
-    speeds: watch::Sender<BTreeMap<DirectedLink, LinkSpeed>>,
+    speeds: watch::Sender<BTreeMap<DirectedLink, SlowLink>>,
 }
 
 impl Network {
@@ -129,11 +144,12 @@ impl Network {
     /// # Errors
     /// If `at` cannot be bound.
     pub fn forward(&self, node: usize, at: SocketAddr, to: SocketAddr) -> io::Result<SocketAddr> {
-        let listener = TcpListener::bind(at)?;
-        let address = listener.local_addr()?;
-        listener.set_nonblocking(true)?;
         let _here = self.handle.enter();
-        let listener = tokio::net::TcpListener::from_std(listener)?;
+        let socket = socket_for(at)?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(at)?;
+        let listener = socket.listen(1_024)?;
+        let address = listener.local_addr()?;
         let shared = self.shared.clone();
         self.handle.spawn(synod_net::serve(listener, usize::MAX, move |stream| {
             let shared = shared.clone();
@@ -166,8 +182,15 @@ impl Network {
     /// Slows these links down.
     pub fn slow(&self, links: impl IntoIterator<Item = DirectedLink>, speed: LinkSpeed) {
         self.shared.speeds.send_modify(|speeds| {
-            speeds.extend(links.into_iter().map(|link| (link, speed)));
+            let idle = || SlowLink { speed, free_at: Instant::now(), busy: Duration::ZERO };
+            speeds.extend(links.into_iter().map(|link| (link, idle())));
         });
+    }
+
+    /// The time that the busiest slow link has spent on sending since it was slowed down.
+    #[must_use]
+    pub fn longest_busy_time(&self) -> Duration {
+        self.shared.speeds.borrow().values().map(|slow| slow.busy).max().unwrap_or_default()
     }
 
     /// Removes all cuts. Slow links stay slow.
@@ -197,7 +220,7 @@ impl Shared {
         // A handshake needs both directions.
         self.passes((from, to)).await?;
         self.passes((to, from)).await?;
-        let onward = TcpStream::connect(at).await?;
+        let onward = socket_for(at)?.connect(at).await?;
         stream.set_nodelay(true)?;
         onward.set_nodelay(true)?;
         let ((here, back), (there, forth)) = (stream.into_split(), onward.into_split());
@@ -252,9 +275,12 @@ impl Shared {
                     from.read_buf(&mut chunk).await?;
                 }
                 let count = chunk.len();
-                let speed = self.speeds.borrow().get(&link).copied();
-                if let Some(speed) = speed {
-                    tokio::time::sleep(speed.time(count)).await;
+                let mut arrival = None;
+                self.speeds.send_modify(|speeds| {
+                    arrival = speeds.get_mut(&link).map(|slow| slow.send(count));
+                });
+                if let Some(arrival) = arrival {
+                    tokio::time::sleep_until(arrival).await;
                 }
                 match self.wait_for_state(link, |state| state != LinkState::Hangs).await {
                     LinkState::Vanishes => {
@@ -278,6 +304,14 @@ impl Shared {
             _ = self.wait_for_state(link, |state| state == LinkState::Breaks) => Err(io::ErrorKind::ConnectionReset.into()),
         }
     }
+}
+
+/// Creates a socket with a small receive buffer. That buffer is the queue of a slow link, and by
+/// default grows to megabytes, which no message of a node could overtake.
+fn socket_for(address: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_recv_buffer_size(3 * PIECE_BYTES as u32)?;
+    Ok(socket)
 }
 
 /// Cluster, source node, destination node, incarnation and purpose.
