@@ -81,6 +81,8 @@ impl Torture {
             flags: flag.into_iter().collect(),
             dir: plan.dir,
             version: plan.version,
+            program: None,
+            greeds: Vec::new(),
             resume: plan.resume,
             engine: plan.engine,
             nodes: plan.nodes,

@@ -14,7 +14,8 @@
 //! | [`Subject`], [`Driver`], [`Service`] | a service's settings, its part in a run, and its part in a round |
 //! | `load`, `verdict` | the clients, and the checks of their history |
 //! | `nemesis`, `nodes` | the faults, and the nodes that they may affect |
-//! | `cluster`, `disk` | the node processes and their disks |
+//! | `cluster`, `disk`, `confinement` | the node processes, their disks and their limits |
+//! | [`Together`], [`tenant`] | several services on one cluster, and their greed |
 //! | `program`, `descendant` | commands of `synod`, and the processes that these start |
 //! | [`Timeline`], [`Report`] | statistics and faults over time, and the summary |
 //!
@@ -23,6 +24,7 @@
 //! fault is leadership transfer. Some services run without nodes.
 
 mod cluster;
+mod confinement;
 mod deprecated;
 mod descendant;
 mod disk;
@@ -37,7 +39,9 @@ mod run;
 mod service;
 mod subject;
 mod target;
+pub mod tenant;
 mod timeline;
+mod together;
 mod verdict;
 
 pub use cluster::{Cluster, cannot_use};
@@ -54,4 +58,5 @@ pub use service::{FINAL_CLIENT, Service};
 pub use subject::{Driver, Flag, Pending, Subject};
 pub use target::{POLL_INTERVAL, Target};
 pub use timeline::{ActiveFault, Fault, Gap, Record, Second, Timeline};
+pub use together::Together;
 pub use verdict::{Checked, Verdict, check_calls, check_history, keep_violation};

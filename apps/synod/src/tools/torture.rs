@@ -53,6 +53,9 @@ pub(crate) struct TortureArgs {
     /// transfer
     #[arg(long, value_name = "FILE|ADDRESSES", value_delimiter = ',')]
     attach: Vec<String>,
+    /// Run the nodes from this synod program, such as an earlier release
+    #[arg(long, value_name = "FILE", conflicts_with = "attach")]
+    program: Option<PathBuf>,
     /// The directory for the nodes' data and the report
     #[arg(long, default_value = "synod-torture")]
     dir: PathBuf,
@@ -74,10 +77,14 @@ pub(crate) struct TortureArgs {
     /// The faults to inject [default: all that the service supports, except disk]
     #[arg(long, value_parser = named(&Kind::ALL), value_delimiter = ',', value_name = "FAULTS")]
     faults: Vec<Kind>,
-    /// Number of clients, each with one call in flight [default: 12; tasks and vm: 4; job: 2]
+    /// For all: only these greeds. Each is a service, a resource (disk, memory, responses, connections, link), or
+    /// SERVICE:RESOURCE
+    #[arg(long, value_delimiter = ',')]
+    greeds: Vec<String>,
+    /// Number of clients, each with one call in flight [default: 12; tasks and vm: 4; job: 2; all: 3 per service]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     clients: Option<u64>,
-    /// Target number of calls per second over all clients; not for job [default: 300; fs: 100; tasks: 5]
+    /// Target number of calls per second over all clients; not for job [default: 300; fs: 100; tasks: 5; all: 30 per service]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     rate: Option<u64>,
     /// Number of keys or files in use at a time, for kv, store, cache, fs and zookeeper [default: 40]
@@ -146,6 +153,7 @@ fn check_flags(args: &TortureArgs, service: &Subject) -> Result<()> {
         ("--nodes", args.nodes.is_some() && !service.runs_on_nodes),
         ("--rate", args.rate.is_some() && service.rate.is_none()),
         ("--keys", args.keys.is_some() && !service.has_keys),
+        ("--greeds", !args.greeds.is_empty() && !service.faults.contains(&Kind::Greed)),
     ];
     let Some((flag, _)) = unsupported.into_iter().find(|(_, is_given)| *is_given) else {
         return Ok(());
@@ -187,7 +195,8 @@ fn plan(args: &TortureArgs) -> Result<Plan> {
     };
     Ok(Plan {
         dir: args.dir.clone(),
-        version: VERSION.into(),
+        version: args.program.as_ref().map_or(VERSION.into(), |path| path.display().to_string()),
+        program: args.program.clone(),
         resume: args.resume,
         service,
         flags: args.flags.values(),
@@ -195,6 +204,7 @@ fn plan(args: &TortureArgs) -> Result<Plan> {
         nodes: args.nodes.unwrap_or(3),
         attached,
         kinds,
+        greeds: args.greeds.clone(),
         seed: args.seed,
         time: args.duration,
         round: Duration::from_secs(args.round_seconds),
@@ -291,6 +301,10 @@ fn print_summary(args: &TortureArgs, report: &Report) {
         event["elapsed_ms"] = json!(report.elapsed_ms);
         event["longest_gap_ms"] = json!(gap.ms);
         event["faults"] = json!(report.record.counts());
+        if report.kinds.contains(&Kind::Greed) {
+            let greed = |(what, met_limit)| json!({ "what": what, "met_limit": met_limit });
+            event["greeds"] = report.record.greeds().map(greed).collect();
+        }
         event["report"] = json!(file(&args.dir));
         print_json(&event);
         return;
@@ -300,6 +314,9 @@ fn print_summary(args: &TortureArgs, report: &Report) {
         rows.add_row([kind.to_string(), count.to_string()]);
     }
     outln!("\n{rows}\n");
+    for (what, _) in report.record.greeds() {
+        outln!("{what}");
+    }
     outln!(
         "{} done, {} not done, {} unknown; longest time without a write {:.1} s; slowest recovery {:.1} s",
         totals.done,

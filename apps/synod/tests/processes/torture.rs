@@ -66,6 +66,32 @@ fn storage_nodes_survive_torture_and_end_balanced() {
     assert!(ran.code == Some(2) && ran.out.contains("cannot be resumed"), "{ran:?}");
 }
 
+#[test]
+fn all_services_go_on_beside_a_greedy_one() {
+    let dir = tempfile::tempdir().unwrap();
+    for (arguments, refusal) in [
+        (["all", "--greeds", "redis:fame"], "there is no greed `redis:fame`"),
+        (["kv", "--greeds", "disk"], "torture kv does not support --greeds"),
+    ] {
+        let (ran, _) = torture(dir.path(), &arguments);
+        assert!(ran.code == Some(2) && ran.out.contains(refusal), "{ran:?}");
+    }
+
+    let arguments = "all --duration 25s --greed-seconds 4 --election-timeout-ms 5000 \
+                     --recovery-seconds 120 --greeds redis:responses,redis:memory,etcd:link";
+    let (ran, end) = torture(dir.path(), &arguments.split(' ').collect::<Vec<_>>());
+    let lacks = ["cannot get disks of their own", "raise `ulimit -Hn`"];
+    if ran.code == Some(2) && lacks.iter().any(|lack| ran.out.contains(lack)) {
+        return synod_skip::skipped(&ran.out);
+    }
+    assert_eq!((ran.code, &end["verdict"]), (Some(0), &"ok".into()), "{ran:?}");
+    // On a busy machine, a greed may end before it meets its limit.
+    assert!(
+        end["greeds"][0]["met_limit"].is_boolean() && end["judged"].as_u64() > Some(60),
+        "{end}"
+    );
+}
+
 /// Tortures this service, and wipes the data of a majority once `written` holds. Checks the
 /// resulting report.
 async fn lose_a_majority(service: &str, cluster: &mut Cluster, written: impl AsyncFn() -> bool) {

@@ -4,6 +4,7 @@ mod bench;
 mod driver;
 mod durable;
 pub mod load;
+mod tenant;
 mod torture;
 
 use synod_cache_sim::durable as durable_sim;

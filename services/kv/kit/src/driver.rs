@@ -9,11 +9,14 @@ pub(super) static TORTURE: Subject =
     Subject::new("kv", "The key-value store", || Box::new(Run { uses_etcd: false }));
 
 /// The subject of `synod torture etcd`.
-pub(super) static ETCD_TORTURE: Subject = Subject::new(
-    "etcd",
-    "The key-value store, with leases and watches through the etcd API",
-    || Box::new(Run { uses_etcd: true }),
-);
+pub(super) static ETCD_TORTURE: Subject = Subject {
+    tenant: Some(&super::tenant::TENANT),
+    ..Subject::new(
+        "etcd",
+        "The key-value store, with leases and watches through the etcd API",
+        || Box::new(Run { uses_etcd: true }),
+    )
+};
 
 struct Run {
     uses_etcd: bool,

@@ -7,6 +7,7 @@ pub mod keys;
 pub mod load;
 mod mit;
 mod servers;
+mod tenant;
 mod torture;
 
 use synod_kit::Kit;

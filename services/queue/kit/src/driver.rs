@@ -14,6 +14,7 @@ const WORKER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) static TORTURE: Subject = Subject {
     has_keys: false,
     deprecated_flags: &["--keys"],
+    tenant: Some(&super::tenant::TENANT),
     ..Subject::new("queue", "The work queue", || Box::new(Run))
 };
 

@@ -7,6 +7,7 @@ mod bench;
 mod driver;
 mod named;
 mod sim;
+mod tenant;
 pub mod workload;
 
 use synod_check::foreign::Foreign;

@@ -4,6 +4,7 @@ mod bench;
 mod driver;
 pub mod load;
 mod staleness;
+mod tenant;
 mod torture;
 
 use synod_harness::sim::Subject;

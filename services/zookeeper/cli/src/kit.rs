@@ -1,6 +1,7 @@
 //! The service in the test tools.
 
 mod bench;
+mod tenant;
 mod torture;
 
 use synod_harness::sim::Subject;

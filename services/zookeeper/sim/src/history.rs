@@ -58,7 +58,7 @@ pub enum Reply {
     Owners(Vec<i64>),
     /// The call has succeeded.
     Done,
-    /// A full disk has refused the call.
+    /// The call was refused for lack of disk space or memory.
     Refused,
     /// The call was not sent, because a server has reported that the session has expired.
     Expired,
@@ -134,7 +134,7 @@ impl Call {
             }
             (Self::Sync | Self::Claim | Self::Close, Ok(_))
             | (Self::Claim, Err(Error::NodeExists)) => Reply::Done,
-            (_, Err(Error::NotReadOnly)) => Reply::Refused,
+            (_, Err(Error::NotReadOnly | Error::QuotaExceeded)) => Reply::Refused,
             (_, result) => Reply::Unexpected(format!("{result:?}")),
         };
         let key = |event: &Event| event.path.rsplit('/').next()?.parse().ok();

@@ -19,7 +19,7 @@ use synod_network::Network;
 
 use crate::torture::disk::Disk;
 use crate::torture::program::{Program, describe_end};
-use crate::torture::{Driver, Plan};
+use crate::torture::{Driver, Plan, confinement};
 
 type Result<T> = std::result::Result<T, Error>;
 
@@ -34,6 +34,8 @@ pub struct Cluster {
     data: BTreeMap<u64, PathBuf>,
     /// Each node's own disk, if any. Unmounted after the processes are dropped.
     disks: BTreeMap<u64, Disk>,
+    /// The arguments of `unshare` for each node that runs within limits.
+    confined: Mutex<BTreeMap<u64, Vec<String>>>,
     _hold: DirLock,
 }
 
@@ -123,7 +125,8 @@ impl Cluster {
             data.insert(member.id, file.dir);
         }
         let processes = Mutex::default();
-        Ok(Self { program, described, network, processes, data, disks, _hold: hold })
+        let confined = Mutex::default();
+        Ok(Self { program, described, network, processes, data, disks, confined, _hold: hold })
     }
 
     pub(crate) fn network(&self) -> &Network {
@@ -176,11 +179,35 @@ impl Cluster {
         layout::node_file(&self.program.dir, node)
     }
 
+    /// Limits the memory, disk and open files of a node from its next start on.
+    pub(crate) fn confine(&self, node: u64) -> Result<()> {
+        let data = self.data(node);
+        std::fs::create_dir_all(data).map_err(cannot_use(data))?;
+        let arguments = confinement::arguments(data).map_err(|why| {
+            let what = format!(
+                "the nodes cannot get disks of their own ({why}); no node was started; run as \
+                 root, or allow user namespaces"
+            );
+            Error::new(Kind::Usage, what)
+        })?;
+        lock(&self.confined).insert(node, arguments);
+        Ok(())
+    }
+
     /// Starts a node. Its output is appended to its log file.
     pub fn start(&self, node: u64) -> Result<()> {
         let config = self.file(node).display().to_string();
         let arguments = ["node", "--config", &config, "--parent", &std::process::id().to_string()];
-        let child = self.program.spawn(&arguments, &self.log(node)).map_err(|error| {
+        let child = match lock(&self.confined).get(&node) {
+            None => self.program.spawn(&arguments, &self.log(node)),
+            Some(limits) => {
+                let unshare = Program { executable: "unshare".into(), ..self.program.clone() };
+                let synod = self.program.executable.to_string_lossy();
+                let all = limits.iter().map(String::as_str).chain([&*synod]).chain(arguments);
+                unshare.spawn(&Vec::from_iter(all), &self.log(node))
+            }
+        };
+        let child = child.map_err(|error| {
             Error::new(Kind::System, format!("node {node} cannot be started: {error}"))
         })?;
         let before = self.lock().insert(node, Process { child, exit_expected: false });
@@ -262,7 +289,7 @@ impl Cluster {
         }
     }
 
-    fn log(&self, node: u64) -> PathBuf {
+    pub(crate) fn log(&self, node: u64) -> PathBuf {
         layout::log_file(&self.program.dir, node)
     }
 

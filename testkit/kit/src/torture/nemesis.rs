@@ -39,11 +39,12 @@ pub enum Kind {
     Bitflip,
     Agent,
     Task,
+    Greed,
 }
 
 impl Kind {
     /// All kinds, with names and descriptions.
-    pub const ALL: [(Self, &'static str, &'static str); 13] = [
+    pub const ALL: [(Self, &'static str, &'static str); 14] = [
         (Self::Kill, "kill", "Kill processes with SIGKILL, and start them again"),
         (Self::Stop, "stop", "Suspend a process with SIGSTOP, then continue it"),
         (
@@ -65,6 +66,7 @@ impl Kind {
         (Self::Bitflip, "bitflip", "Flip a bit in a chunk of the file system"),
         (Self::Agent, "agent", "Kill or suspend an agent of the cluster manager"),
         (Self::Task, "task", "Kill a task of the cluster manager"),
+        (Self::Greed, "greed", "Let one service take all that it can get of a shared resource"),
     ];
 
     /// The name of this kind.
@@ -95,6 +97,7 @@ impl Kind {
             Self::Bitflip => 3_000,
             Self::Agent => 4_000,
             Self::Task => 5_000,
+            Self::Greed => 0,
         })
     }
 
@@ -183,7 +186,7 @@ pub async fn inject_into_nodes(
         Kind::Churn => members::churn(target, random).await?,
         Kind::Lead => members::lead(target, random).await,
         Kind::Disk => disks::fill_or_freeze(target, random).await?,
-        Kind::Bitflip | Kind::Agent | Kind::Task => {
+        Kind::Bitflip | Kind::Agent | Kind::Task | Kind::Greed => {
             unreachable!("the service that supports {kind} injects it")
         }
     }

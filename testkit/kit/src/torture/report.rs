@@ -209,6 +209,8 @@ mod tests {
         let mut report = Report::new(&Plan {
             dir: dir.path().into(),
             version: "test".into(),
+            program: None,
+            greeds: Vec::new(),
             resume: false,
             service: &SUBJECT,
             flags: BTreeMap::new(),

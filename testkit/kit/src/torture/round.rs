@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::sync::{Barrier, watch};
 use tokio::time::{sleep, timeout};
 
 use super::load::{Load, LoadConfig};
@@ -30,6 +30,8 @@ pub(super) struct Round<'a> {
     pub(super) bound: Duration,
     /// The file in which the history is saved if its check does not pass.
     pub(super) kept: &'a Path,
+    /// If several services share the round, they meet here before and after the caller's faults.
+    pub(super) barrier: Option<&'a Barrier>,
 }
 
 /// The result of a round.
@@ -63,7 +65,7 @@ impl Round<'_> {
         let from_ms = target.timeline.now().as_millis() as u64;
         let (service, servers) = (Arc::new(service), target.servers());
         service.begin(&servers).await.map_err(Error::NotWell)?;
-        let mut load = Load::start(&service, servers, &self.config, &target.timeline).await?;
+        let mut load = self.start_load(&service, target).await?;
         let mut nemesis = Nemesis::start(&service, target, self.kinds, self.config.seed);
         let mut is_proven = false;
         let failure = tokio::select! {
@@ -102,9 +104,28 @@ impl Round<'_> {
         Ok(Outcome { number, from_ms, calm_ms, recovery_ms, operations, unknown, verdict })
     }
 
+    async fn start_load<S: Service>(&self, service: &Arc<S>, target: &Target) -> Result<Load<S>> {
+        let deadline = Instant::now() + self.bound;
+        loop {
+            match Load::start(service, target.servers(), &self.config, &target.timeline).await {
+                // Some clients have short timeouts, and the other services start at the same time.
+                Err(_) if self.barrier.is_some() && Instant::now() < deadline => {
+                    sleep(POLL_INTERVAL).await;
+                }
+                started => return started,
+            }
+        }
+    }
+
     /// Waits for the length of the fault phase. Sets `is_proven` once enough writes have completed
     /// under faults. Until then, extends the phase by up to the recovery time limit.
     async fn fault_phase<S: Service>(&self, target: &Target, load: &Load<S>, is_proven: &mut bool) {
+        if let Some(barrier) = self.barrier {
+            // The faults start once all clients run, and the second wait ends with the last fault.
+            barrier.wait().await;
+            barrier.wait().await;
+        }
+
         let writes = async {
             while self.awaits_fault(target) {
                 sleep(POLL_INTERVAL).await;

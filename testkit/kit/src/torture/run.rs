@@ -34,6 +34,8 @@ pub struct Plan {
     pub dir: PathBuf,
     /// The program version, for the report.
     pub version: String,
+    /// The program under test, if it is not the one that runs the torture.
+    pub program: Option<PathBuf>,
     /// Whether to resume the run in `dir`.
     pub resume: bool,
     /// The service under test. A resumed run must name its original service.
@@ -48,6 +50,8 @@ pub struct Plan {
     pub attached: Vec<Server>,
     /// The kinds of faults to inject.
     pub kinds: Vec<Kind>,
+    /// The greeds to inject, as services, resources or `SERVICE:RESOURCE`. Empty for all.
+    pub greeds: Vec<String>,
     /// The seed of the fault schedule and the client calls.
     pub seed: u64,
     /// Total running time, including the time before a resume.
@@ -74,9 +78,9 @@ pub struct NextRound<'a> {
     pub seed: u64,
     /// The cluster under torture.
     pub target: &'a Arc<Target>,
-    program: &'a Program,
-    round: Round<'a>,
-    stop: watch::Receiver<u32>,
+    pub(super) program: &'a Program,
+    pub(super) round: Round<'a>,
+    pub(super) stop: watch::Receiver<u32>,
 }
 
 impl NextRound<'_> {
@@ -114,7 +118,7 @@ impl Torture {
         let mut driver = (plan.service.driver)();
         driver.check_plan(&plan, &mut report)?;
         check_support(&plan, &report)?;
-        driver.check_program(&this_executable()?).await?;
+        driver.check_program(&executable(&plan)?).await?;
 
         let program = prepare_dir(&plan)?;
         let has_cluster = plan.attached.is_empty() && plan.service.runs_on_nodes;
@@ -193,6 +197,7 @@ impl Torture {
             time: self.plan.round.min(left),
             bound: self.plan.bound,
             kept: &kept,
+            barrier: None,
         };
         let name = format!("torture-{:x}-{number}", clock::now_ms());
         let (target, program) = (&self.target, &self.program);
@@ -278,8 +283,11 @@ fn check_support(plan: &Plan, report: &Report) -> Result<()> {
     Err(Error::usage(refusal))
 }
 
-/// The program under test, which is the one that runs the torture.
-fn this_executable() -> Result<PathBuf> {
+/// The absolute path of the program under test.
+fn executable(plan: &Plan) -> Result<PathBuf> {
+    if let Some(program) = &plan.program {
+        return Ok(program.canonicalize().map_err(cannot_use(program))?);
+    }
     Ok(std::env::current_exe().map_err(cannot_use(Path::new("this program's executable")))?)
 }
 
@@ -296,5 +304,5 @@ fn prepare_dir(plan: &Plan) -> Result<Program> {
         );
         return Err(synod_cluster::Error::new(synod_cluster::Kind::Data, what).into());
     }
-    Ok(Program { executable: this_executable()?, dir: dir.canonicalize().map_err(&cannot)? })
+    Ok(Program { executable: executable(plan)?, dir: dir.canonicalize().map_err(&cannot)? })
 }

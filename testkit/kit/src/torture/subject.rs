@@ -9,6 +9,7 @@ use std::time::Duration;
 use synod_cluster::config::Node;
 
 use super::Kind::{self, Churn, Damage, Disk, Kill, Lead, Partition, Restart, Slow, Stop, Torn};
+use super::tenant::Tenant;
 use super::{Cluster, NextRound, Outcome, Plan, Program, Report, Result, Target};
 
 /// The faults that apply to any service whose nodes store data.
@@ -45,6 +46,8 @@ pub struct Subject {
     pub flags: &'static [Flag],
     /// Shared flags without effect that earlier releases accepted. They cause a warning, not an error.
     pub deprecated_flags: &'static [&'static str],
+    /// The service's part in `synod torture all`, if it has one.
+    pub tenant: Option<&'static Tenant>,
 }
 
 impl Subject {
@@ -68,6 +71,7 @@ impl Subject {
             has_keys: true,
             flags: &[],
             deprecated_flags: &[],
+            tenant: None,
         }
     }
 

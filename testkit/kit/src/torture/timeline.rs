@@ -41,6 +41,9 @@ pub struct Fault {
     pub(super) from_ms: u64,
     /// `None` while the fault is active.
     pub(super) until_ms: Option<u64>,
+    /// For a greed, whether it met its limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) met_limit: Option<bool>,
 }
 
 /// An interval in which no write completed.
@@ -132,7 +135,7 @@ impl Timeline {
         let from_ms = self.now().as_millis() as u64;
         info!("{kind}: {what}");
         let mut shared = self.lock();
-        shared.record.faults.push(Fault { kind, what, from_ms, until_ms: None });
+        shared.record.faults.push(Fault { kind, what, from_ms, until_ms: None, met_limit: None });
         ActiveFault { timeline: self.clone(), index: shared.record.faults.len() - 1 }
     }
 
@@ -162,6 +165,11 @@ impl Timeline {
 }
 
 impl Record {
+    /// The description of each greed, and whether it met its limit.
+    pub fn greeds(&self) -> impl Iterator<Item = (&str, bool)> {
+        self.faults.iter().filter_map(|fault| Some((fault.what.as_str(), fault.met_limit?)))
+    }
+
     /// Counts the faults of each kind.
     #[must_use]
     pub fn counts(&self) -> BTreeMap<Kind, usize> {
@@ -213,6 +221,10 @@ impl ActiveFault {
     /// Appends to the fault's description.
     pub fn add(&self, text: &str) {
         self.timeline.lock().record.faults[self.index].what.push_str(text);
+    }
+
+    pub(super) fn set_met_limit(&self, has_met: bool) {
+        self.timeline.lock().record.faults[self.index].met_limit = Some(has_met);
     }
 }
 

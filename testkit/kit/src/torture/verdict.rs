@@ -50,6 +50,18 @@ impl Verdict {
         }
     }
 
+    /// Puts `subject` in front of the details.
+    pub(super) fn about(mut self, subject: &str) -> Self {
+        match &mut self {
+            Self::Ok => {}
+            Self::Violation(details)
+            | Self::Undecided(details)
+            | Self::Stalled(details)
+            | Self::Died(details) => *details = format!("{subject}: {details}"),
+        }
+        self
+    }
+
     /// Whether the run continues after a round with this verdict.
     pub(super) fn allows_next_round(&self) -> bool {
         matches!(self, Self::Ok | Self::Undecided(_))

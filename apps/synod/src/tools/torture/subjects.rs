@@ -6,12 +6,14 @@ use clap::builder::TypedValueParser;
 use clap::error::Result;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use synod_kit::command::named;
-use synod_kit::torture::{Flag, Kind, Subject};
+use synod_kit::torture::{Flag, Kind, Subject, Together};
 
 use crate::tools::kits;
 
+static TOGETHER: Subject = Together::subject(|| Box::new(Together::new(all())));
+
 pub(super) fn all() -> Vec<&'static Subject> {
-    kits::listed(|kit| kit.tortures)
+    [kits::listed(|kit| kit.tortures), vec![&TOGETHER]].concat()
 }
 
 /// A parser that selects a service by name.

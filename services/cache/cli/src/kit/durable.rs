@@ -18,8 +18,10 @@ use tokio::time::{sleep, timeout};
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) static TORTURE: Subject =
-    Subject::new("redis", "The durable mode of the cache: job queues and locks", || Box::new(Run));
+pub(super) static TORTURE: Subject = Subject {
+    tenant: Some(&super::tenant::TENANT),
+    ..Subject::new("redis", "The durable mode of the cache: job queues and locks", || Box::new(Run))
+};
 
 struct Run;
 

@@ -2,4 +2,5 @@
 
 pub(super) mod bench;
 mod client;
+mod tenant;
 pub(super) mod torture;

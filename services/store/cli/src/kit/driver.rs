@@ -5,7 +5,10 @@ use synod_kit::torture::{Driver, NextRound, Outcome, Pending, Result, Subject};
 use super::torture::Store;
 
 /// The subject of `synod torture store`.
-pub(super) static TORTURE: Subject = Subject::new("store", "The tunable store", || Box::new(Run));
+pub(super) static TORTURE: Subject = Subject {
+    tenant: Some(&super::tenant::TENANT),
+    ..Subject::new("store", "The tunable store", || Box::new(Run))
+};
 
 struct Run;
 

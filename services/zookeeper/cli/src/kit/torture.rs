@@ -18,10 +18,12 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 /// The subject of `synod torture zookeeper`.
-pub(super) static TORTURE: Subject =
-    Subject::new("zookeeper", "ZooKeeper's protocol, with sessions that move and expire", || {
+pub(super) static TORTURE: Subject = Subject {
+    tenant: Some(&super::tenant::TENANT),
+    ..Subject::new("zookeeper", "ZooKeeper's protocol, with sessions that move and expire", || {
         Box::new(Run)
-    });
+    })
+};
 
 /// The shortest timeout that servers grant, so that faults make sessions expire.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(4);

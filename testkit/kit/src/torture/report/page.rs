@@ -62,6 +62,9 @@ fn write_page(html: &mut String, report: &Report) -> fmt::Result {
     let skipped =
         report.skipped.iter().map(|(kind, why)| [kind.to_string(), "skipped".into(), why.clone()]);
     table(html, &["fault", "count", "description"], enabled.chain(skipped))?;
+    if report.record.greeds().next().is_some() {
+        table(html, &["greed"], report.record.greeds().map(|(what, _)| [what.to_owned()]))?;
+    }
     let rounds = report.rounds.iter().map(|round| {
         [
             round.number.to_string(),

@@ -91,6 +91,7 @@ async fn verdict(mock: Mock, bound: Duration, is_interrupted: bool) -> Verdict {
         time: Duration::from_millis(1),
         bound,
         kept: Path::new(""),
+        barrier: None,
     };
     let (target, has_victims) = (mock.target.clone(), mock.has_victims);
     let (sender, stop) = watch::channel(0);

@@ -41,6 +41,7 @@ pub(crate) static TORTURE: Subject = Subject {
     can_attach: false,
     recovery_time: Duration::from_secs(150),
     rate: Some(100),
+    tenant: Some(&super::tenant::TENANT),
     ..Subject::new("s3", "The S3 API of the file system", || Box::new(Run::default()))
 };
 

@@ -1,0 +1,82 @@
+//! The harm that only the nodes show: exits, panics and elections.
+
+use std::collections::BTreeMap;
+
+use synod_net::http::{Client, Request, Timeouts};
+use tokio::time::sleep;
+
+use crate::torture::tenant::Endpoint;
+use crate::torture::{Cluster, POLL_INTERVAL, Verdict};
+
+const MAX_METRICS_BYTES: usize = 16 << 20;
+
+/// The highest epoch of each group.
+pub(super) type Epochs = BTreeMap<u64, u64>;
+
+pub(super) async fn wait_for_exit(cluster: &Cluster) -> Verdict {
+    loop {
+        if let Some(exit) = cluster.unexpected_exit() {
+            return Verdict::Died(exit);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Reports a node that has ended, or has logged a panic. A node survives the panics of most tasks.
+pub(super) fn crash(cluster: &Cluster) -> Option<Verdict> {
+    let panics = cluster.running().into_iter().filter_map(|node| {
+        let log = std::fs::read(cluster.log(node)).ok()?;
+        Some(format!("node {node} logged: {}", find_panic(&String::from_utf8_lossy(&log))?))
+    });
+    let found = Vec::from_iter(cluster.unexpected_exit().into_iter().chain(panics));
+    (!found.is_empty()).then(|| Verdict::Died(found.join("\n")))
+}
+
+/// The first line that reports a panic or a failed allocation.
+pub(super) fn find_panic(log: &str) -> Option<&str> {
+    log.lines().find(|line| line.contains("panicked at") || line.contains("memory allocation of"))
+}
+
+/// Reads the epochs from the metrics of all nodes.
+pub(super) async fn epochs(endpoints: &[Endpoint]) -> Result<Epochs, Verdict> {
+    let mut metrics = Vec::new();
+    for endpoint in endpoints {
+        let timeouts = Timeouts::new(endpoint.timeout, endpoint.timeout);
+        let client = Client::new(Default::default(), timeouts);
+        let page = async {
+            let response = client.send(endpoint.http(), &Request::get("/metrics")).await?;
+            response.success().await?.bytes(MAX_METRICS_BYTES).await
+        };
+        let stalled = |error| Verdict::Stalled(format!("the metrics cannot be read: {error}"));
+        metrics.extend_from_slice(&page.await.map_err(stalled)?);
+    }
+    Ok(parse_epochs(&String::from_utf8_lossy(&metrics)))
+}
+
+pub(super) fn parse_epochs(metrics: &str) -> Epochs {
+    let series = metrics.lines().filter_map(|line| {
+        let (group, epoch) = line.strip_prefix("synod_group_epoch{group=\"")?.split_once("\"} ")?;
+        Some((group.parse().ok()?, epoch.parse().ok()?))
+    });
+    let mut epochs = Epochs::new();
+    for (group, epoch) in series {
+        let highest = epochs.entry(group).or_default();
+        *highest = u64::max(*highest, epoch);
+    }
+    epochs
+}
+
+/// Fails if a group has held an election, other than its first.
+pub(super) fn check_epochs(before: &Epochs, after: &Epochs) -> Result<(), Verdict> {
+    if before.is_empty() || after.is_empty() {
+        return Err(Verdict::Undecided("the metrics show no epochs".into()));
+    }
+    let elections = Vec::from_iter(after.iter().filter_map(|(group, new)| {
+        let old = before.get(group).filter(|old| (1..*new).contains(old))?;
+        Some(format!("group {group} (epoch {old} to {new})"))
+    }));
+    match elections.is_empty() {
+        true => Ok(()),
+        false => Err(Verdict::Violation(format!("an election in {}", elections.join(", ")))),
+    }
+}
