@@ -231,7 +231,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
 
     fn on_call(&mut self, context: &mut dyn Host<S>, caller: Caller, call: Call<S::Query>) {
         let (asked, transfers) = match call {
-            Call::Write(_) if context.disk_is_full() => {
+            Call::Write(command) if context.disk_is_full() && !S::uses_disk_reserve(&command) => {
                 context.reached("write refused by a full disk");
                 let refusal = Refusal::DiskFull { node: context.node(), reserve_bytes: 0 };
                 return context.answer(caller, Answer::Written(Outcome::Refused(refusal)));
@@ -364,7 +364,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
 
     /// Passes a proposal of the duties to the log.
     fn propose(&mut self, context: &mut dyn Host<S>, command: Bytes) {
-        if D::USES_DISK_RESERVE || !context.disk_is_full() {
+        if D::USES_DISK_RESERVE || !context.disk_is_full() || S::uses_disk_reserve(&command) {
             let (token, request) = self.callers.propose(command);
             context.request(token, request);
         }

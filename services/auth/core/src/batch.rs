@@ -61,6 +61,26 @@ pub enum Change {
     Enforce(bool),
 }
 
+impl Change {
+    /// Whether the change is accepted on a low disk: it takes access away, or a login needs it.
+    pub(crate) fn uses_disk_reserve(&self) -> bool {
+        match self {
+            Self::Command(command) => match command {
+                Command::AddToken(_)
+                | Command::SetPassword(..)
+                | Command::RemoveUser(_)
+                | Command::RevokeRole(..)
+                | Command::RemoveToken(..)
+                | Command::Revoke(..)
+                | Command::RemoveRole(_) => true,
+                Command::AddUser { .. } | Command::GrantRole(..) | Command::Grant(..) => false,
+            },
+            Self::ResetRoot | Self::RevokeKeys(..) | Self::Enforce(_) => true,
+            Self::AddUser { .. } | Self::AddRole(_) | Self::GrantKeys(..) => false,
+        }
+    }
+}
+
 /// Formats the change for the audit log.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

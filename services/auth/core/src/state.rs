@@ -313,6 +313,15 @@ impl StateMachine for Rights {
         changed.used_bytes().saturating_sub(self.used_bytes())
     }
 
+    fn uses_disk_reserve(command: &[u8]) -> bool {
+        match command.split_first() {
+            Some((&batch::MARK, batch)) => synod_codec::decode::<batch::Batch>(batch)
+                .is_ok_and(|batch| batch.changes.iter().all(batch::Change::uses_disk_reserve)),
+            _ => synod_codec::decode(command)
+                .is_ok_and(|command| batch::Change::Command(command).uses_disk_reserve()),
+        }
+    }
+
     fn freeze(&self) -> Self {
         self.clone()
     }

@@ -69,6 +69,10 @@ impl StateMachine for Published {
         self.rights.growth_bytes(command)
     }
 
+    fn uses_disk_reserve(command: &[u8]) -> bool {
+        Rights::uses_disk_reserve(command)
+    }
+
     fn freeze(&self) -> Rights {
         self.rights.freeze()
     }

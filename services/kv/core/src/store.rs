@@ -338,6 +338,11 @@ impl<R: Rules> StateMachine for Store<R> {
         Demand::of_command(command).growth_bytes
     }
 
+    fn uses_disk_reserve(command: &[u8]) -> bool {
+        // This includes the settings and the cluster's commands, which changes of members need.
+        Demand::of_command(command).growth_bytes == 0
+    }
+
     fn freeze(&self) -> Self {
         self.clone()
     }

@@ -88,7 +88,7 @@ async fn health(api: &Api, query: Query<'_>) -> Result<(), String> {
     let consistency = match query.values("serializable").any(|value| value == "true") {
         true => Consistency::Serializable,
         // Probes of liveness ask for a serializable read, and a restart frees no space.
-        false if api.low_disk.is_low() => return Err("DISK LOW".into()),
+        false if api.store.group().memory().is_disk_low() => return Err("DISK LOW".into()),
         false if api.store.leadership().leader.is_none() => return Err("RAFT NO LEADER".into()),
         false => Consistency::Linearizable,
     };

@@ -1,7 +1,6 @@
-//! Sends clients away from a follower whose disk is low. It takes no entries from its leader, so its
-//! watches would stay silent, and its reads would time out.
+//! Sends clients away from a follower that has used up its disk reserve. It takes no entries from its
+//! leader, so its watches would stay silent. A follower whose disk is only low goes on serving.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use synod_consensus::Role;
@@ -17,7 +16,7 @@ use crate::{Code, Status};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Time in which a member must show that it has every committed write.
-const READ_TIMEOUT: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The methods that operators need at such a member, by the start of their paths.
 const OPERATORS: [&str; 2] = ["/etcdserverpb.Maintenance/", "/etcdserverpb.Cluster/"];
@@ -27,31 +26,19 @@ pub(crate) const LOW_HERE: Status = Status::constant(
     Code::Unavailable,
     "synod: this member's disk is nearly full (disk_reserve_bytes); use another member",
 );
-/// A leader hands over when its disk is low, so no member can take writes. The text differs from
-/// that of NOSPACE, because deleting keys does not help.
-pub(crate) const LOW_AT_LEADER: Status = Status::constant(
-    Code::ResourceExhausted,
-    "synod: the leader's disk is nearly full (disk_reserve_bytes); free space on it, or enlarge it",
-);
 
 /// The effect of a node's free space on its clients.
 #[derive(Default)]
 pub(crate) struct LowDisk {
-    is_low: AtomicBool,
-    /// Whether the node lacks committed writes because of that.
+    /// Whether the node lacks committed writes because its disk is full.
     is_behind: watch::Sender<bool>,
 }
 
 impl LowDisk {
-    pub(crate) fn is_low(&self) -> bool {
-        self.is_low.load(Ordering::Relaxed)
-    }
-
     /// Refuses a call of the method at `path` while the node is behind.
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
-        let is_refused = self.is_low()
-            && *self.is_behind.borrow()
-            && !OPERATORS.iter().any(|start| path.starts_with(start));
+        let is_refused =
+            *self.is_behind.borrow() && !OPERATORS.iter().any(|start| path.starts_with(start));
         if is_refused { Err(LOW_HERE) } else { Ok(()) }
     }
 
@@ -72,9 +59,8 @@ pub(crate) async fn follow(api: &Api) {
     loop {
         let status = api.store.status();
         let is_low = status.disk == Disk::Low;
-        api.low_disk.is_low.store(is_low, Ordering::Relaxed);
 
-        // If all disks are low, nothing is committed, and every member can go on serving reads.
+        // If all reserves are used up, nothing is committed, and every member can go on serving reads.
         let is_behind = is_low && status.log.role != Role::Leader && {
             let read = api.store.read(Read::Settings, Consistency::Linearizable);
             !timeout(READ_TIMEOUT, read).await.is_ok_and(|read| read.is_ok())

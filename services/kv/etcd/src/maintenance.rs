@@ -66,9 +66,10 @@ async fn size_bytes(api: &Api) -> Result<u64, Status> {
     }
 }
 
-/// Whether the memory quota of this node refuses new keys.
+/// Whether new keys are refused for lack of memory or disk space.
 fn is_full(api: &Api) -> bool {
-    api.store.group().memory().reserve(1).is_err_and(|exceeded| !exceeded.is_transient())
+    let quota = api.store.group().memory();
+    quota.is_majority_low() || quota.reserve(1).is_err_and(|exceeded| !exceeded.is_transient())
 }
 
 /// The stored alarms, and NOSPACE while this node is full. That one is not stored, so that writes

@@ -42,9 +42,9 @@ impl Api {
 
     fn failed(&self, error: CallError) -> Status {
         let status = match error {
-            // A follower refuses a write before it forwards it, and another member may take it.
-            CallError::Refused(Refusal::DiskFull { node, .. })
-                if Some(node) != self.store.leadership().leader =>
+            // A leader with a low disk hands over, so another member takes the write.
+            CallError::Refused(Refusal::DiskFull { .. })
+                if !self.store.group().memory().is_majority_low() =>
             {
                 low_disk::LOW_HERE
             }
@@ -62,7 +62,7 @@ impl From<CallError> for Status {
             CallError::Refused(Refusal::NotLeader { .. }) => Self::NO_LEADER,
             CallError::Refused(Refusal::Busy) => Self::TOO_MANY_REQUESTS,
             CallError::Refused(Refusal::TooLarge { .. }) => Self::REQUEST_TOO_LARGE,
-            CallError::Refused(Refusal::DiskFull { .. }) => low_disk::LOW_AT_LEADER,
+            CallError::Refused(Refusal::DiskFull { .. }) => Self::NO_SPACE,
             CallError::Refused(refusal) => {
                 Self::new(Code::Unavailable, format!("etcdserver: {refusal}"))
             }

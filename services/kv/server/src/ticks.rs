@@ -23,7 +23,7 @@ use crate::watched::Watched;
 /// Interval between ticks. Sessions last tens of seconds.
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Number of ticks in a row that do not commit before the log counts as stalled, as on a full disk.
+/// Number of ticks in a row that do not commit before the log counts as stalled.
 const STALL_TICKS: u32 = 3;
 
 /// The leader duties of [`Watched`]: a tick every second while a session or a lease exists, and
@@ -80,7 +80,7 @@ impl SessionClock {
 }
 
 impl Duties<Watched> for SessionClock {
-    /// Clients cannot renew their sessions or leases on a full disk, so time must stand still too.
+    /// Ticks are admitted like renewals. While the node refuses those, time must stand still too.
     const USES_DISK_RESERVE: bool = false;
 
     type Timer = ClockTimer;

@@ -130,6 +130,10 @@ impl StateMachine for Watched {
         }
     }
 
+    fn uses_disk_reserve(command: &[u8]) -> bool {
+        <Store>::uses_disk_reserve(command)
+    }
+
     fn freeze(&self) -> Store {
         self.store.freeze()
     }

@@ -313,6 +313,12 @@ impl StateMachine for Queues {
         }
     }
 
+    fn uses_disk_reserve(command: &[u8]) -> bool {
+        synod_codec::decode(command).is_ok_and(|command| {
+            request_of(command).is_none_or(|request| !request.action.may_grow())
+        })
+    }
+
     fn freeze(&self) -> Self {
         self.clone()
     }

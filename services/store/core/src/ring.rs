@@ -258,6 +258,10 @@ impl StateMachine for Ring {
         self.clone()
     }
 
+    fn uses_disk_reserve(command: &[u8]) -> bool {
+        matches!(synod_codec::decode(command), Ok(RingChange::Follow(_) | RingChange::Drop(_)))
+    }
+
     fn freeze(&self) -> Self {
         self.clone()
     }

@@ -186,6 +186,12 @@ impl<R: Rules> StateMachine for Replicated<R> {
         FileCommand::decoded(command).map_or(0, |(command, _)| self.files.growth_bytes(&command))
     }
 
+    fn uses_disk_reserve(command: &[u8]) -> bool {
+        // The master's writes form a chain, so none may be refused. It needs them to end tasks.
+        FileCommand::decoded(command)
+            .is_none_or(|(command, _)| matches!(command, FileCommand::Remove { .. }))
+    }
+
     fn freeze(&self) -> Self::Frozen {
         (self.files.clone(), self.epoch, self.mark, self.registry.clone())
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::ensemble::Ensemble;
 use crate::jute::{Reader, Writer};
-use crate::{ConnectionId, Error, Handshake, Identity, Import};
+use crate::{ConnectionId, Error, Handshake, Identity, Import, Op, Request};
 
 /// A command that a node's server proposes for an operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -70,6 +70,29 @@ impl Command<'_> {
     pub fn encode(self) -> Bytes {
         Entry::Operator(self).encode()
     }
+
+    /// Whether any encoded command of the log is accepted on a low disk, because it stores no data.
+    #[must_use]
+    pub fn uses_disk_reserve(command: &[u8]) -> bool {
+        match Entry::decode(command) {
+            Ok(Entry::Batch(batch)) => !batch.frames.into_iter().any(stores_data),
+            Ok(Entry::Operator(Command::Import(_))) | Err(_) => false,
+            Ok(_) => true,
+        }
+    }
+}
+
+/// Whether the request in `frame` creates a node, or sets its data or its access list.
+pub(crate) fn stores_data(frame: &[u8]) -> bool {
+    fn stores(request: &Request<'_>) -> bool {
+        match request {
+            Request::Create(_) | Request::SetData { .. } | Request::SetAcl { .. } => true,
+            Request::Multi(parts) => parts.iter().any(stores),
+            _ => false,
+        }
+    }
+    let (_, op, mut body) = Op::split(frame);
+    op.and_then(|op| Request::read(op, &mut body)).map_or(true, |request| stores(&request))
 }
 
 impl<'a> Entry<'a> {

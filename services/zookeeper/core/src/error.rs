@@ -51,7 +51,7 @@ errors! {
     NoWatcher = -121, "there is no such watch";
     ReconfigDisabled = -123, "reconfig is disabled";
     AuthRequired = -124, "permission denied: the server requires a login";
-    QuotaExceeded = -125, "the path's quota or the server's memory is exhausted";
+    QuotaExceeded = -125, "the path's quota or the server's memory or disk is exhausted";
 }
 
 impl core::error::Error for Error {}

@@ -57,7 +57,7 @@ impl Expiry {
 }
 
 impl<S: Replicated> Duties<S> for Expiry {
-    // While clients cannot write, nodes cannot renew. No probe gets through then, and no session ends.
+    // Probes are admitted like renewals. While the node refuses those, no session ends.
     const USES_DISK_RESERVE: bool = false;
     type Timer = Timer;
 

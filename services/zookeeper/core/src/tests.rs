@@ -115,22 +115,24 @@ fn pipelined_requests_take_effect_once_and_in_order() {
 }
 
 #[test]
-fn a_full_disk_refuses_all_writes_and_a_full_memory_those_that_grow() {
+fn a_full_disk_or_memory_refuses_new_data_but_not_the_deletions_in_the_same_batch() {
     let mut bench = Bench::new(1, State::default());
     let mut link = bench.session();
-    bench.call(&mut link, &[Request::create("/a", b"", 0)]);
-    let requests =
-        [Request::create("/b", b"", 0), get("/a"), Request::Delete { path: "/a", version: -1 }];
-    for (failure, expected) in [
-        (Failure::DiskFull, [Some(Error::NotReadOnly), None, Some(Error::NotReadOnly)]),
-        (Failure::OverQuota, [Some(Error::QuotaExceeded), None, None]),
-    ] {
+    let delete = || Request::Delete { path: "/a", version: -1 };
+    let requests = [Request::create("/b", b"", 0), get("/a"), Request::Multi([delete()].into())];
+    for (failure, error) in
+        [(Failure::DiskFull, Error::NotReadOnly), (Failure::OverQuota, Error::QuotaExceeded)]
+    {
+        bench.failure = None;
+        bench.call(&mut link, &[Request::create("/a", b"", 0)]);
         bench.failure = Some(failure);
-        assert_eq!(
-            Vec::from_iter(bench.call(&mut link, &requests).into_iter().map(Result::err)),
-            expected
-        );
+        let errors = bench.call(&mut link, &requests).into_iter().map(Result::err);
+        assert_eq!(Vec::from_iter(errors), [Some(error), None, None]);
     }
+
+    // A refused deletion is not proposed again and again.
+    bench.failure = Some(Failure::DiskFull);
+    assert_eq!(bench.call(&mut link, &[delete()]).remove(0).err(), Some(Error::NotReadOnly));
 }
 
 #[test]

@@ -197,6 +197,10 @@ impl StateMachine for Replica {
         drop(self.lock());
     }
 
+    fn uses_disk_reserve(command: &[u8]) -> bool {
+        synod_zookeeper_core::Command::uses_disk_reserve(command)
+    }
+
     fn freeze(&self) -> State {
         self.lock().server.state().clone()
     }

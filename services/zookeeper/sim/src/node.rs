@@ -12,8 +12,8 @@ use synod_raft::Raft;
 use synod_replica::{Action, Answer, Asked, Callers, Replica, Work};
 use synod_sim::{App, AppContext, Caller, ClientId};
 use synod_zookeeper_core::{
-    Applied, Config, ConnectionId, Effects, Expiry, Failure, Handshake, Mode, Replicated, Server,
-    State, Ticket, Time,
+    Applied, Command, Config, ConnectionId, Effects, Expiry, Failure, Handshake, Mode, Replicated,
+    Server, State, Ticket, Time,
 };
 
 use crate::link::{Packet, Socket};
@@ -147,7 +147,7 @@ impl Node {
                 return;
             }
             for proposal in proposals {
-                if context.disk_is_full() {
+                if context.disk_is_full() && !Command::uses_disk_reserve(&proposal.command) {
                     server.failed(proposal.ticket, Failure::DiskFull);
                     continue;
                 }
@@ -261,7 +261,7 @@ impl App<Raft> for Node {
         context.alarm(TICK, 0);
         self.server.0.borrow_mut().tick(self.role == Role::Leader);
         self.replica.attend(Instant::START + context.now(), |command| {
-            if !context.disk_is_full() {
+            if !context.disk_is_full() || Command::uses_disk_reserve(&command) {
                 let (token, request) = self.callers.propose(command);
                 context.request(token, request);
             }

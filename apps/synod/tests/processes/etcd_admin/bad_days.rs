@@ -3,7 +3,8 @@
 use synod_kv_client::mvcc::{Configure, Write};
 use synod_kv_client::{Clerk, Options};
 use synod_kv_etcd::messages::{
-    AuthDisableRequest, MemberAddRequest, MemberListRequest, MemberUpdateRequest, StatusRequest,
+    AuthDisableRequest, LeaseGrantRequest, LeaseLeasesRequest, MemberAddRequest, MemberListRequest,
+    MemberUpdateRequest, StatusRequest,
 };
 use synod_kv_etcd::{AWAITS_AUTHENTICATION, Code};
 use tokio::time::timeout;
@@ -15,21 +16,11 @@ use crate::cluster::{TIMEOUT, three_ports, until};
 const LOW_DISK: &str = "--synod-limits disk_reserve_bytes=1000000000000000000";
 
 #[tokio::test]
-async fn a_follower_with_a_low_disk_sends_its_clients_to_the_others() {
+async fn a_follower_with_a_low_disk_serves_watches_and_sends_writers_to_the_others() {
     let mut members = Members::start(3).await;
     let other = members.client(0).await;
     until("a put", async || other.call(&put("a", "1")).await.ok()).await;
 
-    // Without saved progress, a restarted member serves not even stale reads until it has caught up.
-    let progress = members.dir.path().join("m2.etcd/synod/committed");
-    let third = members.client(2).await;
-    until("a read", async || third.call(&range("a", "")).await.ok()).await;
-    std::fs::remove_file(&progress).ok();
-    until("the progress is saved", async || {
-        other.call(&put("b", "")).await.ok();
-        progress.exists().then_some(())
-    })
-    .await;
     members.kill_one(2);
     members.start_one(2, &format!("--election-timeout 2000 {LOW_DISK}"));
     let port = members.ports[2];
@@ -37,29 +28,24 @@ async fn a_follower_with_a_low_disk_sends_its_clients_to_the_others() {
     until("the disk is reported", async || status("/health").await.filter(|code| *code == 503))
         .await;
 
-    // After an election the member is behind already. Otherwise it serves until the next write.
     let low = members.client(2).await;
-    let open = watch(&low).await;
+    let (_sender, mut events) = until("a watch", async || watch(&low).await.ok()).await;
     until("a put", async || other.call(&put("a", "2")).await.ok()).await;
-    let ended = match open {
-        Ok((_sender, mut events)) => timeout(TIMEOUT, events.next()).await.unwrap().unwrap_err(),
-        Err(refusal) => refusal,
-    };
-    assert_eq!(ended.code, Code::Unavailable, "{ended:?}");
+    assert!(!timeout(TIMEOUT, events.next()).await.unwrap().unwrap().unwrap().events.is_empty());
 
-    let names_disk = async || {
-        low.call(&range("a", "")).await.err().filter(|error| error.message.contains("nearly full"))
-    };
-    let refusal = until("reads are refused", names_disk).await;
-    assert_eq!((refusal.code, low.call(&put("a", "3")).await), (Code::Unavailable, Err(refusal)));
-    assert_eq!((status("/readyz").await, status("/livez").await), (Some(503), Some(200)));
+    let refusal = low.call(&put("a", "3")).await.unwrap_err();
+    assert!(refusal.code == Code::Unavailable && refusal.message.contains("full"), "{refusal:?}");
+    assert_eq!(low.call(&range("a", "")).await.unwrap().kvs[0].value, "2");
+    assert_eq!(status("/livez").await, Some(200));
     assert_eq!(low.call(&MemberListRequest::default()).await.unwrap().members.len(), 3);
 }
 
 #[tokio::test]
-async fn the_only_member_names_its_disk_and_serves_reads() {
+async fn the_only_member_with_a_low_disk_serves_reads_and_expires_leases() {
     let mut members = Members::start(1).await;
-    members.client(0).await.call(&put("a", "1")).await.unwrap();
+    let client = members.client(0).await;
+    client.call(&put("a", "1")).await.unwrap();
+    client.call(&LeaseGrantRequest { ttl: 3, id: 0 }).await.unwrap();
     members.kill();
     members.spawn(LOW_DISK);
     let is_ready =
@@ -68,9 +54,13 @@ async fn the_only_member_names_its_disk_and_serves_reads() {
 
     let client = members.client(0).await;
     let refusal = client.call(&put("a", "2")).await.unwrap_err();
-    assert!(refusal.code == Code::ResourceExhausted && refusal.message.contains("leader's disk"));
+    assert!(refusal.code == Code::ResourceExhausted && refusal.message.contains("space exceeded"));
     assert_eq!(client.call(&range("a", "")).await.unwrap().kvs[0].value, "1");
-    client.call(&StatusRequest {}).await.unwrap();
+    assert!(client.call(&StatusRequest {}).await.unwrap().errors[0].contains("NOSPACE"));
+    until("the lease expires", async || {
+        client.call(&LeaseLeasesRequest {}).await.ok().filter(|found| found.leases.is_empty())
+    })
+    .await;
 }
 
 #[tokio::test]

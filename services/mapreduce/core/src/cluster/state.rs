@@ -363,6 +363,13 @@ impl<R: Rules> StateMachine for Jobs<R> {
         if is_repeated { 0 } else { submission.memory_bytes() }
     }
 
+    fn uses_disk_reserve(command: &[u8]) -> bool {
+        matches!(
+            decode(command),
+            Ok(Command::Cancel { .. } | Command::Begin(_) | Command::Write(_))
+        )
+    }
+
     fn freeze(&self) -> Contents {
         self.contents.clone()
     }

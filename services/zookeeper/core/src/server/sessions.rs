@@ -130,7 +130,7 @@ impl<R: Rules> Server<R> {
         self.effects.proposals.push(proposal);
     }
 
-    /// Keeps the connections open although a full disk refuses their renewals. If it is the leader's,
+    /// Keeps the connections open although a used-up disk reserve refuses renewals. If it is the leader's,
     /// no session expires. If it is this node's, the node falls behind, and its driver closes it.
     pub(super) fn excuse_renewals(&mut self) {
         for since_ms in self.connections.values_mut().filter_map(|own| own.unconfirmed_ms.as_mut())
