@@ -178,8 +178,9 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             outcomes.push(outcome);
         }
         let backlog = self.disk.backlog();
-        let has_chores =
-            backlog == Backlog::Clear && self.chore(agreed_ms.filter(|_| !is_foreign))?;
+        // A write that fails for lack of space would stop the reads too.
+        let may_write = backlog == Backlog::Clear && self.space.takes_deletions;
+        let has_chores = may_write && self.chore(agreed_ms.filter(|_| !is_foreign))?;
         if self.config.rules.reply_is_durable() || outcomes.is_empty() {
             self.disk.sync()?;
         }

@@ -7,6 +7,7 @@
 
 mod cache;
 mod creation;
+mod piece;
 mod reclaim;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ use std::time::{Duration, Instant};
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Slice};
 use synod_store_core::{Backlog, Disk, Fault, Visitor};
 
+use crate::space::Compactions;
 use cache::EntryCache;
 pub(crate) use reclaim::Reclaimer;
 
@@ -33,6 +35,10 @@ const ROTATE_BYTES: u64 = MEMTABLE_BYTES - (1 << 20);
 /// Writes are refused while this many memtables wait for a flush. At four, fjall blocks the
 /// writer's thread, and reads with it.
 const MAX_SEALED: usize = 3;
+/// The writer does not flush if level 0 has this many runs. At 30, fjall blocks the writer's thread.
+const MAX_RUNS: usize = 26;
+/// The usual size of fjall's level 1. A compaction merges all of level 0 into it.
+const LEVEL_1_BYTES: u64 = 256 << 20;
 /// Maximum size of the journals that a start replays.
 const JOURNAL_BYTES: u64 = 128 << 20;
 
@@ -48,8 +54,9 @@ const MARK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Tables {
     dir: PathBuf,
-    /// `None` only within `empty_journal`, or after that failed.
+    /// `None` only while the database is reopened, or after that failed.
     handles: Option<(Keyspace, Database)>,
+    compactions: Compactions,
     cache: EntryCache,
     is_dirty: bool,
     /// Bytes of keys and values written since the tables were opened.
@@ -61,8 +68,12 @@ pub(crate) struct Tables {
 
 impl Tables {
     pub(crate) fn open(dir: &Path) -> Result<Self, Fault> {
+        Self::open_with(dir, Compactions::Running)
+    }
+
+    pub(crate) fn open_with(dir: &Path, compactions: Compactions) -> Result<Self, Fault> {
         creation::begin(dir).map_err(|error| fault(error.into()))?;
-        let (rows, database) = open_database(dir)?;
+        let (rows, database) = open_database(dir, compactions)?;
         creation::finish(dir).map_err(|error| fault(error.into()))?;
         let number = |bytes: &[u8]| bytes.try_into().map_or(0, u64::from_le_bytes);
         let mark = rows.get(MARK).map_err(fault)?.map_or(0, |bytes| number(&bytes));
@@ -72,6 +83,7 @@ impl Tables {
         Ok(Self {
             dir: dir.into(),
             handles: Some((rows, database)),
+            compactions,
             cache: EntryCache::new(cache_bytes()),
             is_dirty: false,
             written_bytes: 0,
@@ -90,13 +102,44 @@ impl Tables {
     }
 
     /// Size of the current tables.
-    pub(crate) fn table_bytes(&self) -> u64 {
+    fn table_bytes(&self) -> u64 {
         self.rows().disk_space()
     }
 
     /// Size of the changes that have yet to be flushed to tables.
-    pub(crate) fn buffered_bytes(&self) -> u64 {
-        self.database().write_buffer_size()
+    fn buffered_bytes(&self) -> u64 {
+        // fjall's own figure does not fall when the writer flushes.
+        self.active_bytes() + MEMTABLE_BYTES * self.rows().sealed_memtable_count() as u64
+    }
+
+    /// The most that the next flush and the next compaction write.
+    pub(crate) fn background_bytes(&self) -> u64 {
+        let level_0_bytes = self.rows().tree.current_version().l0().size().max(4 * MEMTABLE_BYTES);
+        let buffered_bytes = self.buffered_bytes();
+        (self.table_bytes() + buffered_bytes).min(level_0_bytes + LEVEL_1_BYTES) + buffered_bytes
+    }
+
+    /// Moves every change to a table, on this thread. Returns `false` if level 0 is too deep for that.
+    fn flush(&self) -> Result<bool, Fault> {
+        let tree = &self.rows().tree;
+        if tree.l0_run_count() >= MAX_RUNS {
+            return Ok(false);
+        }
+
+        // As in fjall's own flush, the tables must not get ahead of the journal.
+        self.database().persist(PersistMode::SyncAll).map_err(fault)?;
+        tree.rotate_memtable();
+        // Only this thread scans, so no reader needs a replaced value.
+        let flushed = tree.flush(&tree.get_flush_lock(), self.database().visible_seqno());
+        flushed.map(|_| true).map_err(|error| fault(error.into()))
+    }
+
+    /// Reopens the database, which also deletes the tables that were replaced.
+    fn reopen(&mut self, compactions: Compactions) -> Result<(), Fault> {
+        self.handles = None;
+        self.handles = Some(open_database(&self.dir, compactions)?);
+        self.compactions = compactions;
+        Ok(())
     }
 
     fn active_bytes(&self) -> u64 {
@@ -126,9 +169,11 @@ fn cache_bytes() -> u64 {
     CACHE_BYTES.min(synod_io::capacity::own_memory_bytes() as u64 / 128)
 }
 
-fn open_database(dir: &Path) -> Result<(Keyspace, Database), Fault> {
+fn open_database(dir: &Path, compactions: Compactions) -> Result<(Keyspace, Database), Fault> {
     // With two workers, the first spins, passing a compaction on, while the second is busy.
-    let builder = Database::builder(dir).cache_size(cache_bytes()).worker_threads(1);
+    let workers = usize::from(compactions == Compactions::Running);
+    let builder =
+        Database::builder(dir).cache_size(cache_bytes()).worker_threads_unchecked(workers);
     let database = builder.max_journaling_size(JOURNAL_BYTES).open().map_err(fault)?;
     let options = KeyspaceCreateOptions::default().manual_journal_persist(true);
     let rows = database.keyspace("rows", || options.max_memtable_size(MEMTABLE_BYTES));
@@ -163,6 +208,10 @@ impl Disk for Tables {
 
     fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), Fault> {
         self.is_dirty = true;
+        // A replica starts by saving its metadata unchanged. That must need no space on a full disk.
+        if self.written_bytes == 0 && self.rows().get(key).map_err(fault)?.as_deref() == value {
+            return Ok(());
+        }
         self.write(key, value).map_err(fault)
     }
 
@@ -174,7 +223,8 @@ impl Disk for Tables {
         if !std::mem::take(&mut self.is_dirty) {
             return Ok(());
         }
-        let marks = self.marked_at.is_none_or(|at| at.elapsed() > MARK_INTERVAL);
+        let marks =
+            self.written_bytes > 0 && self.marked_at.is_none_or(|at| at.elapsed() > MARK_INTERVAL);
         if marks {
             (self.mark, self.marked_at) = (self.mark + 1, Some(Instant::now()));
             self.write(MARK.as_bytes(), Some(&self.mark.to_le_bytes())).map_err(fault)?;
@@ -188,6 +238,16 @@ impl Disk for Tables {
     }
 
     fn backlog(&mut self) -> Backlog {
+        // fjall's only worker does not flush while it compacts, or waits for a rewrite. The writer then
+        // flushes for itself, which slows it down. After a failure, it waits for the worker.
+        if self.rows().sealed_memtable_count() >= MAX_SEALED
+            && self.congested_since.is_none()
+            && (self.compactions == Compactions::Paused || self.database().active_compactions() > 0)
+            && let Err(fault) = self.flush()
+        {
+            tracing::warn!("the store could not flush its changes: {fault}");
+        }
+
         let since = self.congested_since.unwrap_or_else(Instant::now);
         let is_clear =
             wait_until(since + FLUSH_WAIT, || self.rows().sealed_memtable_count() < MAX_SEALED);

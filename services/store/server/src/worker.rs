@@ -11,7 +11,7 @@ use synod_store_core::{
 };
 
 use crate::server::Mail;
-use crate::space::{Allowance, Volume};
+use crate::space::{Allowance, Compactions, Volume};
 use crate::tables::{Reclaimer, Tables};
 
 /// Time after which tables that failed on a full disk are opened again.
@@ -88,7 +88,11 @@ impl Worker {
     fn run_batch(&mut self, batch: Batch) -> Result<Option<Done>, Fault> {
         if self.open_at.take_if(|at| *at <= Instant::now()).is_some() {
             let fresh = DiskIncarnation(synod_io::random::u64());
-            let tables = Tables::open(&self.volume.store_dir())?;
+            // The size of the next compaction is not known yet. Maintenance corrects this guess.
+            let is_full = self.allowance().space.room_bytes == 0
+                || self.mail.lock().condition.failure.is_some();
+            let compactions = if is_full { Compactions::Paused } else { Compactions::Running };
+            let tables = Tables::open_with(&self.volume.store_dir(), compactions)?;
             self.replica = Some(Replica::open(self.config, tables, fresh)?);
         }
         let space = self.allowance().space;
@@ -98,10 +102,8 @@ impl Worker {
     }
 
     fn allowance(&mut self) -> Allowance {
-        match self.replica.as_mut().map(Replica::disk_mut) {
-            Some(tables) => self.volume.allowance(tables.table_bytes(), tables.buffered_bytes()),
-            None => self.volume.allowance(0, 0),
-        }
+        let tables = self.replica.as_mut().map(Replica::disk_mut);
+        self.volume.allowance(tables.map_or(0, |tables| tables.background_bytes()))
     }
 
     fn maintain(&mut self) -> Result<(), Fault> {
@@ -110,7 +112,8 @@ impl Worker {
         self.mail.record_level(&self.volume.store_dir());
         let (live_bytes, tables) = (replica.live_bytes(), replica.disk_mut());
         if let Some(live_bytes) = live_bytes {
-            self.reclaimer.step(tables, live_bytes, allowance)?;
+            self.reclaimer
+                .step(tables, live_bytes, allowance, &|bytes| self.volume.release(bytes))?;
         }
         let garbage_bytes = live_bytes.map_or(0, |live| self.reclaimer.garbage_bytes(tables, live));
         let condition = Condition {
@@ -125,12 +128,12 @@ impl Worker {
 
     fn fail(&mut self, fault: &Fault) {
         // A failure in the background does not say that the disk was full.
-        let is_full = *fault == Fault::Full || self.volume.allowance(0, 0).space.room_bytes == 0;
+        let is_full = *fault == Fault::Full || self.volume.allowance(0).space.room_bytes == 0;
         let advice = if is_full { FULL_ADVICE } else { BROKEN_ADVICE };
         let what = format!("cannot use {}: {fault}", self.volume.store_dir().display());
         tracing::error!("the store {what}; {advice}");
         self.mail.lock().condition.failure = Some((what, advice));
-        std::mem::take(&mut self.reclaimer).finish_rewrite();
+        std::mem::take(&mut self.reclaimer).finish();
         self.replica = None;
         // After any other failed sync, reads may show data that is not on the disk.
         self.open_at = is_full.then(|| Instant::now() + REOPEN_AFTER);

@@ -21,6 +21,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         let is_full = is_disk_low || self.space.room_bytes == 0;
         let lacks_room = is_full && !(self.space.takes_deletions && job.only_deletes());
         let is_ready = match job {
+            Job::Unhint(_) if !self.space.takes_deletions => return Some(Refusal::DiskLow),
             Job::Hints(_) | Job::Unhint(_) => true,
             _ if me.is_empty() => return Some(Refusal::OtherLife),
             Job::Write(..) | Job::WriteHint(..) | Job::Merge(_) | Job::Hint(..) if lacks_room => {

@@ -68,7 +68,7 @@ fn deleted_rows_give_their_space_back_and_the_others_survive_restarts() {
     let (ample, deadline) = (Allowance::new(1 << 40, 0, 0), Instant::now() + MINUTE);
     while tables.used_bytes() > 2 << 20 {
         assert!(Instant::now() < deadline, "{} bytes are still used", tables.used_bytes());
-        reclaimer.step(&mut tables, live_bytes, ample).unwrap();
+        reclaimer.step(&mut tables, live_bytes, ample, &|_| false).unwrap();
         std::thread::sleep(Duration::from_millis(10));
     }
     assert!(size_of_files(dir.path()) < 2 << 20);
@@ -95,8 +95,80 @@ fn tables_that_a_compaction_replaced_are_counted_and_deleted() {
     let full = Allowance::new(1 << 20, 1 << 30, 0);
     while tables.used_bytes() > 9 << 20 {
         assert!(Instant::now() < deadline, "{} bytes are still used", tables.used_bytes());
-        reclaimer.step(&mut tables, 8 << 20, full).unwrap();
+        reclaimer.step(&mut tables, 8 << 20, full, &|_| false).unwrap();
         std::thread::sleep(Duration::from_millis(10));
     }
     assert_eq!(value(&tables, &[7]).unwrap().len(), 1 << 20);
+}
+
+#[test]
+fn the_writer_flushes_for_itself_if_no_worker_does() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut tables = Tables::open_with(dir.path(), Compactions::Paused).unwrap();
+    for key in 0..70 {
+        assert_eq!(tables.backlog(), Backlog::Clear);
+        tables.set(&[key % 2], Some(&vec![key; 1 << 20])).unwrap();
+    }
+    tables.sync().unwrap();
+    tables.reopen(Compactions::Running).unwrap();
+    assert_eq!(tables.rows().get([1]).unwrap().unwrap()[0], 69);
+}
+
+#[test]
+fn space_comes_back_although_the_live_rows_exceed_the_free_space() {
+    const VALUE_BYTES: usize = 256 << 10;
+    let dir = tempfile::tempdir().unwrap();
+    let mut tables = Tables::open_with(dir.path(), Compactions::Paused).unwrap();
+    (0..96).for_each(|key| tables.set(&[key], Some(&vec![key; VALUE_BYTES])).unwrap());
+    tables.flush().unwrap();
+    tables.rows().tree.major_compact(4 << 20, 0).unwrap();
+    (0..96).step_by(2).for_each(|key| tables.set(&[key], None).unwrap());
+    tables.sync().unwrap();
+
+    let mut reclaimer = Reclaimer::default();
+    let full = Allowance::new(6 << 20, 1 << 30, tables.background_bytes());
+    let deadline = Instant::now() + MINUTE;
+    while tables.used_bytes() > 14 << 20 {
+        assert!(Instant::now() < deadline, "{} bytes are still used", tables.used_bytes());
+        reclaimer.step(&mut tables, 12 << 20, full, &|_| false).unwrap();
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    reclaimer.finish();
+
+    // A later change must win over the copy, also after a restart and a compaction.
+    tables.set(&[1], None).unwrap();
+    tables.sync().unwrap();
+    tables.reopen(Compactions::Running).unwrap();
+    for _ in 0..2 {
+        for key in 0..96 {
+            let expected = (key % 2 == 1 && key > 1).then(|| vec![key; VALUE_BYTES]);
+            assert!(tables.rows().get([key]).unwrap().as_deref() == expected.as_deref(), "{key}");
+        }
+        assert_eq!(tables.rows().len().unwrap(), 48, "47 rows and the mark");
+        tables.flush().unwrap();
+        tables.rows().major_compact().unwrap();
+    }
+}
+
+#[test]
+fn a_piece_keeps_its_deletions_and_the_changes_since_its_plan() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut tables = Tables::open_with(dir.path(), Compactions::Paused).unwrap();
+    let mut add_table = |changes: &[(u8, Option<usize>)]| {
+        for (key, size) in changes {
+            tables.set(&[*key], size.map(|size| vec![0; size]).as_deref()).unwrap();
+        }
+        tables.flush().unwrap();
+        tables.rows().clone()
+    };
+    add_table(&[(0, Some(1)), (2, Some(1))]);
+    add_table(&[(1, Some(2 << 20)), (2, None), (3, Some(1)), (4, Some(1))]);
+    let rows = add_table(&[(1, None), (9, None)]);
+    let piece = piece::Piece::find(&rows, 1 << 20).unwrap().unwrap();
+    add_table(&[(3, Some(2)), (9, None)]);
+
+    piece.rewrite(&rows).unwrap();
+    assert!(rows.disk_space() < 1 << 20);
+    let sizes = [0, 1, 2, 3, 4].map(|key| rows.size_of([key]).unwrap());
+    assert_eq!(sizes, [Some(1), None, None, Some(2), Some(1)]);
 }
