@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use synod_engine::{ClusterId, NodeId};
 use synod_http::backup::external::ExternalData;
@@ -16,16 +17,22 @@ use synod_runtime::Outcome;
 use crate::Config;
 use crate::front::Front;
 
+/// The pause after measuring the worker's files is this multiple of the time that it took.
+const MEASURE_PAUSE_FACTOR: u32 = 50;
+
 /// The [`Lifecycle`] of the coordinator and the worker on one node.
 pub struct JobsLifecycle {
     front: Arc<Front>,
     worker_dir: PathBuf,
+    /// The size of that directory, and the time of the next measurement. `None` while one runs.
+    measured: Arc<Mutex<(u64, Option<Instant>)>>,
     worker_error: Arc<Mutex<Option<String>>>,
 }
 
 impl JobsLifecycle {
     pub(crate) fn new(front: Arc<Front>, worker_dir: PathBuf) -> Self {
-        Self { front, worker_dir, worker_error: Arc::default() }
+        let measured = Arc::new(Mutex::new((0, Some(Instant::now()))));
+        Self { front, worker_dir, measured, worker_error: Arc::default() }
     }
 
     /// The place for the reason why the node's worker does not run.
@@ -107,8 +114,18 @@ impl Lifecycle for JobsLifecycle {
     }
 
     async fn disk_usage(&self) -> DiskUsage {
-        let dir = self.worker_dir.clone();
-        DiskUsage::new(spawn_blocking(move || size_of_tree(&dir)).await.unwrap_or(0), 0)
+        let begin = Instant::now();
+        let is_due = lock(&self.measured).1.take_if(|due| *due <= begin).is_some();
+        if is_due {
+            let dir = self.worker_dir.clone();
+            let measured = self.measured.clone();
+            let measure = move || {
+                let bytes = size_of_tree(&dir);
+                *lock(&measured) = (bytes, Some(begin + MEASURE_PAUSE_FACTOR * begin.elapsed()));
+            };
+            spawn_blocking(measure).await.ok();
+        }
+        DiskUsage::new(lock(&self.measured).0, 0)
     }
 
     /// The worker checks the same reserve twice a second. It then fails its attempts, and is told to

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use synod_engine::{Incarnation, NodeId};
-use synod_runtime::{DiskReserve, FreeSpace};
+use synod_runtime::DiskReserve;
 use synod_tasks_core::{
     AgentInfo, NODE_ATTRIBUTES, Policy, Resource, VOLUMES_ATTRIBUTE, check_name, node_attributes,
 };
@@ -203,7 +203,7 @@ impl Config {
     /// The agent's reserve. `reserve_bytes` can raise that of a node, but not lower it.
     pub(crate) fn reserve(&self, placement: &Placement) -> DiskReserve {
         let kept_bytes = self.agent.reserve_bytes.max(placement.reserve_bytes);
-        DiskReserve::new(FreeSpace::default(), kept_bytes.unwrap_or(RESERVE_BYTES))
+        crate::reserve::following(placement.dir.clone(), kept_bytes.unwrap_or(RESERVE_BYTES))
     }
 
     /// The agent's description: configured values, or else those detected on the machine.

@@ -43,7 +43,7 @@ pub struct Placement {
     pub host: Option<String>,
     /// The incarnation of that node's directory.
     pub incarnation: Option<u64>,
-    /// The disk space that the services of that node leave free.
+    /// The least disk space that the services of that node leave free.
     pub reserve_bytes: Option<u64>,
     /// The umask of tasks, if it is not that of the supervisor.
     pub umask: Option<u32>,

@@ -21,7 +21,7 @@ use crate::pump::Front;
 /// Maximum wait for a measurement of the sandboxes. After it, the previous result is reported.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after a measurement is this multiple of its duration, which bounds the load from frequent scrapes.
-const MEASURE_PAUSE_FACTOR: u32 = 10;
+const MEASURE_PAUSE_FACTOR: u32 = 50;
 
 /// The [`Lifecycle`] of the master and the agent on one node.
 pub struct TasksLifecycle {

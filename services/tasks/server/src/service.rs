@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use synod_engine::{NodeId, Sound};
 use synod_http::Hosted;
-use synod_runtime::{AnySeed, Handle, Oneshot};
+use synod_io::task::{next_tick, spawn_blocking};
+use synod_runtime::{AnySeed, DiskReserve, Handle, Oneshot};
 use synod_service::backup::{Facts, StateBackup, load};
 use synod_service::{Base, Front, Offline, Profile, Service};
 use synod_tasks_agent::{Config, Failures, Placement, Stop, Supervisor};
@@ -46,7 +47,8 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
     let config = Config::read(&dir)?;
     let pieces = Arc::new(PieceFolder::open(&dir, base.reserve.clone()));
     let empty = Replicated::new(config.policy(), Sound).with_storage(pieces);
-    let reserve_bytes = Some(base.reserve.kept_bytes());
+    let reserve_bytes = Some(base.node.limits.disk_reserve_bytes);
+    let reserve = base.reserve.clone();
     let mut seed = base.seed::<_, Oneshot<_>, Duty>(service, empty);
     let duties = seed.connect_duties::<_, Oneshot<Replicated>, Duty>();
     let duties = duties.expect("the seed was just made with these duties");
@@ -72,7 +74,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
             ..Placement::new(dir, addresses().map(|(_, address)| address).collect())
         };
         let (stop, stopped) = oneshot::channel();
-        let agent = run_agent(master, agent_config, lifecycle.failures(), stopped);
+        let agent = run_agent(master, agent_config, reserve, lifecycle.failures(), stopped);
         let agent = config.has_agent().then(|| tokio::spawn(agent));
         let mut interrupts = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
         let stop = async move {
@@ -94,6 +96,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
 async fn run_agent(
     master: Handle<Replicated, Oneshot<Replicated>>,
     agent_config: Placement,
+    reserve: DiskReserve,
     failures: Failures,
     mut stop: oneshot::Receiver<Stop>,
 ) {
@@ -114,5 +117,19 @@ async fn run_agent(
         supervisor = take => supervisor,
         _ = &mut stop => return,
     };
-    supervisor.run_until(async { stop.await.unwrap_or(Stop::Restart) }, &failures).await;
+    tokio::select! {
+        () = supervisor.run_until(async { stop.await.unwrap_or(Stop::Restart) }, &failures) => {}
+        () = share_reserve(&agent_config, &reserve) => {}
+    }
+}
+
+/// Keeps the agent within the service's share of the disk, which varies. Never returns.
+async fn share_reserve(agent: &Placement, reserve: &DiskReserve) {
+    const INTERVAL: Duration = Duration::from_secs(2);
+    loop {
+        let (dir, reserve) = (agent.dir.clone(), reserve.clone());
+        // After a failure, the next round tries again.
+        spawn_blocking(move || synod_tasks_agent::publish_reserve(&dir, &reserve)).await.ok();
+        next_tick(INTERVAL).await;
+    }
 }
