@@ -22,13 +22,51 @@ pub enum Protocol {
 pub struct Reply<'a> {
     out: &'a mut Vec<u8>,
     protocol: Protocol,
+    /// The position from which bytes are counted in `skipped_bytes`, and not stored.
+    max_position: usize,
+    skipped_bytes: usize,
 }
 
 impl<'a> Reply<'a> {
     /// A writer that appends to `out`.
     #[inline]
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Self {
-        Self { out, protocol }
+        Self { out, protocol, max_position: usize::MAX, skipped_bytes: 0 }
+    }
+
+    /// Runs `write`, and stores at most `room_bytes` of its replies. The rest is only measured.
+    ///
+    /// # Errors
+    /// The size of the replies, if they did not fit. The buffer is then as it was before.
+    #[inline]
+    pub fn within<T>(
+        &mut self,
+        room_bytes: usize,
+        write: impl FnOnce(&mut Self) -> T,
+    ) -> Result<T, usize> {
+        let start = self.position();
+        let outer = self.max_position;
+        self.max_position = outer.min(start.saturating_add(room_bytes));
+        let result = write(self);
+        self.max_position = outer;
+
+        let bytes = self.position() - start;
+        if bytes > room_bytes {
+            self.rewind(start);
+            return Err(bytes);
+        }
+        Ok(result)
+    }
+
+    /// A writer for a part that is [appended](Self::append) later. It has the room that is left.
+    pub(crate) fn part<'b>(&self, out: &'b mut Vec<u8>) -> Reply<'b> {
+        let max_position = self.max_position.saturating_sub(self.position());
+        Reply { max_position, ..Reply::new(out, self.protocol) }
+    }
+
+    pub(crate) fn append(&mut self, part: &Reply<'_>) {
+        self.raw(part.out);
+        self.skipped_bytes += part.skipped_bytes;
     }
 
     /// The protocol in which replies are written.
@@ -39,19 +77,25 @@ impl<'a> Reply<'a> {
 
     /// The length of the buffer, for [`Self::rewind`].
     #[must_use]
+    #[inline]
     pub fn position(&self) -> usize {
-        self.out.len()
+        self.out.len() + self.skipped_bytes
     }
 
     /// Discards everything that was written after `position`.
     pub fn rewind(&mut self, position: usize) {
+        self.skipped_bytes = self.skipped_bytes.min(position.saturating_sub(self.out.len()));
         self.out.truncate(position);
     }
 
     /// Appends bytes that are already encoded.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
-        self.out.extend_from_slice(bytes);
+        if self.position() + bytes.len() <= self.max_position {
+            self.out.extend_from_slice(bytes);
+        } else {
+            self.skipped_bytes += bytes.len();
+        }
     }
 
     /// Writes `+OK`.
@@ -77,7 +121,9 @@ impl<'a> Reply<'a> {
 
     /// Writes a binary string.
     pub fn bulk(&mut self, bytes: &[u8]) {
-        self.out.reserve(bytes.len() + 16);
+        if self.position() + bytes.len() <= self.max_position {
+            self.out.reserve(bytes.len() + 16);
+        }
         self.header(b'$', bytes.len() as i64);
         self.raw(bytes);
         self.raw(b"\r\n");
@@ -165,6 +211,11 @@ impl<'a> Reply<'a> {
         }
     }
 
+    /// Writes the error for a reply that exceeds `max_bytes`.
+    pub fn too_long(&mut self, max_bytes: usize) {
+        self.error(&too_long(max_bytes));
+    }
+
     /// Writes the error for a wrong number of arguments.
     pub fn wrong_arity(&mut self, name: &str) {
         self.error(&wrong_arity(name));
@@ -226,7 +277,7 @@ impl<'a> Reply<'a> {
             0..10 => self.raw(&[marker, digit(number), b'\r', b'\n']),
             10..100 => self.raw(&[marker, digit(number / 10), digit(number % 10), b'\r', b'\n']),
             _ => {
-                self.out.push(marker);
+                self.raw(&[marker]);
                 self.raw(Digits::new(number).as_bytes());
                 self.raw(b"\r\n");
             }
@@ -234,10 +285,18 @@ impl<'a> Reply<'a> {
     }
 
     fn line(&mut self, marker: u8, text: &str) {
+        if self.position() + text.len() + 3 > self.max_position {
+            self.skipped_bytes += text.len() + 3;
+            return;
+        }
         self.out.push(marker);
         self.out.extend(text.bytes().map(|byte| if b"\r\n".contains(&byte) { b' ' } else { byte }));
         self.raw(b"\r\n");
     }
+}
+
+pub(crate) fn too_long(max_bytes: usize) -> String {
+    format!("ERR reply is longer than {max_bytes} bytes; ask for less")
 }
 
 pub(crate) fn wrong_arity(name: &str) -> String {

@@ -34,7 +34,7 @@ use crate::entry::{Entry, MAX_KEY_BYTES};
 use crate::keyspace::{Keyspace, Now};
 use crate::list::List;
 use crate::number::{parse_f64, parse_i64};
-use crate::reply::{Reply, wrong_arity};
+use crate::reply::{Reply, too_long, wrong_arity};
 use crate::sorted::SortedSet;
 use crate::store::Key;
 use crate::stream::Stream;
@@ -93,7 +93,7 @@ impl Run<'_> {
     fn check_reply_length(&self, start: usize, reply: &Reply<'_>) -> Outcome {
         let limit = self.keyspace.config.max_reply_bytes;
         if reply.position() - start > limit {
-            return Err(format!("ERR reply is longer than {limit} bytes; ask for less").into());
+            return Err(too_long(limit).into());
         }
         Ok(())
     }

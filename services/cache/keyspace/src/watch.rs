@@ -15,6 +15,14 @@ pub struct Watch {
     history: Arc<()>,
 }
 
+impl Watch {
+    /// The watched key.
+    #[must_use]
+    pub fn key(&self) -> &[u8] {
+        &self.key
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Watches {
     flags: HashMap<Box<[u8]>, Weak<AtomicBool>>,

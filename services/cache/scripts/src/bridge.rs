@@ -42,6 +42,11 @@ pub trait Target {
     /// Whether a write may use more memory.
     fn admit(&mut self) -> bool;
 
+    /// The reply to a write that is not admitted.
+    fn refusal(&self) -> &'static str {
+        OOM_ERROR
+    }
+
     /// The length of all effects so far, and the memory of the data.
     fn sizes(&self) -> (usize, u64);
 
@@ -118,7 +123,7 @@ impl<'a> Bridge<'a> {
         } else if shebang.is_some_and(|flags| !flags.no_writes && !flags.allows_oom)
             && !target.admit()
         {
-            return Err(OOM_ERROR.into());
+            return Err(target.refusal().into());
         }
         Ok(Self {
             start_bytes: target.sizes(),
@@ -145,6 +150,7 @@ impl<'a> Bridge<'a> {
             Reply::new(&mut self.reply, protocol).error(&error);
         }
         match self.reply.as_slice() {
+            [] => Err(mlua::Error::MemoryError(String::new())),
             [b'-', error @ .., _, _] if raises => {
                 Err(mlua::Error::external(CommandError(String::from_utf8_lossy(error).into())))
             }
@@ -178,7 +184,8 @@ impl<'a> Bridge<'a> {
             Id::Wait => reply.integer(0),
             // The figures of the other sections need locks that a script cannot take.
             Id::Info => reply.verbatim("# Server\r\nredis_version:7.2.4\r\nserver_name:synod\r\n"),
-            _ => self.target.run(command, &args, &mut reply),
+            // A reply that Lua could not hold is left out, which `call` notices.
+            _ => _ = reply.within(self.max_bytes, |reply| self.target.run(command, &args, reply)),
         }
         Ok(())
     }
@@ -228,7 +235,7 @@ impl<'a> Bridge<'a> {
             return Err(format!("ERR Script has written more than {} bytes", self.max_bytes));
         }
         if !self.is_admitted && command.flags.contains(Flags::DENYOOM) && !self.target.admit() {
-            return Err(OOM_ERROR.into());
+            return Err(self.target.refusal().into());
         }
         self.is_admitted = true;
         Ok(())

@@ -155,7 +155,7 @@ impl Run<'_> {
 
         // The stream changes only after the whole reply has fitted into its limit.
         let (mut body, mut count, mut planned) = (Vec::new(), 0, Vec::new());
-        let parts = &mut Reply::new(&mut body, reply.protocol());
+        let parts = &mut reply.part(&mut body);
         for &(key, start) in &starts {
             let Some(stream) = self.stream(key)? else { continue };
             let mut delivery = self.deliver(stream, start, &options);
@@ -187,7 +187,7 @@ impl Run<'_> {
             (_, Protocol::Resp2) => reply.array(count),
             (_, Protocol::Resp3) => reply.map(count),
         }
-        reply.raw(&body);
+        reply.append(parts);
         if let Some(timeout_ms) = options.timeout_ms.filter(|_| count == 0) {
             let ids =
                 starts.iter().map(|(_, start)| start.map_or(">".into(), id_text).into_bytes());
