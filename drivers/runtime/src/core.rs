@@ -332,8 +332,12 @@ impl Core {
     fn watch_pressure(&mut self) {
         let pressure = self.shared.net.budget.pressure();
         let own = (self.disk == Disk::Low).then_some(self.shared.net.me);
+        let is_reachable = |node| {
+            node == self.shared.net.me
+                || self.shared.links.get(&node).is_some_and(|link| link.session.is_some())
+        };
         // The services of a node follow the members of its first group.
-        pressure.update_low_node(own, &self.groups[0].own.members);
+        pressure.update_low_node(own, &self.groups[0].own.members, is_reachable);
         if pressure.wants_sync.swap(false, Relaxed) {
             self.shared.journal.wants_sync();
         }

@@ -180,4 +180,8 @@ async fn a_leader_with_room_spares_the_reserve_of_a_full_majority() {
 
     disks[1].free();
     until("a majority has room", || !nodes[0].handle().memory().is_disk_low()).await;
+
+    let [first, second, _full] = nodes;
+    second.shutdown().await;
+    until("a stopped node does not count", || first.handle().memory().is_disk_low()).await;
 }

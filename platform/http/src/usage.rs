@@ -100,26 +100,27 @@ impl HttpServer {
     }
 
     fn quota_problem(&self, budget: &Budget) -> Option<Problem> {
-        let largest = largest(budget, Resource::Memory)?;
+        let greedy = budget.greediest(Resource::Memory)?;
         let used_bytes = budget.used(Resource::Memory);
-        let room_bytes = largest.room(Resource::Memory);
+        let room_bytes = greedy.room(Resource::Memory);
         if used_bytes < used_bytes.saturating_add(room_bytes) / 100 * WARNING_PERCENT {
             return None;
         }
 
-        let name = largest.name();
+        let name = greedy.name();
         let what = format!(
-            "node {} uses {} of its memory quota of {}, the largest part for {name}",
+            "node {} uses {} of its memory quota of {}, of which {name} has taken {}",
             self.common.node.0,
             size::format(used_bytes),
             size::format(budget.total(Resource::Memory)),
+            size::format(greedy.used(Resource::Memory)),
         );
         let advice = format!(
             "delete data of {name}, or give every node more memory or a higher `memory_quota_bytes`{}",
-            propose_shares(&largest, Resource::Memory)
+            propose_shares(&greedy, Resource::Memory)
         );
         Some(match room_bytes {
-            0 => Problem::error("memory_quota_full", what + ", which refuses new data", advice),
+            0 => Problem::error("memory_quota_full", what + ", and refuses new data", advice),
             _ => Problem::warning("memory_quota_low", what, advice),
         })
     }
@@ -127,16 +128,16 @@ impl HttpServer {
     fn disk_problem(&self, budget: &Budget) -> Option<Problem> {
         let Environment { reserve, dir, .. } = self.common.environment.get()?;
         let error = reserve.check(dir, FULL_BYTES).err()?;
-        let largest = largest(budget, Resource::Disk)?;
-        let name = largest.name();
-        let largest_bytes = largest.used(Resource::Disk);
+        let greedy = budget.greediest(Resource::Disk)?;
+        let name = greedy.name();
+        let greedy_bytes = greedy.used(Resource::Disk);
 
         // Deleting helps only if the service holds more than the disk lacks.
-        let helps = largest_bytes > FULL_BYTES && !DiskReserve::lacks_inodes(dir);
+        let helps = greedy_bytes > FULL_BYTES && !DiskReserve::lacks_inodes(dir);
         let node = self.common.node.0;
         let users = format!(
-            "{name} is the largest service, with {}, and the log has {}",
-            size::format(largest_bytes),
+            "{name} has taken {}, and the log has {}",
+            size::format(greedy_bytes),
             size::format(budget.log_bytes())
         );
         let free = format!(
@@ -158,7 +159,7 @@ impl HttpServer {
                 match helps {
                     true => format!(
                         "delete data of {name}, or enlarge the disk; writes resume by themselves{}",
-                        propose_shares(&largest, Resource::Disk)
+                        propose_shares(&greedy, Resource::Disk)
                     ),
                     false => {
                         "free space on that disk, or enlarge it; writes resume by themselves".into()
@@ -170,39 +171,33 @@ impl HttpServer {
 
     fn connections_problem(&self, budget: &Budget) -> Option<Problem> {
         let resource = Resource::Connections;
-        let largest = largest(budget, resource).filter(|largest| largest.room(resource) == 0)?;
-        let name = largest.name();
+        let greedy = budget.greediest(resource).filter(|greedy| greedy.room(resource) == 0)?;
+        let name = greedy.name();
         let what = format!(
             "{name} has {} of the {} connections of node {}, and refuses new ones",
-            largest.used(resource),
+            greedy.used(resource),
             budget.total(resource),
             self.common.node.0,
         );
         let advice = format!(
             "close connections to {name}, or raise LimitNOFILE or `ulimit -n` and restart the node{}",
-            propose_shares(&largest, resource)
+            propose_shares(&greedy, resource)
         );
         Some(Problem::warning("connections_full", what, advice))
     }
 }
 
-fn largest(budget: &Budget, resource: Resource) -> Option<Account> {
-    let is_service =
-        |account: &Account| resource == Resource::Connections || account.name() != CLUSTER;
-    budget.accounts().into_iter().filter(is_service).max_by_key(|account| account.used(resource))
-}
-
 /// Advice that guarantees half as much again to each other service that depends on borrowing. Empty
 /// if there is none.
-fn propose_shares(largest: &Account, resource: Resource) -> String {
-    let budget = largest.budget();
+fn propose_shares(greedy: &Account, resource: Resource) -> String {
+    let budget = greedy.budget();
     let total = budget.total(resource).max(budget.used(resource)).max(1);
     let mut shares = Vec::new();
     let mut left_percent = 75;
     for account in budget.accounts() {
         let wanted = account.used(resource) / 2 * 3;
         let percent = (wanted * 100).div_ceil(total).min(left_percent);
-        let is_other = ![largest.name(), CLUSTER].contains(&account.name());
+        let is_other = ![greedy.name(), CLUSTER].contains(&account.name());
         if is_other && wanted > account.guaranteed(resource) && percent > 0 {
             left_percent -= percent;
             shares.push(format!("{} = {percent}", account.name()));

@@ -158,8 +158,11 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                 self.epoch = self.epoch.max(snapshot.epoch);
                 self.snapshots.installed(snapshot);
                 let state_bytes = self.machine.state().memory_bytes();
-                self.memory.report_snapshot(snapshot.blob.size_bytes, state_bytes);
+                // The history in the snapshot is reported later, and must not count as growth then.
+                let size_bytes = snapshot.blob.size_bytes;
+                self.memory.report_snapshot(size_bytes, size_bytes.max(state_bytes as u64));
                 self.memory.report(state_bytes);
+                self.memory.account().budget().forget_baselines();
             }
             Work::Log(Lead(epoch), _) => self.machine.lead(epoch),
             Work::Snapshot(id) => {

@@ -98,7 +98,7 @@ impl GroupSnapshots {
     /// Writes `frozen` on a new thread, which reports the result of task `id` to the core.
     pub(crate) fn write(&mut self, id: TaskId, frozen: Frozen) {
         let writer = self.writer.clone();
-        let state_bytes = writer.memory.group_bytes();
+        let state_bytes = writer.memory.account().state_bytes();
         match spawn("synod-snapshot", move || writer.run(id, &frozen, state_bytes)) {
             Ok(thread) => self.thread = Some(thread),
             Err(error) => {
@@ -124,7 +124,7 @@ impl GroupSnapshots {
 }
 
 impl Writer {
-    fn run(&self, id: TaskId, frozen: &Frozen, state_bytes: usize) {
+    fn run(&self, id: TaskId, frozen: &Frozen, state_bytes: u64) {
         yield_to_others();
         match file::write(&self.store, frozen, &self.stopped) {
             Ok((blob, claim)) => {

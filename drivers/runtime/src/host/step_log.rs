@@ -45,7 +45,7 @@ pub(crate) fn log_effects<E: Engine>(group: Option<GroupId>, effects: &[Effect<E
         let group = group.map(display);
         match effect {
             Effect::SetTimer { .. } | Effect::CancelTimer(_) => {
-                trace!(target: TARGET, group, "    {effect}")
+                trace!(target: TARGET, group, "    {effect}");
             }
             Effect::Persist(_)
             | Effect::Send { .. }

@@ -1,7 +1,7 @@
 //! The one owner of a node's disk, memory, buffers and connections.
 //!
 //! Each service has an [`Account`] with a guaranteed share of every [`Resource`], and may borrow what
-//! is not guaranteed to another. The largest user stops a margin earlier than the others. A service
+//! is not guaranteed to another. The greediest one stops a margin earlier than the others. A service
 //! that has outgrown its guarantee therefore still has room when a greedy one is refused.
 //!
 //! The budget only counts. Its users ask for the [room](Account::room) before they take, and refuse
@@ -80,6 +80,10 @@ struct Usage {
     share_percent: Option<u8>,
     /// By resource. That of the disk has only the files.
     used: [AtomicU64; 4],
+    /// By resource, the use at the last time when every service had ample room.
+    baseline: [AtomicU64; 4],
+    /// State that is in snapshots, but outside the memory quota.
+    history_bytes: AtomicU64,
     stores_files: AtomicBool,
     snapshot: Mutex<LastSnapshot>,
 }
@@ -172,6 +176,36 @@ impl Budget {
         read(&self.0.accounts).iter().map(|usage| usage.used(resource)).sum()
     }
 
+    /// The service that is refused first when `resource` runs out.
+    #[must_use]
+    pub fn greediest(&self, resource: Resource) -> Option<Account> {
+        let margin = self.0.margin(resource, self.total(resource));
+        let is_user =
+            |account: &Account| resource == Resource::Connections || account.name() != CLUSTER;
+        let users = self.accounts().into_iter().filter(is_user);
+        users.max_by_key(|account| account.usage.greed(resource, margin))
+    }
+
+    /// Records the current use of the resources that are ample. Greed is growth beyond it.
+    pub(crate) fn update_baselines(&self) {
+        // Buffers are held too briefly for that, so their largest user is the greediest.
+        for resource in [Resource::Disk, Resource::Memory, Resource::Connections] {
+            let margin = self.0.margin(resource, self.total(resource));
+            if self.greediest(resource).is_some_and(|first| first.room(resource) > 2 * margin) {
+                for usage in read(&self.0.accounts).iter() {
+                    usage.baseline[resource as usize].store(usage.used(resource), Relaxed);
+                }
+            }
+        }
+    }
+
+    /// Forgets the baselines, because a state was loaded and did not grow.
+    pub(crate) fn forget_baselines(&self) {
+        for usage in read(&self.0.accounts).iter() {
+            usage.baseline.iter().for_each(|baseline| baseline.store(0, Relaxed));
+        }
+    }
+
     /// The size of the log's files.
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
@@ -229,7 +263,7 @@ impl Ledger {
         share
     }
 
-    /// The amount by which the largest user stops earlier than the others.
+    /// The amount by which the greediest service stops earlier than the others.
     fn margin(&self, resource: Resource, total: u64) -> u64 {
         match resource {
             // A fixed part of a large disk would waste most of what it sets aside.
@@ -249,14 +283,26 @@ impl Usage {
         if resource == Resource::Disk { used + 2 * self.next_snapshot_bytes() } else { used }
     }
 
+    /// Ranks a service by its recent growth, so that a large but quiet one is not refused for a
+    /// smaller one. Size decides if no service has grown much.
+    fn greed(&self, resource: Resource, margin: u64) -> (u64, u64) {
+        let used = self.used(resource);
+        let growth = used.saturating_sub(self.baseline[resource as usize].load(Relaxed));
+        (if growth > margin { growth } else { 0 }, used)
+    }
+
+    fn state_bytes(&self) -> u64 {
+        self.used(Resource::Memory) + self.history_bytes.load(Relaxed)
+    }
+
     fn file_bytes(&self) -> u64 {
         self.used[Resource::Disk as usize].load(Relaxed)
     }
 
     fn next_snapshot_bytes(&self) -> u64 {
-        // Deletions do not lower the estimate, because a snapshot may hold their history.
+        // Deletions do not lower the estimate, because the old snapshot is still on the disk.
         let LastSnapshot { size_bytes, state_bytes, .. } = *lock(&self.snapshot);
-        size_bytes + self.used(Resource::Memory).saturating_sub(state_bytes)
+        size_bytes + self.state_bytes().saturating_sub(state_bytes)
     }
 }
 
@@ -299,11 +345,14 @@ impl Account {
         // come out of the rest, so a service that is used alone gets the whole quota.
         let is_elastic = matches!(resource, Resource::Memory | Resource::Buffers);
         let accounts = read(&ledger.accounts);
+        let total = ledger.total(&accounts, resource);
+        let margin = ledger.margin(resource, total);
+        let greed = self.usage.greed(resource, margin);
         let mut taken = used;
-        let mut is_largest = true;
+        let mut is_greediest = true;
         for other in accounts.iter().filter(|other| !Arc::ptr_eq(other, &self.usage)) {
             let other_used = other.used(resource);
-            is_largest &= other_used <= used;
+            is_greediest &= other.greed(resource, margin) <= greed;
             taken += match is_elastic && other.share_percent.is_none() {
                 true => other_used,
                 false => other_used.max(ledger.guaranteed(&accounts, other, resource)),
@@ -311,9 +360,7 @@ impl Account {
         }
 
         // Nobody reports the size of the node's backups, so they leave the margin to the services.
-        let stops_first = is_largest || resource == Resource::Disk && self.name() == CLUSTER;
-        let total = ledger.total(&accounts, resource);
-        let margin = ledger.margin(resource, total);
+        let stops_first = is_greediest || resource == Resource::Disk && self.name() == CLUSTER;
         let limit = match (is_elastic, stops_first) {
             (true, false) => total.saturating_add(margin),
             (false, true) => total.saturating_sub(margin),
@@ -339,6 +386,16 @@ impl Account {
         let _accounts = write(&self.budget.0.accounts);
         self.usage.used[Resource::Disk as usize].store(bytes, Relaxed);
         self.usage.stores_files.fetch_or(bytes > 0, Relaxed);
+    }
+
+    /// Records the size of the state that is in snapshots, but outside the memory quota.
+    pub fn report_history(&self, bytes: u64) {
+        self.usage.history_bytes.store(bytes, Relaxed);
+    }
+
+    /// The memory of everything that a snapshot holds.
+    pub(crate) fn state_bytes(&self) -> u64 {
+        self.usage.state_bytes()
     }
 
     /// The bytes of files that the service may still write.

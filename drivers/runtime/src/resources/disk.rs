@@ -202,6 +202,9 @@ impl DiskMonitor {
         let mut wants_sync = pressure.is_exhausted();
         if let Some(space) = self.budget.space() {
             space.hold_room();
+            if space.is_loaded() {
+                self.budget.update_baselines();
+            }
             let target_bytes = pressure.log_target_bytes.load(Relaxed);
             wants_sync |=
                 self.budget.log_bytes() > target_bytes + 2 * self.limits.log_segment_bytes;
@@ -215,12 +218,12 @@ impl DiskMonitor {
             return;
         }
 
-        // Deleted data stays on the disk until the next snapshot. A state that has not shrunk may
-        // have lost history, so a service without room gets a snapshot now and then.
+        // Deleted data stays on the disk until the next snapshot. The estimate of a snapshot may
+        // also be too high, so a service without room gets one now and then.
         for account in self.budget.accounts() {
             let LastSnapshot { group, state_bytes, .. } = *lock(account.last_snapshot());
             let Some(group) = group else { continue };
-            let has_shrunk = account.used(Resource::Memory) + (1 << 20) < state_bytes / 8 * 7;
+            let has_shrunk = account.state_bytes() + (1 << 20) < state_bytes / 8 * 7;
             let pause = if has_shrunk { SHRUNK_PAUSE } else { REMIND_EVERY };
             let is_due = asked.get(&group).is_none_or(|at| at.elapsed() >= pause);
             if is_due && (has_shrunk || account.room(Resource::Disk) == 0) {

@@ -93,11 +93,14 @@ impl MemoryQuota {
         saturate(self.account().room(Resource::Memory))
     }
 
-    fn disk_room_bytes(&self) -> usize {
+    /// The bytes by which the state may still grow, within its share of the disk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disk_room_bytes(&self) -> usize {
         // Each new byte is in two snapshots. The room of deleted data is still in the account.
         let account = self.account();
         let snapshot_state_bytes = lock(account.last_snapshot()).state_bytes;
-        let deleted_bytes = snapshot_state_bytes.saturating_sub(account.used(Resource::Memory));
+        let deleted_bytes = snapshot_state_bytes.saturating_sub(account.state_bytes());
         saturate(account.room(Resource::Disk) / 2 + deleted_bytes)
     }
 
@@ -138,10 +141,10 @@ impl MemoryQuota {
     }
 
     /// Records the size of the newest snapshot, and the memory of the state in it.
-    pub(crate) fn report_snapshot(&self, size_bytes: u64, state_bytes: usize) {
+    pub(crate) fn report_snapshot(&self, size_bytes: u64, state_bytes: u64) {
         let mut snapshot = lock(self.account().last_snapshot());
         snapshot.size_bytes = size_bytes;
-        snapshot.state_bytes = state_bytes as u64;
+        snapshot.state_bytes = state_bytes;
     }
 
     /// Reserves memory for a command that adds up to `bytes` to the state.

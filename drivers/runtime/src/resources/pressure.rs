@@ -43,7 +43,7 @@ pub(crate) struct Pressure {
     low_peers: Mutex<BTreeSet<NodeId>>,
     /// The node whose low disk makes this node refuse ordinary writes.
     low_node: Mutex<Option<NodeId>>,
-    /// Whether every quorum has a member with a low disk.
+    /// Whether every reachable quorum has a member with a low disk.
     pub(super) is_majority_low: AtomicBool,
 }
 
@@ -70,12 +70,17 @@ impl Pressure {
     }
 
     /// Decides whether ordinary writes are refused. `own` is this node, if its disk is low.
-    pub(crate) fn update_low_node(&self, own: Option<NodeId>, members: &Membership) {
+    pub(crate) fn update_low_node(
+        &self,
+        own: Option<NodeId>,
+        members: &Membership,
+        is_reachable: impl Fn(NodeId) -> bool,
+    ) {
         // Followers cannot pick among entries. If a commit needs one with a low disk, ordinary writes
         // would use up the reserve that deletions need.
         let low_peers = lock(&self.low_peers);
         let low = own.or_else(|| low_peers.iter().copied().find(|peer| members.contains(*peer)));
-        let has_room = |node| own != Some(node) && !low_peers.contains(&node);
+        let has_room = |node| own != Some(node) && !low_peers.contains(&node) && is_reachable(node);
         let is_majority_low = low.is_some() && !members.quorum().is_quorum(has_room);
         self.is_majority_low.store(is_majority_low, Relaxed);
         *lock(&self.low_node) = if is_majority_low { low } else { own };

@@ -68,6 +68,11 @@ impl Space {
         lock(&self.held).bytes()
     }
 
+    /// Whether the states have had time to load.
+    pub(super) fn is_loaded(&self) -> bool {
+        self.started_at.elapsed() >= LOAD_TIME
+    }
+
     /// Whether `dir` is on the node's file system.
     pub(super) fn contains(&self, dir: &Path) -> bool {
         let device = |dir: &Path| dir.metadata().ok().map(|dir| dir.dev());
@@ -95,7 +100,11 @@ impl Space {
         // A snapshot asks for room ahead of its writes, and so needs a little more than its size.
         let snapshot_bytes = 2 * next_bytes - paid_bytes + 2 * SLACK_BYTES;
         self.snapshot_bytes.store(snapshot_bytes, Relaxed);
-        Ok(free_bytes - snapshot_bytes.min(held_bytes))
+
+        // Until the states are loaded, the held room shows what their snapshots need.
+        let loading_bytes =
+            if self.is_loaded() { 0 } else { held_bytes.saturating_sub(self.general_bytes()) };
+        Ok(free_bytes - snapshot_bytes.clamp(loading_bytes, held_bytes))
     }
 
     fn blob_bytes(&self) -> u64 {
@@ -118,7 +127,7 @@ impl Space {
 
         // The states are empty until they are loaded. On a full disk, room that is given up meanwhile
         // may not come back.
-        let is_loading = self.started_at.elapsed() < LOAD_TIME && free_bytes < self.general_bytes();
+        let is_loading = !self.is_loaded() && free_bytes < self.general_bytes();
         let least_bytes = if is_loading { held.bytes() } else { 0 };
         held.adjust(least_bytes.max(self.general_bytes() + snapshot_bytes), free_bytes);
     }

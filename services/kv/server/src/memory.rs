@@ -21,6 +21,9 @@ use crate::ticks::encoded;
 /// Minimum time between two warnings about the history's limit.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
+/// Room on the disk below which the history is compacted.
+const SCARCE_DISK_BYTES: usize = 16 << 20;
+
 /// The sizes of the store after the last batch of commands.
 #[derive(Debug, Default)]
 pub(crate) struct Sizes {
@@ -58,8 +61,11 @@ pub(crate) async fn enforce(store: StoreHandle) {
     loop {
         next_check(&mut status).await;
         warn_of_dropped_history(&store, &mut last_warning);
+        let history_bytes = store.feed().sizes.history_bytes.get() as usize;
+        store.group().memory().account().report_history(history_bytes as u64);
         if store.leadership().role == Role::Leader {
             limit_history(&store).await;
+            fit_history_to_disk(&store, history_bytes).await;
             close_largest_sessions(&store).await;
         }
     }
@@ -94,6 +100,28 @@ async fn limit_history(store: &StoreHandle) {
         if store.write(&lower).await.is_ok() {
             tracing::warn!(max_bytes, "the history's limit was lowered to fit the memory quota");
         }
+    }
+}
+
+/// Compacts half of the history if it takes the last room on the disk. Otherwise overwrites alone
+/// would fill the store's share, and deleting would free nothing.
+async fn fit_history_to_disk(store: &StoreHandle, history_bytes: usize) {
+    let quota = store.group().memory();
+    let is_large = history_bytes as u64 > *HISTORY_LIMIT_RANGE.start();
+    let is_scarce = quota.disk_room_bytes() < history_bytes.min(SCARCE_DISK_BYTES);
+    // A disk that another program has filled is no reason to take history from watchers.
+    let feed = store.feed();
+    if !is_large || !is_scarce || quota.is_disk_low() {
+        return;
+    }
+
+    // A compaction keeps the events of its own revision, which may be those of a large deletion.
+    let revision = (feed.compacted() + feed.revision()).div_ceil(2);
+    let write =
+        if revision > feed.compacted() { Write::Compact { revision } } else { Write::Defragment };
+    let level = store.look(|state| state.cluster().level).await;
+    if level >= Some(write.level()) && store.write(&write).await.is_ok() {
+        tracing::warn!(revision, "the history was compacted to fit the disk");
     }
 }
 

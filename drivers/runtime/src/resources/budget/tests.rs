@@ -57,10 +57,23 @@ fn one_service_gets_the_whole_memory_quota_unless_another_has_a_share() {
 fn a_state_takes_disk_for_two_snapshots_and_its_share_of_the_disk_covers_no_more() {
     let [state, files, ..] = accounts(&[("a", 50)]);
     state.take(Memory, 1_000);
-    assert_eq!(state.used(Disk), 2_000);
+    state.report_history(500);
+    assert_eq!(state.used(Disk), 3_000);
 
     state.budget().set_total(Disk, 1_000 * GIB);
     assert!(files.file_room_bytes() > 998 * GIB);
     state.budget().set_total(Disk, 0);
     assert_eq!(files.file_room_bytes(), 0);
+}
+
+#[test]
+fn a_large_quiet_service_is_not_refused_for_a_smaller_greedy_one() {
+    let [quiet, greedy, ..] = accounts(&[]);
+    quiet.take(Memory, GIB / 4 * 3);
+    quiet.budget().update_baselines();
+    assert_eq!(fill(&greedy, Memory), GIB / 4);
+
+    quiet.budget().update_baselines();
+    assert_eq!(quiet.room(Memory), GIB / 16);
+    assert_eq!(quiet.budget().greediest(Memory).unwrap().name(), "b");
 }
