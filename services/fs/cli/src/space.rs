@@ -137,8 +137,12 @@ pub(crate) async fn free(client: &Client, is_human: bool, json: bool) -> Result<
     }
     let cell = |bytes: Option<u64>| bytes.map_or("-".into(), |bytes| size(bytes, is_human));
     let sizes = |capacity: Option<u64>, used: u64, available: Option<u64>| {
-        let percent = |capacity| format!("{}%", (100 * used).div_ceil(capacity));
-        let fill = capacity.filter(|bytes| *bytes > 0).map_or("-".into(), percent);
+        // As in df(1), the space that others have taken from the capacity does not count as free.
+        let fill = match available.map(|bytes| bytes + used).or(capacity) {
+            _ if capacity.unwrap_or(0) == 0 => "-".into(),
+            Some(usable @ 1..) => format!("{}%", (100 * used).div_ceil(usable)),
+            Some(0) | None => "100%".into(),
+        };
         [cell(capacity), cell(Some(used)), cell(available), fill]
     };
     let mut lines =

@@ -257,12 +257,18 @@ impl Connection {
 
     /// Sends a message.
     pub async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
+        self.send_bytes(&Self::frame(message)).await
+    }
+
+    /// The bytes that [`send`](Self::send) sends, for a server that counts them.
+    #[doc(hidden)]
+    pub fn frame(message: &impl Serialize) -> Vec<u8> {
         let mut bytes = vec![0; HEAD_BYTES];
         encode(message, &mut bytes);
         let (mut head, body) = bytes.split_at_mut(HEAD_BYTES);
         head.put_u32_le(body.len() as u32);
         head.put_u64_le(hash(body));
-        self.send_bytes(&bytes).await
+        bytes
     }
 
     /// Receives a message.

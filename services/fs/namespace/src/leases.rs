@@ -50,7 +50,7 @@ pub(crate) struct Grant {
     version: Version,
     pub(crate) chain: Vec<NodeId>,
     /// The slot that the lease writes to; `None` if it is only for a repair.
-    slot: Option<Slot>,
+    pub(crate) slot: Option<Slot>,
     verify: bool,
     used_at_ms: u64,
 }

@@ -30,6 +30,7 @@
 
 extern crate alloc;
 
+mod admission;
 mod checkpoint;
 mod command;
 mod composites;

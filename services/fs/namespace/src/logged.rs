@@ -80,11 +80,10 @@ impl<R: Rules> Namespace<R> {
 
     /// Checks that the master can take `contents` for an empty file, and move them on later.
     pub(crate) fn check_contents(&self, layout: Layout, contents: &[u8]) -> Result<(), InodeError> {
-        let mut open = self.servers.values().filter(|server| server.is_up && !server.is_full);
         let fits = (1..=MAX_CONTENTS_BYTES.min(layout.chunk_bytes as usize))
             .contains(&contents.len())
             && self.logged.bytes + OVERHEAD_BYTES + contents.len() <= MAX_BYTES
-            && open.next().is_some_and(|first| first.is_alone || open.next().is_some());
+            && self.takes_chunks();
         if fits { Ok(()) } else { Err(InodeError::NoRoom) }
     }
 

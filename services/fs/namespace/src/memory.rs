@@ -145,10 +145,8 @@ impl<R: Rules> Namespace<R> {
     }
 
     pub(crate) fn growth_of(&self, command: &Command) -> usize {
-        let is_repeated = |id| self.sessions.recall(id).is_some();
         match command {
-            Command::Change(id, ..) | Command::Inode(id, ..) if is_repeated(*id) => 0,
-            Command::Lease(request) if is_repeated(request.id) => 0,
+            _ if self.earlier_response(command).is_some() => 0,
             Command::Change(_, path, Change::MakeDirectory(_)) if self.find(path).is_some() => 0,
             Command::Change(_, path, Change::Snapshot(_)) => {
                 self.find(path).map_or(0, |root| self.tree_bytes(root))

@@ -13,13 +13,16 @@ use synod_fs_chunks::{Chunk, Handle, Rules, Stamp};
 
 use crate::composites::{Extent, packed};
 use crate::inode::InodeError;
-use crate::{Error, InodeId, Namespace};
+use crate::{Error, InodeId, Layout, Namespace};
 
 /// The most bytes, and the most files, of one pack.
 const PACK_BYTES: usize = 8 << 20;
 const PACK_FILES: usize = 4_096;
 /// The most bytes that one command puts back into the log.
 const UNPACK_BYTES: u32 = 512 << 10;
+/// While space is short, a pack is dissolved if one part in this many is deleted. Freeing a byte then
+/// moves at most seven through the log.
+const DEAD_PARTS: u32 = 8;
 /// Packs below this size are merged, once there are this many.
 const SMALL_PACK_BYTES: u32 = 256 << 10;
 const MAX_SMALL_PACKS: usize = 16;
@@ -75,6 +78,12 @@ pub enum PackOp {
 pub type Leftovers = (Chunk, Vec<(Handle, Range<u32>)>);
 
 impl Plan {
+    /// The layout of the pack's draft. Its chunk size distinguishes it from the drafts of objects.
+    #[must_use]
+    pub fn layout(&self) -> Layout {
+        Layout { copies: self.copies, chunk_bytes: PACK_BYTES as u32 }
+    }
+
     /// Adds a member if it asks for as many copies as the others. Returns whether more would fit.
     fn add(&mut self, chunk: &Chunk, copies: u8, file: Option<InodeId>, source: Source) -> bool {
         let Chunk { handle, stamp, length, .. } = *chunk;
@@ -158,20 +167,45 @@ impl<R: Rules> Namespace<R> {
             && self.directories_of(file).next().is_some()
     }
 
+    /// Whether this chunk is being written as a pack, while the state has logged chunks to move.
+    #[must_use]
+    pub fn is_new_pack(&self, handle: Handle) -> bool {
+        let slot = self.grants.get(&handle).and_then(|grant| grant.slot);
+        let draft = slot.filter(|(file, index)| *index == 0 && self.drafts.contains_key(file));
+        let layout = draft.and_then(|(file, _)| self.inodes[&file].layout);
+        self.logged.bytes > 0
+            && layout.is_some_and(|layout| layout.chunk_bytes as usize == PACK_BYTES)
+    }
+
+    /// The packs that can be read, each with the bytes of its remaining members.
+    fn packs(&self) -> impl Iterator<Item = (Chunk, u32)> {
+        let packs = self.composites.packed_bytes.iter();
+        let packs = packs.map(|(source, used)| (self.locate(*source, &self.chunks[source]), *used));
+        packs.filter(|(pack, _)| self.is_reachable(pack))
+    }
+
     /// A pack that is mostly deleted or very small, if the log has room for its members.
     #[must_use]
     pub fn plan_unpacking(&self) -> Option<Leftovers> {
-        let packs = || {
-            let packs = self.composites.packed_bytes.iter();
-            let packs =
-                packs.map(|(source, used)| (self.locate(*source, &self.chunks[source]), *used));
-            packs.filter(|(pack, _)| self.is_reachable(pack))
-        };
-        let sparse = packs().find(|(pack, used_bytes)| *used_bytes < pack.length / 2);
+        let sparse = self.packs().find(|(pack, used_bytes)| *used_bytes < pack.length / 2);
         // The members of a small pack join the next pack of logged chunks.
         let small =
-            || packs().filter(|(pack, _)| pack.length < SMALL_PACK_BYTES).nth(MAX_SMALL_PACKS);
-        let (pack, _) = sparse.or_else(small).filter(|_| self.logged.bytes < 4 * PACK_BYTES)?;
+            || self.packs().filter(|(pack, _)| pack.length < SMALL_PACK_BYTES).nth(MAX_SMALL_PACKS);
+        self.leftovers(sparse.or_else(small)?.0)
+    }
+
+    /// The pack with the most deleted bytes, among those that are worth dissolving while space is short.
+    #[must_use]
+    pub fn plan_reclaiming(&self) -> Option<Leftovers> {
+        let packs = self.packs().map(|(pack, used)| (pack.length.saturating_sub(used), pack));
+        let packs = packs.filter(|(dead_bytes, pack)| *dead_bytes > pack.length / DEAD_PARTS);
+        self.leftovers(packs.max_by_key(|(dead_bytes, _)| *dead_bytes)?.1)
+    }
+
+    fn leftovers(&self, pack: Chunk) -> Option<Leftovers> {
+        if self.logged.bytes >= 4 * PACK_BYTES {
+            return None;
+        }
 
         let mut bytes = 0;
         let members = self.composites.users_of(pack.handle).filter_map(|user| {

@@ -130,7 +130,7 @@ pub struct Usage {
     pub directories: u64,
     /// The number of files.
     pub files: u64,
-    /// The sum of their lengths.
+    /// The sum of their lengths, and of those of the parts of open uploads.
     pub bytes: u64,
     /// The sum of each file's length times its requested copies.
     pub bytes_with_copies: u64,

@@ -34,6 +34,7 @@ pub struct Quota {
     /// The most that the directory may hold.
     pub limit: Amount,
     /// The present contents, without the trash and `.snapshot`. They can exceed a lowered limit.
+    /// Answers to queries include the parts of open uploads.
     pub used: Amount,
 }
 
@@ -140,7 +141,7 @@ impl<R: Rules> Namespace<R> {
     }
 
     /// The directories whose quota covers the entries of this one.
-    fn quotas_over(&self, directory: InodeId) -> Vec<InodeId> {
+    pub(crate) fn quotas_over(&self, directory: InodeId) -> Vec<InodeId> {
         if self.quotas.is_empty() {
             return Vec::new();
         }
@@ -283,13 +284,22 @@ impl<R: Rules> Namespace<R> {
         }
     }
 
+    /// The quota of a directory, in which the parts of open uploads count as used.
+    pub(crate) fn quota_with_uploads(&self, id: InodeId) -> Quota {
+        let mut quota = self.quotas[&id];
+        quota.used.bytes = quota.used.bytes.saturating_add(self.uploaded_bytes(id));
+        quota
+    }
+
     /// The quotas at or below a directory, by their paths.
     pub(crate) fn quotas_below(&self, root: InodeId) -> Vec<(String, Quota)> {
         let below = self.quotas.iter().filter(|(id, _)| {
             self.ancestors(**id).any(|above| above == root) && !self.inodes[*id].is_read_only
         });
         let mut quotas: Vec<(String, Quota)> = below
-            .filter_map(|(id, quota)| Some((self.paths_of(*id).pop()?.as_str().into(), *quota)))
+            .filter_map(|(id, _)| {
+                Some((self.paths_of(*id).pop()?.as_str().into(), self.quota_with_uploads(*id)))
+            })
             .collect();
         quotas.sort_by(|one, other| one.0.cmp(&other.0));
         quotas
@@ -303,7 +313,7 @@ impl<R: Rules> Namespace<R> {
         let of_quota =
             |Quota { limit, used }: Quota| Room::of_disks(limit.bytes, limit.without(used).bytes);
         for above in self.quotas_of(id) {
-            let quota = self.quotas[&above];
+            let quota = self.quota_with_uploads(above);
             room = room.within(of_quota(quota));
             room.total.files = room.total.files.min(quota.limit.files);
             room.available.files = room.available.files.min(quota.limit.without(quota.used).files);

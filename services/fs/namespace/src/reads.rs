@@ -25,7 +25,7 @@ impl<R: Rules> Namespace<R> {
                 let page = self.visible(directory, after).take(PAGE);
                 Answer::Entries(page.map(|(name, id)| (name.into(), self.status(id))).collect())
             }
-            Query::Usage(path) => Answer::Usage(self.usage([self.resolve(path)?])),
+            Query::Usage(path) => Answer::Usage(self.usage_with_uploads(self.resolve(path)?)),
             Query::Chunks(file, from) => {
                 let length = self.inodes.get(file).ok_or(Error::NotFound)?.size;
                 Answer::Chunks((length, self.page(*file, *from, PAGE)))
@@ -72,6 +72,13 @@ impl<R: Rules> Namespace<R> {
     pub(crate) fn status(&self, id: InodeId) -> Status {
         let Inode { layout, size, access, modified_ms, accessed_ms, .. } = self.inodes[&id].clone();
         Status { id, layout, size, access, modified_ms, accessed_ms }
+    }
+
+    /// The parts of open uploads take space, but are no files.
+    fn usage_with_uploads(&self, root: InodeId) -> Usage {
+        let mut usage = self.usage(self.parts_below(root).chain([root]));
+        usage.files -= self.parts_below(root).count() as u64;
+        usage
     }
 
     fn usage(&self, roots: impl IntoIterator<Item = InodeId>) -> Usage {

@@ -341,6 +341,10 @@ impl<R: Rules> StateMachine for Namespace<R> {
         synod_codec::decode(entry).map_or(0, |entry: Entry| self.growth_of(&entry.command))
     }
 
+    fn uses_disk_reserve(entry: &[u8]) -> bool {
+        synod_codec::decode(entry).is_ok_and(|entry: Entry| entry.command.uses_disk_reserve())
+    }
+
     fn freeze(&self) -> Self {
         self.clone()
     }

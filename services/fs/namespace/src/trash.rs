@@ -138,7 +138,9 @@ impl<R: Rules> Namespace<R> {
             && !self.draining.contains(&server)
     }
 
-    fn lacks_space(&self) -> bool {
+    /// Whether full chunk servers call for reclaiming space.
+    #[must_use]
+    pub fn lacks_space(&self) -> bool {
         self.servers.keys().any(|id| self.is_full(*id)) && !self.has_spare_disks()
     }
 

@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::{self, State};
@@ -16,13 +17,23 @@ use synod_fs_client::wire::{
     Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, Verdict, within,
 };
 use synod_fs_namespace::disks::DiskQuery;
+use synod_fs_namespace::inode::InodeQuery;
+use synod_fs_namespace::objects::ObjectQuery;
 use synod_fs_namespace::{Path, Query};
-use synod_http::{BufferCharge, Caller, RequestContext, refuse};
+use synod_http::{BufferCharge, Buffers, Caller, RequestContext, refuse};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
 
 use crate::permit::authorize_by_path;
 use crate::server::Node;
 use crate::storage::Visitor;
+
+/// The memory that is reserved for a page of a listing until its size is known.
+const PAGE_BYTES: usize = 1 << 20;
+/// Requests up to this size are not counted, so that an idle connection holds no buffers.
+const SMALL_REQUEST_BYTES: usize = 32 << 10;
+/// Time for which a response waits for room in the service's buffers.
+const ROOM_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The other end of a connection.
 pub(crate) enum Requester {
@@ -52,6 +63,32 @@ fn is_report(request: &Request) -> bool {
     matches!(request, Request::Query(Query::Disk(DiskQuery::Report(_))))
 }
 
+fn is_listing(query: &Query) -> bool {
+    match query {
+        Query::Inode(InodeQuery::Object(query)) => matches!(
+            **query,
+            ObjectQuery::List(..) | ObjectQuery::Uploads(..) | ObjectQuery::Upload(_, _, true)
+        ),
+        Query::Inode(query) => matches!(query, InodeQuery::Entries(..) | InodeQuery::Quotas(_)),
+        query => matches!(
+            query,
+            Query::Entries(..) | Query::Trash(..) | Query::Disk(DiskQuery::Check(..))
+        ),
+    }
+}
+
+/// Counts a response that is about to be built. A storage node has no `buffers`.
+async fn reserve(buffers: Option<&Buffers>, bytes: usize) -> Option<BufferCharge> {
+    // The client may be S3 or WebHDFS, which holds the same buffers until it has this response. The wait
+    // must therefore end. The caller's semaphore bounds the excess.
+    let buffers = buffers?;
+    Some(
+        timeout(ROOM_TIMEOUT, buffers.reserve(bytes))
+            .await
+            .unwrap_or_else(|_| buffers.charge(bytes)),
+    )
+}
+
 impl Node {
     pub(crate) fn upgrade(self: Arc<Self>, from: Requester, request: extract::Request) -> Response {
         let headers = [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)];
@@ -65,9 +102,9 @@ impl Node {
             return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
         };
         let context = request.extensions().get::<RequestContext>();
-        let charge = context.map(|context| context.buffers().charge(0));
+        let buffers = context.map(|context| context.buffers().clone());
         synod_http::serve_upgraded(request, move |upgraded| async move {
-            if let Err(error) = self.serve(upgraded, from, permit, charge).await {
+            if let Err(error) = self.serve(upgraded, from, permit, buffers.as_ref()).await {
                 tracing::debug!(%error, "a connection of the file system has ended");
             }
         });
@@ -79,8 +116,9 @@ impl Node {
         upgraded: Upgraded,
         mut from: Requester,
         permit: OwnedSemaphorePermit,
-        mut charge: Option<BufferCharge>,
+        buffers: Option<&Buffers>,
     ) -> io::Result<()> {
+        let mut charge = buffers.map(|buffers| buffers.charge(0));
         let mut permit = Some(permit);
         let stream = synod_net::http::upgraded(upgraded)?;
         let (mut connection, mut stopping) = (Connection::from(stream), self.stopping.subscribe());
@@ -94,7 +132,7 @@ impl Node {
                 // The connection's buffer keeps the size of its largest request.
                 largest_bytes = connection.next_bytes().await?.max(largest_bytes);
                 if let Some(charge) = &mut charge {
-                    charge.set(largest_bytes);
+                    charge.set(largest_bytes.saturating_sub(SMALL_REQUEST_BYTES));
                 }
                 if is_node {
                     connection.receive().await
@@ -113,7 +151,8 @@ impl Node {
                     is_report(&request) && authorize_by_path(caller, &request).is_ok()
                 });
             }
-            within(2 * IDLE, self.admit(&from, request, &mut connection)).await?;
+            within(2 * IDLE, self.admit(&from, request, buffers, &mut connection)).await?;
+            buffers.into_iter().for_each(Buffers::progress);
         }
     }
 
@@ -122,6 +161,7 @@ impl Node {
         self: &Arc<Self>,
         from: &Requester,
         request: Request,
+        buffers: Option<&Buffers>,
         to: &mut Connection,
     ) -> io::Result<()> {
         let (request, path) = match request {
@@ -132,7 +172,7 @@ impl Node {
         };
         match (self.authorize(from, &request, path).await?, request) {
             (Verdict::Allowed | Verdict::Unrestricted, request) => {
-                self.answer(from, request, to).await
+                self.answer(from, request, buffers, to).await
             }
             (Verdict::Denied(why), _) => to.deny(&why).await,
             (_, Request::Read(..)) => to.send(&Err::<u64, _>(Fault::Busy)).await,
@@ -169,6 +209,7 @@ impl Node {
         self: &Arc<Self>,
         from: &Requester,
         request: Request,
+        buffers: Option<&Buffers>,
         to: &mut Connection,
     ) -> io::Result<()> {
         let member = match from {
@@ -178,6 +219,18 @@ impl Node {
         match (request, member) {
             (Request::Command(command), Some((master, _))) => {
                 to.send(&master.command(command).await).await
+            }
+            (Request::Query(query), Some((master, _))) if is_listing(&query) => {
+                self.list(async { Connection::frame(&master.query(query).await) }, buffers, to)
+                    .await
+            }
+            (Request::StaleQuery(query), Some((master, _))) if is_listing(&query) => {
+                self.list(
+                    async { Connection::frame(&master.stale_query(query).await) },
+                    buffers,
+                    to,
+                )
+                .await
             }
             (Request::Query(query), Some((master, _))) => to.send(&master.query(query).await).await,
             (Request::StaleQuery(query), Some((master, _))) => {
@@ -196,7 +249,9 @@ impl Node {
             (Request::Push(push), _) => self.receive_push(push, to).await,
             (Request::Write(lease, write), _) => to.send(&self.write(lease, write).await).await,
             (Request::Prepare(mutation), _) => to.send(&self.prepare(mutation).await).await,
-            (Request::Read(handle, stamp, range), _) => self.read(handle, stamp, range, to).await,
+            (Request::Read(handle, stamp, range), _) => {
+                self.read(handle, stamp, range, buffers, to).await
+            }
             (Request::DiskSpace, _) => {
                 let space = self.on_disk(|store| store.space.measure()).await;
                 to.send(&space.map(|space| self.within_capacity(space))).await
@@ -205,11 +260,30 @@ impl Node {
         }
     }
 
+    async fn list(
+        &self,
+        page: impl Future<Output = Vec<u8>>,
+        buffers: Option<&Buffers>,
+        to: &mut Connection,
+    ) -> io::Result<()> {
+        let turn = self.listing.acquire().await;
+        let mut charge = reserve(buffers, PAGE_BYTES).await;
+        let page = page.await;
+        if let Some(charge) = &mut charge {
+            charge.set(page.len());
+        }
+
+        // A client that does not read keeps its charge, but not the turn.
+        drop(turn);
+        to.send_bytes(&page).await
+    }
+
     async fn read(
         &self,
         handle: Handle,
         stamp: Stamp,
         range: Range<u32>,
+        buffers: Option<&Buffers>,
         to: &mut Connection,
     ) -> io::Result<()> {
         let length = range.len() as u32;
@@ -219,6 +293,7 @@ impl Node {
         // A composite chunk waits for reads on other servers, so it must not take their memory.
         let memory = if stamp.is_logged() { &self.composing } else { &self.reading };
         let _memory = memory.acquire_many(length).await;
+        let _charge = reserve(buffers, length as usize).await;
         let with_checksum = |bytes: Bytes| (synod_codec::hash(&bytes), bytes);
         let read = if let Some(master) = self.local_master().filter(|_| stamp.is_logged()) {
             self.read_indirect(master, handle, stamp, range).await.map(with_checksum)

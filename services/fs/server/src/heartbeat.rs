@@ -28,7 +28,7 @@ pub(crate) struct Standing {
     pub(crate) accepted_at: Option<Instant>,
     /// The address of that leader.
     pub(crate) leader: Option<String>,
-    /// The bytes offered for chunks, as first measured or configured.
+    /// The bytes offered for chunks, as measured or configured.
     pub(crate) capacity_bytes: u64,
     pub(crate) used_bytes: u64,
     pub(crate) available_bytes: u64,
@@ -51,7 +51,7 @@ pub(crate) enum Rejection {
 /// The state that one heartbeat hands to the next.
 struct Reporter {
     instance: u64,
-    /// Measured once, because each change is written to the log.
+    /// Raised only in steps, because each change is written to the log.
     capacity_bytes: Option<u64>,
     rejected_since: Option<Instant>,
     /// Whether the last heartbeat got no answer.
@@ -94,9 +94,16 @@ impl Node {
         });
         let (space, is_at_reserve) = measure.await?;
         // A capacity of 0 would drain the server.
-        let measured =
-            || space.size_bytes.saturating_sub(self.store.space.reserve.kept_bytes()).max(1);
-        let capacity_bytes = *reporter.capacity_bytes.get_or_insert_with(measured);
+        let unreserved =
+            space.size_bytes.saturating_sub(self.store.space.reserve.kept_bytes()).max(1);
+        // The service's room follows the other services, and the master reports none beyond the capacity.
+        let usable = space.available_bytes + self.standing.borrow().used_bytes;
+        let measured = unreserved.max(usable.min(space.size_bytes));
+        let has_grown = |bytes: &mut u64| measured > bytes.saturating_add(*bytes / 32);
+        reporter
+            .capacity_bytes
+            .take_if(|bytes| self.config.capacity_bytes.is_none() && has_grown(bytes));
+        let capacity_bytes = *reporter.capacity_bytes.get_or_insert(measured);
         let available_bytes = self.within_capacity(space).available_bytes;
         self.standing.send_modify(|standing| {
             (standing.capacity_bytes, standing.available_bytes) = (capacity_bytes, available_bytes);

@@ -10,6 +10,7 @@
 //! | `server`, `connection` | start and stop; the dispatch of requests |
 //! | `master`, `levels` | commands and queries to this node's copy of the master; those that need a feature level |
 //! | `permit`, `inquiry` | permission checks, for a member's callers and for those of storage nodes |
+//! | `quota`, `pressure` | the limits that are checked before the log; writes on full disks |
 //! | `storage` | storage nodes |
 //! | `indirect`, `packer` | reads of logged and composite chunks; the leader's packing of small files |
 //! | `push`, `buffer` | forwards data along a chain; the memory for it |
@@ -38,6 +39,7 @@ mod owner;
 mod pace;
 mod packer;
 mod permit;
+mod pressure;
 mod push;
 mod quota;
 mod removal;

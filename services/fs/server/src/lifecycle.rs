@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,7 @@ use synod_io::task::spawn_blocking;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_runtime::DiskReserve;
 
+use crate::heartbeat::Standing;
 use crate::master::Master;
 use crate::owner::Owner;
 use crate::server::Node;
@@ -93,11 +95,17 @@ impl Lifecycle for FileLifecycle {
     }
 
     async fn disk_usage(&self) -> DiskUsage {
-        self.master.disk_usage(self.node.id).await.unwrap_or_default()
+        // Chunks on another disk take nothing from the other services.
+        if !self.node.store.shares_disk {
+            return DiskUsage::default();
+        }
+        let reported = || DiskUsage::new(self.node.standing.borrow().used_bytes, 0);
+        self.master.disk_usage(self.node.id).await.unwrap_or_else(reported)
     }
 
     async fn reclaim(&self) {
         // The leader empties the trash early when heartbeats report a full disk.
+        self.master.pressure.wants_space.fetch_or(self.node.store.shares_disk, Relaxed);
         self.node.hurry_audit.notify_one();
     }
 
@@ -163,9 +171,21 @@ impl FileLifecycle {
                     true => format!("{place} takes no chunks: its disk has no free inodes"),
                     false => format!("{place} takes no chunks: its disk has no room for one"),
                 },
-                "delete files or add a node; the trash is being emptied, oldest first",
+                self.advice_on_full_disk(lacks_inodes),
             )),
         }
+    }
+
+    fn advice_on_full_disk(&self, lacks_inodes: bool) -> String {
+        let Standing { used_bytes, capacity_bytes, .. } = *self.node.standing.borrow();
+        if lacks_inodes || used_bytes > capacity_bytes / 2 {
+            return "delete files, abort open uploads or add a node; the trash is emptied by itself".into();
+        }
+        format!(
+            "files take only {} MiB there; free the space of other services, which `synod status` \
+             shows, or of other programs; or enlarge the disk",
+            used_bytes >> 20
+        )
     }
 }
 
@@ -236,7 +256,8 @@ fn add_server_health(health: &mut Health, survey: &Survey) {
         health.problems.push(Problem::error(
             "no_space",
             "files cannot be written: too few chunk servers have room",
-            "delete files, add a node or a disk, or end a drain with `synod fs disks resume ID`",
+            "`synod fs df` shows whether files take the space; free some, add a node or a disk, or end \
+             a drain with `synod fs disks resume ID`",
         ));
     }
     let full = up.len() - with_room;

@@ -22,13 +22,14 @@ use tokio::time::sleep;
 use crate::inquiry::Callers;
 use crate::levels::{Enabled, Level};
 use crate::pace::Activity;
-use crate::scan::Scan;
+use crate::pressure::Pressure;
+use crate::quota::{self, Uploads};
+use crate::scan::{Estimate, Scan};
+use crate::space::HEADER_BYTES;
 use crate::stalls::Stalls;
 
 /// The longest name of a host, with a port.
 const MAX_NAME_BYTES: usize = 261;
-/// Time that chunk servers get to delete the chunks of the trash before a write is refused.
-const RECLAIM_TIME: Duration = Duration::from_secs(5);
 /// Interval between the proposals of a command that needs a reserved directory.
 const RESERVED_PAUSE: Duration = Duration::from_millis(20);
 /// Time after which such a command is refused. A client waits 3 s for one node's answer.
@@ -40,8 +41,8 @@ pub(crate) struct Master {
     pub(crate) group: Handle<Namespace, Oneshot<Namespace>>,
     /// This node has applied all that was committed before then. The audit's reads keep it recent.
     current_at: Mutex<Option<Instant>>,
-    /// The last time at which a write was waiting for space in the trash.
-    reclaiming_at: Mutex<Option<Instant>>,
+    pub(crate) pressure: Pressure,
+    pub(crate) uploads: Uploads,
     pub(crate) activity: Mutex<Activity>,
     pub(crate) enabled: Enabled,
     /// The cluster's state, once this node has received it.
@@ -51,7 +52,7 @@ pub(crate) struct Master {
     /// Held while a removal of disks is checked and applied.
     pub(crate) removals: tokio::sync::Mutex<()>,
     survey: Scan<Survey>,
-    disk_usage: Scan<DiskUsage>,
+    trashed_bytes: Estimate,
     check: Scan<Result<Check, Error>, (Path, u64)>,
     departure: Scan<Option<Drain>, BTreeSet<NodeId>>,
 }
@@ -61,7 +62,8 @@ impl Master {
         Self {
             group,
             current_at: Mutex::default(),
-            reclaiming_at: Mutex::default(),
+            pressure: Pressure::default(),
+            uploads: Uploads::default(),
             activity: Mutex::new(Activity::new(Instant::now())),
             enabled: Enabled::default(),
             cluster_state: Mutex::default(),
@@ -69,7 +71,7 @@ impl Master {
             stalls: Mutex::default(),
             removals: tokio::sync::Mutex::default(),
             survey: Scan::default(),
-            disk_usage: Scan::default(),
+            trashed_bytes: Estimate::default(),
             check: Scan::default(),
             departure: Scan::default(),
         }
@@ -118,17 +120,22 @@ impl Master {
     }
 
     pub(crate) async fn propose(&self, entry: &Entry) -> Result<Response, Declined> {
+        self.pressure.admit(&entry.command)?;
+        let _turn = match quota::admit_object(self, &entry.command).await? {
+            Ok(turn) => turn,
+            Err(refusal) => return Ok(refusal),
+        };
         let encoded = entry.encode();
-        let _memory = match crate::quota::admit(self, &entry.command, &encoded).await? {
+        let _memory = match quota::admit(self, &entry.command, &encoded).await? {
             Ok(reservation) => reservation,
             Err(refusal) => return Ok(refusal),
         };
         match self.group.write(encoded).await {
             Outcome::Refused(Refusal::TooLarge { .. }) => Ok(Err(Error::Malformed)),
-            // Clients repeat a declined request until their timeout.
-            Outcome::Done(Err(Error::Full)) if self.is_reclaiming().await => {
-                Err(Declined::Refused("the disks are full, and the trash is being emptied".into()))
+            Outcome::Refused(refusal @ Refusal::DiskFull { .. }) => {
+                self.refuse_on_low_disk(&entry.command, refusal).await
             }
+            Outcome::Done(Err(Error::Full)) => self.refuse_as_full(&entry.command).await,
             outcome => self.done(outcome),
         }
     }
@@ -148,14 +155,8 @@ impl Master {
         self.group.look(move |state| state.is_too_deep_at(&from, &to)).await == Some(true)
     }
 
-    async fn is_reclaiming(&self) -> bool {
-        if self.group.look(Namespace::shortened_trash_ms).await.flatten().is_some() {
-            *lock(&self.reclaiming_at) = Some(Instant::now());
-        }
-        lock(&self.reclaiming_at).is_some_and(|at| at.elapsed() < RECLAIM_TIME)
-    }
-
-    pub(crate) async fn query(&self, query: Query) -> Result<Answered, Declined> {
+    pub(crate) async fn query(&self, mut query: Query) -> Result<Answered, Declined> {
+        self.pressure.open_for_pack(&mut query);
         match &query {
             // The contents of a heartbeat are stored in the log permanently.
             Query::Repairs(id, Heartbeat { server, .. })
@@ -266,10 +267,12 @@ impl Master {
         self.survey.run((), move |()| state.survey(&reports)).await.ok_or(Declined::Unknown)
     }
 
+    /// The space of a server's chunks. The reclaimable part is that of an earlier call.
     pub(crate) async fn disk_usage(&self, id: NodeId) -> Option<DiskUsage> {
         let state = self.group.look(Namespace::clone).await?;
-        let measure = move |(): &()| DiskUsage::new(state.held_bytes(id), state.trashed_bytes(id));
-        self.disk_usage.run((), measure).await
+        let load = state.load(id);
+        let trashed_bytes = self.trashed_bytes.latest(move || state.trashed_bytes(id));
+        Some(DiskUsage::new(load.bytes + load.chunks * HEADER_BYTES, trashed_bytes.min(load.bytes)))
     }
 
     /// The members that have announced an HTTP address, and so will run a chunk server.

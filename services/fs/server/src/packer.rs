@@ -1,6 +1,7 @@
 //! The leader's part in packing small files. The master plans each pack, and this task moves its bytes.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use synod_fs_client::Error;
 use synod_fs_namespace::inode::Op;
 use synod_fs_namespace::objects::ObjectOp;
 use synod_fs_namespace::packs::{Leftovers, PackOp, Plan, Source};
-use synod_fs_namespace::{Command, Entry, InodeId, Layout, Namespace, Path};
+use synod_fs_namespace::{Command, Entry, InodeId, Namespace, Path};
 use synod_io::task::spawn_blocking;
 use synod_io::{clock, random};
 use tokio::time::sleep;
@@ -19,14 +20,17 @@ use tokio::time::sleep;
 use crate::levels::Level;
 use crate::master::Master;
 use crate::pace::QUIET_PAUSE;
+use crate::pressure::Pressure;
 use crate::server::Node;
+use crate::space::Allowance;
 
 /// Pause after a round without work.
 const PAUSE: Duration = Duration::from_millis(500);
 /// The shorter pause before packs are enabled. Clients of S3 wait for that.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// Interval between the searches for idle small files and for sparse packs.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between the searches for idle small files and for sparse packs. A write that waits for the
+/// space of the trash must still be waiting at the next search.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(3);
 /// Small files that are read at a time.
 const PARALLEL: usize = 16;
 
@@ -44,7 +48,9 @@ impl Node {
             }
 
             let mut has_worked = is_leader && self.pack_logged(&master).await;
-            if is_leader && searched_at.elapsed() >= SEARCH_INTERVAL {
+            let Pressure { wants_space, has_dead_packs, .. } = &master.pressure;
+            let is_urgent = wants_space.load(Relaxed) && has_dead_packs.load(Relaxed);
+            if is_leader && (is_urgent || searched_at.elapsed() >= SEARCH_INTERVAL) {
                 match self.tidy_packs(&master, &mut cursor).await {
                     true => has_worked = true,
                     false => searched_at = Instant::now(),
@@ -57,13 +63,28 @@ impl Node {
     }
 
     async fn pack_logged(&self, master: &Master) -> bool {
-        let plan = master
-            .group
-            .look(|state| state.is_pack_due().then(|| state.plan_logged_pack()))
-            .await
-            .flatten();
-        let Some(plan) = plan else { return false };
-        succeeds(self.pack(plan).await)
+        let Some(state) = master.group.look(Namespace::clone).await else { return false };
+        master.uploads.are_limited.store(state.has_limited_uploads(), Relaxed);
+        master.pressure.observe(state.nameless_count());
+        master.pressure.wants_space.fetch_or(state.lacks_space(), Relaxed);
+
+        // On full disks no further file will arrive to fill the pack, unless another is dissolved.
+        let is_full = state.lacks_space() && !state.takes_chunks();
+        let is_last = is_full && !master.pressure.has_dead_packs.load(Relaxed);
+        let is_blocked =
+            master.group.memory().is_disk_low() || is_full && !master.pressure.may_force_pack();
+        if is_blocked || !(state.is_pack_due() || is_last) {
+            return false;
+        }
+        let plan = state.plan_logged_pack();
+        drop(state);
+        if plan.members.is_empty() {
+            return false;
+        }
+        succeeds(
+            self.pack(master, plan, if is_full { Allowance::Overdraft } else { Allowance::Room })
+                .await,
+        )
     }
 
     /// Dissolves a sparse pack, or packs idle files. Returns whether it has done either.
@@ -72,23 +93,37 @@ impl Node {
         let Some(state) = master.group.look(Namespace::clone).await else { return false };
         let mut next = *cursor;
         let search = move || {
-            let plan = state.plan_stored_pack(&mut next, clock::now_ms());
-            (state.plan_unpacking(), plan, next)
+            let plan =
+                state.takes_chunks().then(|| state.plan_stored_pack(&mut next, clock::now_ms()));
+            (state.plan_unpacking(), state.plan_reclaiming(), plan.flatten(), next)
         };
-        let Ok((leftovers, plan, next)) = spawn_blocking(search).await else { return false };
+        let Ok((sparse, dead, plan, next)) = spawn_blocking(search).await else { return false };
         *cursor = next;
 
+        // The members of a pack pass through the log, which takes only deletions on a low disk.
+        let has_log = !master.group.memory().is_disk_low();
+        let Pressure { wants_space, has_dead_packs, .. } = &master.pressure;
+        has_dead_packs.store(has_log && dead.is_some(), Relaxed);
+        let is_wanted = wants_space.fetch_and(dead.is_some(), Relaxed);
+
         let mut has_worked = false;
-        if let Some(leftovers) = leftovers {
-            has_worked |= succeeds(self.unpack(leftovers).await);
+        if let Some(leftovers) = sparse.or(dead.filter(|_| is_wanted)).filter(|_| has_log) {
+            has_worked = succeeds(self.unpack(leftovers).await);
+            // Writes must not wait for a pack that cannot be read.
+            has_dead_packs.fetch_and(has_worked, Relaxed);
         }
         if let Some(plan) = plan {
-            has_worked |= succeeds(self.pack(plan).await);
+            has_worked |= succeeds(self.pack(master, plan, Allowance::Room).await);
         }
         has_worked
     }
 
-    async fn pack(&self, mut plan: Plan) -> Result<(), Error> {
+    async fn pack(
+        &self,
+        master: &Master,
+        mut plan: Plan,
+        allowance: Allowance,
+    ) -> Result<(), Error> {
         let sources = Vec::from_iter(plan.members.iter().map(|(_, source)| source.clone()));
         let reads = stream::iter(sources).map(|source| async move {
             match source {
@@ -104,7 +139,7 @@ impl Node {
             return Err(Error::Damaged(0));
         }
 
-        let layout = Layout { copies: plan.copies, ..Layout::default() };
+        let layout = plan.layout();
         let made = self.client.perform(Op::Object(ObjectOp::Draft(layout, None).into())).await?;
         let draft = made.stats.first().ok_or_else(Error::unexpected)?;
         let members = plan.members.into_iter().map(|(member, _)| member).collect();
@@ -113,7 +148,7 @@ impl Node {
             self.client.file(&Path::root(), draft)?.write(0, bytes).await?;
             self.client.perform(Op::Pack(PackOp::Pack(draft.status.id, members).into())).await
         };
-        let packed = fill.await.map(drop);
+        let packed = master.pressure.write_pack(draft.status.id, allowance, fill).await.map(drop);
         if packed.is_err() {
             // If this fails too, the draft expires.
             self.client.perform(Op::Object(ObjectOp::Discard(draft.status.id).into())).await.ok();

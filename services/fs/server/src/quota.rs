@@ -1,18 +1,68 @@
-//! Checks a command against the node's memory quota. Every port of the file system passes here.
+//! Checks a command against the service's share of the memory, and against the quotas that open uploads
+//! use up. Every port of the file system passes here.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use synod_consensus::{Refusal, StateMachine};
 use synod_fs_client::wire::Declined;
-use synod_fs_namespace::inode::InodeError;
+use synod_fs_namespace::inode::{InodeError, Op};
+use synod_fs_namespace::objects::ObjectOp;
 use synod_fs_namespace::{Command, Done, Error, Namespace, Response};
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_runtime::MemoryReservation;
+use synod_runtime::budget::Resource::Memory;
+use tokio::sync::{Mutex, MutexGuard};
 
 use crate::master::Master;
 
 /// The least amount by which a restore may exceed the quota. Any node can be a few MiB above it.
 const MIN_RESTORE_EXCESS_BYTES: usize = 16 << 20;
+
+#[derive(Default)]
+pub(crate) struct Uploads {
+    /// Whether parts counted towards a quota a moment ago. Puts need no check otherwise.
+    pub(crate) are_limited: AtomicBool,
+    /// Held from the check of a part until it is applied, so that two cannot take the same room.
+    turn: Mutex<()>,
+}
+
+fn busy() -> Declined {
+    Declined::Refused(Refusal::Busy.to_string())
+}
+
+/// Refuses a part or an object that does not fit beside the open uploads. Hold the guard until the
+/// command is applied.
+pub(crate) async fn admit_object<'a>(
+    master: &'a Master,
+    command: &Command,
+) -> Result<Result<Option<MutexGuard<'a, ()>>, Response>, Declined> {
+    let Command::Inode(_, _, Op::Object(op)) = command else { return Ok(Ok(None)) };
+    let Uploads { are_limited, turn } = &master.uploads;
+    let turn = match **op {
+        ObjectOp::PutPart(..)
+            if master.group.look(Namespace::has_limited_uploads).await.ok_or_else(busy)? =>
+        {
+            are_limited.store(true, Relaxed);
+            Some(turn.lock().await)
+        }
+        ObjectOp::Put(_) if are_limited.load(Relaxed) => None,
+        _ => return Ok(Ok(None)),
+    };
+
+    master.catch_up().await?;
+    let command = command.clone();
+    let op = op.clone();
+    let exceeds = move |state: &Namespace| {
+        state.earlier_response(&command).is_none() && state.exceeds_quota(&op)
+    };
+    Ok(match master.group.look(exceeds).await.ok_or_else(busy)? {
+        true => Err(Ok(Done::Inode(Err(InodeError::OverQuota)))),
+        false => Ok(turn),
+    })
+}
 
 /// Reserves memory for `command`, whose log entry is `entry`, or returns the response that refuses it.
 pub(crate) async fn admit(
@@ -20,12 +70,17 @@ pub(crate) async fn admit(
     command: &Command,
     entry: &Bytes,
 ) -> Result<Result<MemoryReservation, Response>, Declined> {
+    // A pack shrinks the state.
+    if master.pressure.is_for_pack(command) {
+        return Ok(Ok(MemoryReservation::default()));
+    }
     let quota = master.group.memory();
 
     // The contents of small files must not crowd out names. After `NoRoom`, the client writes them
     // to chunk servers instead.
     let has_contents = matches!(command, Command::Inode(_, _, op) if op.contents_bytes() > 0);
-    let refuses_contents = has_contents && quota.node_bytes() > quota.limit_bytes() / 2;
+    let account = quota.account();
+    let refuses_contents = has_contents && account.used(Memory) > account.room(Memory);
     let estimate_bytes = command.max_growth_bytes();
     if !refuses_contents
         && estimate_bytes < usize::MAX
@@ -41,7 +96,6 @@ pub(crate) async fn admit(
     // The command may repeat one that has taken effect, which only a current state shows. The size
     // of a snapshot takes a walk of its tree, so it is measured on a copy.
     master.catch_up().await?;
-    let busy = || Declined::Refused(Refusal::Busy.to_string());
     let state = master.group.look(Namespace::clone).await.ok_or_else(busy)?;
     let entry = entry.clone();
     let growth_bytes =
@@ -53,6 +107,7 @@ pub(crate) async fn admit(
     let refusal = match quota.reserve(growth_bytes) {
         Ok(reservation) => return Ok(Ok(reservation)),
         Err(exceeded) if exceeded.is_transient() => return Err(busy()),
+        Err(exceeded) if exceeded.is_disk() => master.refuse_as_full(command).await?,
         Err(_) if matches!(command, Command::Inode(..)) => {
             Ok(Done::Inode(Err(Error::TooManyFiles.into())))
         }
@@ -71,6 +126,10 @@ fn has_room_for_restore(master: &Master) -> Result<bool, Declined> {
     })?;
 
     let quota = master.group.memory();
-    let excess_bytes = quota.node_bytes().saturating_sub(quota.limit_bytes());
+    // The excess of other services does not count against the part that is guaranteed to this one.
+    let borrowed_bytes =
+        quota.account().used(Memory).saturating_sub(quota.account().guaranteed(Memory));
+    let excess_bytes =
+        quota.node_bytes().saturating_sub(quota.limit_bytes()).min(borrowed_bytes as usize);
     Ok(is_restoring && excess_bytes < MIN_RESTORE_EXCESS_BYTES.max(quota.limit_bytes() / 2))
 }

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::server::Node;
+use crate::space::Allowance;
 
 /// Receives the outcome of a write.
 pub(crate) type Waiter = oneshot::Sender<Result<u32, WriteError>>;
@@ -86,10 +87,21 @@ impl Node {
         loop {
             input = match preparation.step(input) {
                 Step::Write(fetched) => {
-                    let (mutation, edits) = (mutation.clone(), edits.clone());
-                    let write =
-                        self.on_disk(move |store| store.prepare(&mutation, &edits, fetched));
-                    Input::Written(write.await)
+                    let write = |allowance| {
+                        let (mutation, edits, fetched) =
+                            (mutation.clone(), edits.clone(), fetched.clone());
+                        self.on_disk(move |store| {
+                            store.prepare(&mutation, &edits, fetched, allowance)
+                        })
+                    };
+                    Input::Written(match (write(Allowance::Room).await, self.local_master()) {
+                        (Err(Fault::Full), Some(master))
+                            if master.may_overdraw(mutation.handle).await =>
+                        {
+                            write(Allowance::Overdraft).await
+                        }
+                        (written, _) => written,
+                    })
                 }
                 Step::Reserve(bytes) => {
                     let room =

@@ -36,6 +36,8 @@ const MAX_BUFFERED_BYTES: usize = 256 << 20;
 const MAX_READING_BYTES: usize = 128 << 20;
 /// Bytes of chunks that are being fetched. Further fetches wait.
 const MAX_FETCHING_BYTES: usize = 128 << 20;
+/// Pages of listings that are being built. Further ones wait.
+const MAX_LISTINGS: usize = 8;
 /// Time allowed for in-flight requests when the node stops.
 const DRAIN: Duration = Duration::from_secs(1);
 /// Time after which a member that believes that it leads asks the others.
@@ -74,6 +76,7 @@ pub(crate) struct Node {
     /// Like `reading`, for logged and composite chunks.
     pub(crate) composing: Semaphore,
     pub(crate) fetching: Semaphore,
+    pub(crate) listing: Semaphore,
     pub(crate) standing: watch::Sender<Standing>,
     /// Ends the audit's current pause.
     pub(crate) hurry_audit: Notify,
@@ -168,6 +171,7 @@ impl Node {
             reading: Semaphore::new(fit_memory(MAX_READING_BYTES)),
             composing: Semaphore::new(fit_memory(MAX_READING_BYTES)),
             fetching: Semaphore::new(MAX_FETCHING_BYTES),
+            listing: Semaphore::new(MAX_LISTINGS),
             standing: watch::Sender::default(),
             hurry_audit: Notify::new(),
             stopping: watch::Sender::new(false),

@@ -8,6 +8,21 @@ use synod_fs_chunks::Fault;
 use synod_fs_client::wire::{DiskSpace, fault};
 use synod_runtime::DiskReserve;
 
+/// The size of a chunk file beside its contents.
+pub(crate) const HEADER_BYTES: u64 = 12 << 10;
+/// A server with less room is full. The master refuses commands once the disk lacks room for their part
+/// of a snapshot, and the trash must be emptied then, although no chunk was refused.
+const MIN_ROOM_BYTES: u64 = 256 << 10;
+
+/// The space that a write may use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Allowance {
+    /// The service's room.
+    Room,
+    /// Any free space: see `pressure`.
+    Overdraft,
+}
+
 pub(crate) struct Space {
     dir: PathBuf,
     pub(crate) reserve: DiskReserve,
@@ -50,7 +65,7 @@ impl Space {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        let needed_bytes = self.refused_bytes.load(Relaxed).max(1);
+        let needed_bytes = self.refused_bytes.load(Relaxed).max(MIN_ROOM_BYTES);
         let is_full = self.reserve.available(&self.dir).is_ok_and(|bytes| bytes < needed_bytes);
         if !is_full {
             self.refused_bytes.store(0, Relaxed);

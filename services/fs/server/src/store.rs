@@ -19,7 +19,7 @@ use synod_runtime::{DiskReserve, FreeSpace};
 use crate::Config;
 use crate::directory::ChunkDirectory;
 use crate::owner::{self, Claim, Owner};
-use crate::space::Space;
+use crate::space::{Allowance, HEADER_BYTES, Space};
 
 /// The reserve of a store that is given neither the node's nor one in `fs.toml`.
 const DEFAULT_RESERVE_BYTES: u64 = 512 << 20;
@@ -32,6 +32,8 @@ pub struct Store {
     /// Set while the [`Claim`] of this owner is unproven. No replica is served or changed meanwhile.
     unproven: Mutex<Option<Owner>>,
     pub(crate) space: Space,
+    /// Whether the directory is on the file system of the log.
+    pub(crate) shares_disk: bool,
     locks: Vec<RwLock<()>>,
 }
 
@@ -80,8 +82,7 @@ impl Store {
     /// can lower it only for a chunk directory on another file system than the log.
     #[must_use]
     pub fn with_reserve(mut self, config: &Config, shared: DiskReserve) -> Self {
-        let device = |dir: &Path| fs::metadata(dir).map(|metadata| metadata.dev()).ok();
-        let is_shared = device(&config.dir) == device(&config.node_dir);
+        let is_shared = self.shares_disk;
         if config.reserve_bytes.is_none_or(|bytes| is_shared && bytes <= shared.kept_bytes()) {
             self.space.reserve = shared;
         }
@@ -111,7 +112,9 @@ impl Store {
         }
         let reserve_bytes = config.reserve_bytes.unwrap_or(DEFAULT_RESERVE_BYTES);
         let present = list(&path, "chunk")?.collect::<io::Result<_>>()?;
+        let device = |dir: &Path| fs::metadata(dir).map(|metadata| metadata.dev()).ok();
         Ok(Self {
+            shares_disk: device(&config.dir) == device(&config.node_dir),
             unproven: Mutex::default(),
             space: Space::new(&path, DiskReserve::new(FreeSpace::default(), reserve_bytes)),
             locks: (0..LOCKS).map(|_| RwLock::default()).collect(),
@@ -201,10 +204,15 @@ impl Store {
         mutation: &Mutation,
         edits: &[(u32, Bytes)],
         fetched: Option<Bytes>,
+        allowance: Allowance,
     ) -> Result<(), Fault> {
         self.require_proof()?;
         let fetched_bytes = fetched.as_ref().map_or(0, Bytes::len) as u64;
-        let _booking = self.space.book(fetched_bytes + growth_bytes(mutation, edits))?;
+        let header_bytes =
+            if fetched.is_some() || mutation.base.length == 0 { HEADER_BYTES } else { 0 };
+        let bytes = header_bytes + fetched_bytes + growth_bytes(mutation, edits);
+        let _booking =
+            (allowance == Allowance::Room).then(|| self.space.book(bytes)).transpose()?;
         let _exclusive = sync::write(self.chunk_lock(mutation.handle));
         replicas::prepare(&self.directory, mutation, edits, fetched)
     }

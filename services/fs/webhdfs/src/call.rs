@@ -10,7 +10,7 @@ use axum::http::uri::Authority;
 use percent_encoding::percent_decode_str;
 use synod_engine::NodeId;
 use synod_fs_client::{Access, Client, Path};
-use synod_http::Caller;
+use synod_http::{Buffers, Caller, RequestContext};
 
 use crate::level::Level;
 use crate::{Exception, PREFIX};
@@ -20,6 +20,7 @@ pub(crate) struct Call {
     pub(crate) client: Client,
     pub(crate) level: Level,
     pub(crate) caller: Caller,
+    pub(crate) buffers: Buffers,
     pub(crate) node: NodeId,
     pub(crate) path: Path,
     /// This node, as the client reaches it.
@@ -63,7 +64,18 @@ impl Call {
         }
         let caller =
             head.extensions.get().cloned().expect("the node attaches a caller to every request");
-        Ok(Self { client, level, caller, node, path, host, uri, parameters })
+        let context: &RequestContext = head.extensions.get().expect("every request has a context");
+        Ok(Self {
+            client,
+            level,
+            caller,
+            buffers: context.buffers().clone(),
+            node,
+            path,
+            host,
+            uri,
+            parameters,
+        })
     }
 
     /// The values of a parameter that may be repeated.

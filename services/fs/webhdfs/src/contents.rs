@@ -21,6 +21,9 @@ use crate::{Call, Exception, Reply, reply};
 static TRANSFERS: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new((own_memory_bytes() / (64 << 20)).clamp(8, 128)));
 
+/// The bytes that a download reads ahead.
+const AHEAD_BYTES: u64 = 4 << 20;
+
 pub(crate) async fn begin_transfer() -> Result<SemaphorePermit<'static>, Error> {
     let permit = timeout(Duration::from_secs(10), TRANSFERS.acquire()).await;
     permit
@@ -77,10 +80,11 @@ impl Call {
             return self.redirect(chunks.first().map_or(&[], |(_, chunk)| &chunk.holders)).await;
         }
         let (permit, mut reader) = (begin_transfer().await?, file.reader(start..end));
+        let memory = (permit, self.buffers.reserve(AHEAD_BYTES.min(end - start) as usize).await);
         // Until the first byte is sent, a failure can still be an exception. Later it cuts the body short.
         let first = reader.next().await?;
-        let rest = stream::try_unfold((reader, permit), |(mut reader, permit)| async move {
-            Ok::<_, Error>(reader.next().await?.map(|piece| (piece, (reader, permit))))
+        let rest = stream::try_unfold((reader, memory), |(mut reader, memory)| async move {
+            Ok::<_, Error>(reader.next().await?.map(|piece| (piece, (reader, memory))))
         });
         let headers =
             [(CONTENT_TYPE, "application/octet-stream"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];

@@ -10,6 +10,9 @@ use synod_fs_client::{Error, Status};
 
 use crate::{Call, Exception, Reply, reply};
 
+/// The memory that is reserved while a page of a listing is built. The server then counts its text.
+const PAGE_BYTES: usize = 2 << 20;
+
 /// A file or directory as clients see it.
 struct Entry {
     /// The name within the listed directory; empty for the path itself.
@@ -93,6 +96,7 @@ impl Call {
             return reply(&json!({ "FileStatuses": { "FileStatus": [entry.json()] } }));
         }
         let pages = stream::try_unfold((self.clone(), String::new()), |(call, after)| async move {
+            let _memory = call.buffers.reserve_input(PAGE_BYTES).await;
             let mut page = call.entries_after(&after).await?;
             let entries: Vec<String> = page.iter().map(|entry| entry.json().to_string()).collect();
             let text = format!("{}{}", if after.is_empty() { "" } else { "," }, entries.join(","));
@@ -105,6 +109,7 @@ impl Call {
 
     pub(crate) async fn list_batch(&self) -> Reply {
         let entry = self.entry().await?;
+        let _memory = self.buffers.reserve_input(PAGE_BYTES).await;
         let (page, remaining) = if entry.status.is_directory() {
             let page = self.entries_after(self.text("startafter").unwrap_or_default()).await?;
             // Clients only ask whether more remain, so no more than the next page is counted.

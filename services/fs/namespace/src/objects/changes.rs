@@ -116,7 +116,10 @@ impl<R: Rules> Namespace<R> {
     }
 
     /// Checks that the key may be changed. Returns the inodes on the way to it, and its object.
-    fn check_key(&self, key: &Key) -> Result<(Vec<InodeId>, Option<InodeId>), InodeError> {
+    pub(crate) fn check_key(
+        &self,
+        key: &Key,
+    ) -> Result<(Vec<InodeId>, Option<InodeId>), InodeError> {
         let bucket = self.bucket(&key.bucket)?;
         if !(1..=MAX_KEY_BYTES).contains(&key.name.len()) {
             return Err(Error::BadPath.into());

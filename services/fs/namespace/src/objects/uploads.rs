@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use imbl::OrdMap;
 use synod_fs_chunks::{CHUNK_BYTES, Rules};
 
+use super::keys::label;
 use super::{Attributes, Key, ObjectAnswer, Page, Part, Upload};
 use crate::composites::Extent;
 use crate::inode::InodeError;
@@ -25,6 +26,16 @@ pub(crate) struct Uploads {
     pub(crate) open: OrdMap<UploadName, Upload>,
     /// By upload and number.
     pub(crate) parts: OrdMap<(u64, u16), InodeId>,
+    /// The length of all parts, for each bucket that has any. Derived.
+    bytes: OrdMap<InodeId, u64>,
+}
+
+impl Uploads {
+    fn count(&mut self, bucket: InodeId, added_bytes: u64, removed_bytes: u64) {
+        let before = self.bytes.remove(&bucket).unwrap_or(0);
+        let after = before.saturating_add(added_bytes).saturating_sub(removed_bytes);
+        self.bytes.extend((after > 0).then_some((bucket, after)));
+    }
 }
 
 fn heap_bytes(name: &UploadName, upload: &Upload) -> usize {
@@ -59,6 +70,8 @@ impl<R: Rules> Namespace<R> {
 
     pub(crate) fn insert_upload(&mut self, name: UploadName, upload: Upload) {
         self.heap_bytes += heap_bytes(&name, &upload);
+        // A checkpoint has the parts before their upload.
+        self.uploads.count(name.0, self.length_of(self.parts_of(upload.id).map(|(_, id)| id)), 0);
         self.uploads.open.insert(name, upload);
     }
 
@@ -72,6 +85,47 @@ impl<R: Rules> Namespace<R> {
         parts.map(|((_, number), id)| (*number, *id))
     }
 
+    fn length_of(&self, parts: impl IntoIterator<Item = InodeId>) -> u64 {
+        let inodes = parts.into_iter().filter_map(|id| self.inodes.get(&id));
+        inodes.map(|inode| inode.size).fold(0, u64::saturating_add)
+    }
+
+    /// The buckets with parts that may belong below `directory`, each with the prefix of their keys.
+    fn upload_prefixes(&self, directory: InodeId) -> impl Iterator<Item = (InodeId, String)> {
+        self.uploads.bytes.keys().filter_map(move |&bucket| {
+            let mut prefix = String::new();
+            if self.ancestors(bucket).all(|above| above != directory) {
+                // A directory outside the bucket reaches the root, which has no parent.
+                for id in self.ancestors(directory).take_while(|id| *id != bucket) {
+                    prefix.insert_str(0, &label(&self.parents.get(&id)?.1, true)?);
+                }
+            }
+            Some((bucket, prefix))
+        })
+    }
+
+    fn parts_within(&self, bucket: InodeId, prefix: String) -> impl Iterator<Item = InodeId> {
+        let uploads = self.uploads.open.range((bucket, prefix.clone(), 0)..);
+        uploads
+            .take_while(move |(name, _)| name.0 == bucket && name.1.starts_with(&prefix))
+            .flat_map(|(_, upload)| self.parts_of(upload.id).map(|(_, id)| id))
+    }
+
+    /// The parts of the open uploads whose objects will be below `directory`.
+    pub(crate) fn parts_below(&self, directory: InodeId) -> impl Iterator<Item = InodeId> {
+        self.upload_prefixes(directory)
+            .flat_map(|(bucket, prefix)| self.parts_within(bucket, prefix))
+    }
+
+    /// The length of the [parts below](Self::parts_below) a directory.
+    pub(crate) fn uploaded_bytes(&self, directory: InodeId) -> u64 {
+        let lengths = self.upload_prefixes(directory).map(|(bucket, prefix)| match &*prefix {
+            "" => self.uploads.bytes[&bucket],
+            _ => self.length_of(self.parts_within(bucket, prefix)),
+        });
+        lengths.fold(0, u64::saturating_add)
+    }
+
     pub(super) fn put_part(
         &mut self,
         key: &Key,
@@ -80,7 +134,7 @@ impl<R: Rules> Namespace<R> {
         draft: InodeId,
         attributes: Attributes,
     ) -> Result<(), InodeError> {
-        self.upload_name(key, upload)?;
+        let (bucket, ..) = self.upload_name(key, upload)?;
         check_attributes(&attributes)?;
         let size = self.draft(draft)?.size;
         // The sum reads every part, and only a quota needs it.
@@ -92,7 +146,9 @@ impl<R: Rules> Namespace<R> {
         self.drafts.remove(&draft);
         self.revoke_within(draft, 0..=u32::MAX);
         self.replace_attributes(draft, attributes);
-        if let Some(replaced) = self.uploads.parts.insert((upload, number), draft) {
+        let replaced = self.uploads.parts.insert((upload, number), draft);
+        self.uploads.count(bucket, size, self.length_of(replaced));
+        if let Some(replaced) = replaced {
             self.free(replaced);
         }
         Ok(())
@@ -103,6 +159,7 @@ impl<R: Rules> Namespace<R> {
         self.heap_bytes -= heap_bytes(name, &upload);
         for (number, id) in self.parts_of(upload.id).collect::<Vec<_>>() {
             self.uploads.parts.remove(&(upload.id, number));
+            self.uploads.count(name.0, 0, self.length_of([id]));
             self.free(id);
         }
     }
