@@ -2,6 +2,7 @@
 
 mod access;
 mod objects;
+mod space;
 
 use std::time::SystemTime;
 
@@ -69,7 +70,7 @@ pub(crate) fn sign(request: &str, headers: &[(&str, &str)], keys: Option<&Keys>)
 
 #[derive(Debug)]
 pub(crate) struct Response {
-    status: u16,
+    pub(crate) status: u16,
     head: String,
     pub(crate) body: String,
 }
@@ -141,7 +142,7 @@ impl S3 {
         response
     }
 
-    async fn send(&self, request: &str, headers: &[(&str, &str)]) -> Response {
+    pub(crate) async fn send(&self, request: &str, headers: &[(&str, &str)]) -> Response {
         self.exchange(&sign(request, headers, self.keys.as_ref())).await
     }
 

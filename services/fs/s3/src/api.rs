@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::access::{Arrival, Requester};
 use crate::http::Counters;
+use crate::pins::Pins;
 use crate::settings::Settings;
 
 /// The last millisecond of the year 9999. A mount can set later times, which S3's formats lack.
@@ -26,6 +27,11 @@ pub(crate) struct Gateway {
     pub(crate) settings: Arc<Settings>,
     /// The bytes that transfers may use to work ahead. Without a share, they move small pieces.
     pub(crate) memory: Arc<Semaphore>,
+    /// The listings that may be built at a time.
+    pub(crate) listings: Arc<Semaphore>,
+    /// The pieces that may be written at a time.
+    pub(crate) writes: Arc<Semaphore>,
+    pub(crate) pins: Arc<Pins>,
     /// Whether the buckets of the settings have been made.
     pub(crate) has_buckets: watch::Sender<bool>,
     pub(crate) counters: Counters,

@@ -150,6 +150,7 @@ impl Gateway {
         input: dto::ListBucketsInput,
     ) -> S3Result<dto::ListBucketsOutput> {
         let max = input.max_buckets.map_or(usize::MAX, |max| max.max(1) as usize);
+        let _memory = self.reserve_listing(&call, synod_fs_client::objects::MAX_PAGE).await;
         let mut entries = self.all_buckets().await?;
         entries.retain(|(name, _)| {
             name.starts_with(input.prefix.as_deref().unwrap_or_default())

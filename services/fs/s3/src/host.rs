@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::TcpListener;
+use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
 use std::thread::available_parallelism;
@@ -12,7 +13,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use prometheus_client::registry::Registry;
 use synod_cluster::config::Node;
-use synod_cluster::listening::allow_connections;
 use synod_fs_client::{Client, Options};
 use synod_http::{
     AnnouncedPort, ConnectionSlot, ConnectionSlots, HttpServer, Origin, Protocol, SlotLimits,
@@ -31,6 +31,10 @@ use crate::service::PROFILE;
 use crate::settings::Settings;
 
 const MAX_THREADS: usize = 4;
+/// Listings that a thread builds at a time. Further ones wait.
+const MAX_LISTINGS: usize = 4;
+/// Pieces that a thread writes at a time. Further ones wait here, where no timeout runs.
+const MAX_WRITES: usize = 32;
 /// Time after which an idle connection is closed. Clients reuse theirs for up to 90 s.
 const IDLE: Duration = Duration::from_secs(120);
 /// Time for which the reader of a download may pause.
@@ -55,19 +59,31 @@ pub(crate) struct Host {
 
 /// The parts of one thread. A client's connections belong to one runtime.
 struct Thread {
-    runtime: Runtime,
+    runtime: OwnRuntime,
     listeners: Vec<tokio::net::TcpListener>,
     client: Client,
+}
+
+/// A runtime that may be dropped in async code, as it is when the node fails to start.
+struct OwnRuntime(Option<Runtime>);
+
+impl Deref for OwnRuntime {
+    type Target = Runtime;
+
+    fn deref(&self) -> &Runtime {
+        self.0.as_ref().expect("only `drop` takes the runtime")
+    }
+}
+
+impl Drop for OwnRuntime {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+    }
 }
 
 impl Host {
     pub(crate) fn open(file: &Node, metrics: &mut Registry) -> Result<Self, String> {
         let settings = Settings::of(file)?;
-        let limits = file.limits.native();
-        let others = limits.max_connections.saturating_add(limits.max_http_connections as u32);
-        // Each request can also have a few connections to the file system.
-        allow_connections(others.saturating_mul(2).saturating_add(4 * settings.max_connections));
-
         let cannot = |error: io::Error| format!("cannot serve S3's clients: {error}");
         let reserved =
             PROFILE.reserve(file, &Resolver::default()).map_err(|error| error.what)?.remove(0);
@@ -109,15 +125,25 @@ impl Host {
     pub(crate) fn serve(self, http: &HttpServer) {
         tracing::info!(address = self.address, "s3: listening");
         http.announce(AnnouncedPort::for_clients("s3 client", self.address));
+        http.share_descriptors(PROFILE.name, &self.slots);
         let own = Origin::new([127, 0, 0, 1].into(), false, None);
-        let memory = Arc::new(Semaphore::new(http.buffers(&own).limit_bytes() / 2));
+        let memory =
+            Arc::new(Semaphore::new(http.buffers_of(PROFILE.name, &own).limit_bytes() / 2));
         let has_buckets = watch::Sender::new(self.settings.buckets.iter().next().is_none());
 
         for (index, Thread { runtime, listeners, client }) in self.threads.into_iter().enumerate() {
             let (settings, memory, has_buckets) =
                 (self.settings.clone(), memory.clone(), has_buckets.clone());
-            let gateway =
-                Gateway { client, settings, memory, has_buckets, counters: self.counters.clone() };
+            let gateway = Gateway {
+                client,
+                settings,
+                memory,
+                listings: Semaphore::new(MAX_LISTINGS).into(),
+                writes: Semaphore::new(MAX_WRITES).into(),
+                pins: Arc::default(),
+                has_buckets,
+                counters: self.counters.clone(),
+            };
             if index == 0 {
                 let work = http.starting("s3 is waiting for the file system");
                 runtime.spawn(gateway.clone().start(work));
@@ -138,7 +164,6 @@ impl Host {
             let run = move || {
                 synod_io::task::block_on(&runtime, is_stopped.wait_for(|is_stopped| *is_stopped))
                     .ok();
-                runtime.shutdown_background();
             };
             std::thread::Builder::new()
                 .name("synod-s3".into())
@@ -151,6 +176,7 @@ impl Host {
 impl Thread {
     fn new(file: &Node, listeners: &[TcpListener]) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = OwnRuntime(Some(runtime));
         let register = |listener: &TcpListener| {
             let _context = runtime.enter();
             listener.set_nonblocking(true)?;
@@ -200,7 +226,7 @@ impl Protocol for Port {
 impl Port {
     async fn answer(self, mut stream: Stream, slot: Arc<ConnectionSlot>) {
         let origin = Origin::of(&stream);
-        let buffers = self.http.buffers(&origin);
+        let buffers = self.http.buffers_of(PROFILE.name, &origin);
         let connection = Connection { origin, buffers: buffers.clone(), slot: slot.clone() };
         let answer = service_fn(|request| async {
             Ok::<_, Infallible>(self.router.answer(request, &connection).await)

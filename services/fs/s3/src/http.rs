@@ -29,6 +29,8 @@ use crate::{cors, screen};
 
 /// The longest XML body. A deletion of 1,000 long keys fits.
 const MAX_XML_BYTES: usize = 2 << 20;
+/// Shorter documents are not counted in the buffers.
+const SMALL_XML_BYTES: usize = 16 << 10;
 /// Scripts run, but in an origin of their own, even if a proxy serves the console under the same name.
 const SANDBOX: &str = "sandbox allow-scripts allow-forms allow-popups allow-downloads";
 
@@ -185,6 +187,9 @@ impl Router {
                 .replace("<ETag>\"", "<ETag>")
                 .replace("\"</ETag>", "</ETag>");
             *response.body_mut() = xml.into();
+        }
+        if let Some(xml) = response.body().bytes().filter(|xml| xml.len() > SMALL_XML_BYTES) {
+            *response.body_mut() = connection.buffers.hold(xml).into();
         }
         // A caller that was identified has got its own line, with the missing right.
         if response.status() == StatusCode::FORBIDDEN && !arrival.is_identified.load(Relaxed) {

@@ -13,6 +13,7 @@
 //! | `api` | the table of operations |
 //! | `buckets`, `listing` | buckets and their settings; pages of keys |
 //! | `read`, `write`, `uploads` | objects; multipart uploads |
+//! | `pins` | keeps replaced objects until their downloads end |
 //! | `receive`, `checksums` | the contents of a new object, and their digests |
 //! | `metadata`, `tags`, `acl`, `cors`, `lifecycle` | the attributes of objects and buckets |
 //! | `error` | the file system's errors in S3's terms |
@@ -31,6 +32,7 @@ mod lifecycle;
 mod listing;
 mod metadata;
 mod meter;
+mod pins;
 mod read;
 mod receive;
 mod screen;

@@ -12,7 +12,7 @@ use s3s::dto::{self, BucketLifecycleConfiguration, ExpirationStatus, LifecycleRu
 use s3s::{S3ErrorCode, S3Result, s3_error};
 use synod_fs_client::Path;
 use synod_fs_client::objects::{
-    Condition, Key, MAX_PAGE, ObjectAnswer, ObjectOp, ObjectQuery, Page, Summary,
+    Condition, Key, MAX_PAGE, ObjectAnswer, ObjectOp, ObjectQuery, Page, Summary, Upload,
 };
 use synod_io::{clock, random};
 use tokio::time::sleep;
@@ -171,10 +171,12 @@ impl Gateway {
         let interval_ms = self.settings.lifecycle_day_ms / ROUNDS;
         // The nodes of a cluster start together, and should not list the same buckets at once.
         sleep(Duration::from_millis(random::u64() % interval_ms)).await;
+        // After an outage, clients get one round to resume their uploads.
+        let mut stale_days = 0;
         loop {
             // A file system that is unavailable is reported by its own health.
             for (name, _) in self.all_buckets().await.unwrap_or_default() {
-                match self.apply_rules(&name).await {
+                match self.apply_rules(&name, stale_days).await {
                     Err(error)
                         if ![S3ErrorCode::NoSuchBucket, S3ErrorCode::ServiceUnavailable]
                             .contains(error.code()) =>
@@ -187,40 +189,50 @@ impl Gateway {
                     _ => {}
                 }
             }
+            stale_days = self.settings.stale_upload_days.into();
             sleep(Duration::from_millis(interval_ms)).await;
         }
     }
 
-    async fn apply_rules(&self, name: &str) -> S3Result {
+    async fn apply_rules(&self, name: &str, stale_days: u64) -> S3Result {
         let bucket = self.bucket(name)?;
         let attributes = self.bucket_attributes(&bucket).await?;
-        let Some(all) = from_xml::<BucketLifecycleConfiguration>(attributes.get(NAME)) else {
-            return Ok(());
+        let all =
+            from_xml::<BucketLifecycleConfiguration>(attributes.get(NAME)).unwrap_or_default();
+        let enabled =
+            all.rules.iter().filter(|rule| rule.status.as_str() == ExpirationStatus::ENABLED);
+        let rules: Vec<Rule> = enabled.map(Rule::of).collect::<S3Result<_>>()?;
+        let whole = Page {
+            bucket: bucket.clone(),
+            prefix: String::new(),
+            after: String::new(),
+            delimiter: String::new(),
+            max: MAX_PAGE as u16,
         };
-        for rule in
-            all.rules.iter().filter(|rule| rule.status.as_str() == ExpirationStatus::ENABLED)
-        {
-            let rule = Rule::of(rule)?;
-            let page = Page {
-                bucket: bucket.clone(),
-                prefix: rule.prefix.clone(),
-                after: String::new(),
-                delimiter: String::new(),
-                max: MAX_PAGE as u16,
-            };
+        for rule in &rules {
+            let page = Page { prefix: rule.prefix.clone(), ..whole.clone() };
             let mut next = (rule.days.is_some() || rule.date_s.is_some()).then(|| page.clone());
             while let Some(page) = next {
-                next = self.expire_objects(&rule, page).await?;
+                next = self.expire_objects(rule, page).await?;
                 // A rule that was set by mistake must end with its removal, not with its round.
                 if self.bucket_attributes(&bucket).await?.get(NAME) != attributes.get(NAME) {
                     return Ok(());
                 }
             }
-            if let Some(days) = rule.upload_days {
-                self.expire_uploads(days, page).await?;
-            }
         }
-        Ok(())
+        self.expire_uploads(&rules, stale_days, whole).await
+    }
+
+    /// Whether an upload has received no part for this many days.
+    async fn is_stale(&self, key: &Key, upload: &Upload, days: u64) -> bool {
+        let is_old = |time_ms| is_older(time_ms, days, self.settings.lifecycle_day_ms);
+        if days == 0 || !is_old(upload.started_ms) {
+            return false;
+        }
+        // After a failure, the upload has ended, or the next round asks again.
+        let answer = self.client.query_objects(ObjectQuery::Upload(key.clone(), upload.id, true));
+        let Ok(ObjectAnswer::Upload(_, parts)) = answer.await else { return false };
+        parts.iter().all(|part| is_old(part.modified_ms))
     }
 
     /// Removes the expired objects of one page. Returns the next page.
@@ -244,7 +256,7 @@ impl Gateway {
         Ok(next.map(|after| Page { after, ..page }))
     }
 
-    async fn expire_uploads(&self, days: u64, mut page: Page) -> S3Result {
+    async fn expire_uploads(&self, rules: &[Rule], stale_days: u64, mut page: Page) -> S3Result {
         let mut after_id = 0;
         loop {
             let answer = self
@@ -258,9 +270,14 @@ impl Gateway {
                 entries.into_iter().filter_map(|(name, upload)| Some((name, upload?)))
             {
                 (page.after, after_id) = (name.clone(), upload.id);
-                if is_older(upload.started_ms, days, self.settings.lifecycle_day_ms) {
-                    aborts.push(ObjectOp::AbortUpload(key(&page.bucket, name), upload.id));
-                }
+                let key = key(&page.bucket, name);
+                let matching = rules.iter().filter(|rule| key.name.starts_with(&rule.prefix));
+                // A bucket's own rule replaces the default, also if it allows more time.
+                let has_expired = match matching.filter_map(|rule| rule.upload_days).min() {
+                    Some(days) => is_older(upload.started_ms, days, self.settings.lifecycle_day_ms),
+                    None => self.is_stale(&key, &upload, stale_days).await,
+                };
+                aborts.extend(has_expired.then_some(ObjectOp::AbortUpload(key, upload.id)));
             }
             self.expire(aborts).await?;
             if !has_more {

@@ -16,6 +16,9 @@ use crate::uploads::{format_id, parse_id};
 const ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
+/// The memory of an entry with a usual key, in the master's answer and as XML.
+const ENTRY_BYTES: usize = 2 << 10;
+
 /// The parameters that all forms share.
 struct Request {
     page: Page,
@@ -87,9 +90,18 @@ fn object((key, summary): (String, Summary), has_owner: bool) -> Object {
 }
 
 impl Gateway {
+    /// Waits for the memory of a listing. The router counts the XML before any other task of this thread
+    /// runs, so the guard is needed only until the operation returns.
+    pub(crate) async fn reserve_listing(&self, call: &Call, entries: usize) -> impl Sized + use<> {
+        // The turns bound the error of the estimate, and leave room for the master's answers.
+        let turn = self.listings.clone().acquire_owned().await;
+        (turn, call.arrival.meter.buffers.reserve_input(entries * ENTRY_BYTES).await)
+    }
+
     async fn list(&self, mut call: Call, request: &Request) -> S3Result<Listed> {
         let page = &request.page;
         self.may_list(&mut call, &page.bucket, &page.prefix).await?;
+        let _memory = self.reserve_listing(&call, page.max.into()).await;
         let answer =
             self.client.query_objects(ObjectQuery::List(page.clone(), false)).await.s3()?;
         let ObjectAnswer::List(entries, next) = answer else { return Err(unexpected()) };
@@ -212,6 +224,7 @@ impl Gateway {
     ) -> S3Result<dto::ListMultipartUploadsOutput> {
         let request = request!(self, input, input.key_marker.clone(), max_uploads);
         call.requester.may(Kind::Read, &request.page.bucket, &request.page.prefix)?;
+        let _memory = self.reserve_listing(&call, request.page.max.into()).await;
         let after_id =
             input.upload_id_marker.as_deref().and_then(|id| parse_id(id).ok()).unwrap_or(u64::MAX);
         let answer =

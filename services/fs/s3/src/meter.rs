@@ -1,4 +1,5 @@
-//! Counts the received bytes of a request in the node's buffers, wherever they are held.
+//! Counts the received bytes of a request in the node's buffers, until they move into memory that was
+//! reserved for them.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -34,7 +35,7 @@ impl Meter {
         s3s::Body::http_body(Metered { body, meter: self.clone(), silence: None })
     }
 
-    /// Records that this many bytes have left the memory.
+    /// Records that this many bytes are counted elsewhere from now on.
     pub(crate) fn release(&self, bytes: usize) {
         self.change(|held| held.saturating_sub(bytes));
     }
@@ -70,6 +71,7 @@ impl Body for Metered {
         };
         self.silence = None;
         if let Some(data) = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()) {
+            self.meter.buffers.progress();
             self.meter.change(|held| held + data.len());
         }
         Poll::Ready(frame.map(|frame| Ok(frame?)))

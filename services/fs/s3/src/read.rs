@@ -12,6 +12,7 @@ use s3s::{S3ErrorCode, S3Result, s3_error};
 use synod_auth_core::Kind;
 use synod_fs_client::objects::{Key, Object, ObjectAnswer, ObjectQuery, Summary};
 use synod_fs_client::{Chunk, File, Path, Reader};
+use synod_http::{BufferCharge, Buffers};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::access::Requester;
@@ -21,6 +22,7 @@ use crate::checksums::{Sum, Sums, with_sum};
 use crate::error::{Translated, no_key, precondition_failed, unexpected};
 use crate::listing::page_size;
 use crate::metadata::Headers;
+use crate::pins::Pin;
 use crate::tags;
 
 /// The bytes that a reader holds ahead, and the most that it reads at a time while memory is short.
@@ -126,17 +128,29 @@ struct Download {
     chunks: BTreeMap<u32, Chunk>,
     rest: Range<u64>,
     reader: Option<Reader>,
-    share: Option<OwnedSemaphorePermit>,
+    /// The buffers that count the pieces. A copy has none: the upload that it feeds waits for them.
+    buffers: Option<Buffers>,
+    /// The memory for reading ahead.
+    share: Option<(OwnedSemaphorePermit, Option<BufferCharge>)>,
+    _pin: Option<Pin>,
 }
 
 impl Download {
     async fn next(&mut self) -> S3Result<Option<Bytes>> {
+        let mut reserved: Option<BufferCharge> = None;
         loop {
+            let working = self.buffers.as_ref().map(Buffers::working);
             if let Some(reader) = &mut self.reader
                 && let Some(piece) = reader.next().await.s3()?
             {
-                return Ok(Some(piece));
+                return Ok(Some(match (reserved, &self.buffers) {
+                    (Some(charge), _) => charge.attach(piece),
+                    (None, Some(buffers)) => buffers.hold(piece),
+                    (None, None) => piece,
+                }));
             }
+            // The memory that the next span waits for may be a piece that this client has not read.
+            drop(working);
             if self.rest.is_empty() {
                 return Ok(None);
             }
@@ -145,6 +159,9 @@ impl Download {
             } else {
                 self.rest.end.min(self.rest.start + SMALL_SPAN_BYTES)
             };
+            if let (None, Some(buffers)) = (&self.share, &self.buffers) {
+                reserved = Some(buffers.reserve((end - self.rest.start) as usize).await);
+            }
             self.reader = Some(self.file.reader_of(self.chunks.clone(), self.rest.start..end));
             self.rest.start = end;
         }
@@ -182,24 +199,44 @@ impl Gateway {
     }
 
     /// The bytes of a range of an object.
-    pub(crate) fn contents(
+    pub(crate) async fn contents(
         &self,
         object: Object,
         range: Range<u64>,
+        buffers: Option<Buffers>,
     ) -> S3Result<impl Stream<Item = S3Result<Bytes>> + Unpin + use<>> {
         let opened = object.opened;
         if opened.contents.is_some() || range.is_empty() {
             let bytes =
                 opened.contents.map(|bytes| bytes.slice(range.start as usize..range.end as usize));
-            return Ok(stream::iter(bytes.map(Ok)).left_stream());
+            let hold = |bytes| match &buffers {
+                Some(buffers) => buffers.hold(bytes),
+                None => bytes,
+            };
+            return Ok(stream::iter(bytes.map(hold).map(Ok)).left_stream());
         }
         let file = self.client.file(&Path::root(), &opened.stat).s3()?;
-        let share = self
-            .memory
-            .clone()
-            .try_acquire_many_owned(AHEAD_BYTES.min(range.end - range.start) as u32)
-            .ok();
-        let download = Download { file, chunks: opened.chunks, rest: range, reader: None, share };
+        let length = range.end - range.start;
+        let _pin = match length > SMALL_SPAN_BYTES {
+            true => Some(self.pins.pin(&self.client, opened.stat.status.id).await),
+            false => None,
+        };
+        let take_share = || {
+            let bytes = AHEAD_BYTES.min(length) as u32;
+            let permit = self.memory.clone().try_acquire_many_owned(bytes).ok()?;
+            let Some(buffers) = &buffers else { return Some((permit, None)) };
+            Some((permit, Some(buffers.try_reserve(bytes as usize)?)))
+        };
+        let share = (length > SMALL_SPAN_BYTES).then(take_share).flatten();
+        let download = Download {
+            file,
+            chunks: opened.chunks,
+            rest: range,
+            reader: None,
+            buffers,
+            share,
+            _pin,
+        };
         let pieces = stream::try_unfold(download, async |mut download| {
             Ok(download.next().await?.map(|piece| (piece, download)))
         });
@@ -218,16 +255,17 @@ impl Gateway {
         let (mut output, range) = answer(input, &object)?;
 
         // A failure to read the first piece can still get a status of its own.
-        let mut pieces = self.contents(*object, range)?;
+        let buffers = call.arrival.meter.buffers.clone();
+        let mut pieces = self.contents(*object, range, Some(buffers)).await?;
         let first = pieces.next().await.transpose()?;
-        let (buffers, mut requester) = (call.arrival.meter.buffers.clone(), call.requester);
+        let mut requester = call.requester;
         if is_public {
             requester = Requester::Configured;
         }
         // An error breaks the connection, so that a part cannot pass for the whole.
         let checked = stream::iter(first.map(Ok)).chain(pieces).map(move |piece| {
             requester.may_use(Kind::Read, &key)?;
-            piece.map(|piece| buffers.hold(piece))
+            piece
         });
         let frames = checked.map(|piece| piece.map(hyper::body::Frame::data));
         output.body = Some(StreamingBlob::from(s3s::Body::http_body_unsync(

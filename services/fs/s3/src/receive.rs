@@ -1,5 +1,7 @@
 //! Receives the contents of an object or a part, checks their digests, and writes them to a draft.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
@@ -12,16 +14,22 @@ use synod_fs_client::inode::MAX_CONTENTS_BYTES;
 use synod_fs_client::objects::{Key, ObjectOp};
 use synod_fs_client::{File, InodeId, Path};
 use synod_io::task::spawn_blocking;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
 
 use crate::api::{Call, Gateway};
 use crate::checksums::{Algorithm, Hasher, Sum, hex};
 use crate::error::{Translated, custom, unexpected};
+use crate::meter::Meter;
 
 /// The pieces in which a draft is written, and the smaller ones while memory is short.
 const PIECE_BYTES: usize = 4 << 20;
 const SMALL_PIECE_BYTES: usize = 256 << 10;
 /// The pieces that a transfer holds: one is received, one is pushed, and one is synced.
 const PIECES_HELD: usize = 3;
+/// Time after which a piece is written although it is not full. A client that pauses thus holds no
+/// memory, and is not disconnected when others need some.
+const PIECE_TIME: Duration = Duration::from_secs(2);
 
 /// A file without a name. It is freed when this is dropped, unless it has become an object or a part.
 pub(crate) struct Draft {
@@ -162,26 +170,68 @@ impl Digests {
     }
 }
 
-/// Cuts a stream into pieces of one size.
-struct Pieces<S> {
+/// Cuts a stream into pieces, each in memory that is reserved first. While there is none, the stream is
+/// not read, and so its sender waits.
+struct Pieces<'a, S> {
     stream: S,
+    meter: &'a Meter,
     rest: Bytes,
     has_ended: bool,
 }
 
-impl<S: Stream<Item = S3Result<Bytes>> + Unpin> Pieces<S> {
-    /// The next piece. Only the last has fewer than `length` bytes.
-    async fn next(&mut self, length: usize, expected: usize) -> S3Result<Bytes> {
-        let mut piece = BytesMut::with_capacity(length.min(expected));
-        while piece.len() < length && !self.has_ended {
-            if self.rest.is_empty() {
-                let next = self.stream.next().await.transpose()?;
-                self.has_ended = next.is_none();
-                self.rest = next.unwrap_or_default();
-            }
+impl<S: Stream<Item = S3Result<Bytes>> + Unpin> Pieces<'_, S> {
+    /// Waits for input. Returns `false` at the end of the stream. Cancelling it loses nothing.
+    async fn has_more(&mut self) -> S3Result<bool> {
+        while self.rest.is_empty() && !self.has_ended {
+            let next = self.stream.next().await.transpose()?;
+            self.has_ended = next.is_none();
+            self.rest = next.unwrap_or_default();
+            self.meter.release(self.rest.len());
+        }
+        Ok(!self.has_ended)
+    }
+
+    /// Fills `piece` up to `length` bytes, or to the end of the stream.
+    async fn fill(&mut self, piece: &mut BytesMut, length: usize) -> S3Result {
+        while piece.len() < length && self.has_more().await? {
             piece.extend_from_slice(&self.rest.split_to(self.rest.len().min(length - piece.len())));
         }
-        Ok(piece.freeze())
+        Ok(())
+    }
+
+    /// All of a short stream that should have `length` bytes.
+    async fn whole(&mut self, length: usize) -> S3Result<Bytes> {
+        let charge = self.meter.buffers.reserve(length).await;
+        let mut piece = BytesMut::with_capacity(length);
+        // The further byte makes the stream end, which checks its signature.
+        self.fill(&mut piece, length + 1).await?;
+        Ok(charge.attach(piece.freeze()))
+    }
+
+    /// The next piece, of at most `length` bytes.
+    async fn next(&mut self, mut length: usize) -> S3Result<Bytes> {
+        let charge = match self.meter.buffers.try_reserve(length) {
+            Some(charge) => charge,
+            None => {
+                length = length.min(SMALL_PIECE_BYTES);
+                self.meter.buffers.reserve(length).await
+            }
+        };
+        let mut piece = BytesMut::with_capacity(length);
+        timeout(PIECE_TIME, self.fill(&mut piece, length)).await.unwrap_or(Ok(()))?;
+        Ok(charge.attach(piece.freeze()))
+    }
+}
+
+/// A piece that keeps its turn until the writer drops it.
+struct Writing {
+    piece: Bytes,
+    _turn: Option<OwnedSemaphorePermit>,
+}
+
+impl AsRef<[u8]> for Writing {
+    fn as_ref(&self) -> &[u8] {
+        &self.piece
     }
 }
 
@@ -215,20 +265,19 @@ impl Gateway {
         stream: impl Stream<Item = S3Result<Bytes>> + Unpin,
         claims: &Claims,
     ) -> S3Result<Received> {
-        let mut pieces = Pieces { stream, rest: Bytes::new(), has_ended: false };
+        let mut pieces =
+            Pieces { stream, meter: &call.arrival.meter, rest: Bytes::new(), has_ended: false };
         let digests = Digests(Md5::new(), claims.algorithm.map(Hasher::new));
         let (contents, size, Digests(md5, hasher)) =
             match claims.length.map(|length| length as usize) {
                 Some(length @ ..=MAX_CONTENTS_BYTES) => {
-                    // The further byte makes the stream end, which checks its signature.
-                    let bytes = pieces.next(length + 1, length).await?;
+                    let bytes = pieces.whole(length).await?;
                     (Contents::Small(bytes.clone()), bytes.len() as u64, digests.with(&bytes))
                 }
                 _ => {
                     // A refusal comes before a client that waits for `100 Continue` sends its body.
                     let draft = self.draft(key, claims.length.unwrap_or(0)).await?;
-                    let (size, digests) =
-                        self.fill(call, &draft, pieces, digests, claims.length).await?;
+                    let (size, digests) = self.fill(&draft, pieces, digests, claims.length).await?;
                     (Contents::Draft(draft), size, digests)
                 }
             };
@@ -246,9 +295,8 @@ impl Gateway {
     /// Writes all pieces. Returns their length and their digests.
     async fn fill(
         &self,
-        call: &Call,
         draft: &Draft,
-        mut pieces: Pieces<impl Stream<Item = S3Result<Bytes>> + Unpin>,
+        mut pieces: Pieces<'_, impl Stream<Item = S3Result<Bytes>> + Unpin>,
         digests: Digests,
         length: Option<u64>,
     ) -> S3Result<(u64, Digests)> {
@@ -256,18 +304,21 @@ impl Gateway {
         let share = self.memory.try_acquire_many(length.min(PIECES_HELD * PIECE_BYTES) as u32);
         let piece_bytes = if share.is_ok() { PIECE_BYTES } else { SMALL_PIECE_BYTES };
 
-        let (mut writer, mut size, mut previous_bytes) = (draft.file.writer(0), 0, 0);
+        // A piece waits for the client only briefly, so any longer delay is that of the file system.
+        let _working = pieces.meter.buffers.working();
+        let (mut writer, mut size) = (draft.file.writer(0), 0);
         let mut hashing = spawn_blocking(move || digests);
-        while !pieces.has_ended {
-            let piece = pieces.next(piece_bytes, length.saturating_sub(size)).await?;
+        while pieces.has_more().await? {
+            // A body may be longer than it claims, which the caller reports.
+            let expected_bytes = length.saturating_sub(size).max(pieces.rest.len());
+            let piece = pieces.next(piece_bytes.min(expected_bytes)).await?;
             size += piece.len();
             // The digests of one piece are computed while it is written and the next is received.
             let (digests, hashed) =
                 (hashing.await.map_err(S3Error::internal_error)?, piece.clone());
             hashing = spawn_blocking(move || digests.with(&hashed));
-            let bytes = piece.len();
-            writer.write_unbuffered(piece).await.s3()?;
-            call.arrival.meter.release(std::mem::replace(&mut previous_bytes, bytes));
+            let _turn = self.writes.clone().acquire_owned().await.ok();
+            writer.write_unbuffered(Bytes::from_owner(Writing { piece, _turn })).await.s3()?;
         }
         writer.finish().await.s3()?;
         Ok((size as u64, hashing.await.map_err(S3Error::internal_error)?))

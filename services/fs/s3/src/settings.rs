@@ -20,6 +20,7 @@ pub(crate) struct Settings {
     copies: u8,
     pub(crate) max_connections: u32,
     pub(crate) lifecycle_day_ms: u64,
+    pub(crate) stale_upload_days: u32,
 }
 
 /// A list, or a text with commas as an environment variable gives it.
@@ -53,6 +54,7 @@ impl Default for Settings {
             copies: Layout::default().copies,
             max_connections: 1_024,
             lifecycle_day_ms: 86_400_000,
+            stale_upload_days: 1,
         }
     }
 }

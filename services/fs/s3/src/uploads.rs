@@ -180,7 +180,8 @@ impl Gateway {
         claims.length = Some(range.end - range.start);
         claims.algorithm = Sums::of(&upload.attributes).whole.map(|sum| sum.algorithm);
 
-        let received = self.receive(&call, &key, self.contents(*object, range)?, &claims).await?;
+        let contents = self.contents(*object, range, None).await?;
+        let received = self.receive(&call, &key, contents, &claims).await?;
         let (etag, sum) = self.add_part(&mut call, key, upload.id, number, received).await?;
         let last_modified = Some(timestamp(synod_io::clock::now_ms()));
         let result = with_sum!(
@@ -305,6 +306,7 @@ impl Gateway {
         input: dto::ListPartsInput,
     ) -> S3Result<dto::ListPartsOutput> {
         let (key, max) = (self.key(&input.bucket, &input.key)?, page_size(input.max_parts)?);
+        let _memory = self.reserve_listing(&call, synod_fs_client::objects::MAX_PAGE).await;
         let (upload, mut parts) = self.upload(&mut call, &key, &input.upload_id, true).await?;
         parts.retain(|part| Some(part.number.into()) > input.part_number_marker);
         let describe = |part: &Part| {

@@ -271,8 +271,10 @@ impl Gateway {
         else {
             return Ok(sums);
         };
-        let (mut pieces, mut hasher) =
-            (self.contents(object.clone(), 0..object.summary.size)?, Hasher::new(algorithm));
+        let (mut pieces, mut hasher) = (
+            self.contents(object.clone(), 0..object.summary.size, None).await?,
+            Hasher::new(algorithm),
+        );
         while let Some(piece) = pieces.try_next().await? {
             hasher.update(&piece);
         }

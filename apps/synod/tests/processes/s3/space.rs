@@ -1,0 +1,180 @@
+//! Full disks, quotas and short memory, as a client of S3 sees them.
+
+use std::fs::{self, File};
+use std::io;
+use std::process::Command;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::sleep;
+
+use super::{S3, elements, settings, sign, start};
+use crate::cluster::{Cluster, run, until};
+
+impl S3 {
+    async fn put(&self, target: &str, bytes: usize) -> u16 {
+        self.send(&format!("PUT /box/{target} {}", "x".repeat(bytes)), &[]).await.status
+    }
+
+    async fn begin(&self, key: &str) -> String {
+        let begun = self.done(&format!("POST /box/{key}?uploads=")).await;
+        elements(&begun.body, "UploadId")[0].to_owned()
+    }
+
+    async fn await_room(&self) {
+        until("there is room", async || (self.put("new", 1 << 20).await == 200).then_some(()))
+            .await;
+    }
+}
+
+async fn run_alone(cluster: &mut Cluster) -> S3 {
+    cluster.run_all();
+    let s3 = S3::at(&cluster.https[0]).await;
+    s3.eventually("PUT /box/first 1").await;
+    s3
+}
+
+#[tokio::test]
+async fn deleting_works_on_a_disk_that_another_program_has_filled() {
+    let mut cluster = Cluster::make(1, &settings(""));
+    let dir = cluster.path("node1");
+    let Some(_disk) = mount(&dir) else { return };
+    let s3 = run_alone(&mut cluster).await;
+    let upload = s3.begin("open").await;
+    for key in ["a", "b"] {
+        assert_eq!(s3.put(key, 500_000).await, 200);
+    }
+
+    io::copy(&mut io::repeat(0), &mut File::create(dir.join("other")).unwrap()).unwrap_err();
+    until("puts are refused", async || (s3.put("empty", 0).await == 507).then_some(())).await;
+    assert_eq!(s3.done("GET /box/a").await.body.len(), 500_000);
+    s3.done("DELETE /box/a").await;
+    s3.done(&format!("DELETE /box/open?uploadId={upload}")).await;
+    assert_eq!(cluster.synod_with_long_timeout(&["fs", "rm", "/buckets/box/b"]).code, Some(0));
+
+    fs::remove_file(dir.join("other")).unwrap();
+    s3.await_room().await;
+}
+
+/// A file system in memory, which is unmounted on drop.
+struct Disk<'a>(&'a std::path::Path);
+
+fn mount(dir: &std::path::Path) -> Option<Disk<'_>> {
+    fs::create_dir_all(dir).unwrap();
+    let mounted =
+        run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=256m", "tmpfs"]).arg(dir));
+    if mounted.code != Some(0) {
+        synod_skip::skipped("no file system could be mounted");
+        return None;
+    }
+    Some(Disk(dir))
+}
+
+impl Drop for Disk<'_> {
+    fn drop(&mut self) {
+        run(Command::new("umount").arg("-l").arg(self.0));
+    }
+}
+
+#[tokio::test]
+async fn deleting_a_third_of_each_pack_makes_room() {
+    let mut cluster = Cluster::make(1, &settings(""));
+    fs::create_dir_all(cluster.path("node1")).unwrap();
+    fs::write(cluster.path("node1/fs.toml"), "capacity_bytes = 8_000_000").unwrap();
+    let s3 = run_alone(&mut cluster).await;
+    // The last of these completes a pack.
+    let keys = 0..138;
+    for key in keys.clone() {
+        assert_eq!(s3.put(&key.to_string(), 60_000).await, 200);
+    }
+    until("the disk is full", async || {
+        cluster.synod(&["fs", "df"]).out.contains("full").then_some(())
+    })
+    .await;
+
+    for key in keys.step_by(3) {
+        s3.done(&format!("DELETE /box/{key}")).await;
+    }
+    s3.await_room().await;
+    assert!(s3.done("GET /box/1").await.body == "x".repeat(60_000));
+}
+
+#[tokio::test]
+async fn open_uploads_count_in_a_quota() {
+    let (cluster, s3) = start(1, "").await;
+    let fs = |words: &[&str]| cluster.synod_with_long_timeout(&[&["fs"], words].concat()).out;
+    s3.done("PUT /box/d/k").await;
+    fs(&["quota", "/buckets/box/d", "--bytes", "1000"]);
+    let ids = join_all((0..5).map(|_| s3.begin("d/k"))).await;
+    let part = async |id| s3.put(&format!("d/k?partNumber=1&uploadId={id}"), 600).await;
+    let statuses = join_all(ids.iter().map(|id| part(id.clone()))).await;
+    assert_eq!(statuses.iter().filter(|status| **status == 403).count(), 4, "{statuses:?}");
+
+    let stored = &ids[statuses.iter().position(|status| *status == 200).unwrap()];
+    assert_eq!(part(stored.clone()).await, 200);
+    assert_eq!([s3.put("d/other", 600).await, s3.put("outside", 1).await], [403, 200]);
+    assert!(fs(&["du", "/buckets"]).starts_with("601"));
+    s3.done(&format!("DELETE /box/d/k?uploadId={stored}")).await;
+    assert_eq!(s3.put("d/other", 600).await, 200);
+}
+
+#[tokio::test]
+async fn a_stale_upload_expires_unless_a_rule_allows_more_time() {
+    let (_cluster, s3) = start(1, "s3.lifecycle_day_ms = 1000").await;
+    let abort = "<AbortIncompleteMultipartUpload><DaysAfterInitiation>999</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
+    let rule = format!("<Rule><Prefix>kept</Prefix><Status>Enabled</Status>{abort}</Rule>");
+    s3.done(&format!(
+        "PUT /box?lifecycle= <LifecycleConfiguration>{rule}</LifecycleConfiguration>"
+    ))
+    .await;
+    s3.begin("kept").await;
+    s3.begin("stale").await;
+    until("one upload is left", async || {
+        (elements(&s3.done("GET /box?uploads=").await.body, "Key") == ["kept"]).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_download_outlasts_the_trash() {
+    const BYTES: u64 = 24 << 20;
+    let (cluster, s3) = start(1, "").await;
+    assert_eq!([s3.put("k", BYTES as usize).await, s3.put("unread", 100_000).await], [200; 2]);
+    let mut stream = s3.connector.connect(&s3.address).await.unwrap();
+    stream.write_all(&sign("GET /box/k", &[], s3.keys.as_ref())).await.unwrap();
+    stream.read_u8().await.unwrap();
+
+    s3.done("PUT /box/k").await;
+    s3.done("PUT /box/unread").await;
+    let files = || fs::read_dir(cluster.path("node1/chunks")).unwrap().count();
+    let before = files();
+    assert_eq!(cluster.synod_with_long_timeout(&["fs", "trash", "--empty"]).code, Some(0));
+    until("the unread object is freed", async || (files() < before).then_some(())).await;
+    assert_eq!(
+        tokio::io::copy(&mut stream.take(BYTES), &mut tokio::io::sink()).await.unwrap(),
+        BYTES
+    );
+}
+
+#[tokio::test]
+async fn slow_uploads_wait_for_memory() {
+    // The buffers have 32 MiB.
+    let (_cluster, s3) = start(1, "limits.memory_quota_bytes = 33_554_432").await;
+    let request = sign(&format!("PUT /box/k {}", "x".repeat(250_000)), &[], s3.keys.as_ref());
+    let (most, rest) = request.split_at(request.len() - 1);
+    let streams = join_all((0..180).map(async |_| {
+        let mut stream = s3.connector.connect(&s3.address).await.unwrap();
+        stream.write_all(most).await.unwrap();
+        stream
+    }));
+    let streams = streams.await;
+    sleep(Duration::from_secs(1)).await;
+    let ends = streams.into_iter().map(async |mut stream| {
+        let mut status = [0; 12];
+        stream.write_all(rest).await.unwrap();
+        stream.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+    });
+    join_all(ends).await;
+}
