@@ -149,6 +149,32 @@ async fn every_node_behaves_as_one_server() {
 }
 
 #[tokio::test]
+async fn large_replies_arrive_whole_and_scripts_stop_near_the_quota() {
+    let cluster = start(3, "limits.memory_quota_bytes = 16777216").await;
+    let follower = locate(&cluster, 1).await.1 % 3 + 1;
+    let mut client = connect(&cluster, follower).await;
+    let mut reader = connect(&cluster, follower).await;
+    let entry =
+        tokio::spawn(async move { reader.send("XREAD BLOCK 0 STREAMS log 0; GET n").await });
+    let long = "x".repeat(1_100_000);
+    client
+        .expect(&[
+            (&format!("SET a {long}; INCR n; GET a; INCR n"), &format!(":1 $1100000 {long} :2")),
+            ("WATCH n; MULTI; INCR n; GETDEL a; EXEC", &format!("*2 :3 $1100000 {long}")),
+            (&format!("XADD log 1-1 f {long}"), "1-1"),
+        ])
+        .await;
+    assert!(entry.await.unwrap().ends_with(&format!("{long} $1 3")));
+
+    let mut megabytes = 1;
+    let script = "EVAL redis.call('del','none');redis.call('setrange',ARGV[1],1000000,'x') 0";
+    while !client.send(&format!("{script} {megabytes}")).await.starts_with("-OOM") {
+        megabytes += 1;
+        assert!(megabytes < 25, "scripts grow without a limit");
+    }
+}
+
+#[tokio::test]
 async fn a_cluster_without_tls_can_require_a_password() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("password"), "\u{feff}sesame\r\n").unwrap();

@@ -17,6 +17,11 @@ enum Stage {
     Unsent,
     /// The request was sent on the current link.
     Sent,
+    /// Like `Sent`, but a snapshot may have replaced the response in the log. Only the link can
+    /// still bring it.
+    SentBeforeSnapshot,
+    /// That link has broken, so no fence can show whether the request has run.
+    Lost,
     /// The request was sent on a link that has broken. A fence with this number or a higher one
     /// shows that it has not run.
     InDoubt { fence: u64 },
@@ -89,10 +94,14 @@ impl Gateway {
     pub(crate) fn disconnected(&mut self) {
         self.link = None;
         self.breaks += 1;
-        for pending in self.pending.values_mut().filter(|pending| pending.stage == Stage::Sent) {
+        for pending in self.pending.values_mut() {
             let is_in_doubt = pending.request.may_write && self.rules.retry_waits_for_fence();
-            pending.stage =
-                if is_in_doubt { Stage::InDoubt { fence: self.breaks } } else { Stage::Unsent };
+            pending.stage = match pending.stage {
+                Stage::Sent if is_in_doubt => Stage::InDoubt { fence: self.breaks },
+                Stage::Sent => Stage::Unsent,
+                Stage::SentBeforeSnapshot => Stage::Lost,
+                other @ (Stage::Unsent | Stage::InDoubt { .. } | Stage::Lost) => other,
+            };
         }
     }
 
@@ -131,9 +140,9 @@ impl Gateway {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         (pending.is_cancelled, pending.deadline_ms) = (true, Some(now_ms + TIMEOUT_MS));
         match pending.stage {
-            Stage::Sent => self.send(Up::Cancel(id), out),
+            Stage::Sent | Stage::SentBeforeSnapshot => self.send(Up::Cancel(id), out),
             Stage::Unsent => self.send_unsent(out),
-            Stage::InDoubt { .. } => {}
+            Stage::InDoubt { .. } | Stage::Lost => {}
         }
     }
 
@@ -150,7 +159,7 @@ impl Gateway {
         }
     }
 
-    pub(crate) fn receive(&mut self, message: Down, out: &mut Vec<Output>) {
+    pub(crate) fn receive(&mut self, message: Down, now_ms: u64, out: &mut Vec<Output>) {
         match message {
             Down::Welcome => {
                 self.link = self.link().map(|link| (link, true));
@@ -161,11 +170,12 @@ impl Gateway {
             }
             Down::Response(id, response) => self.answer(id, response, out),
             // The next tick sends it, by when the log may have room again.
-            Down::Undone(id) => self
-                .pending
-                .get_mut(&id)
-                .into_iter()
-                .for_each(|pending| pending.stage = Stage::Unsent),
+            Down::Undone(id) => {
+                let Some(pending) = self.pending.get_mut(&id) else { return };
+                pending.stage = Stage::Unsent;
+                // The timeout is for a missing leader. A busy one only slows its clients.
+                pending.deadline_ms = pending.deadline_ms.map(|_| now_ms + TIMEOUT_MS);
+            }
         }
     }
 
@@ -220,8 +230,13 @@ impl Gateway {
 
     /// A snapshot has replaced entries of the log, with their responses and messages.
     pub(crate) fn missed_entries(&mut self, out: &mut Vec<Output>) {
-        // A write on the current link is in doubt too if that link breaks before its response.
-        self.fail(|pending| pending.stage != Stage::Unsent && pending.request.may_write, out);
+        self.fail(|pending| matches!(pending.stage, Stage::InDoubt { .. }), out);
+        // A small log makes snapshots common under heavy writes, which must not fail for that.
+        for pending in self.pending.values_mut() {
+            if pending.stage == Stage::Sent && pending.request.may_write {
+                pending.stage = Stage::SentBeforeSnapshot;
+            }
+        }
         out.push(Output::MessagesLost);
     }
 
@@ -234,7 +249,10 @@ impl Gateway {
             out.push(Output::MessagesLost);
         }
         self.fail(
-            |pending| pending.deadline_ms.is_some_and(|deadline_ms| now_ms > deadline_ms),
+            |pending| {
+                pending.stage == Stage::Lost
+                    || pending.deadline_ms.is_some_and(|deadline_ms| now_ms > deadline_ms)
+            },
             out,
         );
         self.send_unsent(out);

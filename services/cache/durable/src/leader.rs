@@ -1,5 +1,6 @@
 //! The leader: it collects the effects of requests in batches, and holds back their responses.
 
+mod admission;
 mod databases;
 mod peers;
 mod requests;
@@ -12,9 +13,10 @@ use synod_cache_keyspace::{Keyspace, Now};
 pub use self::databases::parse_database;
 use self::peers::Peers;
 use crate::Rules;
+use crate::config::{Config, Pressure};
 use crate::message::{Down, Request, Response};
 use crate::record::{BatchId, Header, Record, Stamp};
-use crate::server::{Config, LinkId, Output, Ticket};
+use crate::server::{LinkId, Output, Ticket};
 use crate::snapshot::Snapshots;
 use crate::state::{Marks, State};
 
@@ -26,6 +28,8 @@ const LARGE_BATCH_BYTES: usize = 64 << 10;
 const MAX_PIECES: usize = 8;
 /// Time for which writes are refused after the log has reported a full disk.
 const FULL_DISK_MS: u64 = 1_000;
+/// Time for which writes are put off after the log has refused a batch for another reason.
+const BUSY_LOG_MS: u64 = 100;
 
 /// The parts of the node that the leader works on.
 pub(crate) struct Context<'a> {
@@ -35,6 +39,7 @@ pub(crate) struct Context<'a> {
     pub(crate) now: Now,
     /// The memory that the keys may take.
     pub(crate) allowance_bytes: u64,
+    pub(crate) pressure: Pressure,
     pub(crate) out: &'a mut Vec<Output>,
 }
 
@@ -46,6 +51,8 @@ struct Batch {
     records: Vec<u8>,
     /// Each with its link and the number of its request.
     responses: Vec<(LinkId, u64, Response)>,
+    /// The size of the replies in `responses`.
+    reply_bytes: usize,
     /// The links whose fences are among the records.
     fences: Vec<LinkId>,
     /// The header of the next piece to propose.
@@ -68,6 +75,8 @@ pub(crate) struct Leader {
     last_wait: u64,
     /// The time until which writes are refused.
     full_until_ms: Option<u64>,
+    /// The time until which writes are put off.
+    busy_until_ms: u64,
     /// A buffer for effects and responses on their way into records.
     scratch: Vec<u8>,
 }
@@ -87,6 +96,7 @@ impl Leader {
             waits: BTreeMap::new(),
             last_wait: 0,
             full_until_ms: None,
+            busy_until_ms: 0,
             scratch: Vec::new(),
         }
     }
@@ -212,6 +222,8 @@ impl Leader {
         if is_disk_full {
             self.full_until_ms = Some(context.now.monotonic_ms + FULL_DISK_MS);
             context.state.set_role(true, false);
+        } else {
+            self.busy_until_ms = context.now.monotonic_ms + BUSY_LOG_MS;
         }
     }
 
@@ -236,7 +248,7 @@ impl Leader {
 
         // Without a majority, deletions would only pile up.
         let (start, mut is_busy) = (self.open.records.len(), false);
-        if start < context.config.piece_bytes {
+        if start < context.config.piece_bytes && !self.is_log_busy(context) {
             let used = Vec::from_iter(context.state.databases().map(|(database, _)| database));
             let mut run = self.run(None, context);
             for database in used {

@@ -22,15 +22,18 @@
 //!    fence has not run and never will, and is sent again.
 //! 5. **No key expires early while one node keeps running.** Deadlines are times of a clock that
 //!    each leader continues from the last batch. Only a node that starts uses its wall clock.
+//! 6. **A reply is built only if its gateway has room for it.** A larger one is measured, and its
+//!    command is undone. The gateway sends the command again once it has the room.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `server.rs` | the inputs and outputs of a node |
+//! | `server.rs`, `config.rs` | the inputs, outputs and settings of a node |
 //! | `gateway.rs`, `message.rs` | the requests of this node's clients, and the messages on a link |
 //! | `leader.rs`, `leader/` | batches, commands, transactions and blocked clients |
 //! | `state.rs`, `record.rs`, `snapshot.rs` | the replicated state, and its formats |
 
 mod coding;
+mod config;
 mod gateway;
 mod leader;
 mod listeners;
@@ -41,10 +44,11 @@ mod snapshot;
 mod state;
 
 pub use coding::Malformed;
+pub use config::{Check, Config, Pressure};
 pub use leader::parse_database;
 pub use listeners::Listeners;
-pub use message::{Channel, Commands, Down, Request, Response, Up, Work};
-pub use server::{Answer, Check, Config, Fate, LinkId, Output, Server, Ticket, Time};
+pub use message::{Channel, Commands, Down, ReplyRoom, Request, Response, Up, Work};
+pub use server::{Answer, Fate, LinkId, Output, Server, Ticket, Time};
 pub use snapshot::SnapshotId;
 pub use state::{DATABASES, State};
 
@@ -61,3 +65,6 @@ synod_engine::rules! {
         fn retry_waits_for_fence;
     }
 }
+
+#[cfg(test)]
+mod tests;

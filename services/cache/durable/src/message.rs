@@ -1,5 +1,6 @@
 //! The messages between a gateway and the leader. Nodes of different versions exchange them, and
-//! the log stores responses, so their numbers and fields must not change.
+//! the log stores responses, so their numbers and fields must not change. Readers ignore bytes after
+//! the fields that they know, so optional fields can be added at the end.
 
 use synod_cache_keyspace::Protocol;
 
@@ -82,6 +83,15 @@ pub enum Work {
     Configure,
 }
 
+/// The memory that a gateway has for the reply to one command or transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplyRoom {
+    /// The memory that is set aside. For more, the leader reports [`Response::needed_bytes`].
+    pub bytes: usize,
+    /// The most that the gateway can set aside. For more, the client gets an error.
+    pub max_bytes: usize,
+}
+
 /// Commands of one connection. A connection has one request at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
@@ -99,6 +109,8 @@ pub struct Request {
     pub work: Work,
     /// The commands.
     pub commands: Commands,
+    /// `None` if the gateway takes replies of any size, as those of earlier versions do.
+    pub room: Option<ReplyRoom>,
 }
 
 /// The result of a [`Request`].
@@ -112,14 +124,21 @@ pub struct Response {
     pub blocked: Option<(u64, Commands)>,
     /// The size of the commands at the end that have not run.
     pub(crate) remaining_bytes: usize,
+    /// The size of the next reply, if that exceeds the [room](Request::room). Its command has not run.
+    pub needed_bytes: Option<usize>,
 }
 
 impl Response {
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        // The fields after a large reply must not double the buffer.
+        out.reserve(self.replies.len() + 32);
         out.string(&self.replies).number(self.database.into()).number(self.remaining_bytes as u64);
         out.number(self.blocked.is_some().into());
         if let Some((timeout_ms, command)) = &self.blocked {
             out.number(*timeout_ms).string(&command.0);
+        }
+        if let Some(bytes) = self.needed_bytes {
+            out.number(bytes as u64);
         }
     }
 
@@ -130,7 +149,8 @@ impl Response {
             true => Some((input.number()?, Commands(input.string()?.into()))),
             false => None,
         };
-        Ok(Self { replies, database, blocked, remaining_bytes })
+        let needed_bytes = input.number().ok().map(|bytes| bytes as usize);
+        Ok(Self { replies, database, blocked, remaining_bytes, needed_bytes })
     }
 }
 
@@ -161,7 +181,7 @@ pub enum Down {
     Welcome,
     /// The response to the request with this number.
     Response(u64, Response),
-    /// The request with this number was undone, and may be sent again.
+    /// The request with this number was undone or put off, and may be sent again.
     Undone(u64),
 }
 
@@ -185,7 +205,12 @@ impl Up {
                     Work::Wait => (2, 0),
                     Work::Configure => (3, 0),
                 };
-                out.number(work).number(watches).string(&request.commands.0)
+                out.reserve(request.commands.bytes() + 40);
+                out.number(work).number(watches).string(&request.commands.0);
+                match request.room {
+                    Some(room) => out.number(room.bytes as u64).number(room.max_bytes as u64),
+                    None => out,
+                }
             }
             Self::Cancel(id) => out.number(2).number(*id),
             Self::Unwatch(connection) => out.number(3).number(*connection),
@@ -219,6 +244,13 @@ impl Up {
                         _ => return Err(Malformed),
                     },
                     commands: Commands(input.string()?.into()),
+                    room: match input.0 {
+                        [] => None,
+                        _ => Some(ReplyRoom {
+                            bytes: input.number()? as usize,
+                            max_bytes: input.number()? as usize,
+                        }),
+                    },
                 },
             ),
             2 => Self::Cancel(input.number()?),

@@ -2,59 +2,17 @@
 
 use bytes::Bytes;
 use synod_cache_keyspace::Now;
-use synod_cache_keyspace::command::Command;
 use synod_cache_scripts::Scripts;
-use synod_engine::{NodeId, Random, Without};
+use synod_engine::{NodeId, Random};
 
 use crate::coding::{Malformed, Reader};
+use crate::config::{Config, Pressure};
 use crate::gateway::Gateway;
 use crate::leader::{Context, Leader};
 use crate::message::{Channel, Commands, Down, Request, Response, Up};
 use crate::record::{BatchId, Header, Record};
 use crate::snapshot::{SnapshotId, Snapshots};
 use crate::state::State;
-
-/// Decides whether a script may run a command with the [rights](Request::rights) of its client.
-pub type Check = fn(&[u8], &Command, &[&[u8]]) -> Result<(), String>;
-
-/// The settings of a [`Server`].
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Config {
-    /// This node.
-    pub node: NodeId,
-    /// The cluster's id.
-    pub cluster: u64,
-    /// The secret key of the hash tables.
-    pub hash_seed: [u64; 4],
-    /// The source of ids. It must differ at each start of each node.
-    pub seed: u64,
-    /// The size of a batch's pieces. The default is a quarter of the log's limit on an entry.
-    pub piece_bytes: usize,
-    /// The check of permissions within scripts. The default allows nothing to a limited client.
-    pub check: Check,
-    /// The rules that a simulation has disabled.
-    pub rules: Without,
-}
-
-impl Config {
-    /// The defaults.
-    #[must_use]
-    pub fn new(node: NodeId, seed: u64) -> Self {
-        let check = |_: &[u8], _: &Command, _: &[&[u8]]| {
-            Err("NOPERM this node cannot check permissions".into())
-        };
-        Self {
-            node,
-            cluster: 0,
-            hash_seed: [0; 4],
-            seed,
-            piece_bytes: 512 << 10,
-            check,
-            rules: Without::default(),
-        }
-    }
-}
 
 /// The node's clocks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -143,6 +101,7 @@ pub struct Server {
     /// The keys' clock minus this node's. `None` until the node has caught up for the first time.
     clock_offset_ms: Option<i64>,
     allowance_bytes: u64,
+    pressure: Pressure,
     last_number: u64,
     /// Outputs that may be for this node itself.
     unrouted: Vec<Output>,
@@ -166,6 +125,7 @@ impl Server {
             time: Time::default(),
             clock_offset_ms: None,
             allowance_bytes: u64::MAX,
+            pressure: Pressure::default(),
             last_number: 0,
             unrouted: Vec::new(),
             spare: Vec::new(),
@@ -194,6 +154,17 @@ impl Server {
     /// Sets the memory of the keys from which writes that need more are refused.
     pub fn set_allowance(&mut self, bytes: u64) {
         self.allowance_bytes = bytes;
+    }
+
+    /// The node's shortages, for the driver to update.
+    pub fn pressure_mut(&mut self) -> &mut Pressure {
+        &mut self.pressure
+    }
+
+    /// The memory of the effects and responses that wait for the log.
+    #[must_use]
+    pub fn held_bytes(&self) -> usize {
+        self.leader.as_ref().map_or(0, Leader::held_bytes)
     }
 
     /// Reports the log's leader.
@@ -261,7 +232,7 @@ impl Server {
     /// Takes a message from the leader.
     pub fn receive_down(&mut self, link: LinkId, message: Down) {
         if self.gateway.link() == Some(link) {
-            self.gateway.receive(message, &mut self.unrouted);
+            self.gateway.receive(message, self.time.elapsed_ms, &mut self.unrouted);
         }
     }
 
@@ -489,6 +460,7 @@ impl Server {
             snapshots: &mut self.snapshots,
             now: Now { monotonic_ms: clock_ms, unix_ms: self.time.wall_ms },
             allowance_bytes: self.allowance_bytes,
+            pressure: self.pressure,
             out: &mut self.unrouted,
         };
         (self.leader.as_mut(), context)

@@ -16,8 +16,8 @@ use synod_io::sync::lock;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
+use crate::budget::Charge;
 use crate::host::Host;
-use crate::limits::Charge;
 use crate::plain::{Link, Settings};
 
 /// Maximum number of commands that wait for one host. Further ones are dropped.

@@ -69,6 +69,10 @@ pub(crate) struct Client {
     pub is_closing: bool,
     /// Whether the last request may have taken long, so that the batch should end.
     pub was_slow: bool,
+    /// The size of the reply for which the next request waits. The connection sets that memory aside.
+    pub needed_bytes: Option<usize>,
+    /// The memory that is set aside for the next reply.
+    pub reserved_bytes: usize,
     /// The number of the next requests that get no reply: 0, 1 or unlimited.
     muted_requests: u64,
     origin: Origin,
@@ -89,7 +93,7 @@ impl Client {
             + front.stats.connections.fetch_add(1, Ordering::Relaxed)
             + 1;
         let access = Access::new(front.service, caller);
-        let mailbox = Arc::new(Mailbox::new(front.budget.charge()));
+        let mailbox = Arc::new(Mailbox::new(&front.budget));
         lock(&front.clients)
             .insert(id, ClientInfo::new(stream.socket(), access.user(), mailbox.clone()));
         Self {
@@ -104,6 +108,8 @@ impl Client {
             watch_bytes: 0,
             is_closing: false,
             was_slow: false,
+            needed_bytes: None,
+            reserved_bytes: 0,
             muted_requests: 0,
             origin: Origin::of(stream),
             subscriptions: Subscriptions::default(),
@@ -116,6 +122,11 @@ impl Client {
     #[inline]
     pub(crate) fn is_listening(&self) -> bool {
         self.is_monitor || !self.subscriptions.is_empty()
+    }
+
+    /// Whether messages wait to be sent.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.is_listening() && !self.mailbox.is_empty()
     }
 
     /// Whether `CLIENT REPLY` may suppress the next reply.
@@ -147,7 +158,7 @@ impl Client {
     pub(crate) fn refresh(&mut self, out: &mut Vec<u8>) {
         self.refresh_rights();
         if self.is_listening() && !self.is_closing {
-            self.mailbox.take(out);
+            self.mailbox.take(out, crate::wire::OUTPUT_BYTES);
         }
     }
 

@@ -56,6 +56,8 @@ pub(crate) enum Step {
     AfterPending,
     /// The request's shard may be available soon.
     Unavailable,
+    /// The request's reply needs [memory](Client::needed_bytes).
+    NeedsRoom,
 }
 
 /// The part of a connection that runs commands on data, in the sharded or in the durable mode.
@@ -244,10 +246,12 @@ impl<B: Backend> Connection<B> {
             while self.backend.is_pending() {
                 self.backend.finish(self.wire.stream.socket(), &mut self.wire.output).await?;
                 let is_blocked = self.backend.client().mailbox.is_blocked.load(Ordering::Relaxed);
+                let needs_room = self.backend.client().needed_bytes.is_some();
                 if self.backend.is_pending()
-                    && (is_blocked || self.wire.output.len() >= OUTPUT_BYTES)
+                    && (is_blocked || needs_room || self.wire.output.len() >= OUTPUT_BYTES)
                 {
                     self.send(false).await?;
+                    self.reserve_reply().await?;
                     // More requests may have arrived meanwhile.
                     if matches!(pause, Pause::NeedsInput) {
                         pause = Pause::Full;
@@ -262,11 +266,14 @@ impl<B: Backend> Connection<B> {
         match pause {
             _ if self.backend.client().is_closing => return Err(End::Closed),
             Pause::NeedsInput => self.wait_until = None,
+            // One piece in each round would let a publisher outrun a subscriber that reads promptly.
+            Pause::Full if self.backend.client().has_backlog() => {}
             Pause::Full | Pause::At(Step::Done | Step::AfterPending) => {
                 tokio::task::yield_now().await;
             }
             Pause::At(Step::Slow) => self.run_slow().await?,
             Pause::At(Step::Unavailable) => self.wait_for_shard().await?,
+            Pause::At(Step::NeedsRoom) => self.reserve_reply().await?,
             Pause::Malformed(error) => return Err(End::Malformed(error)),
         }
         Ok(())
@@ -344,6 +351,7 @@ impl<B: Backend> Connection<B> {
             self.wire.output.clear();
         }
         let other_bytes = self.parser.bytes() + self.backend.client().bytes();
+        self.backend.client().reserved_bytes = 0;
         if self.backend.has_held_replies() {
             let fits = self.wire.charge(other_bytes);
             if !fits || !self.backend.release_replies().await {
@@ -371,13 +379,29 @@ impl<B: Backend> Connection<B> {
         }
     }
 
+    /// Waits for the memory of the next reply, if the backend has asked for some.
+    async fn reserve_reply(&mut self) -> Result<(), End> {
+        let client = self.backend.client();
+        let Some(bytes) = client.needed_bytes.take() else { return Ok(()) };
+        // The data may grow until the next attempt.
+        client.reserved_bytes = (bytes + bytes / 8).min(client.front.limits.reply_bytes);
+        Box::pin(self.wire.reserve(self.parser.bytes() + client.bytes() + client.reserved_bytes))
+            .await
+    }
+
     /// Runs the current request, which waits for something else than a shard.
     async fn run_slow(&mut self) -> Result<(), End> {
-        let Self { wire, parser, backend, .. } = self;
-        let args: Vec<_> = parser.arguments(&wire.input[wire.parsed..]).collect();
-        backend.run_slow(&args, wire.stream.socket(), &mut wire.output).await?;
-        self.finish_request();
-        Ok(())
+        loop {
+            let Self { wire, parser, backend, .. } = self;
+            let args: Vec<_> = parser.arguments(&wire.input[wire.parsed..]).collect();
+            backend.run_slow(&args, wire.stream.socket(), &mut wire.output).await?;
+            if backend.client().needed_bytes.is_none() {
+                self.finish_request();
+                return Ok(());
+            }
+            self.reserve_reply().await?;
+            self.backend.client().refresh_rights();
+        }
     }
 
     /// Pauses before the next attempt of the current request, or refuses it.

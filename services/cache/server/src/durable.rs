@@ -21,8 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
-use synod_cluster::listening::allow_connections;
-use synod_http::Security;
+use synod_http::HttpServer;
 use synod_io::sync::lock;
 use synod_runtime::{AnySeed, Frozen, Resolver};
 use synod_service::backup::{Facts, StateBackup};
@@ -74,11 +73,11 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
     base.front(move |running, file| {
         node.log.get_or_init(|| running.group(group).expect("the node was started with this seed"));
         // A node that joins hosts all services, and opens the port once it knows that its cluster has this one.
-        let listeners = file.services.has(NAME).then(|| listen(file, &node)).transpose()?;
+        let listeners = file.services.has(NAME).then(|| listen(file)).transpose()?;
         running.metrics.register_collector(Box::new(http::Counters(node.clone())));
         let (stopping, shown, file) = (node.clone(), http::shown(&node), file.clone());
         let attach = move |server: &Attachment<'_>| {
-            synod_io::task::spawn(serve(node, file, listeners, server.http.security().clone()));
+            synod_io::task::spawn(serve(node, file, listeners, server.http.clone()));
         };
         Ok(synod_service::Front {
             shown: Some(shown),
@@ -89,10 +88,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
     Ok(vec![seed])
 }
 
-fn listen(file: &File, node: &Node) -> Result<Vec<TcpListener>, String> {
-    let limits = file.limits.native();
-    let others = limits.max_connections.saturating_add(limits.max_http_connections as u32);
-    allow_connections(others.saturating_mul(2).saturating_add(node.settings.max_connections()));
+fn listen(file: &File) -> Result<Vec<TcpListener>, String> {
     let reserved =
         PROFILE.reserve(file, &Resolver::default()).map_err(|error| error.what)?.remove(0);
     let listeners = reserved
@@ -105,15 +101,14 @@ async fn serve(
     node: Arc<Node>,
     file: File,
     mut listeners: Option<Vec<TcpListener>>,
-    security: Arc<Security>,
+    http: HttpServer,
 ) {
     if listeners.is_none() {
         node.log().changes().wait_for(|status| !status.log.members.is_empty()).await.ok();
     }
     loop {
-        let listeners = listeners.take().map_or_else(|| listen(&file, &node), Ok);
-        let failure =
-            listeners.and_then(|listeners| start(&node, &file, listeners, &security)).err();
+        let listeners = listeners.take().map_or_else(|| listen(&file), Ok);
+        let failure = listeners.and_then(|listeners| start(&node, &file, listeners, &http)).err();
         lock(&node.failure).clone_from(&failure);
         if failure.is_none() {
             return;
@@ -127,7 +122,7 @@ fn start(
     node: &Arc<Node>,
     file: &File,
     listeners: Vec<TcpListener>,
-    security: &Arc<Security>,
+    http: &HttpServer,
 ) -> Result<(), String> {
     let cannot = |error: std::io::Error| format!("cannot serve Redis clients: {error}");
     let announced = PROFILE.addresses(file)?.remove(0).announced;
@@ -136,11 +131,13 @@ fn start(
         announced.strip_suffix(":0").map_or(announced.clone(), |host| format!("{host}:{bound}"));
     let options = FrontOptions {
         service: NAME,
-        security: security.clone(),
+        security: http.security().clone(),
         passwords: node.settings.passwords(file)?,
         threads: 1,
         max_connections: node.settings.max_connections() as usize,
         limits: Limits::default(),
+        account: node.log().memory().account().clone(),
+        http: Some(http.clone()),
     };
     let front = Front::start(options).map_err(cannot)?;
     tracing::info!(address, "redis: listening");

@@ -7,10 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use synod_http::{ConnectionSlots, Protocol, Security, SlotLimits};
+use synod_http::{ConnectionSlots, HttpServer, Protocol, Security, SlotLimits};
+use synod_runtime::budget::Account;
 
+use crate::budget::Budget;
 use crate::client::{ClientInfo, Observers, Passwords};
-use crate::limits::{Budget, Limits};
+use crate::limits::Limits;
 use crate::subscribers::Subscribers;
 use crate::threads::DataThreads;
 
@@ -28,6 +30,10 @@ pub(crate) struct FrontOptions {
     /// Maximum number of connections at all of the service's ports together.
     pub max_connections: usize,
     pub limits: Limits,
+    /// The service's part of the node's resources.
+    pub account: Account,
+    /// The owner of the node's file descriptors.
+    pub http: Option<HttpServer>,
 }
 
 /// Counters since the node's start.
@@ -78,7 +84,7 @@ pub(crate) struct Front {
     pub security: Arc<Security>,
     pub passwords: Passwords,
     pub stats: Stats,
-    pub budget: Budget,
+    pub budget: Arc<Budget>,
     pub limits: Limits,
     /// The open connections, by their ids.
     pub clients: Mutex<BTreeMap<u64, ClientInfo>>,
@@ -97,18 +103,30 @@ pub(crate) struct Front {
 impl Front {
     /// Starts the data threads.
     pub(crate) fn start(options: FrontOptions) -> io::Result<Arc<Self>> {
-        let FrontOptions { service, security, passwords, threads, max_connections, limits } =
-            options;
+        let FrontOptions {
+            service,
+            security,
+            passwords,
+            threads,
+            max_connections,
+            limits,
+            account,
+            http,
+        } = options;
         let max = u32::try_from(max_connections).unwrap_or(u32::MAX);
+        let slots = ConnectionSlots::new(SlotLimits {
+            max,
+            min_rest_ms: 1_000,
+            patience_ms: 0,
+            silence_ms: SILENCE_MS,
+        });
+        if let Some(http) = http {
+            http.share_descriptors(service, &slots);
+        }
         Ok(Arc::new(Self {
-            slots: ConnectionSlots::new(SlotLimits {
-                max,
-                min_rest_ms: 1_000,
-                patience_ms: 0,
-                silence_ms: SILENCE_MS,
-            }),
+            slots,
             stats: Stats::default(),
-            budget: Budget::new(limits.budget_bytes),
+            budget: Budget::new(account, limits.budget_bytes),
             clients: Mutex::default(),
             subscribers: Mutex::default(),
             observers: Observers::default(),

@@ -16,10 +16,9 @@ use synod_cache_core::{
     Addresses, DutyInput, Exchange, Map, MapDuties, Picture, Received, ShardId,
 };
 use synod_cluster::config::Node;
-use synod_cluster::listening::allow_connections;
 use synod_election::failover::hosted::{self, Assignments};
 use synod_engine::{GroupId, NodeId, Sound};
-use synod_http::{Hosted, Security};
+use synod_http::{Hosted, HttpServer, Security};
 use synod_runtime::solo::User;
 use synod_runtime::{
     AnyNode, AnySeed, DutiesHandle, GroupKind, Handle, Oneshot, Reserved, Resolver,
@@ -117,8 +116,7 @@ impl Dormant {
     /// If `node` does not host the cache's groups.
     pub fn open(self, node: &mut AnyNode, file: &Node) -> Result<Opened, String> {
         let Self { groups, settings, duties, pictures, statuses } = self;
-        let listeners =
-            file.services.has(PROFILE.name).then(|| listen(file, &settings)).transpose()?;
+        let listeners = file.services.has(PROFILE.name).then(|| listen(file)).transpose()?;
         let control = Arc::new(Control {
             me: file.id(),
             incarnation: node.identity().incarnation.0,
@@ -156,18 +154,23 @@ impl Opened {
     /// Serves clients on threads of the cache's own, once the cluster has the service. Must be
     /// called within a runtime that runs as long as the node.
     pub fn serve(self, security: Arc<Security>) {
+        self.serve_beside(security, None);
+    }
+
+    /// Like [`serve`](Self::serve). The connections share the node's descriptors with `http`.
+    pub(crate) fn serve_beside(self, security: Arc<Security>, http: Option<HttpServer>) {
         let Self { control, file, duties, statuses, mut listeners } = self;
         synod_io::task::spawn(async move {
             if listeners.is_none() {
                 control.founded().await;
             }
             let addresses = loop {
-                let listeners =
-                    listeners.take().map_or_else(|| listen(&file, &control.settings), Ok);
+                let listeners = listeners.take().map_or_else(|| listen(&file), Ok);
                 // Reading the saved copies can take seconds.
                 let (owner, file, security, connector) =
                     (control.clone(), file.clone(), security.clone(), Connector::current());
-                let start = move || start(&owner, &file, listeners?, &security, connector);
+                let http = http.clone();
+                let start = move || start(&owner, &file, listeners?, &security, http, connector);
                 let started = synod_io::task::spawn_blocking(start)
                     .await
                     .unwrap_or_else(|error| Err(error.to_string()));
@@ -183,10 +186,7 @@ impl Opened {
 }
 
 /// Opens the cluster port and the plain port.
-fn listen(file: &Node, settings: &Settings) -> Result<Listeners, String> {
-    let limits = file.limits.native();
-    let others = limits.max_connections.saturating_add(limits.max_http_connections as u32);
-    allow_connections(others.saturating_mul(2).saturating_add(settings.max_connections));
+fn listen(file: &Node) -> Result<Listeners, String> {
     let reserved = PROFILE.reserve(file, &Resolver::default()).map_err(|error| error.what)?;
     let [cluster, plain] = reserved.try_into().expect("the cache has two ports");
     let open = |port: Vec<Reserved>| {
@@ -202,6 +202,7 @@ fn start(
     file: &Node,
     [cluster_listeners, plain_listeners]: Listeners,
     security: &Arc<Security>,
+    http: Option<HttpServer>,
     connector: Connector,
 ) -> Result<Addresses, String> {
     let cannot = |error: io::Error| format!("cannot start the cache: {error}");
@@ -226,6 +227,8 @@ fn start(
             threads: settings.threads,
             max_connections: settings.max_connections as usize,
             limits: Limits::default(),
+            account: control.log.memory().account().clone(),
+            http,
         },
         connector,
         picture: control.pictures.subscribe(),

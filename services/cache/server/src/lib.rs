@@ -2,11 +2,12 @@
 //!
 //! | part | modules |
 //! |---|---|
-//! | both modes: Redis's protocol and the clients | `connection`, `wire`, `resp`, `client`, `access`, `front`, `subscribers` |
+//! | both modes: Redis's protocol and the clients | `connection`, `wire`, `budget`, `resp`, `client`, `access`, `front`, `subscribers` |
 //! | the durable mode, which is the service `redis` | `durable` |
 //! | the sharded mode, which is the service `cache` | `service`, `hosting`, `host`, `sharded`, `session`, `plain`, `replication`, `bus`, `saved` |
 
 mod access;
+mod budget;
 mod bus;
 mod client;
 mod clock;

@@ -1,12 +1,13 @@
 //! The way from other tasks to a connection: messages for its client, and orders.
 
-use std::sync::Mutex;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 use synod_io::sync::lock;
 use tokio::sync::Notify;
 
-use crate::limits::Charge;
+use crate::budget::{Budget, Charge, FREE_BYTES};
 
 /// A client that is this far behind with its messages is closed, as by Redis's default.
 const MAX_WAITING_BYTES: usize = 32 << 20;
@@ -18,10 +19,31 @@ pub(crate) enum Unblock {
     Error,
 }
 
-#[derive(Debug)]
+/// An encoded message. Its receivers share it, so it counts once however many they are.
+pub(crate) struct Message {
+    bytes: Box<[u8]>,
+    _charge: Charge,
+}
+
+impl Message {
+    pub(crate) fn new(bytes: Vec<u8>, budget: &Arc<Budget>) -> Arc<Self> {
+        let charge = budget.hold(bytes.len() + 2 * size_of::<Self>());
+        Arc::new(Self { bytes: bytes.into(), _charge: charge })
+    }
+}
+
+struct Backlog {
+    messages: VecDeque<Arc<Message>>,
+    /// The part of the first message that the connection has taken.
+    taken_bytes: usize,
+    waiting_bytes: usize,
+    /// The memory of the queue itself.
+    charge: Charge,
+}
+
 pub(crate) struct Mailbox {
-    /// Encoded messages, and their share of the node's memory for connections.
-    messages: Mutex<(Vec<u8>, Charge)>,
+    pub(crate) budget: Arc<Budget>,
+    backlog: Mutex<Backlog>,
     pub(crate) has_messages: Notify,
     /// Whether the client has chosen RESP3.
     pub(crate) is_resp3: AtomicBool,
@@ -36,9 +58,15 @@ pub(crate) struct Mailbox {
 }
 
 impl Mailbox {
-    pub(crate) fn new(charge: Charge) -> Self {
+    pub(crate) fn new(budget: &Arc<Budget>) -> Self {
         Self {
-            messages: Mutex::new((Vec::new(), charge)),
+            budget: budget.clone(),
+            backlog: Mutex::new(Backlog {
+                messages: VecDeque::new(),
+                taken_bytes: 0,
+                waiting_bytes: 0,
+                charge: budget.charge(),
+            }),
             has_messages: Notify::new(),
             is_resp3: false.into(),
             is_blocked: false.into(),
@@ -52,22 +80,43 @@ impl Mailbox {
     }
 
     /// Queues a message, or closes the connection. A client never misses one without noticing.
-    pub(crate) fn send(&self, message: &[u8]) {
-        let (waiting, charge) = &mut *lock(&self.messages);
-        let fits = waiting.len() <= MAX_WAITING_BYTES && charge.set(waiting.len() + message.len());
+    pub(crate) fn send(&self, message: &Arc<Message>) {
+        let Backlog { messages, waiting_bytes, charge, .. } = &mut *lock(&self.backlog);
+        let is_small = *waiting_bytes + message.bytes.len() <= FREE_BYTES;
+        let fits =
+            is_small || (*waiting_bytes <= MAX_WAITING_BYTES && self.budget.is_below_ceiling(0));
         if fits && !self.is_closed.load(Ordering::Relaxed) {
-            waiting.extend_from_slice(message);
+            messages.push_back(message.clone());
+            *waiting_bytes += message.bytes.len();
+            charge.force(messages.capacity() * size_of::<Arc<Message>>());
             self.has_messages.notify_one();
         } else {
             self.close();
         }
     }
 
-    /// Moves the waiting messages to `out`.
-    pub(crate) fn take(&self, out: &mut Vec<u8>) {
-        let (waiting, charge) = &mut *lock(&self.messages);
-        out.extend_from_slice(&std::mem::take(waiting));
-        charge.set(0);
+    /// Copies waiting messages until `out` has `full_bytes`. The last may then be incomplete, so
+    /// the caller must write no reply before a call has left `out` shorter than that.
+    pub(crate) fn take(&self, out: &mut Vec<u8>, full_bytes: usize) {
+        let Backlog { messages, taken_bytes, waiting_bytes, charge } = &mut *lock(&self.backlog);
+        while let Some(message) = messages.front() {
+            let rest = &message.bytes[*taken_bytes..];
+            let count = rest.len().min(full_bytes.saturating_sub(out.len()));
+            out.extend_from_slice(&rest[..count]);
+            *waiting_bytes -= count;
+            if count < rest.len() {
+                *taken_bytes += count;
+                return;
+            }
+            *taken_bytes = 0;
+            messages.pop_front();
+        }
+        messages.shrink_to(16);
+        charge.force(0);
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.backlog).messages.is_empty()
     }
 
     pub(crate) fn close(&self) {

@@ -37,8 +37,8 @@ use synod_engine::NodeId;
 use synod_io::sync::lock;
 use tokio::net::TcpStream;
 
+use crate::budget::Charge;
 use crate::host::{Host, View};
-use crate::limits::Charge;
 use crate::session::{Refusal, Session};
 use dispatch::{Request, Target};
 pub(crate) use gather::layout;
@@ -72,17 +72,27 @@ struct Usage {
     charge: Charge,
     bytes: usize,
     has_overflowed: bool,
+    /// Whether the requests can be repeated, so that their replies must stay within the share.
+    may_wait: bool,
 }
 
 impl Memory {
     fn new(host: &Host) -> Self {
-        Self(Mutex::new(Usage { charge: host.budget.charge(), bytes: 0, has_overflowed: false }))
+        Self(Mutex::new(Usage {
+            charge: host.budget.charge(),
+            bytes: 0,
+            has_overflowed: false,
+            may_wait: false,
+        }))
     }
 
     /// Counts more memory, unless that would exceed the node's budget.
     fn add(&self, bytes: usize) -> bool {
         let usage = &mut *lock(&self.0);
-        let fits = usage.charge.set(usage.bytes + bytes);
+        let fits = match usage.may_wait {
+            true => usage.charge.set_within_share(usage.bytes + bytes),
+            false => usage.charge.set(usage.bytes + bytes),
+        };
         match fits {
             true => usage.bytes += bytes,
             false => usage.has_overflowed = true,

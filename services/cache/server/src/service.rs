@@ -55,7 +55,9 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
     base.front(|node, file| {
         let cache = cache.open(node, file)?;
         let (shown, stop) = (cache.shown(), Box::pin(cache.stop()));
-        let attach = move |node: &Attachment<'_>| cache.serve(node.http.security().clone());
+        let attach = move |node: &Attachment<'_>| {
+            cache.serve_beside(node.http.security().clone(), Some(node.http.clone()));
+        };
         Ok(Front { shown: Some(shown), stop: Some(stop), attach: Some(Box::new(attach)) })
     });
     Ok(vec![map, election, exchange])

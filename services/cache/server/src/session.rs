@@ -60,6 +60,8 @@ pub(crate) struct Session {
     held: Vec<(Arc<Shard>, Ticket)>,
     /// The position of the connection's last write on each shard, for `WAIT`.
     written: Vec<(Arc<Shard>, Ticket)>,
+    /// Whether the connection runs the current read again if its reply has no room.
+    pub may_repeat: bool,
 }
 
 impl Deref for Session {
@@ -88,6 +90,7 @@ impl Session {
             watches: Watches::default(),
             held: Vec::new(),
             written: Vec::new(),
+            may_repeat: false,
         }
     }
 

@@ -6,6 +6,7 @@ use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Flags, Kind};
 use tokio::net::TcpStream;
 
+use crate::budget::FREE_BYTES;
 use crate::client::Client;
 use crate::connection::{Backend, PortKind, Step, unless_gone};
 use crate::host::{Host, View};
@@ -26,21 +27,24 @@ impl Sharded {
         let proxy = (client.port == PortKind::Plain).then(|| Proxy::new(host));
         Self { session: Session::new(host, client), proxy, view: host.view() }
     }
-}
 
-impl Backend for Sharded {
-    fn client(&mut self) -> &mut Client {
-        &mut self.session
-    }
-
-    fn begin_batch(&mut self) {
-        self.view = self.session.host.view();
+    /// A shard cannot undo a script or a transaction, so these do not start while the buffers are full.
+    #[inline]
+    fn must_wait(&self, command: &Command) -> bool {
+        let session = &self.session;
+        let starts =
+            if session.queue.is_some() { command.id == Id::Exec } else { command.is_eval() };
+        starts && session.reserved_bytes == 0 && session.front.budget.room_bytes() == 0
     }
 
     #[inline]
-    fn dispatch(&mut self, args: &[&[u8]], out: &mut Vec<u8>) -> Step {
+    fn route(
+        &mut self,
+        accepted: Option<&'static Command>,
+        args: &[&[u8]],
+        out: &mut Vec<u8>,
+    ) -> Step {
         let Self { session, proxy, view } = self;
-        let accepted = session.accept(args);
         let on_shard = accepted.filter(|command| session.queue.is_none() && needs_shard(command));
         match (on_shard, proxy) {
             (Some(command), Some(proxy)) if !command.flags.contains(Flags::BLOCKING) => {
@@ -57,6 +61,38 @@ impl Backend for Sharded {
             },
         }
         Step::Done
+    }
+}
+
+impl Backend for Sharded {
+    fn client(&mut self) -> &mut Client {
+        &mut self.session
+    }
+
+    fn begin_batch(&mut self) {
+        self.view = self.session.host.view();
+    }
+
+    #[inline]
+    fn dispatch(&mut self, args: &[&[u8]], out: &mut Vec<u8>) -> Step {
+        let accepted = self.session.accept(args);
+        if accepted.is_some_and(|command| self.must_wait(command)) {
+            if self.is_pending() {
+                return Step::AfterPending;
+            }
+            self.session.needed_bytes = Some(2 * FREE_BYTES);
+            return Step::NeedsRoom;
+        }
+
+        let start = out.len();
+        self.session.may_repeat = self.session.queue.is_none();
+        let step = self.route(accepted, args, out);
+        self.session.may_repeat = false;
+        if self.session.needed_bytes.is_some() {
+            out.truncate(start);
+            return Step::NeedsRoom;
+        }
+        step
     }
 
     fn is_pending(&self) -> bool {

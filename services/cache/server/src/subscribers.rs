@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use synod_cache_durable::{Channel, Listeners};
 use synod_cache_keyspace::{Protocol, Reply, glob_match};
 
-use crate::mailbox::Mailbox;
+use crate::mailbox::{Mailbox, Message};
 
 type Mailboxes = BTreeMap<u64, Arc<Mailbox>>;
 
@@ -78,14 +78,17 @@ impl Subscribers {
 }
 
 fn deliver(clients: &Mailboxes, parts: &[&[u8]]) -> usize {
-    let mut encoded = Vec::new();
-    let reply = &mut Reply::new(&mut encoded, Protocol::Resp2);
-    reply.array(parts.len());
-    parts.iter().for_each(|part| reply.bulk(part));
+    let mut by_protocol = [None, None];
     for mailbox in clients.values() {
-        // The two protocols differ only in the first byte.
-        encoded[0] = if mailbox.is_resp3.load(Ordering::Relaxed) { b'>' } else { b'*' };
-        mailbox.send(&encoded);
+        let is_resp3 = mailbox.is_resp3.load(Ordering::Relaxed);
+        mailbox.send(by_protocol[usize::from(is_resp3)].get_or_insert_with(|| {
+            let mut encoded = Vec::new();
+            let protocol = if is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
+            let reply = &mut Reply::new(&mut encoded, protocol);
+            reply.push(parts.len());
+            parts.iter().for_each(|part| reply.bulk(part));
+            Message::new(encoded, &mailbox.budget)
+        }));
     }
     clients.len()
 }

@@ -4,15 +4,20 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
+use bytes::BufMut;
 use synod_tls::{Stream, send_and_close};
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::limits::{Charge, Limits};
+use crate::budget::Charge;
+use crate::connection::unless_gone;
+use crate::limits::Limits;
 use crate::resp::ProtocolError;
 
 /// The capacity of a buffer while the connection needs no more.
 const BUFFER_BYTES: usize = 16 << 10;
+/// The size of a read while memory is short.
+const READ_BYTES: usize = 32 << 10;
 /// The size of unsent replies at which no further request is run.
 pub(crate) const OUTPUT_BYTES: usize = 24 << 10;
 /// The transfer that restarts the stall timeout.
@@ -80,34 +85,103 @@ impl Wire {
     ) -> Result<(), End> {
         if !self.output.is_empty() {
             self.stall_timer = None;
+        } else if !needs_input {
+            // The next request is complete, and may block for ever.
+            self.charge.turn = None;
         }
-        poll_fn(|context| {
-            loop {
-                let is_sent = self.poll_send(context)?.is_ready();
-                if !self.charge(other_bytes) {
-                    return Poll::Ready(Err(NO_MEMORY));
-                }
-                if is_sent && !needs_input {
-                    return Poll::Ready(Ok(()));
-                }
-                if is_sent && self.is_input_over {
-                    return Poll::Ready(Err(End::Closed));
-                }
-                if self.is_input_over || self.poll_receive(context, other_bytes)?.is_pending() {
-                    if is_sent && self.parsed == self.input.len() {
-                        self.stall_timer = None;
-                        return Poll::Pending;
-                    }
-                    return self.poll_stall(context);
-                }
-                needs_input &= self.is_input_over;
+        while let Some(capacity) =
+            poll_fn(|context| self.poll_exchange(context, &mut needs_input, other_bytes)).await?
+        {
+            // The box keeps this rare wait out of the future of every exchange.
+            Box::pin(self.grow_input(capacity, other_bytes)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the capacity that the input must wait for, or `None` at the end of the exchange.
+    fn poll_exchange(
+        &mut self,
+        context: &mut Context<'_>,
+        needs_input: &mut bool,
+        other_bytes: usize,
+    ) -> Poll<Result<Option<usize>, End>> {
+        loop {
+            let had_output = !self.output.is_empty();
+            let is_sent = self.poll_send(context)?.is_ready();
+            // Requests that have run must not hold memory while the next one waits.
+            let waiting = self.input.len() - self.parsed;
+            if self.parsed > waiting.max(READ_BYTES) {
+                self.compact_input();
+                self.resize_input(waiting + BUFFER_BYTES);
             }
-        })
-        .await
+            if !self.charge(other_bytes) {
+                return Poll::Ready(Err(NO_MEMORY));
+            }
+            let is_idle = is_sent && self.parsed == self.input.len();
+            if is_idle || (is_sent && had_output) {
+                // A turn lasts for one request. No timeout would end that of an idle client.
+                self.charge.turn = None;
+            }
+            if is_sent && !*needs_input {
+                return Poll::Ready(Ok(None));
+            }
+            if self.is_input_over {
+                return if is_sent {
+                    Poll::Ready(Err(End::Closed))
+                } else {
+                    self.poll_stall(context).map(Err)
+                };
+            }
+
+            let capacity = self.wanted_capacity()?;
+            if capacity != self.input.capacity() {
+                if !self.charge.set_within_share(capacity + self.output.capacity() + other_bytes) {
+                    return Poll::Ready(Ok(Some(capacity)));
+                }
+                self.resize_input(capacity);
+            }
+            if self.poll_receive(context)?.is_pending() {
+                if is_idle {
+                    self.stall_timer = None;
+                    return Poll::Pending;
+                }
+                return self.poll_stall(context).map(Err);
+            }
+            *needs_input &= self.is_input_over;
+        }
+    }
+
+    /// Waits for the memory of a larger input buffer, or until the unsent replies have left.
+    async fn grow_input(&mut self, capacity: usize, other_bytes: usize) -> Result<(), End> {
+        let bytes = capacity + self.output.capacity() + other_bytes;
+        let room = self.charge.wait(bytes);
+        let has_output = !self.output.is_empty();
+        let sending = poll_fn(|context| match self.poll_send(context) {
+            Poll::Pending => self.poll_stall(context).map(Err),
+            sent @ Poll::Ready(_) => sent,
+        });
+        self.charge.turn = tokio::select! {
+            turn = room => turn,
+            sent = sending, if has_output => return sent,
+        };
+        // The wait was not the client's fault.
+        self.stall_timer = None;
+        self.charge.set(bytes).then(|| self.resize_input(capacity)).ok_or(NO_MEMORY)
+    }
+
+    /// Waits until the connection may hold `other_bytes`. They count until the next exchange.
+    pub(crate) async fn reserve(&mut self, other_bytes: usize) -> Result<(), End> {
+        debug_assert!(self.output.is_empty(), "unsent replies must not wait for memory");
+        let bytes = self.input.capacity() + self.output.capacity() + other_bytes;
+        self.charge.turn = unless_gone(self.stream.socket(), self.charge.wait(bytes)).await?;
+        self.charge.set(bytes).then_some(()).ok_or(NO_MEMORY)
     }
 
     /// Charges the connection's memory to the budget. Returns whether it fits.
     pub(crate) fn charge(&mut self, other_bytes: usize) -> bool {
+        if self.output.capacity() - self.output.len() > 4 * BUFFER_BYTES {
+            self.output.shrink_to_fit();
+        }
         self.charge.set(self.input.capacity() + self.output.capacity() + other_bytes)
     }
 
@@ -144,53 +218,51 @@ impl Wire {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_receive(
-        &mut self,
-        context: &mut Context<'_>,
-        other_bytes: usize,
-    ) -> Poll<Result<(), End>> {
-        self.make_room(other_bytes)?;
-        let read = pin!(self.stream.read_buf(&mut self.input)).poll(context);
+    fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<(), End>> {
+        // The holder of the turn reads little beyond its request, because it keeps those bytes.
+        let max_bytes = if self.charge.turn.is_some() { READ_BYTES } else { usize::MAX };
+        let mut input = (&mut self.input).limit(max_bytes);
+        let read = pin!(self.stream.read_buf(&mut input)).poll(context);
         let count = std::task::ready!(read).map_err(|_| End::Closed)?;
         self.is_input_over = count == 0;
         self.progress += count;
         Poll::Ready(Ok(()))
     }
 
-    /// Makes sure that the input buffer has free capacity. It grows only as bytes arrive.
-    fn make_room(&mut self, other_bytes: usize) -> Result<(), End> {
+    /// The capacity that the input buffer needs for the next read. It grows only as bytes arrive.
+    fn wanted_capacity(&mut self) -> Result<usize, End> {
         let waiting = self.input.len() - self.parsed;
         // Moving the waiting bytes costs no more than parsing the others did.
         if self.parsed >= waiting {
-            self.input.drain(..self.parsed);
-            self.parsed = 0;
+            self.compact_input();
         }
         let (length, capacity) = (self.input.len(), self.input.capacity());
-        let wanted = if length < BUFFER_BYTES / 2 {
-            BUFFER_BYTES
+        if length < BUFFER_BYTES / 2 {
+            Ok(BUFFER_BYTES)
         } else if length < capacity {
-            capacity
+            Ok(capacity)
         } else if waiting < self.limits.pipeline_bytes {
-            length + length.min(self.limits.pipeline_bytes - waiting)
+            Ok(length + length.min(self.limits.pipeline_bytes - waiting))
         } else {
-            return Err(PIPELINE_TOO_LONG);
-        };
-        if wanted != capacity {
-            if !self.charge.set(wanted + self.output.capacity() + other_bytes) {
-                return Err(NO_MEMORY);
-            }
-            self.input.shrink_to(wanted);
-            self.input.reserve_exact(wanted - length);
+            Err(PIPELINE_TOO_LONG)
         }
-        Ok(())
     }
 
-    fn poll_stall(&mut self, context: &mut Context<'_>) -> Poll<Result<(), End>> {
+    fn compact_input(&mut self) {
+        self.input.drain(..std::mem::take(&mut self.parsed));
+    }
+
+    fn resize_input(&mut self, capacity: usize) {
+        self.input.shrink_to(capacity);
+        self.input.reserve_exact(capacity - self.input.len());
+    }
+
+    fn poll_stall(&mut self, context: &mut Context<'_>) -> Poll<End> {
         if self.stall_timer.is_none() || self.progress >= PROGRESS_BYTES {
             self.progress = 0;
             self.stall_timer = None;
         }
         let start = || Box::pin(sleep_until(Instant::now() + self.limits.stall_timeout));
-        self.stall_timer.get_or_insert_with(start).as_mut().poll(context).map(|()| Err(STALLED))
+        self.stall_timer.get_or_insert_with(start).as_mut().poll(context).map(|()| STALLED)
     }
 }

@@ -1,9 +1,10 @@
 //! The messages of gateways: pipelines, transactions, and commands that wait.
 
-use synod_cache_keyspace::command::{Command, Id};
-use synod_cache_keyspace::{Flags, OOM_ERROR, Reply};
+use synod_cache_keyspace::command::Command;
+use synod_cache_keyspace::{Flags, Reply};
 use synod_cache_scripts::{Scripts, Target};
 
+use super::admission::{Bounds, LARGE_ROOM_BYTES};
 use super::peers::Peer;
 use super::run::{DISK_FULL, Run};
 use super::{Context, Leader};
@@ -74,6 +75,8 @@ impl Leader {
     ) -> Run<'a> {
         Run {
             is_disk_full: self.is_disk_full(),
+            pressure: context.pressure,
+            has_added: false,
             state: context.state,
             peers: &mut self.peers,
             records: &mut self.open.records,
@@ -94,13 +97,24 @@ impl Leader {
         scripts: &mut Scripts,
         context: &mut Context<'_>,
     ) {
+        if self.puts_off(&request, context) {
+            return context.out.push(Output::Down(link, Down::Undone(id)));
+        }
         let start = self.open.records.len();
         let mut response = Response { database: request.database, ..Response::default() };
+        let bounds = self.bounds(&request, context);
+        if request.room.is_some() && bounds.room_bytes > LARGE_ROOM_BYTES {
+            // A buffer that grows by doubling could take twice the room.
+            response.replies.reserve_exact(bounds.room_bytes);
+        }
+
         match request.work {
             Work::Pipeline => self.run_pipeline(link, &request, scripts, &mut response, context),
             Work::Transaction(watches) => {
                 let mut run = self.run(Some((link, &request)), context);
-                run_transaction(&mut run, &request, watches, scripts, &mut response.replies);
+                let reply = &mut Reply::new(&mut response.replies, request.protocol);
+                response.needed_bytes =
+                    run_watched(&mut run, &request, watches, bounds, scripts, reply).err();
                 response.database = run.database;
                 context.snapshots.add(&self.open.records[start..]);
             }
@@ -134,7 +148,7 @@ impl Leader {
                 return self.respond((link, id), false, response);
             }
         }
-        self.respond((link, id), request.may_write && self.open.records.len() > start, response);
+        self.conclude((link, id), &request, start, response, context);
         self.serve_waits(context);
     }
 
@@ -146,11 +160,18 @@ impl Leader {
         response: &mut Response,
         context: &mut Context<'_>,
     ) {
+        let bounds = self.bounds(request, context);
+        response.remaining_bytes = request.commands.bytes();
         request.commands.visit(|args, remaining_bytes| {
             let (start, replied) = (self.open.records.len(), response.replies.len());
             let reply = &mut Reply::new(&mut response.replies, request.protocol);
-            let blocked =
-                self.run(Some((link, request)), context).alone(args, Some(scripts), reply);
+            let ran =
+                self.run(Some((link, request)), context)
+                    .bounded(bounds, reply, |run, reply| run.alone(args, Some(scripts), reply));
+            let Ok(blocked) = ran else {
+                response.needed_bytes = ran.err();
+                return false;
+            };
             context.snapshots.add(&self.open.records[start..]);
             self.serve_waits(context);
 
@@ -165,6 +186,31 @@ impl Leader {
         });
     }
 
+    /// Answers a request whose records begin at `start` in the open batch.
+    fn conclude(
+        &mut self,
+        (link, id): (LinkId, u64),
+        request: &Request,
+        start: usize,
+        mut response: Response,
+        context: &mut Context<'_>,
+    ) {
+        let has_run = response.needed_bytes.is_none() || !response.replies.is_empty();
+        // The gateway can do nothing about the leader's own lack of room.
+        response.needed_bytes.take_if(|bytes| request.room.is_none_or(|room| *bytes <= room.bytes));
+        if has_run {
+            let has_written = request.may_write && self.open.records.len() > start;
+            return self.respond((link, id), has_written, response);
+        }
+
+        // No client sees this answer, so it need not wait for a majority.
+        let message = match response.needed_bytes {
+            Some(_) => Down::Response(id, response),
+            None => Down::Undone(id),
+        };
+        context.out.push(Output::Down(link, message));
+    }
+
     /// Queues a response. That of a write also goes into the log, for a gateway that loses its link.
     fn respond(&mut self, (link, request): (LinkId, u64), has_written: bool, response: Response) {
         if let Some(peer) = self.peers.get(link).filter(|_| has_written) {
@@ -174,6 +220,7 @@ impl Leader {
             self.scratch.clear();
         }
         self.scratch.shrink_to(PIPELINE_BYTES);
+        self.open.reply_bytes += response.replies.len();
         self.open.responses.push((link, request, response));
     }
 
@@ -195,19 +242,26 @@ impl Leader {
         let start = self.open.records.len();
         let mut response = Response { database: request.database, ..Response::default() };
         let mut is_blocked = false;
+        let mut bounds = self.bounds(&request, context);
+        if request.may_write {
+            // A pop hands its item to one client only, which must keep its place in the queue.
+            bounds.room_bytes = bounds.max_bytes;
+        }
         request.commands.visit(|args, _| {
             let reply = &mut Reply::new(&mut response.replies, request.protocol);
-            is_blocked =
-                self.run(Some((link, &request)), context).alone(args, None, reply).is_some();
+            let mut run = self.run(Some((link, &request)), context);
+            match run.bounded(bounds, reply, |run, reply| run.alone(args, None, reply)) {
+                Ok(blocked) => is_blocked = blocked.is_some(),
+                Err(bytes) => response.needed_bytes = Some(bytes),
+            }
             false
         });
         context.snapshots.add(&self.open.records[start..]);
 
-        let may_write = request.may_write;
         self.waits.insert(number, (link, id, request));
         if !is_blocked {
-            self.end_wait(number, context);
-            self.respond((link, id), may_write && self.open.records.len() > start, response);
+            let request = self.end_wait(number, context);
+            self.conclude((link, id), &request, start, response, context);
         }
     }
 
@@ -220,34 +274,51 @@ impl Leader {
     }
 }
 
+/// Runs a transaction if its `count` watches are unchanged. Fails as [`Run::bounded`] does.
+fn run_watched(
+    run: &mut Run<'_>,
+    request: &Request,
+    count: u64,
+    bounds: Bounds,
+    scripts: &mut Scripts,
+    reply: &mut Reply<'_>,
+) -> Result<(), usize> {
+    let Some(watches) = run.take_unchanged_watches(count) else {
+        reply.null_array();
+        return Ok(());
+    };
+    let ran =
+        run.bounded(bounds, reply, |run, reply| run_transaction(run, request, scripts, reply));
+    if ran.is_err() {
+        // The next attempt needs new watches, because the undone writes have triggered these.
+        watches.iter().for_each(|(database, watch)| run.watch(*database, &[watch.key()]));
+    }
+    ran
+}
+
 fn run_transaction(
     run: &mut Run<'_>,
     request: &Request,
-    watches: u64,
     scripts: &mut Scripts,
-    replies: &mut Vec<u8>,
+    reply: &mut Reply<'_>,
 ) {
-    let (mut count, mut grows, mut writes) = (0, false, false);
+    let (mut count, mut grows, mut disk_refusal) = (0, false, None);
     request.commands.visit(|args, _| {
-        let command = Command::find(args[0]);
-        grows |= command.is_some_and(|command| command.flags.contains(Flags::DENYOOM));
-        writes |= command.is_some_and(|command| {
-            command.is_write() || matches!(command.id, Id::Publish | Id::Spublish)
-        });
+        if let Some(command) = Command::find(args[0]) {
+            grows |= command.flags.contains(Flags::DENYOOM);
+            disk_refusal = disk_refusal.or(run.disk_refusal(command));
+        }
         count += 1;
         true
     });
-    let reply = &mut Reply::new(replies, request.protocol);
     let discard = |why: &str, reply: &mut Reply<'_>| {
         reply.rewind(0);
         reply.error(&format!("EXECABORT Transaction discarded because of: {why}"));
     };
-    if !run.take_unchanged_watches(watches) {
-        return reply.null_array();
-    } else if writes && run.is_disk_full {
-        return discard(DISK_FULL, reply);
+    if let Some(error) = disk_refusal {
+        return discard(error, reply);
     } else if grows && !run.admit() {
-        return discard(OOM_ERROR, reply);
+        return discard(run.refusal(), reply);
     }
 
     let (checkpoint, used_bytes) = (run.checkpoint(), run.state.used_bytes());

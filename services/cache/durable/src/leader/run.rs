@@ -1,18 +1,34 @@
 //! Runs a command on the leader's state, and records its effects in the open batch.
 
 use synod_cache_keyspace::command::{Command, Id};
-use synod_cache_keyspace::{Blocked, Flags, Keyspace, Kind, Now, OOM_ERROR, Reply};
+use synod_cache_keyspace::{Blocked, Flags, Keyspace, Kind, Now, OOM_ERROR, Reply, Watch};
 use synod_cache_scripts::{Ending, Scripts, Target};
 
+use super::admission::Bounds;
 use super::peers::Peers;
+use crate::coding::Reader;
+use crate::config::{Check, Pressure};
 use crate::listeners::Listeners;
 use crate::message::{Channel, Request};
 use crate::record::Record;
-use crate::server::{Check, LinkId};
+use crate::server::LinkId;
 use crate::state::{Marks, State};
 
 /// Redis has this code for writes that it cannot persist.
 pub(super) const DISK_FULL: &str = "MISCONF the leader's disk is full, so writes are refused; nothing was changed. See `synod doctor`";
+const DISK_LOW: &str = "MISCONF the disk is nearly full, so writes that add data are refused; nothing was changed. Deleting still works. See `synod doctor`";
+const NO_SNAPSHOT_ROOM: &str = "OOM command not allowed: the disk has no room for the snapshots of more data. Deleting still works. See `synod doctor`";
+
+fn is_logged(command: &Command) -> bool {
+    command.is_write() || matches!(command.id, Id::Publish | Id::Spublish)
+}
+
+/// Whether a command puts data into the log. Moving a key copies its value.
+fn adds_data(command: &Command) -> bool {
+    use Id::{Move, Publish, Rename, Renamenx, Spublish, Swapdb};
+    command.flags.contains(Flags::DENYOOM)
+        || matches!(command.id, Publish | Spublish | Move | Rename | Renamenx | Swapdb)
+}
 
 pub(super) struct Run<'a> {
     pub(super) state: &'a mut State,
@@ -21,7 +37,11 @@ pub(super) struct Run<'a> {
     pub(super) scratch: &'a mut Vec<u8>,
     pub(super) now: Now,
     pub(super) allowance_bytes: u64,
+    /// Whether the log takes no entries at all.
     pub(super) is_disk_full: bool,
+    pub(super) pressure: Pressure,
+    /// Whether the current script has run a command that [adds data](adds_data).
+    pub(super) has_added: bool,
     pub(super) check: Check,
     /// `None` for the leader's own work.
     pub(super) client: Option<(LinkId, &'a Request)>,
@@ -70,8 +90,37 @@ impl Run<'_> {
     pub(super) fn undo(&mut self, checkpoint: &Checkpoint) {
         // No snapshot has got the effects yet, so none needs their inverse.
         self.state.undo(&checkpoint.marks, &mut Vec::new());
-        self.records.truncate(checkpoint.records);
         self.database = checkpoint.database;
+
+        // The cache of scripts has no undo, so the other nodes must still get its changes.
+        let mut undone = Reader(&self.records[checkpoint.records..]);
+        while let Ok(record) = Record::read(&mut undone) {
+            if matches!(record, Record::Script(_) | Record::ForgetScripts) {
+                record.write(self.scratch);
+            }
+        }
+        self.records.truncate(checkpoint.records);
+        self.records.append(self.scratch);
+    }
+
+    /// Runs `step`, and undoes it if its reply exceeds the room. The error is the room that another
+    /// attempt needs. A reply that can never fit becomes an error reply instead.
+    #[inline]
+    pub(super) fn bounded<T: Default>(
+        &mut self,
+        bounds: Bounds,
+        reply: &mut Reply<'_>,
+        step: impl FnOnce(&mut Self, &mut Reply<'_>) -> T,
+    ) -> Result<T, usize> {
+        let checkpoint = self.checkpoint();
+        reply.within(bounds.room_bytes, |reply| step(self, reply)).or_else(|needed_bytes| {
+            self.undo(&checkpoint);
+            if needed_bytes <= bounds.max_bytes {
+                return Err(needed_bytes);
+            }
+            reply.too_long(bounds.max_bytes);
+            Ok(T::default())
+        })
     }
 
     /// The command, unless it is refused. A gateway of a later version may know more of them.
@@ -79,15 +128,20 @@ impl Run<'_> {
         match Command::find(args[0]) {
             None => reply.unknown_command(args),
             Some(command) if !command.accepts(args.len()) => reply.wrong_arity(command.name),
-            Some(command) if self.is_unstorable(command) => reply.error(DISK_FULL),
-            command => return command,
+            Some(command) => match self.disk_refusal(command) {
+                Some(error) => reply.error(error),
+                None => return Some(command),
+            },
         }
         None
     }
 
-    fn is_unstorable(&self, command: &Command) -> bool {
-        self.is_disk_full
-            && (command.is_write() || matches!(command.id, Id::Publish | Id::Spublish))
+    /// The error for a command outside a script, if the disk has no room for it.
+    pub(super) fn disk_refusal(&self, command: &Command) -> Option<&'static str> {
+        if self.is_disk_full && is_logged(command) {
+            return Some(DISK_FULL);
+        }
+        (self.pressure.is_disk_low && adds_data(command)).then_some(DISK_LOW)
     }
 
     /// Runs a command outside a transaction.
@@ -100,7 +154,9 @@ impl Run<'_> {
     ) -> Option<Blocked> {
         let command = self.find(args, reply)?;
         match scripts {
-            _ if command.flags.contains(Flags::DENYOOM) && !self.admit() => reply.error(OOM_ERROR),
+            _ if command.flags.contains(Flags::DENYOOM) && !self.admit() => {
+                reply.error(self.refusal());
+            }
             _ if command.flags.contains(Flags::BLOCKING) => {
                 return self.on(self.database, |keyspace, now, effects| {
                     keyspace.attempt(command, args, now, reply, effects)
@@ -153,14 +209,20 @@ impl Run<'_> {
         // A script's `SELECT` ends with it.
         let (database, had_scripts) = (self.database, !self.state.scripts.is_empty());
         let (start, used_bytes) = (reply.position(), self.state.used_bytes());
-        let ending = scripts.execute_on(command, args, self, reply);
+        self.has_added = false;
+        let mut ending = scripts.execute_on(command, args, self, reply);
         self.database = database;
         // As in Redis, a script that has begun with a pop may go on above the limit, so that workers
         // can empty their queues. That must not let memory grow without end.
-        if used_bytes / 9 * 8 > self.limit_bytes() && self.state.used_bytes() > used_bytes {
+        let is_over =
+            used_bytes / 9 * 8 > self.limit_bytes() && self.state.used_bytes() > used_bytes;
+        // Scripts that release a lock also count down or publish, so they are judged by their result.
+        let fills_disk =
+            self.pressure.is_disk_low && self.has_added && self.state.used_bytes() >= used_bytes;
+        if is_over || fills_disk {
             reply.rewind(start);
-            reply.error(OOM_ERROR);
-            return Ending::Stopped;
+            reply.error(if fills_disk { DISK_LOW } else { self.refusal() });
+            ending = Ending::Stopped;
         }
 
         // Other nodes need the scripts for `EVALSHA` after a failover. A client that gets
@@ -183,27 +245,27 @@ impl Run<'_> {
         }
     }
 
-    fn watch(&mut self, keys: &[&[u8]], reply: &mut Reply<'_>) {
+    pub(super) fn watch(&mut self, database: u8, keys: &[&[u8]]) {
         if let Some((link, request)) = self.client
             && let Some(peer) = self.peers.0.get_mut(&link)
         {
-            let keyspace = self.state.database(self.database);
-            let watches = keys.iter().map(|key| (self.database, keyspace.watch(key, self.now)));
+            let keyspace = self.state.database(database);
+            let watches = keys.iter().map(|key| (database, keyspace.watch(key, self.now)));
             peer.watches.entry(request.connection).or_default().extend(watches);
         }
-        reply.ok();
     }
 
     /// Ends the client's watches. It has begun `count`, of which an earlier link may have taken some.
-    pub(super) fn take_unchanged_watches(&mut self, count: u64) -> bool {
+    pub(super) fn take_unchanged_watches(&mut self, count: u64) -> Option<Vec<(u8, Watch)>> {
         let watches = self.client.and_then(|(link, request)| {
             self.peers.0.get_mut(&link)?.watches.remove(&request.connection)
         });
         let watches = watches.unwrap_or_default();
-        watches.len() as u64 == count
+        let is_unchanged = watches.len() as u64 == count
             && watches.iter().all(|(database, watch)| {
                 self.state.database(*database).is_unchanged(watch, self.now)
-            })
+            });
+        is_unchanged.then_some(watches)
     }
 }
 
@@ -213,7 +275,7 @@ impl Target for Run<'_> {
     }
 
     fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), String> {
-        if self.is_unstorable(command) {
+        if self.is_disk_full && is_logged(command) {
             return Err(DISK_FULL.into());
         }
         let rights = self.client.and_then(|(_, request)| request.rights.as_deref());
@@ -221,7 +283,14 @@ impl Target for Run<'_> {
     }
 
     fn admit(&mut self) -> bool {
-        self.state.used_bytes() < self.limit_bytes()
+        // On a low disk only scripts get here, and those that do not free memory are undone.
+        self.pressure.is_disk_low || self.state.used_bytes() < self.limit_bytes()
+    }
+
+    fn refusal(&self) -> &'static str {
+        let is_disk =
+            self.pressure.is_limited_by_disk && self.limit_bytes() == self.allowance_bytes;
+        if is_disk { NO_SNAPSHOT_ROOM } else { OOM_ERROR }
     }
 
     fn sizes(&self) -> (usize, u64) {
@@ -230,6 +299,7 @@ impl Target for Run<'_> {
 
     #[inline]
     fn run(&mut self, command: &'static Command, args: &[&[u8]], reply: &mut Reply<'_>) {
+        self.has_added |= adds_data(command);
         match command.id {
             Id::Select | Id::Flushall | Id::Move | Id::Copy | Id::Swapdb => {
                 if let Err(error) = self.across_databases(command, args, reply) {
@@ -244,7 +314,10 @@ impl Target for Run<'_> {
                 );
             }
             Id::Pubsub => Listeners::describe(&Vec::from_iter(self.peers.listeners()), args, reply),
-            Id::Watch => self.watch(&args[1..], reply),
+            Id::Watch => {
+                self.watch(self.database, &args[1..]);
+                reply.ok();
+            }
             _ => self.on(self.database, |keyspace, now, effects| {
                 keyspace.execute_admitted(command, args, now, reply, effects);
             }),

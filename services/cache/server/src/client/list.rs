@@ -29,7 +29,6 @@ const SUBCOMMANDS: [&str; 9] = [
 ];
 
 /// A connection, as `CLIENT LIST` shows it.
-#[derive(Debug)]
 pub(crate) struct ClientInfo {
     pub(super) name: String,
     pub(super) user: String,

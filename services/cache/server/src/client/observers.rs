@@ -12,7 +12,7 @@ use synod_io::sync::lock;
 
 use super::{Client, subcommand};
 use crate::access::is_word;
-use crate::mailbox::Mailbox;
+use crate::mailbox::{Mailbox, Message};
 
 /// A slow command is kept with this many arguments, and this many bytes of each.
 const LOGGED_ARGUMENTS: usize = 32;
@@ -127,9 +127,8 @@ impl Client {
             write!(line, " \"{}\"", arg.escape_ascii().to_string().replace("\\'", "'")).ok();
         }
         line += "\r\n";
-        lock(&self.front.observers.monitors)
-            .values()
-            .for_each(|monitor| monitor.send(line.as_bytes()));
+        let message = Message::new(line.into(), &self.front.budget);
+        lock(&self.front.observers.monitors).values().for_each(|monitor| monitor.send(&message));
     }
 
     /// Adds a command that [is slow](Observers::is_slow) to the log.

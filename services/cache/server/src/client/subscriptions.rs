@@ -104,7 +104,7 @@ impl Client {
                 .for_each(|name| self.set_subscribed(kind, name, is_subscribed, &mut changed));
             // No message of a channel may follow the end of its subscription, or precede the start.
             if !is_subscribed {
-                self.mailbox.take(out);
+                self.mailbox.take(out, usize::MAX);
             }
             let [plain, patterns, shard] = self.subscriptions.counts();
             let reply = &mut Reply::new(out, self.protocol);
@@ -122,6 +122,6 @@ impl Client {
                 self.set_subscribed(kind, &name, false, &mut changed);
             }
         }
-        self.mailbox.take(&mut Vec::new());
+        self.mailbox.take(&mut Vec::new(), usize::MAX);
     }
 }

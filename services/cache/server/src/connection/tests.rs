@@ -81,6 +81,8 @@ impl Rig {
             plain_listeners,
             front: FrontOptions {
                 service: "cache",
+                account: synod_runtime::budget::Budget::default().account("cache"),
+                http: None,
                 security: Arc::default(),
                 passwords: <_>::default(),
                 threads,

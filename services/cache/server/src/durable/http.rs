@@ -39,7 +39,7 @@ impl Node {
 
     /// The memory at which writes are refused. `max_bytes` is the setting `maxmemory`.
     pub(super) fn limit_bytes(&self, max_bytes: u64) -> u64 {
-        let quota_bytes = self.log().memory().limit_bytes() as u64;
+        let quota_bytes = self.allowance_bytes();
         if max_bytes == 0 { quota_bytes } else { max_bytes.min(quota_bytes) }
     }
 

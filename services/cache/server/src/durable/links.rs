@@ -36,13 +36,24 @@ const MAX_FRAME_BYTES: usize = 1 << 30;
 /// The frames that wait for a link's task. Dropping it ends the task.
 pub(super) struct Outbox {
     frames: Vec<u8>,
+    /// The size of the frames that the task is writing.
+    sending_bytes: usize,
     has_frames: Arc<Notify>,
 }
 
 impl Outbox {
     fn new() -> (Self, Arc<Notify>) {
         let has_frames = Arc::new(Notify::new());
-        (Self { frames: Vec::new(), has_frames: has_frames.clone() }, has_frames)
+        (Self { frames: Vec::new(), sending_bytes: 0, has_frames: has_frames.clone() }, has_frames)
+    }
+
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.frames.len() + self.sending_bytes
+    }
+
+    fn take(&mut self) -> Vec<u8> {
+        self.sending_bytes = self.frames.len();
+        std::mem::take(&mut self.frames)
     }
 
     pub(super) fn push(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
@@ -157,24 +168,26 @@ impl End {
                     return Err(io::Error::other("the node is no member"));
                 }
             }
-            let frames = self
-                .node
-                .lock()
-                .links
-                .get_mut(&self.link)
-                .map(|outbox| std::mem::take(&mut outbox.frames));
+            let frames = self.node.lock().links.get_mut(&self.link).map(Outbox::take);
             let Some(frames) = frames else { return Ok(()) };
             writer.write_all(if frames.is_empty() { &[0; 4] } else { &frames }).await?;
             writer.flush().await?;
+            let mut inner = self.node.lock();
+            inner.links.entry(self.link).and_modify(|outbox| outbox.sending_bytes = 0);
+            self.node.count_buffers(&mut inner);
         }
     }
 
     async fn receive(&self, mut reader: impl AsyncRead + Unpin) -> io::Result<()> {
-        let (mut buffer, mut silent_beats) = (Vec::new(), 0);
+        let (mut buffer, mut silent_beats) = (Vec::<u8>::new(), 0);
+        let mut charge = self.node.serving().front.budget.charge();
         while silent_beats
             <= if self.is_gateway { MAX_SILENT_GATEWAY_BEATS } else { MAX_SILENT_BEATS }
         {
-            buffer.reserve(BUFFER_BYTES / 2);
+            // Doubling the buffer could take twice the memory of a large frame.
+            let frame_bytes = buffer.first_chunk().map_or(0, |length| u32::from_le_bytes(*length));
+            buffer.reserve_exact(frame_bytes as usize + BUFFER_BYTES / 2 - buffer.len());
+            charge.force(buffer.capacity());
             match timeout(HEARTBEAT, reader.read_buf(&mut buffer)).await {
                 Ok(Ok(0)) => return Ok(()),
                 Ok(read) => silent_beats = read.map(|_| 0)?,

@@ -16,14 +16,16 @@ use synod_cache_scripts::{Limits, Scripts};
 use synod_engine::NodeId;
 use synod_io::random;
 use synod_io::sync::lock;
+use synod_runtime::budget::Resource;
 use synod_runtime::{Call, Handle};
 use synod_tls::Connector;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::links::{self, Outbox};
 use super::replica::{Replica, Waiter};
 use super::settings::Settings;
+use crate::budget::Charge;
 use crate::front::Front;
 
 /// Interval of the server's ticks while it has clients or keys that expire.
@@ -33,8 +35,9 @@ const IDLE_TICK: Duration = Duration::from_secs(1);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without a leader after which `PING` fails. An election takes less.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
-/// Memory that the keys may gain between two looks at the node's quota, while that has room.
-const MIN_HEADROOM_BYTES: usize = 1 << 20;
+/// The size of the large requests and replies that a gateway has on their way at a time. A larger
+/// one travels alone. This bounds their copies, and the time for which small requests wait behind them.
+pub(super) const WINDOW_BYTES: usize = 8 << 20;
 
 pub(super) type Log = Handle<Replica, Waiter>;
 
@@ -81,6 +84,8 @@ pub(super) struct Inner {
     waiting: HashMap<u64, oneshot::Sender<Answer>>,
     pub links: BTreeMap<LinkId, Outbox>,
     outputs: Vec<Output>,
+    /// The memory of the leader's batches, and of the links' unsent frames.
+    charge: Option<Charge>,
     /// Whether the node is stopping, and takes no further requests.
     is_closed: bool,
 }
@@ -95,6 +100,9 @@ pub(crate) struct Node {
     /// The reason why the port is not open.
     pub(super) failure: Mutex<Option<String>>,
     pub(super) figures: Figures,
+    /// The free part of [`WINDOW_BYTES`].
+    pub(super) window: Arc<Semaphore>,
+    last_allowance_bytes: AtomicU64,
     inner: Mutex<Inner>,
     reports: Mutex<Vec<Report>>,
     /// The time since which the node has known no leader.
@@ -111,12 +119,14 @@ impl Node {
         config.cluster = cluster;
         config.hash_seed = [(); 4].map(|()| random::u64());
         config.check = crate::access::check_in_script;
+        config.max_reply_bytes = crate::limits::Limits::default().reply_bytes;
         let server = Server::new(config);
         let inner = Inner {
             server,
             waiting: HashMap::new(),
             links: BTreeMap::new(),
             outputs: Vec::new(),
+            charge: None,
             is_closed: false,
         };
         Arc::new(Self {
@@ -127,6 +137,8 @@ impl Node {
             serving: OnceLock::new(),
             failure: Mutex::default(),
             figures: Figures::default(),
+            window: Arc::new(Semaphore::new(WINDOW_BYTES)),
+            last_allowance_bytes: u64::MAX.into(),
             inner: Mutex::new(inner),
             reports: Mutex::default(),
             leaderless_since: Mutex::default(),
@@ -164,6 +176,7 @@ impl Node {
     ) -> T {
         thread_local!(static SCRIPTS: RefCell<Option<Scripts>> = const { RefCell::new(None) });
         let mut inner = self.lock();
+        inner.server.pressure_mut().is_disk_low = self.log().memory().is_disk_low();
         let mut outputs = std::mem::take(&mut inner.outputs);
         let result = SCRIPTS.with_borrow_mut(|scripts| {
             let limits = Limits { time: self.settings.script_timeout(), ..Limits::default() };
@@ -199,6 +212,7 @@ impl Node {
             }
         }
         inner.outputs = outputs;
+        self.count_buffers(&mut inner);
         // The task runs after the connections that are ready now, so their requests share a batch.
         if inner.server.needs_flush() {
             self.has_work.notify_one();
@@ -216,6 +230,14 @@ impl Node {
             }
         }
         result
+    }
+
+    /// Updates the account for buffers, and the leader's view of its links.
+    pub(super) fn count_buffers(&self, inner: &mut Inner) {
+        let unsent_bytes = inner.links.values().map(Outbox::unsent_bytes).sum();
+        inner.server.pressure_mut().unsent_bytes = unsent_bytes;
+        let charge = inner.charge.get_or_insert_with(|| self.serving().front.budget.charge());
+        charge.force(inner.server.held_bytes() + unsent_bytes);
     }
 
     /// Starts a request. Returns its number, and the way to its answer. A stopping node returns `None`.
@@ -274,21 +296,30 @@ impl Node {
                         }
                     }
                 }
-                server.set_allowance(self.allowance_bytes());
+                self.update_allowance(server);
                 server.flush();
             });
         }
     }
 
-    /// The memory that the node's quota leaves to the keys.
-    fn allowance_bytes(&self) -> u64 {
+    /// The memory that the service's shares of memory and disk leave to the keys.
+    pub(super) fn allowance_bytes(&self) -> u64 {
         let quota = self.log().memory();
-        let (limit_bytes, own_bytes) = (quota.limit_bytes(), quota.group_bytes());
-        let left_bytes = limit_bytes.saturating_sub(quota.node_bytes().saturating_sub(own_bytes));
-        match quota.reserve(1) {
-            Ok(_) => left_bytes.max(own_bytes.saturating_add(MIN_HEADROOM_BYTES)) as u64,
-            Err(_) => left_bytes.min(own_bytes) as u64,
-        }
+        let used_bytes = quota.group_bytes() as u64;
+        // Scripts may go on above the limit. If that followed the keys, nothing would stop them.
+        let bytes = match quota.room_bytes() {
+            0 => used_bytes.min(self.last_allowance_bytes.load(Ordering::Relaxed)),
+            room_bytes => used_bytes.saturating_add(room_bytes as u64),
+        };
+        self.last_allowance_bytes.store(bytes, Ordering::Relaxed);
+        bytes.min(quota.limit_bytes() as u64)
+    }
+
+    fn update_allowance(&self, server: &mut Server) {
+        let quota = self.log().memory();
+        server.set_allowance(self.allowance_bytes());
+        server.pressure_mut().is_limited_by_disk =
+            (quota.room_bytes() as u64) < quota.account().room(Resource::Memory);
     }
 
     async fn follow_leader(self: Arc<Self>) {
@@ -309,6 +340,7 @@ impl Node {
     async fn tick(self: Arc<Self>) {
         loop {
             let (is_busy, is_idle) = self.drive(|Inner { server, links, .. }, _| {
+                self.update_allowance(server);
                 let is_busy = server.tick();
                 (is_busy, links.is_empty() && server.is_idle())
             });

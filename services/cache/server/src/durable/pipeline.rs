@@ -3,15 +3,18 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use synod_cache_durable::{Answer, Commands, Request, Response, Work};
+use synod_cache_durable::{Answer, Commands, ReplyRoom, Request, Response, Work};
 use synod_cache_keyspace::command::{Command, Id};
 use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::oneshot::Receiver;
 use tokio::time::{sleep, timeout};
 
+use super::node::WINDOW_BYTES;
 use super::session::Session;
+use crate::budget::FREE_BYTES;
 use crate::client::{Interruption, deadline};
-use crate::connection::departure;
+use crate::connection::{departure, unless_gone};
 use crate::plain::borrow;
 use crate::wire::End;
 
@@ -23,6 +26,11 @@ const DEPARTURE_DELAY: Duration = Duration::from_millis(250);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
+/// A request of this size does not wait for the gateway's window.
+const SMALL_REQUEST_BYTES: usize = 16 << 10;
+/// The most memory that is set aside for a reply only because the previous one was large.
+const MAX_EXPECTED_BYTES: usize = 1 << 20;
+
 /// Libraries take this code for a reason to connect again.
 pub(super) const NO_LEADER: &str =
     "LOADING this node has reached no leader, and the command has not run; see `synod status`";
@@ -32,12 +40,23 @@ pub(super) fn may_write(command: &Command) -> bool {
     command.is_write() || command.is_eval() || matches!(command.id, Id::Publish | Id::Spublish)
 }
 
+/// Appends replies, without a copy if they are large.
+pub(super) fn append(out: &mut Vec<u8>, mut replies: Vec<u8>) {
+    if replies.len() <= FREE_BYTES {
+        return out.extend(replies);
+    }
+    replies.reserve_exact(out.len());
+    replies.splice(..0, out.drain(..));
+    *out = replies;
+}
+
 impl Session {
     fn submit(
         &mut self,
         work: Work,
         commands: Commands,
         may_write: bool,
+        reserved_bytes: usize,
     ) -> Result<(u64, Receiver<Answer>), End> {
         let client = &self.client;
         let request = Request {
@@ -48,10 +67,35 @@ impl Session {
             may_write,
             work,
             commands,
+            room: Some(ReplyRoom {
+                bytes: reserved_bytes.max(FREE_BYTES),
+                max_bytes: client.front.limits.reply_bytes,
+            }),
         };
         let (number, answer) = self.node.submit(request).ok_or(End::Closed)?;
         self.in_flight = Some(number);
         Ok((number, answer))
+    }
+
+    /// Waits until `bytes` more may be on their way between this node and the leader.
+    async fn enter_window(
+        &mut self,
+        bytes: usize,
+        socket: &TcpStream,
+    ) -> Result<OwnedSemaphorePermit, End> {
+        let node = &self.node;
+        let permit = node.window.clone().acquire_many_owned(bytes.min(WINDOW_BYTES) as u32);
+        let cut_off = async {
+            sleep(CATCH_UP_TIMEOUT).await;
+            while !node.is_cut_off() {
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            permit = unless_gone(socket, permit) => permit?.or(Err(End::Closed)),
+            () = cut_off => Err(End::Unavailable(NO_LEADER)),
+        }
     }
 
     /// Returns the response, and the commands. Without one, the connection ends,
@@ -63,7 +107,20 @@ impl Session {
         may_write: bool,
         socket: &TcpStream,
     ) -> Result<(Response, Commands), End> {
-        let (number, mut answer) = self.submit(work, commands, may_write)?;
+        // A client that reads large values saves a round trip for each, while memory is plentiful.
+        let budget = &self.client.front.budget;
+        let mut reserved_bytes = std::mem::take(&mut self.client.reserved_bytes);
+        let expects_more = self.expected_bytes > reserved_bytes.max(FREE_BYTES);
+        let _charge = (expects_more && self.expected_bytes <= budget.room_bytes()).then(|| {
+            reserved_bytes = self.expected_bytes;
+            budget.hold(reserved_bytes)
+        });
+        let _window = match commands.bytes() + reserved_bytes {
+            ..=SMALL_REQUEST_BYTES => None,
+            bytes => Some(Box::pin(self.enter_window(bytes, socket)).await?),
+        };
+
+        let (number, mut answer) = self.submit(work, commands, may_write, reserved_bytes)?;
         let answer = tokio::select! {
             biased;
             answer = &mut answer => answer,
@@ -75,7 +132,11 @@ impl Session {
         };
         self.in_flight = None;
         match answer {
-            Ok(Answer::Done(response, rest)) => Ok((response, rest)),
+            Ok(Answer::Done(response, rest)) => {
+                self.client.needed_bytes = response.needed_bytes;
+                self.expected_bytes = (response.replies.len() / 4 * 5).min(MAX_EXPECTED_BYTES);
+                Ok((response, rest))
+            }
             other => {
                 self.client.front.stats.unavailable.fetch_add(1, Ordering::Relaxed);
                 Err(if other == Ok(Answer::NotRun) {
@@ -98,6 +159,7 @@ impl Session {
             return Err(End::Closed);
         }
         let (commands, began) = (std::mem::take(&mut self.pending), Instant::now());
+        let request_bytes = commands.bytes();
         let (response, mut rest) =
             self.call(Work::Pipeline, commands, self.may_write, socket).await?;
         if self.client.front.observers.is_slow(began.elapsed()) {
@@ -107,10 +169,13 @@ impl Session {
             });
         }
 
-        out.extend_from_slice(&response.replies);
         rest.keep_rest(&response);
+        append(out, response.replies);
         self.may_write &= !rest.is_empty() || response.blocked.is_some();
-        self.pending = rest;
+        // An empty buffer would keep the memory of a large request.
+        if !rest.is_empty() || request_bytes <= SMALL_REQUEST_BYTES {
+            self.pending = rest;
+        }
         self.client.mailbox.set_blocked(response.blocked.is_some());
         self.blocked = response.blocked;
         Ok(())
@@ -140,7 +205,7 @@ impl Session {
         });
         let args = borrow(&args);
         let may_write = args.first().and_then(|name| Command::find(name)).is_some_and(may_write);
-        let (number, mut answer) = self.submit(Work::Wait, command, may_write)?;
+        let (number, mut answer) = self.submit(Work::Wait, command, may_write, 0)?;
         let (answer, why) = tokio::select! {
             biased;
             answer = &mut answer => (answer, None),
@@ -154,7 +219,16 @@ impl Session {
 
         match (answer, why) {
             (Ok(Answer::Done(response, _)), _) if !response.replies.is_empty() => {
-                out.extend(response.replies);
+                append(out, response.replies);
+            }
+            (Ok(Answer::Done(Response { needed_bytes: Some(bytes), .. }, mut commands)), None) => {
+                // The data has arrived, so the command runs as an ordinary one once there is room.
+                self.pending.visit(|args, _| {
+                    commands.push(args);
+                    true
+                });
+                self.pending = commands;
+                self.client.needed_bytes = Some(bytes);
             }
             (
                 Ok(Answer::Done(..) | Answer::NotRun),

@@ -109,6 +109,11 @@ impl StateMachine for Replica {
         applied.expect("this version can read the log of the service `redis`");
     }
 
+    /// The leader has refused the commands that add data, which the pieces of a batch no longer show.
+    fn uses_disk_reserve(_: &[u8]) -> bool {
+        true
+    }
+
     fn is_brief_query(&self, (): &()) -> bool {
         lock(&self.restored).is_none()
     }

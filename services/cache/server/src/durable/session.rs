@@ -9,7 +9,7 @@ use synod_cache_keyspace::{Kind, Policy, Reply, parse_i64};
 use tokio::net::TcpStream;
 
 use super::node::Node;
-use super::pipeline::{NO_LEADER, may_write};
+use super::pipeline::{NO_LEADER, append, may_write};
 use crate::client::config::{self, Setting};
 use crate::client::info::Facts;
 use crate::client::{Client, NOT_AN_INTEGER, WATCH_BYTES};
@@ -32,6 +32,8 @@ pub(crate) struct Session {
     pub(super) blocked: Option<(u64, Commands)>,
     /// The number of the request that has no answer yet.
     pub(super) in_flight: Option<u64>,
+    /// A guess at the size of the next reply.
+    pub(super) expected_bytes: usize,
     /// The number of keys that the client has asked the leader to watch.
     watches: u64,
 }
@@ -56,6 +58,7 @@ impl Session {
             may_write: false,
             blocked: None,
             in_flight: None,
+            expected_bytes: 0,
             watches: 0,
         }
     }
@@ -166,11 +169,17 @@ impl Session {
             commands.push(args);
             writes |= may_write(find(args));
         }
-        let work = Work::Transaction(self.take_watches());
+        let work = Work::Transaction(self.watches);
         let (response, _) = self.call(work, commands, writes, socket).await?;
+        if response.needed_bytes.is_some() {
+            // The connection runs `EXEC` again once the reply has room.
+            self.client.queue = Some(queue);
+            return Ok(());
+        }
+        self.take_watches();
         self.select(response.database);
         if reply::array(&response.replies).is_none_or(|(count, _)| count == queue.commands.len()) {
-            out.extend(response.replies);
+            append(out, response.replies);
             return Ok(());
         }
 
@@ -217,7 +226,7 @@ impl Session {
         ];
         let own = defaults
             .map(|(name, default)| (name, chosen.get(name).map_or(default, String::as_str).into()));
-        let quota_bytes = self.node.limit_bytes(0);
+        let quota_bytes = self.node.log().memory().limit_bytes() as u64;
         let refusal = |(name, value): &Setting| match *name {
             "maxmemory-policy" => Some("the durable mode evicts nothing; the sharded cache does"),
             "maxmemory" if value.parse().is_ok_and(|bytes: u64| bytes > quota_bytes) => {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use synod_cache_core::Picture;
 use synod_engine::NodeId;
+use synod_io::sync::lock;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
@@ -141,6 +142,31 @@ impl Proxy {
     }
 
     async fn deliver_until(
+        &mut self,
+        deadline: Instant,
+        session: &mut Session,
+        requests: &mut [Request],
+        socket: &TcpStream,
+    ) {
+        let is_read = |request: &Request| {
+            request.effect == Effect::Read && !request.is_transaction && request.reply.is_none()
+        };
+        let may_wait = requests.iter().all(is_read) && !self.memory.has_overflowed();
+        let held_bytes = lock(&self.memory.0).bytes;
+        lock(&self.memory.0).may_wait = may_wait;
+        self.run_rounds(deadline, session, requests, socket).await;
+        lock(&self.memory.0).may_wait = false;
+
+        if may_wait && self.memory.has_overflowed() {
+            // All reads are repeated, so that they keep their order and hold no memory meanwhile.
+            requests.iter_mut().for_each(|request| request.reply = None);
+            self.memory.reduce_to(held_bytes);
+            let _turn = self.host.budget.forwarding_turn().await;
+            self.run_rounds(Instant::now() + WAIT_TIMEOUT, session, requests, socket).await;
+        }
+    }
+
+    async fn run_rounds(
         &mut self,
         mut deadline: Instant,
         session: &mut Session,

@@ -8,11 +8,15 @@ use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Flags, Kind, Now, Reply, key_slot, parse_i64};
 
 use super::{Forwarding, Session, cluster};
+use crate::budget::FREE_BYTES;
 use crate::client::NOT_AN_INTEGER;
 use crate::connection::Step;
 use crate::host::View;
 use crate::replication::{self, Unavailable};
 use crate::shard::{Shard, ShardState};
+
+/// The most that a read builds before the size of its reply is known. That may be in vain.
+const UNMEASURED_BYTES: usize = 8 << 20;
 
 /// The reason why a request has not run on this host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,6 +155,8 @@ impl Session {
             reply.error(&error);
         } else if command.kind == Kind::Script {
             self.execute_script(state, slot, command, args, now, reply);
+        } else if !command.is_write() {
+            self.execute_read(state, command, args, now, reply);
         } else {
             self.blocked =
                 state.keyspace.attempt(command, args, now, reply, &mut state.replication.effects);
@@ -161,6 +167,33 @@ impl Session {
         {
             self.log_slow(args, duration);
         }
+    }
+
+    /// Runs a read. A reply without room is only measured, and the connection then waits for room.
+    #[inline]
+    fn execute_read(
+        &mut self,
+        state: &mut ShardState,
+        command: &Command,
+        args: &[&[u8]],
+        now: Now,
+        reply: &mut Reply<'_>,
+    ) {
+        let max_bytes = self.front.limits.reply_bytes;
+        let room_bytes = match self.may_repeat {
+            false => max_bytes,
+            // Repeating the rare large reply costs less than asking the account for each `GET`.
+            true if command.flags.contains(Flags::FAST) => self.reserved_bytes,
+            true => self.reserved_bytes.max(self.front.budget.room_bytes().min(UNMEASURED_BYTES)),
+        };
+        let ran = reply.within(room_bytes.max(FREE_BYTES).min(max_bytes), |reply| {
+            state.keyspace.attempt(command, args, now, reply, &mut state.replication.effects)
+        });
+        self.blocked = ran.unwrap_or_else(|bytes| {
+            self.needed_bytes = self.needed_bytes.max((bytes <= max_bytes).then_some(bytes));
+            reply.too_long(max_bytes);
+            None
+        });
     }
 
     /// Passes the effects to replication as one unit, and notes what the reply must wait for.

@@ -23,6 +23,7 @@ use crate::shard::{Shard, ShardState};
 use crate::sharded::needs_shard;
 
 const TOO_LARGE: &str = "ERR the command has not run: its transaction has produced too much data";
+const REPLY_DROPPED: &str = "ERR the command has run, but the replies are too large";
 const TOO_SLOW: &str = "ERR the command has not run: its transaction has taken too long";
 
 /// The keys that a connection watches on this host.
@@ -264,13 +265,16 @@ impl Session {
                 }
                 Some(home) if has_keys(command, args) => {
                     let ShardState { keyspace, replication, .. } = &mut *locked[home].1;
-                    keyspace.execute_admitted(
-                        command,
-                        args,
-                        view.now,
-                        reply,
-                        &mut replication.effects,
-                    );
+                    let room_bytes =
+                        self.host.limits.transaction_output_bytes.saturating_sub(start);
+                    let effects = &mut replication.effects;
+                    let ran = reply.within(room_bytes.max(REPLY_DROPPED.len()), |reply| {
+                        keyspace.execute_admitted(command, args, view.now, reply, effects);
+                    });
+                    if let Err(bytes) = ran {
+                        discarded_bytes += bytes;
+                        reply.error(REPLY_DROPPED);
+                    }
                 }
                 _ => self.execute_keyless(view, locked, command, args, reply),
             }
@@ -304,14 +308,13 @@ impl Session {
     /// Replaces the reply at `start` by an error if a transaction's replies have grown too large.
     /// Returns the number of discarded bytes.
     fn limit_replies(&self, out: &mut Vec<u8>, start: usize, coming_bytes: usize) -> usize {
-        const ERROR: &str = "ERR the command has run, but the replies are too large";
         let is_over = out.len() + coming_bytes > self.host.limits.transaction_output_bytes;
         let bytes = out.len() - start;
-        if !is_over || bytes <= ERROR.len() {
+        if !is_over || bytes <= REPLY_DROPPED.len() {
             return 0;
         }
         out.truncate(start);
-        Reply::new(out, self.protocol).error(ERROR);
+        Reply::new(out, self.protocol).error(REPLY_DROPPED);
         bytes
     }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_cache_durable::{
-    Answer as Ending, Commands, Config, Down, Fate, LinkId, Output, Request, Server, SnapshotId,
-    State, Ticket, Time, Up, Work,
+    Answer as Ending, Commands, Config, Down, Fate, LinkId, Output, ReplyRoom, Request, Server,
+    SnapshotId, State, Ticket, Time, Up, Work,
 };
 use synod_cache_keyspace::Protocol;
 use synod_cache_scripts::{Limits, Scripts};
@@ -109,7 +109,9 @@ impl Node {
         let wall_ms = context.now().as_millis() as u64;
         // Each process has its own origin.
         let elapsed_ms = wall_ms + 100_000 * (context.node().0 + u64::from(context.start_count()));
-        self.server.borrow_mut().set_time(Time { elapsed_ms, wall_ms });
+        let mut server = self.server.borrow_mut();
+        server.set_time(Time { elapsed_ms, wall_ms });
+        server.pressure_mut().is_disk_low = context.disk_is_full();
     }
 
     fn handle(&mut self, context: &mut Context<'_>, event: Event) -> Result<(), Violation> {
@@ -178,9 +180,14 @@ impl Node {
     fn perform(&mut self, context: &mut Context<'_>, output: Output) {
         let mut bytes = Vec::new();
         let (asked, ticket) = match output {
-            Output::Propose(ticket, _) if context.disk_is_full() => {
+            // The reserve of a low disk takes most entries.
+            Output::Propose(ticket, _) if context.disk_is_full() && context.rng().below(8) == 0 => {
                 context.reached("disk full");
                 return self.server.borrow_mut().proposed(ticket, Fate::DiskFull);
+            }
+            Output::Propose(ticket, _) if context.rng().below(100) == 0 => {
+                context.reached("log busy");
+                return self.server.borrow_mut().proposed(ticket, Fate::Refused);
             }
             Output::Propose(ticket, entry) => (Asked::Write(entry), ticket),
             Output::Confirm(ticket) => (Asked::Read(()), ticket),
@@ -209,7 +216,14 @@ impl Node {
         self.server.borrow_mut().closed(link);
     }
 
-    fn submit(&self, position: u64, may_write: bool, work: Work, commands: Commands) -> u64 {
+    fn submit(
+        &self,
+        position: u64,
+        may_write: bool,
+        work: Work,
+        commands: Commands,
+        room: Option<ReplyRoom>,
+    ) -> u64 {
         let request = Request {
             connection: position,
             protocol: Protocol::Resp2,
@@ -218,6 +232,7 @@ impl Node {
             may_write,
             work,
             commands,
+            room,
         };
         self.server.borrow_mut().submit(request)
     }
@@ -235,23 +250,34 @@ impl Node {
         let operation = Operation::unknown(position, context.now().as_nanos() as u64, call);
         self.shared.calls.borrow_mut().push(Some(operation));
 
+        // Some calls have no room for their reply, so that the leader undoes them.
+        self.send_call(position, call, if context.rng().below(4) == 0 { 0 } else { 1 << 10 });
+    }
+
+    fn send_call(&mut self, position: u64, call: Call, room_bytes: usize) {
+        let room = ReplyRoom { bytes: room_bytes, max_bytes: usize::MAX };
         let (words, mut commands) = (call.commands(""), Commands::default());
         words.iter().for_each(|args| commands.push(args));
         let work = if words.len() > 1 { Work::Transaction(0) } else { Work::Pipeline };
         self.in_flight.insert(position, None);
-        self.submit(position, !call.is_read(), work, commands);
+        self.submit(position, !call.is_read(), work, commands, Some(room));
     }
 
     fn end_call(&mut self, context: &mut Context<'_>, position: u64, ending: Ending) {
         let has_waited = self.in_flight.remove(&position).flatten().is_some();
-        let recorded = &mut self.shared.calls.borrow_mut()[position as usize];
+        let shared = self.shared.clone();
+        let recorded = &mut shared.calls.borrow_mut()[position as usize];
         let is_refusal = |reply: &[u8]| {
             reply.starts_with(b"-") && String::from_utf8_lossy(reply).contains("MISCONF")
         };
         match (ending, recorded.as_mut()) {
             (Ending::Done(response, _), Some(call)) if !is_refusal(&response.replies) => {
+                if let Some(bytes) = response.needed_bytes {
+                    context.reached("reply without room");
+                    return self.send_call(position, call.input, bytes);
+                }
                 if let Some((timeout_ms, command)) = response.blocked {
-                    let request = self.submit(position, true, Work::Wait, command);
+                    let request = self.submit(position, true, Work::Wait, command, None);
                     self.in_flight.insert(
                         position,
                         Some((request, context.now() + Duration::from_millis(timeout_ms))),

@@ -22,7 +22,9 @@ pub const TRANSPORTS: &[Transport] = &[Transport::Sessions, Transport::Datagrams
 pub const POINTS: &[&str] = &[
     "blocked client served",
     "fence after a broken link",
+    "log busy",
     "proposal of unknown fate",
+    "reply without room",
     "snapshot installed",
 ];
 

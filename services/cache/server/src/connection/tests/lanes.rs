@@ -116,8 +116,12 @@ fn a_reply_that_exceeds_the_buffers_costs_no_other_client_its_write() {
     link.send(format!(":1\r\n{large}"));
     assert_eq!(writer.receive(), "1");
 
-    let mut link = forwarder.accept_link();
-    assert_eq!(receive_batch(&mut link, 1), ["[GET c]"]);
-    link.send(large);
+    // The read is repeated alone, and then with the turn to exceed the share.
+    let _links = [(); 2].map(|()| {
+        let mut link = forwarder.accept_link();
+        assert_eq!(receive_batch(&mut link, 1), ["[GET c]"]);
+        link.send(&large);
+        link
+    });
     assert_contains(&reader.receive(), "exceed the node's buffers");
 }

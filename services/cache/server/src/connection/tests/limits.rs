@@ -99,21 +99,53 @@ fn a_client_that_sends_endlessly_without_reading_is_dropped() {
 }
 
 #[test]
-fn connections_share_one_budget_and_small_ones_work_when_it_is_used_up() {
+fn large_requests_wait_for_the_budget_and_small_ones_do_not() {
     let rig = Rig::with(Limits { budget_bytes: 3 << 20, ..patient() }, 100);
     let large = request(&["SET", "a", &"x".repeat(1_500_000)]);
     let (most, end) = large.split_at(large.len() - 1);
-    let (mut first, mut second) = (rig.connect(), rig.connect());
+    let mut first = rig.connect();
     first.send(most);
     until("the first request has arrived", || rig.host.budget.used_bytes() > 1_500_000);
-    second.send(most);
-    until("the second is refused", || {
-        rig.host.stats.dropped_connections.load(Ordering::Relaxed) == 1
+    std::thread::scope(|scope| {
+        for _ in 0..10 {
+            scope.spawn(|| {
+                let mut client = rig.connect();
+                client.send(large.repeat(3));
+                assert!((0..3).all(|_| client.receive() == "OK"));
+            });
+        }
+        assert_eq!(rig.connect().ask("SET b 1"), "OK");
+        first.send(end);
+        assert_eq!(first.receive(), "OK");
     });
-    assert_eq!(rig.connect().ask("SET b 1"), "OK");
-    first.send(end);
-    assert_eq!(first.receive(), "OK");
-    assert_dropped(&rig);
+    until("the memory is free", || rig.host.budget.used_bytes() == 0);
+}
+
+#[test]
+fn large_replies_wait_for_the_budget_unless_they_can_never_fit() {
+    let rig = Rig::with(Limits { budget_bytes: 12 << 20, reply_bytes: 12 << 20, ..patient() }, 100);
+    let mut client = client_with_value(&rig, 8_000_000);
+    assert_contains(&client.ask("MGET a a"), "reply is longer");
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| assert_eq!(rig.connect().ask("GET a").len(), 8_000_000));
+        }
+    });
+}
+
+#[test]
+fn a_message_counts_once_for_all_its_subscribers() {
+    let rig = Rig::with(Limits { budget_bytes: 3 << 20, ..patient() }, 100);
+    let mut subscribers = [(); 20].map(|()| rig.connect());
+    subscribers.iter_mut().for_each(|client| drop(client.ask("SUBSCRIBE news")));
+    let text = "x".repeat(1_000_000);
+    let mut publisher = rig.connect();
+    publisher.send(request(&["PUBLISH", "news", &text]));
+    assert_eq!(publisher.receive(), "20");
+    for client in &mut subscribers {
+        assert!(client.ask("PING") == format!("[message news {text}]"));
+        assert_contains(&client.receive(), "pong");
+    }
 }
 
 #[test]

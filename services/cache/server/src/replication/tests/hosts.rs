@@ -88,6 +88,8 @@ async fn start_host(
         plain_listeners: Vec::new(),
         front: FrontOptions {
             service: "cache",
+            account: synod_runtime::budget::Budget::default().account("cache"),
+            http: None,
             security,
             passwords: <_>::default(),
             threads: 1,

@@ -1,0 +1,55 @@
+//! Decides which requests run now, and how large their replies may be.
+
+use super::{Batch, Context, Leader};
+use crate::message::Request;
+
+/// The size of the replies that are built however much the leader holds.
+const SMALL_REPLY_BYTES: usize = 4 << 10;
+/// A gateway offers more room than this only for a reply that it expects to be large.
+pub(super) const LARGE_ROOM_BYTES: usize = 2 << 20;
+
+/// The limits on one reply.
+#[derive(Clone, Copy)]
+pub(super) struct Bounds {
+    /// A larger reply must wait.
+    pub(super) room_bytes: usize,
+    /// A larger reply is an error.
+    pub(super) max_bytes: usize,
+}
+
+impl Leader {
+    fn batches(&self) -> impl Iterator<Item = &Batch> {
+        self.sealed.iter().chain([&self.open])
+    }
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.batches().map(|batch| batch.records.len() + batch.reply_bytes).sum()
+    }
+
+    pub(super) fn is_log_busy(&self, context: &Context<'_>) -> bool {
+        context.now.monotonic_ms < self.busy_until_ms
+    }
+
+    /// Each gateway has room for its own replies, but the leader holds those of all gateways.
+    fn is_congested(&self, context: &Context<'_>) -> bool {
+        self.held_bytes() + context.pressure.unsent_bytes > context.config.max_reply_bytes / 4
+    }
+
+    /// Whether the gateway must send the request again later.
+    pub(super) fn puts_off(&self, request: &Request, context: &Context<'_>) -> bool {
+        let is_large = request.commands.bytes() > LARGE_ROOM_BYTES
+            || request.room.is_some_and(|room| room.bytes > LARGE_ROOM_BYTES);
+        // A write that the log refuses would take the reads of its batch with it.
+        (request.may_write && self.is_log_busy(context)) || (is_large && self.is_congested(context))
+    }
+
+    pub(super) fn bounds(&self, request: &Request, context: &Context<'_>) -> Bounds {
+        let mut max_bytes = context.config.max_reply_bytes;
+        let mut room_bytes = if self.is_congested(context) { SMALL_REPLY_BYTES } else { max_bytes };
+        if let Some(room) = request.room {
+            max_bytes = max_bytes.min(room.max_bytes);
+            room_bytes = room_bytes.min(room.bytes);
+        }
+        Bounds { room_bytes: room_bytes.min(max_bytes), max_bytes }
+    }
+}
