@@ -28,6 +28,7 @@ mod etcd_differential;
 mod etcd_greedy;
 mod etcd_leases;
 mod fs;
+mod full_disks;
 mod gossip;
 mod greedy;
 mod history;

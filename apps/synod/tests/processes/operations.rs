@@ -6,7 +6,7 @@ pub(crate) mod app;
 pub(crate) mod data;
 pub(crate) mod records;
 pub(crate) mod site;
-mod small_disk;
+pub(crate) mod small_disk;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

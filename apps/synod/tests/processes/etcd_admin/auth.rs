@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, until};
 
 /// Adds root, and the user `ann` who may use the keys from `a` up to `c`. Each password is the
 /// user's name. Then enables authentication.
-pub(super) async fn enable(client: &Client) {
+pub(crate) async fn enable(client: &Client) {
     client.call(&AuthRoleAddRequest { name: "app".into() }).await.unwrap();
     for (key, range_end) in [("a", "b"), ("b", "c")] {
         let perm_type = PermissionType::ReadWrite as i32;
@@ -42,7 +42,7 @@ pub(super) async fn token(client: &Client, user: &str) -> String {
         .token
 }
 
-pub(super) async fn log_in(client: &Client, user: &str) -> Client {
+pub(crate) async fn log_in(client: &Client, user: &str) -> Client {
     client.clone().with_metadata("token", &token(client, user).await).unwrap()
 }
 
