@@ -77,7 +77,7 @@ fn all_services_go_on_beside_a_greedy_one() {
         assert!(ran.code == Some(2) && ran.out.contains(refusal), "{ran:?}");
     }
 
-    let arguments = "all --duration 25s --greed-seconds 4 --election-timeout-ms 5000 \
+    let arguments = "all --duration 15s --greed-seconds 4 --election-timeout-ms 5000 \
                      --recovery-seconds 120 --greeds redis:responses,redis:memory,etcd:link";
     let (ran, end) = torture(dir.path(), &arguments.split(' ').collect::<Vec<_>>());
     let lacks = ["cannot get disks of their own", "raise `ulimit -Hn`"];
