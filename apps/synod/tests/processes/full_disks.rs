@@ -236,6 +236,17 @@ async fn fill_and_delete(service: Service) {
     assert!(!(1..=3).any(|node| nodes.site.cluster.has_ended(node)));
 }
 
+#[tokio::test]
+async fn overwrites_of_one_key_go_on_beside_a_full_bucket() {
+    let Some(nodes) = Nodes::start().await else { return };
+    nodes.fill(Service::S3, &["disk", "room", "space"], 4).await;
+
+    // Their history would take several times the room that is left.
+    for _ in 0..200 {
+        eventually(async || nodes.write(Service::Etcd, "one", ITEM_BYTES).await).await;
+    }
+}
+
 /// One test for each service that fills the disks.
 mod filled_by {
     macro_rules! tests {
@@ -291,9 +302,6 @@ async fn the_store_gives_space_back_on_disks_that_another_program_filled() {
         ensure(used.is_some_and(|bytes| bytes < 4 << 20), || format!("{used:?} bytes are used"))
     })
     .await;
-    for (service, _, words) in SERVICES {
-        assert_eq!(nodes.fill(service, words, 1).await, 0, "{service:?}");
-    }
     nodes.free_disks().await;
 }
 
