@@ -9,6 +9,7 @@
 //! [`crate::core::links`], the peers; [`crate::core::outlets`], the effects; [`crate::core::publish`], the published
 //! status.
 
+mod disk;
 pub(crate) mod followers;
 pub(crate) mod group;
 pub(crate) mod inbox;
@@ -23,15 +24,13 @@ pub(crate) mod stall;
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use synod_consensus::{Request, Role, Status};
+use synod_consensus::{Request, Status};
 use synod_engine::{Instant, NodeId, Position, Token};
 use synod_replica::NOBODY;
 use tokio::sync::Notify;
 use tokio::time::{Sleep, sleep_until, timeout};
-use tracing::warn;
 
 use crate::api::groups::GroupSlot;
 use crate::core::followers::Followers;
@@ -71,6 +70,8 @@ pub(crate) struct Core {
     pub(crate) disk: Disk,
     pub(crate) free: Disk,
     pub(crate) log_full: bool,
+    /// The earliest time of the next handover because of a low disk.
+    pub(crate) next_handover: Instant,
     pub(crate) clock: Clock,
     pub(crate) taken: Arrivals,
     /// Groups that may have queued requests. A group may appear twice.
@@ -208,8 +209,8 @@ impl Core {
         // must not count as a stall.
         self.take_durable(now);
         self.watch_stall(now);
-        self.watch_disk(now);
-        self.watch_pressure();
+        self.watch_disk();
+        self.watch_pressure(now);
         self.shorten_log(now);
 
         self.fire(now);
@@ -269,86 +270,12 @@ impl Core {
         }
     }
 
-    /// Hands over what this node leads if its disk has stalled for too long.
-    fn watch_stall(&mut self, now: Instant) {
-        if self.stall.update(now, self.shared.persisted, self.durable) {
-            self.hand_over_leadership(now, "the disk stalls");
-        }
-    }
-
-    /// Transfers leadership of all groups that this node leads, because its disk is unusable.
-    /// Every transfer that the runtime starts by itself must go through here.
-    fn hand_over_leadership(&mut self, now: Instant, why: &str) {
-        for slot in (0..self.groups.len()).map(GroupSlot) {
-            let group = &self.groups[slot.0];
-            let leads = group.log.status().is_some_and(|status| status.role == Role::Leader);
-            if leads && !group.own.keeps_leadership {
-                warn!(group = %group.own.group, "{why}: transferring leadership");
-                self.metrics.stall_handovers.inc();
-                self.ask(now, slot, Request::Transfer(None));
-            }
-        }
-    }
-
     /// Sends a request of the core's own to a group's log.
     pub(crate) fn ask(&mut self, now: Instant, slot: GroupSlot, request: Request) {
         assert!(self.asked.is_empty(), "no request of another group is left in the buffer");
         self.asked.push((NOBODY, request));
         self.input(slot);
         self.groups[slot.0].log.ask(now, &mut self.asked);
-    }
-
-    /// Handles changes of disk space. A low disk transfers leadership only
-    /// once, so that some node leads even if all disks are low. Each report of low space makes the
-    /// log try to free some.
-    fn watch_disk(&mut self, now: Instant) {
-        let free = self.taken.disk.take();
-        let full = self.taken.log_full.take();
-        if free.is_none() && full.is_none() {
-            return;
-        }
-
-        // The disk monitor and the sync thread report independently. The log can be full while the
-        // file system has room, so either report makes the disk low.
-        self.free = free.unwrap_or(self.free);
-        self.log_full = full.unwrap_or(self.log_full);
-        let was = self.disk;
-        self.disk = if self.log_full { Disk::Low } else { self.free };
-        self.shared.disk_low(self.disk == Disk::Low);
-        if self.disk == Disk::Low && was != Disk::Low {
-            self.hand_over_leadership(now, "the disk is low");
-        }
-
-        // The state of the disk is part of every group's status, which the flush publishes.
-        for slot in (0..self.groups.len()).map(GroupSlot) {
-            self.input(slot);
-        }
-        if free == Some(Disk::Low) {
-            self.shared.journal.wants_room();
-        }
-    }
-
-    /// Decides whether ordinary writes are refused, and passes on the monitor's request for a sync.
-    fn watch_pressure(&mut self) {
-        let pressure = self.shared.net.budget.pressure();
-        let own = (self.disk == Disk::Low).then_some(self.shared.net.me);
-        let is_reachable = |node| {
-            node == self.shared.net.me
-                || self.shared.links.get(&node).is_some_and(|link| link.session.is_some())
-        };
-        // The services of a node follow the members of its first group.
-        pressure.update_low_node(own, &self.groups[0].own.members, is_reachable);
-        if pressure.wants_sync.swap(false, Relaxed) {
-            self.shared.journal.wants_sync();
-        }
-    }
-
-    /// Asks the groups that hold most of a log that is too long for snapshots, due or not.
-    fn shorten_log(&mut self, now: Instant) {
-        for group in std::mem::take(&mut self.taken.crowding) {
-            let Some(slot) = self.shared.net.groups.slot(group) else { continue };
-            self.ask(now, slot, Request::Compact);
-        }
     }
 
     /// Ends the turn of every group that had input.
@@ -425,7 +352,7 @@ impl Core {
         };
 
         // A transfer spares the other members an election timeout.
-        self.hand_over_leadership(self.clock.now(), &reason);
+        self.hand_over_leadership(self.clock.now(), None, &reason);
         let is_missed = |group: &Group| {
             let Some(Status { node, leader, .. }) = group.log.status() else { return false };
             let hands_over = !group.own.keeps_leadership && !group.log.others().is_empty();

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::harness::{
-    LineNode, addresses, begin, begin_with, config, leader, leads, lines, raft, steady, until,
-    write,
+    LineNode, addresses, begin, begin_with, config, lead, leader, leads, lines, raft, steady,
+    until, write,
 };
 use synod_engine::NodeId;
 use synod_runtime::{Disk, FreeSpace, NodeConfig};
@@ -123,7 +123,7 @@ async fn a_node_that_was_away_gets_a_snapshot() {
     assert_eq!(lines(&rest).await.len(), 201);
 }
 
-/// A leader whose disk is nearly full refuses proposals. It hands over, once, to one whose disk is not.
+/// A leader whose disk is nearly full refuses proposals. It hands over to one whose disk is not.
 #[tokio::test]
 async fn a_leader_whose_disk_gets_low_hands_over_and_writes_go_on() {
     let three = Three::new();
@@ -141,6 +141,8 @@ async fn a_leader_whose_disk_gets_low_hands_over_and_writes_go_on() {
     free[first].store(0, Ordering::Relaxed);
     until("another leads", || !leads(&nodes[first]) && nodes.iter().any(leads)).await;
     assert_eq!(nodes[first].handle().status().disk, Disk::Low);
+    // Nothing was written meanwhile, so the node can be elected again.
+    lead(&all, &nodes[first]).await;
     write(&all, "after").await;
     // If all disks are low, one node remains leader, because a transfer would not help.
     free.iter().for_each(|free| free.store(0, Ordering::Relaxed));

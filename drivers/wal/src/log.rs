@@ -210,6 +210,7 @@ impl Log {
     pub fn trim_above(&mut self, bytes: u64) {
         self.options.copy_above_bytes = bytes;
         self.trims_spares = true;
+        self.supply.set_small(bytes < 3 * self.options.segment_bytes);
     }
 
     fn write_and_sync(&mut self, batch: &mut Batch) -> Result<(), SyncError> {

@@ -61,6 +61,8 @@ pub(crate) struct Pool {
 pub(crate) struct Shared {
     /// Bytes of all files of the log.
     pub(crate) allocated_bytes: AtomicU64,
+    /// Whether the log is trimmed at so few bytes that new segments must be short.
+    pub(crate) is_small: AtomicBool,
     /// Set when the log is closed, to abort the creation of a segment.
     pub(crate) closed: AtomicBool,
 }
@@ -78,7 +80,8 @@ impl Pool {
                 let mut size_bytes = self.options.new_segment_bytes(sequence);
                 // On a nearly full disk, a short segment still takes the records that free space.
                 let short_bytes = self.options.new_segment_bytes(1);
-                if short_bytes < size_bytes && self.disk.free_bytes()? < size_bytes {
+                let is_small = self.shared.is_small.load(Ordering::Relaxed);
+                if short_bytes < size_bytes && (is_small || self.disk.free_bytes()? < size_bytes) {
                     size_bytes = short_bytes;
                 }
                 (self.allocate(size_bytes)?, UNFINISHED.to_owned(), size_bytes)
@@ -167,7 +170,10 @@ impl Pool {
     /// Takes back a segment that is no longer needed.
     pub(crate) fn retire(&mut self, sequence: u64, size_bytes: u64) -> io::Result<()> {
         // A segment of another size is not reused, because `prepare` does not resize.
+        let is_too_long = self.shared.is_small.load(Ordering::Relaxed)
+            && size_bytes > self.options.new_segment_bytes(1);
         let wanted = size_bytes == self.options.segment_bytes
+            && !is_too_long
             && self.spares.len() < self.options.max_spare_segments;
         if wanted {
             self.spares.push_back(sequence);

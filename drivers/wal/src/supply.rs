@@ -132,6 +132,11 @@ impl Supply {
         }
     }
 
+    /// Makes further segments short, or of the usual length again.
+    pub(crate) fn set_small(&self, is_small: bool) {
+        self.shared.is_small.store(is_small, Ordering::Relaxed);
+    }
+
     /// Bytes of the segments that are ready.
     pub(crate) fn ready_bytes(&self) -> u64 {
         self.ready.iter().map(|segment| segment.size_bytes).sum()

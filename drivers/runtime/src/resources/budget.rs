@@ -269,7 +269,7 @@ impl Ledger {
             // A fixed part of a large disk would waste most of what it sets aside.
             Resource::Disk => {
                 let disk_bytes = self.plan.disk_bytes;
-                (disk_bytes / 256).clamp(64 << 20, 256 << 20).min(disk_bytes / 16)
+                (disk_bytes / 256).clamp(64 << 20, 128 << 20).min(disk_bytes / 16)
             }
             Resource::Memory | Resource::Buffers => total / 16,
             Resource::Connections => total / 32,

@@ -15,11 +15,8 @@ use synod_io::sync::lock;
 use synod_wal::Log;
 
 use super::budget::Budget;
-use super::space::Need;
+use super::space::{Need, SHORT_SEGMENT_BYTES};
 use crate::Limits;
-
-/// The length of a segment that the log makes on a full disk.
-const SMALL_SEGMENT_BYTES: u64 = 16 << 20;
 
 /// The pressure on a node's disk. Each field has one writer.
 #[derive(Debug, Default)]
@@ -44,7 +41,7 @@ pub(crate) struct Pressure {
     /// The node whose low disk makes this node refuse ordinary writes.
     low_node: Mutex<Option<NodeId>>,
     /// Whether every reachable quorum has a member with a low disk.
-    pub(super) is_majority_low: AtomicBool,
+    pub(crate) is_majority_low: AtomicBool,
 }
 
 impl Pressure {
@@ -59,6 +56,10 @@ impl Pressure {
 
     pub(crate) fn low_node(&self) -> Option<NodeId> {
         *lock(&self.low_node)
+    }
+
+    pub(crate) fn is_peer_low(&self, peer: NodeId) -> bool {
+        lock(&self.low_peers).contains(&peer)
     }
 
     pub(super) fn set_peer_low(&self, peer: NodeId, is_low: bool) {
@@ -107,7 +108,7 @@ impl LogSizer {
         pressure.is_log_blocked.store(need == Need::Compaction, Relaxed);
 
         // Half a segment is kept for votes, and for the checkpoints that free older segments.
-        let small_bytes = segment_bytes.min(SMALL_SEGMENT_BYTES);
+        let small_bytes = segment_bytes.min(SHORT_SEGMENT_BYTES);
         let last_bytes = log.last_room_bytes();
         pressure
             .is_log_ending

@@ -16,6 +16,8 @@ use super::budget::{Account, Budget, Plan, Resource};
 use super::held_room::{HeldRoom, SLACK_BYTES};
 use crate::{FreeSpace, Limits, NodeConfig};
 
+/// The length of the segments that the log makes on a disk without room.
+pub(super) const SHORT_SEGMENT_BYTES: u64 = 16 << 20;
 /// Segments in use above which the log is trimmed on a disk without room.
 const MIN_LOG_SEGMENTS: u64 = 3;
 /// Segments that are set aside for the log: those above, the prepared one and a spare.
@@ -91,9 +93,14 @@ impl Space {
         // here, so that the total does not change while a snapshot is written.
         let next_bytes = next_snapshots_bytes(budget);
         let paid_bytes = blob_bytes.min(2 * next_bytes);
-        let log_bytes = KEPT_LOG_SEGMENTS * self.limits.log_segment_bytes;
+        let log_bytes = KEPT_LOG_SEGMENTS * self.short_segment_bytes();
         let unwritten_log_bytes = log_bytes.saturating_sub(budget.log_bytes());
-        let kept_bytes = self.limits.ample_bytes().saturating_add(unwritten_log_bytes);
+        let upkeep_bytes = unwritten_log_bytes + 2 * self.short_segment_bytes();
+        let kept_bytes = self
+            .limits
+            .disk_reserve_bytes
+            .saturating_add(upkeep_bytes)
+            .max(self.limits.ample_bytes());
         let total_bytes = free_bytes.saturating_add(paid_bytes).saturating_sub(kept_bytes);
         budget.set_total(Resource::Disk, total_bytes);
 
@@ -105,6 +112,10 @@ impl Space {
         let loading_bytes =
             if self.is_loaded() { 0 } else { held_bytes.saturating_sub(self.general_bytes()) };
         Ok(free_bytes - snapshot_bytes.clamp(loading_bytes, held_bytes))
+    }
+
+    fn short_segment_bytes(&self) -> u64 {
+        self.limits.log_segment_bytes.min(SHORT_SEGMENT_BYTES)
     }
 
     fn blob_bytes(&self) -> u64 {
@@ -173,15 +184,17 @@ impl Space {
     /// Sets the size of the log from the states and from the room that the services leave.
     pub(super) fn size_log(&self, budget: &Budget) {
         let Limits { log_segment_bytes: segment_bytes, log_trim_above_bytes, .. } = self.limits;
-        let min_bytes = MIN_LOG_SEGMENTS * segment_bytes;
+        let min_bytes = MIN_LOG_SEGMENTS * self.short_segment_bytes();
         let wanted_bytes =
             self.planned_log_bytes.saturating_add(LOG_PER_SNAPSHOT * next_snapshots_bytes(budget));
 
         // The log takes half of the unused room, and so shrinks ahead of a service that fills the disk.
         let room_bytes = budget.own_account().room(Resource::Disk);
-        let borrowed_bytes = budget.log_bytes().saturating_sub(KEPT_LOG_SEGMENTS * segment_bytes);
+        let borrowed_bytes =
+            budget.log_bytes().saturating_sub(KEPT_LOG_SEGMENTS * self.short_segment_bytes());
         let loan_bytes = (room_bytes.saturating_add(borrowed_bytes) / 2).min(room_bytes);
-        let size_bytes = wanted_bytes.clamp(min_bytes, min_bytes + loan_bytes);
+        let size_bytes =
+            wanted_bytes.max(MIN_LOG_SEGMENTS * segment_bytes).min(min_bytes + loan_bytes);
 
         let pressure = budget.pressure();
         pressure.log_target_bytes.store(size_bytes.min(log_trim_above_bytes), Relaxed);

@@ -366,6 +366,7 @@ impl NodeParts {
             disk,
             free: disk,
             log_full: false,
+            next_handover: synod_engine::Instant::START,
             clock: Clock::start(),
             taken: Arrivals::default(),
             calling: VecDeque::new(),

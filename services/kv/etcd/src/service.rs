@@ -28,8 +28,12 @@ pub(crate) static CLAIM: Claim = Claim {
 };
 
 /// etcd has users even without TLS, so they are implied: only a node with TLS may name them.
-const PROFILE: Profile =
-    Profile { implies: Some(AUTH), forwards: &[STORE, AUTH], ..Profile::new("etcd") };
+const PROFILE: Profile = Profile {
+    front_end_of: Some(STORE),
+    implies: Some(AUTH),
+    forwards: &[STORE, AUTH],
+    ..Profile::new("etcd")
+};
 
 /// The etcd API as a service of a node.
 pub static DECLARATION: Service = Service {

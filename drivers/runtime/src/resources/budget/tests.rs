@@ -77,3 +77,14 @@ fn a_large_quiet_service_is_not_refused_for_a_smaller_greedy_one() {
     assert_eq!(quiet.room(Memory), GIB / 16);
     assert_eq!(quiet.budget().greediest(Memory).unwrap().name(), "b");
 }
+
+#[test]
+fn a_large_disk_keeps_no_more_free_than_its_reserve_and_two_segments() {
+    let listen = "127.0.0.1:0".parse().unwrap();
+    let mut config = NodeConfig::new(NodeId(1), ClusterId(1), "", listen, [].into());
+    config.free_space = crate::FreeSpace::of(|_| Ok(GIB));
+    let config = config.with_budget(Plan::default());
+    let budget = config.budget().unwrap();
+    budget.space().unwrap().measure(budget).unwrap();
+    assert_eq!(budget.total(Disk), GIB - (384 << 20));
+}

@@ -160,7 +160,7 @@ async fn a_peer_knows_of_a_low_disk_while_the_session_lasts() {
     let [(low, _low_dir), (other, _other_dir)] = [net(), net()];
     let members = Membership::founded_by(&[NodeId(1), PEER].into_iter().collect());
     let learns = async |expected| loop {
-        other.budget.pressure().update_low_node(None, &members);
+        other.budget.pressure().update_low_node(None, &members, |_| true);
         if other.budget.pressure().low_node() == expected {
             break;
         }
