@@ -15,6 +15,8 @@ use crate::state::State;
 
 /// The size of a chunk, and of one step, for which no command runs.
 const CHUNK_BYTES: usize = 64 << 10;
+/// The most that the reader takes at a time.
+const BLOCK_BYTES: usize = 4 * CHUNK_BYTES;
 /// A snapshot whose reader lags by this much is completed in memory, so that it stops growing.
 const MAX_LAG_BYTES: usize = 16 << 20;
 
@@ -22,10 +24,38 @@ const MAX_LAG_BYTES: usize = 16 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId(pub(crate) u64);
 
+/// A queue of bytes, in blocks. One growing buffer would need three times their size while it moves.
+#[derive(Debug, Default)]
+struct Backlog {
+    blocks: VecDeque<Vec<u8>>,
+    bytes: usize,
+}
+
+impl Backlog {
+    fn extend(&mut self, bytes: &[u8]) {
+        self.bytes += bytes.len();
+        for piece in bytes.chunks(CHUNK_BYTES) {
+            match self.blocks.back_mut().filter(|last| last.len() + piece.len() <= BLOCK_BYTES) {
+                Some(last) => {
+                    last.reserve_exact(BLOCK_BYTES - last.len());
+                    last.extend_from_slice(piece);
+                }
+                None => self.blocks.push_back(piece.to_vec()),
+            }
+        }
+    }
+
+    fn pop(&mut self) -> Option<Bytes> {
+        let block = self.blocks.pop_front()?;
+        self.bytes -= block.len();
+        Some(block.into())
+    }
+}
+
 #[derive(Debug)]
 struct Writer {
     /// Records that the reader has not taken.
-    ready: VecDeque<u8>,
+    ready: Backlog,
     /// The database that is being copied. `None` after the last record.
     progress: Option<(u8, Dump)>,
 }
@@ -34,7 +64,7 @@ impl Writer {
     fn begin(&mut self) {
         let mut records = Vec::new();
         Record::Begin(FORMAT).write(&mut records);
-        self.ready.extend(records);
+        self.ready.extend(&records);
         self.progress = Some((0, Dump::new(0..SLOTS as u16)));
     }
 
@@ -73,11 +103,16 @@ pub(crate) struct Snapshots(BTreeMap<SnapshotId, Writer>);
 
 impl Snapshots {
     pub(crate) fn begin(&mut self, id: SnapshotId) {
-        self.0.entry(id).or_insert(Writer { ready: VecDeque::new(), progress: None }).begin();
+        self.0.entry(id).or_insert(Writer { ready: Backlog::default(), progress: None }).begin();
     }
 
     pub(crate) fn end(&mut self, id: SnapshotId) {
         self.0.remove(&id);
+    }
+
+    /// Whether a snapshot still collects the effects of commands.
+    pub(crate) fn is_collecting(&self) -> bool {
+        self.0.values().any(|writer| writer.progress.is_some())
     }
 
     /// Makes the unfinished snapshots start again, because another state was installed.
@@ -98,7 +133,7 @@ impl Snapshots {
         let lagging = self
             .0
             .values_mut()
-            .filter(|writer| writer.progress.is_some() && writer.ready.len() > MAX_LAG_BYTES);
+            .filter(|writer| writer.progress.is_some() && writer.ready.bytes > MAX_LAG_BYTES);
         lagging.map(|writer| writer.step(state, CHUNK_BYTES)).count() > 0
     }
 
@@ -109,12 +144,12 @@ impl Snapshots {
         step_bytes: usize,
     ) -> Option<Bytes> {
         let writer = self.0.get_mut(&id)?;
-        writer.step(state, step_bytes.min(CHUNK_BYTES));
-        // Taking more than a step adds lets the reader catch up with the effects.
-        let length = writer.ready.as_slices().0.len().min(4 * CHUNK_BYTES);
-        let chunk = Bytes::copy_from_slice(&writer.ready.as_slices().0[..length]);
-        writer.ready.drain(..length);
-        (length > 0).then_some(chunk)
+        // A step copies at least one value, which may exceed a block. The reader would never catch up
+        // if each call took a step.
+        if writer.ready.bytes < BLOCK_BYTES {
+            writer.step(state, step_bytes.min(CHUNK_BYTES));
+        }
+        writer.ready.pop()
     }
 }
 
@@ -151,5 +186,23 @@ impl State {
             buffer.drain(..used);
         }
         Err(Malformed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lagging_snapshot_takes_little_more_memory_than_its_records() {
+        let mut backlog = Backlog::default();
+        let records = Vec::from_iter((0..9).map(|byte| vec![byte; 500_000]));
+        for record in &records {
+            backlog.extend(record);
+        }
+        assert!(backlog.blocks.iter().map(Vec::capacity).sum::<usize>() < backlog.bytes / 2 * 3);
+
+        assert!(Vec::from_iter(std::iter::from_fn(|| backlog.pop())).concat() == records.concat());
+        assert_eq!(backlog.bytes, 0);
     }
 }

@@ -187,6 +187,19 @@ fn a_busy_log_slows_writers_and_not_readers() {
 }
 
 #[test]
+fn refused_writes_wait_for_the_snapshot_that_they_would_lengthen() {
+    let mut rig = Rig::start();
+    let snapshot = rig.server.begin_snapshot();
+    rig.is_log_busy = true;
+    assert_eq!(rig.ask("INCR n"), "");
+    rig.is_log_busy = false;
+    assert_eq!(rig.tick_at(1), "");
+
+    rig.server.end_snapshot(snapshot);
+    assert_eq!(rig.tick_at(2), ":1");
+}
+
+#[test]
 fn a_write_survives_a_snapshot_at_its_gateway_unless_the_link_breaks_too() {
     let Rig { mut server, mut scripts, .. } = Rig::start();
     server.set_leader(Some(NodeId(2)));

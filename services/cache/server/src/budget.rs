@@ -5,6 +5,8 @@
 //! until its reply is sent. Memory that cannot wait is refused only at a higher *ceiling*.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use synod_runtime::budget::{Account, Resource};
@@ -27,13 +29,21 @@ pub(crate) struct Budget {
     /// The holder of the turn can take this much, and the others together at most half as much.
     size_bytes: usize,
     turn: Arc<Semaphore>,
+    /// The memory that the last holder of the turn asked for.
+    turn_bytes: AtomicUsize,
     forwarding_turn: Arc<Semaphore>,
 }
 
 impl Budget {
     pub(crate) fn new(account: Account, size_bytes: usize) -> Arc<Self> {
         let turn = || Arc::new(Semaphore::new(1));
-        Arc::new(Self { account, size_bytes, turn: turn(), forwarding_turn: turn() })
+        Arc::new(Self {
+            account,
+            size_bytes,
+            turn: turn(),
+            turn_bytes: 0.into(),
+            forwarding_turn: turn(),
+        })
     }
 
     /// Opens the empty charge of a connection.
@@ -57,6 +67,21 @@ impl Budget {
     pub(crate) fn room_bytes(&self) -> usize {
         let own_bytes = (self.size_bytes / 2).saturating_sub(self.used_bytes());
         self.account.room(Resource::Buffers).min(own_bytes as u64) as usize
+    }
+
+    /// Whether a connection that waits for the turn may take `more_bytes` without it.
+    fn fits_without_turn(&self, more_bytes: usize) -> bool {
+        if more_bytes <= self.room_bytes() {
+            return true;
+        }
+
+        // A slow reader of one large reply may hold the turn, and the whole share, for minutes. The
+        // others keep the guaranteed part meanwhile.
+        let others_bytes = self.used_bytes().saturating_sub(self.turn_bytes.load(Relaxed));
+        let kept_bytes = self.account.guaranteed(Resource::Buffers).min(self.size_bytes as u64 / 8);
+        self.turn.available_permits() == 0
+            && (others_bytes + more_bytes) as u64 <= kept_bytes
+            && self.is_below_ceiling(more_bytes)
     }
 
     pub(crate) fn is_below_ceiling(&self, more_bytes: usize) -> bool {
@@ -131,11 +156,12 @@ impl Charge {
                 Some(turn) => turn,
                 None => tokio::select! {
                     biased;
-                    () = until(|| growth <= budget.room_bytes()) => return None,
+                    () = until(|| budget.fits_without_turn(growth)) => return None,
                     turn = budget.turn.clone().acquire_owned() => turn.ok()?,
                 },
             };
             timeout(TURN_TIMEOUT, until(|| budget.is_below_ceiling(growth))).await.ok();
+            budget.turn_bytes.store(bytes, Relaxed);
             (growth > budget.room_bytes()).then_some(turn)
         }
     }
@@ -144,5 +170,22 @@ impl Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         self.force(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_modest_reply_does_not_wait_for_the_holder_of_the_turn() {
+        let account = synod_runtime::budget::Budget::default().account("redis");
+        let budget = Budget::new(account, 100 << 20);
+        let mut slow = budget.charge();
+        slow.turn = slow.wait(80 << 20).await;
+        assert!(slow.turn.is_some() && slow.set(80 << 20));
+
+        assert!(timeout(Duration::ZERO, budget.charge().wait(1 << 20)).await.is_ok());
+        assert!(timeout(Duration::ZERO, budget.charge().wait(20 << 20)).await.is_err());
     }
 }

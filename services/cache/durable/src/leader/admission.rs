@@ -7,6 +7,8 @@ use crate::message::Request;
 const SMALL_REPLY_BYTES: usize = 4 << 10;
 /// A gateway offers more room than this only for a reply that it expects to be large.
 pub(super) const LARGE_ROOM_BYTES: usize = 2 << 20;
+/// Maximum time for which writes wait for a snapshot after the log has refused a batch.
+const SNAPSHOT_WAIT_MS: u64 = 2_000;
 
 /// The limits on one reply.
 #[derive(Clone, Copy)]
@@ -27,7 +29,11 @@ impl Leader {
     }
 
     pub(super) fn is_log_busy(&self, context: &Context<'_>) -> bool {
-        context.now.monotonic_ms < self.busy_until_ms
+        // A full log waits for its snapshot. Each refused attempt would add its effects and their undo
+        // to that snapshot, which then might never end.
+        let awaits_snapshot = self.busy_until_ms > 0 && context.snapshots.is_collecting();
+        context.now.monotonic_ms
+            < self.busy_until_ms + if awaits_snapshot { SNAPSHOT_WAIT_MS } else { 0 }
     }
 
     /// Each gateway has room for its own replies, but the leader holds those of all gateways.

@@ -37,7 +37,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
 /// The size of the large requests and replies that a gateway has on their way at a time. A larger
 /// one travels alone. This bounds their copies, and the time for which small requests wait behind them.
-pub(super) const WINDOW_BYTES: usize = 8 << 20;
+pub(super) const WINDOW_BYTES: usize = 2 << 20;
 
 pub(super) type Log = Handle<Replica, Waiter>;
 
