@@ -265,13 +265,13 @@ async fn a_full_store_shows_an_alarm_limits_roles_and_lets_a_service_be_added() 
     assert!(etcd(&node, "maintenance/alarm", json!({})).await.contains("NOSPACE"));
     assert!(etcd(&node, "maintenance/status", json!({})).await.contains("NOSPACE"));
 
-    // Roles get their sixteenth of the quota, which is about 32 of these ranges.
+    // Roles get their eighth of the quota, which is about 64 of these ranges.
     etcd(&node, "auth/role/add", json!({ "name": "large" })).await;
     for range in 0.. {
         let keys = json!({ "key": format!("{range:A>5400}"), "range_end": "z".repeat(5_400) });
         match node.post("/v3/auth/role/grant", json!({ "name": "large", "perm": keys })).await {
             Err(why) if why.contains("memory quota") => break,
-            outcome => assert!(range < 50, "{outcome:?}"),
+            outcome => assert!(range < 100, "{outcome:?}"),
         }
     }
     etcd(&node, "auth/role/delete", json!({ "role": "large" })).await;

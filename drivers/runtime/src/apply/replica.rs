@@ -21,6 +21,7 @@ use crate::apply::snapshots::GroupSnapshots;
 use crate::apply::work::Work;
 use crate::blobs::file;
 use crate::core::inbox::{Control, Inbox};
+use crate::resources::budget::StateSize;
 use crate::{Answer, MemoryQuota, Reply};
 
 /// Answers are delivered in runs of at most this many.
@@ -160,7 +161,9 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                 let state_bytes = self.machine.state().memory_bytes();
                 // The history in the snapshot is reported later, and must not count as growth then.
                 let size_bytes = snapshot.blob.size_bytes;
-                self.memory.report_snapshot(size_bytes, size_bytes.max(state_bytes as u64));
+                let data_bytes = state_bytes as u64;
+                let history_bytes = size_bytes.saturating_sub(data_bytes);
+                self.memory.report_snapshot(size_bytes, StateSize { data_bytes, history_bytes });
                 self.memory.report(state_bytes);
                 self.memory.account().budget().forget_baselines();
             }

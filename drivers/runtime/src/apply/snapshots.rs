@@ -18,6 +18,7 @@ use crate::api::groups::GroupSlot;
 use crate::blobs::{Claim, Store, file};
 use crate::core::inbox::{Control, Inbox};
 use crate::metrics::Metrics;
+use crate::resources::budget::StateSize;
 use crate::startup::service::NodeResources;
 use crate::startup::threads::spawn;
 use crate::{Frozen, MemoryQuota};
@@ -98,8 +99,8 @@ impl GroupSnapshots {
     /// Writes `frozen` on a new thread, which reports the result of task `id` to the core.
     pub(crate) fn write(&mut self, id: TaskId, frozen: Frozen) {
         let writer = self.writer.clone();
-        let state_bytes = writer.memory.account().state_bytes();
-        match spawn("synod-snapshot", move || writer.run(id, &frozen, state_bytes)) {
+        let state = writer.memory.account().state();
+        match spawn("synod-snapshot", move || writer.run(id, &frozen, state)) {
             Ok(thread) => self.thread = Some(thread),
             Err(error) => {
                 // The task must still end, or it would count against `AT_A_TIME` forever.
@@ -124,12 +125,12 @@ impl GroupSnapshots {
 }
 
 impl Writer {
-    fn run(&self, id: TaskId, frozen: &Frozen, state_bytes: u64) {
+    fn run(&self, id: TaskId, frozen: &Frozen, state: StateSize) {
         yield_to_others();
         match file::write(&self.store, frozen, &self.stopped) {
             Ok((blob, claim)) => {
                 let index = frozen.index;
-                self.memory.report_snapshot(blob.size_bytes, state_bytes);
+                self.memory.report_snapshot(blob.size_bytes, state);
                 self.metrics.snapshots.inc();
                 info!(%index, %blob, "snapshot written");
 

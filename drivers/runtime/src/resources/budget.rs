@@ -94,8 +94,21 @@ pub(crate) struct LastSnapshot {
     /// `None` if the service has no log.
     pub(crate) group: Option<GroupId>,
     pub(crate) size_bytes: u64,
-    /// The memory of the state that the snapshot holds.
-    pub(crate) state_bytes: u64,
+    /// The state that the snapshot holds.
+    pub(crate) state: StateSize,
+}
+
+/// The memory of everything that a snapshot holds.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StateSize {
+    pub(crate) data_bytes: u64,
+    pub(crate) history_bytes: u64,
+}
+
+impl StateSize {
+    pub(crate) fn bytes(self) -> u64 {
+        self.data_bytes + self.history_bytes
+    }
 }
 
 impl Default for Ledger {
@@ -291,8 +304,11 @@ impl Usage {
         (if growth > margin { growth } else { 0 }, used)
     }
 
-    fn state_bytes(&self) -> u64 {
-        self.used(Resource::Memory) + self.history_bytes.load(Relaxed)
+    fn state(&self) -> StateSize {
+        StateSize {
+            data_bytes: self.used(Resource::Memory),
+            history_bytes: self.history_bytes.load(Relaxed),
+        }
     }
 
     fn file_bytes(&self) -> u64 {
@@ -301,8 +317,13 @@ impl Usage {
 
     fn next_snapshot_bytes(&self) -> u64 {
         // Deletions do not lower the estimate, because the old snapshot is still on the disk.
-        let LastSnapshot { size_bytes, state_bytes, .. } = *lock(&self.snapshot);
-        size_bytes + self.state_bytes().saturating_sub(state_bytes)
+        let LastSnapshot { size_bytes, state: then, .. } = *lock(&self.snapshot);
+
+        // History may share its values with the data, so losing history makes up for no new data.
+        let now = self.state();
+        size_bytes
+            + now.data_bytes.saturating_sub(then.data_bytes)
+            + now.history_bytes.saturating_sub(then.history_bytes)
     }
 }
 
@@ -393,9 +414,8 @@ impl Account {
         self.usage.history_bytes.store(bytes, Relaxed);
     }
 
-    /// The memory of everything that a snapshot holds.
-    pub(crate) fn state_bytes(&self) -> u64 {
-        self.usage.state_bytes()
+    pub(crate) fn state(&self) -> StateSize {
+        self.usage.state()
     }
 
     /// The bytes of files that the service may still write.

@@ -221,9 +221,9 @@ impl DiskMonitor {
         // Deleted data stays on the disk until the next snapshot. The estimate of a snapshot may
         // also be too high, so a service without room gets one now and then.
         for account in self.budget.accounts() {
-            let LastSnapshot { group, state_bytes, .. } = *lock(account.last_snapshot());
+            let LastSnapshot { group, state, .. } = *lock(account.last_snapshot());
             let Some(group) = group else { continue };
-            let has_shrunk = account.state_bytes() + (1 << 20) < state_bytes / 8 * 7;
+            let has_shrunk = account.state().bytes() + (1 << 20) < state.bytes() / 8 * 7;
             let pause = if has_shrunk { SHRUNK_PAUSE } else { REMIND_EVERY };
             let is_due = asked.get(&group).is_none_or(|at| at.elapsed() >= pause);
             if is_due && (has_shrunk || account.room(Resource::Disk) == 0) {

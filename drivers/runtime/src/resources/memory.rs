@@ -12,7 +12,7 @@ use synod_engine::{GroupId, NodeId};
 use synod_io::size;
 use synod_io::sync::lock;
 
-use super::budget::{Account, Resource};
+use super::budget::{Account, Resource, StateSize};
 
 /// Bytes by which the last accepted command may exceed the quota. Commands of ordinary size are
 /// therefore refused exactly while the node reports that it is full.
@@ -99,8 +99,8 @@ impl MemoryQuota {
     pub fn disk_room_bytes(&self) -> usize {
         // Each new byte is in two snapshots. The room of deleted data is still in the account.
         let account = self.account();
-        let snapshot_state_bytes = lock(account.last_snapshot()).state_bytes;
-        let deleted_bytes = snapshot_state_bytes.saturating_sub(account.state_bytes());
+        let snapshot_state_bytes = lock(account.last_snapshot()).state.data_bytes;
+        let deleted_bytes = snapshot_state_bytes.saturating_sub(account.used(Resource::Memory));
         saturate(account.room(Resource::Disk) / 2 + deleted_bytes)
     }
 
@@ -141,10 +141,10 @@ impl MemoryQuota {
     }
 
     /// Records the size of the newest snapshot, and the memory of the state in it.
-    pub(crate) fn report_snapshot(&self, size_bytes: u64, state_bytes: u64) {
+    pub(crate) fn report_snapshot(&self, size_bytes: u64, state: StateSize) {
         let mut snapshot = lock(self.account().last_snapshot());
         snapshot.size_bytes = size_bytes;
-        snapshot.state_bytes = state_bytes;
+        snapshot.state = state;
     }
 
     /// Reserves memory for a command that adds up to `bytes` to the state.

@@ -45,7 +45,15 @@ pub struct Identity {
 #[derive(Debug)]
 pub struct Lock {
     dir: PathBuf,
-    _file: File,
+    file: File,
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // A child that another thread has just forked shares the file until it executes its program.
+        // Closing the file would leave the lock with that child.
+        rustix::fs::flock(&self.file, FlockOperation::Unlock).ok();
+    }
 }
 
 /// The reason why a directory cannot be used. Nothing in it was changed.
@@ -178,7 +186,7 @@ impl Lock {
         file.rewind()
             .and_then(|()| writeln!(file, "{:<10}", std::process::id()))
             .map_err(failed)?;
-        Ok(Self { dir: dir.to_owned(), _file: file })
+        Ok(Self { dir: dir.to_owned(), file })
     }
 
     /// Locks `dir`, which must be there.
@@ -333,7 +341,7 @@ impl Identity {
     pub fn peek(config: &NodeConfig) -> Result<Option<Self>, IdentityError> {
         let dir = config.dir.clone();
         let unlocked = match File::open(&dir) {
-            Ok(file) => Lock { dir, _file: file },
+            Ok(file) => Lock { dir, file },
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(IdentityError::Io { path: dir, error }),
         };

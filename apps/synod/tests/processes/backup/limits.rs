@@ -137,7 +137,7 @@ async fn a_cluster_at_its_memory_quota_is_restored_with_that_quota() {
     until("the level is 3", async || both.files.is_extended().await.ok()?.then_some(())).await;
 
     // The files take more than the share that each service has in a full node.
-    for number in 0..8 {
+    for number in 0..12 {
         let file = path(&format!("/{number}"));
         both.files.create(&file, Layout::default()).await.unwrap();
         let value = Some(vec![0; 60_000].into());

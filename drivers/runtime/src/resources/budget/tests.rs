@@ -88,3 +88,12 @@ fn a_large_disk_keeps_no_more_free_than_its_reserve_and_two_segments() {
     budget.space().unwrap().measure(budget).unwrap();
     assert_eq!(budget.total(Disk), GIB - (384 << 20));
 }
+
+#[test]
+fn compacted_history_does_not_hide_new_data_from_the_disk() {
+    let [account, ..] = accounts(&[]);
+    let state = StateSize { data_bytes: 1_000, history_bytes: 1_000 };
+    *lock(account.last_snapshot()) = LastSnapshot { group: None, size_bytes: 1_000, state };
+    account.take(Memory, 1_500);
+    assert_eq!(account.next_snapshot_bytes(), 1_500);
+}
