@@ -34,6 +34,8 @@ mod local;
 mod lost;
 mod read;
 mod session;
+#[doc(hidden)]
+pub mod threads;
 pub mod wire;
 mod write;
 

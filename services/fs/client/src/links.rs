@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,10 +19,10 @@ use synod_fs_namespace::{Answer, Path, Query, Server};
 use synod_io::sync::lock;
 use synod_net::http::{self, Timeouts};
 use synod_tls::{Connector, DENIED};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::local::{self, ServerId};
+use crate::threads::Threads;
 use crate::wire::{Connection, Declined, IDLE, Request, TIMEOUT, fault, within};
 use crate::{Error, Refusal};
 
@@ -30,6 +30,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for one node's answer to a master request, before another node is tried.
 const MASTER_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_IDLE_CONNECTIONS: usize = 64;
+
+/// The threads that read the replicas of this process's own server.
+static LOCAL_READS: LazyLock<Threads> = LazyLock::new(Threads::default);
 
 /// The reply to a stale query: the answer and its age.
 type StaleReply = Result<(Result<Answer, Refusal>, Option<Duration>), Declined>;
@@ -269,7 +272,8 @@ impl Links {
         let own = self.own_server.filter(|(_, own)| *own == server && !stamp.is_logged());
         if let Some(replicas) = own.and_then(local::find) {
             let read = async {
-                spawn_blocking(move || replicas.read(handle, stamp, part))
+                LOCAL_READS
+                    .run(move || replicas.read(handle, stamp, part))
                     .await
                     .map_err(io::Error::other)
             };

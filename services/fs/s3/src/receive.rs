@@ -1,5 +1,6 @@
 //! Receives the contents of an object or a part, checks their digests, and writes them to a draft.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use base64::Engine;
@@ -12,8 +13,8 @@ use s3s::dto::{ChecksumAlgorithm, StreamingBlob};
 use s3s::{S3Error, S3Result, StdError, s3_error};
 use synod_fs_client::inode::MAX_CONTENTS_BYTES;
 use synod_fs_client::objects::{Key, ObjectOp};
+use synod_fs_client::threads::Threads;
 use synod_fs_client::{File, InodeId, Path};
-use synod_io::task::spawn_blocking;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
@@ -21,6 +22,9 @@ use crate::api::{Call, Gateway};
 use crate::checksums::{Algorithm, Hasher, Sum, hex};
 use crate::error::{Translated, custom, unexpected};
 use crate::meter::Meter;
+
+/// The threads that compute the digests of uploads.
+static HASHING: LazyLock<Threads> = LazyLock::new(Threads::default);
 
 /// The pieces in which a draft is written, and the smaller ones while memory is short.
 const PIECE_BYTES: usize = 4 << 20;
@@ -307,7 +311,7 @@ impl Gateway {
         // A piece waits for the client only briefly, so any longer delay is that of the file system.
         let _working = pieces.meter.buffers.working();
         let (mut writer, mut size) = (draft.file.writer(0), 0);
-        let mut hashing = spawn_blocking(move || digests);
+        let mut hashing = tokio::spawn(async { Ok(digests) });
         while pieces.has_more().await? {
             // A body may be longer than it claims, which the caller reports.
             let expected_bytes = length.saturating_sub(size).max(pieces.rest.len());
@@ -315,12 +319,12 @@ impl Gateway {
             size += piece.len();
             // The digests of one piece are computed while it is written and the next is received.
             let (digests, hashed) =
-                (hashing.await.map_err(S3Error::internal_error)?, piece.clone());
-            hashing = spawn_blocking(move || digests.with(&hashed));
+                (hashing.await.flatten().map_err(S3Error::internal_error)?, piece.clone());
+            hashing = tokio::spawn(HASHING.run(move || digests.with(&hashed)));
             let _turn = self.writes.clone().acquire_owned().await.ok();
             writer.write_unbuffered(Bytes::from_owner(Writing { piece, _turn })).await.s3()?;
         }
         writer.finish().await.s3()?;
-        Ok((size as u64, hashing.await.map_err(S3Error::internal_error)?))
+        Ok((size as u64, hashing.await.flatten().map_err(S3Error::internal_error)?))
     }
 }

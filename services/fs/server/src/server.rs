@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use synod_engine::{ClusterId, NodeId};
 use synod_fs_chunks::Fault;
+use synod_fs_client::threads::Threads;
 use synod_fs_client::wire::{ROUTE, Request, TIMEOUT};
 use synod_fs_client::{Client, Error, LocalReplicas, Options};
 use synod_fs_core::Sizes;
@@ -19,7 +20,7 @@ use synod_http::{JsonService, Needs};
 use synod_io::random;
 use synod_runtime::{Handle, Oneshot};
 use tokio::sync::{Notify, Semaphore, watch};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::buffer::BufferPool;
@@ -76,6 +77,7 @@ pub(crate) struct Node {
     /// Like `reading`, for logged and composite chunks.
     pub(crate) composing: Semaphore,
     pub(crate) fetching: Semaphore,
+    disk_threads: Threads,
     pub(crate) listing: Semaphore,
     pub(crate) standing: watch::Sender<Standing>,
     /// Ends the audit's current pause.
@@ -171,6 +173,7 @@ impl Node {
             reading: Semaphore::new(fit_memory(MAX_READING_BYTES)),
             composing: Semaphore::new(fit_memory(MAX_READING_BYTES)),
             fetching: Semaphore::new(MAX_FETCHING_BYTES),
+            disk_threads: Threads::default(),
             listing: Semaphore::new(MAX_LISTINGS),
             standing: watch::Sender::default(),
             hurry_audit: Notify::new(),
@@ -243,7 +246,10 @@ impl Node {
         work: impl FnOnce(&Store) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
         let store = self.store.clone();
-        spawn_blocking(move || work(&store)).await.map_err(|error| Fault::Io(error.to_string()))?
+        self.disk_threads
+            .run(move || work(&store))
+            .await
+            .map_err(|error| Fault::Io(error.to_string()))?
     }
 }
 
