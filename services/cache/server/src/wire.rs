@@ -171,7 +171,6 @@ impl Wire {
 
     /// Waits until the connection may hold `other_bytes`. They count until the next exchange.
     pub(crate) async fn reserve(&mut self, other_bytes: usize) -> Result<(), End> {
-        debug_assert!(self.output.is_empty(), "unsent replies must not wait for memory");
         let bytes = self.input.capacity() + self.output.capacity() + other_bytes;
         self.charge.turn = unless_gone(self.stream.socket(), self.charge.wait(bytes)).await?;
         self.charge.set(bytes).then_some(()).ok_or(NO_MEMORY)

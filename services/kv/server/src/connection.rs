@@ -251,16 +251,12 @@ async fn converse(
                 }
                 submit(shared, &outbox, &mut permit, &mut watches, &mut queue, input, &mut output)?;
             }
-            () = place.evicted(), if rests => {
-                return Ok(End::Part(Goodbye::TooManyConnections { max: shared.limits.max_connections }));
-            }
+            () = place.evicted(), if rests => return Ok(evicted(shared)),
             () = outbox.filled(is_paused) => {}
             () = permit.caller.changed(), if unsent.is_empty() && !watches.is_empty() => {}
             () = members.changed(), if unsent.is_empty() && members.is_supported => {}
             () = watches.filled(), if unsent.is_empty() && !watches.is_empty() && !is_paused => {}
-            () = &mut stopping, if drained_by.is_none() => {
-                drained_by = Some(Instant::now() + Duration::from_millis(shared.limits.drain_ms));
-            }
+            () = &mut stopping, if drained_by.is_none() => drained_by = Some(drain_deadline(shared)),
             () = sleep_until(wake), if drained_by.is_some() || !unsent.is_empty() => {
                 return Ok(drained_by.map_or(End::Stalled, |_| End::Part(Goodbye::ShuttingDown)));
             }
@@ -270,6 +266,14 @@ async fn converse(
             progress = Instant::now();
         }
     }
+}
+
+fn evicted(shared: &Shared) -> End {
+    End::Part(Goodbye::TooManyConnections { max: shared.limits.max_connections })
+}
+
+fn drain_deadline(shared: &Shared) -> Instant {
+    Instant::now() + Duration::from_millis(shared.limits.drain_ms)
 }
 
 impl From<io::Error> for End {
