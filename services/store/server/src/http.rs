@@ -219,6 +219,9 @@ async fn many<C: DeserializeOwned + Into<TimedCall>>(
     Ok(charge.respond(bytes.into()))
 }
 
+/// Maximum number of reads in a batch that are expected to return the largest value.
+const MAX_ESTIMATED_READS: usize = 32;
+
 /// Runs calls, and counts the memory of their answers and of the encoded copy.
 async fn call_in_turn(
     server: &Server,
@@ -229,11 +232,22 @@ async fn call_in_turn(
         |(_, timed): &(usize, &TimedCall)| !matches!(timed.call.operation, Operation::Put { .. });
     let reads = calls.iter().enumerate().filter(is_read);
     let (positions, reads): (Vec<_>, Vec<_>) = reads.map(|(at, read)| (at, read.clone())).unzip();
+
+    // The size of the values is not known yet. Without an estimate, any number of requests could
+    // fetch theirs at once.
+    let estimate_bytes = reads.len().min(MAX_ESTIMATED_READS) * MAX_VALUE_BYTES;
+    let mut estimate = buffers.reserve(estimate_bytes).await;
+    let working = buffers.working();
     let mut results = server.call_all(calls).await;
 
     let values = results.iter().flatten().flat_map(|timed| &timed.answer.entries);
     let parts = values.flat_map(|entry| entry.values.iter().chain([&entry.key]));
     let bytes = 2 * parts.map(Bytes::len).sum::<usize>();
+    if bytes <= estimate_bytes {
+        estimate.set(bytes);
+        return (results, estimate);
+    }
+    drop((estimate, working));
     if let Some(charge) = buffers.try_reserve(bytes) {
         return (results, charge);
     }
