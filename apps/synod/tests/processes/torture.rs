@@ -94,7 +94,12 @@ fn all_services_go_on_beside_a_greedy_one() {
 
 /// Tortures this service, and wipes the data of a majority once `written` holds. Checks the
 /// resulting report.
-async fn lose_a_majority(service: &str, cluster: &mut Cluster, written: impl AsyncFn() -> bool) {
+async fn lose_a_majority(
+    service: &str,
+    cluster: &mut Cluster,
+    nodes: &[usize],
+    written: impl AsyncFn() -> bool,
+) {
     let dir = cluster.path("torture").display().to_string();
     let file = cluster.path("cluster.toml").display().to_string();
     let arguments = ["--dir", &dir, "--attach", &file, "--duration", "15s"];
@@ -103,7 +108,7 @@ async fn lose_a_majority(service: &str, cluster: &mut Cluster, written: impl Asy
     let torture = tokio::task::spawn_blocking(move || run(&mut command));
     until("much is written", async || written().await.then_some(())).await;
     cluster.kill_all();
-    for node in [1, 2] {
+    for &node in nodes {
         std::fs::remove_dir_all(cluster.path(&format!("node{node}"))).unwrap();
         cluster.run(node);
     }
@@ -123,7 +128,7 @@ async fn a_majority_that_loses_its_data_is_found() {
         let status = status_of(&address, &Options::default()).await;
         status.is_ok_and(|status| status.log.commit.0 > 500)
     };
-    lose_a_majority("kv", &mut cluster, written).await;
+    lose_a_majority("kv", &mut cluster, &[1, 2], written).await;
 }
 
 #[tokio::test]
@@ -132,7 +137,9 @@ async fn a_majority_that_loses_its_tasks_is_found() {
     let address = cluster.https[0].clone();
     let written =
         async || health(&address, "queue").await.is_some_and(|health| health.applied > 500);
-    lose_a_majority("queue", &mut cluster, written).await;
+    // Named queues need a feature level, which does not rise while a member is absent. With two nodes,
+    // no write would complete, and only a lucky read would show the loss.
+    lose_a_majority("queue", &mut cluster, &[1, 2, 3], written).await;
 }
 
 /// Injects early expiry from outside: to the torture's clients, a lease that another client revokes
