@@ -171,7 +171,7 @@ async fn a_peer_knows_of_a_low_disk_while_the_session_lasts() {
     let (here, there) = connection().await;
     for (net, socket) in [(low.clone(), here), (other.clone(), there)] {
         tokio::spawn(async move {
-            serve(&net, SESSION_PEER, CALLED, socket.into(), BytesMut::new()).await
+            serve(&net, SESSION_PEER, CALLED, socket.into(), BytesMut::new()).await;
         });
     }
     let changes = async {
