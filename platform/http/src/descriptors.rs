@@ -58,7 +58,7 @@ impl DescriptorPool {
             files = most;
         }
 
-        // These are for the log, chunks, peers, reserved slots, and clients that are being refused.
+        // The node keeps descriptors for the log, chunks, peers, reserved slots and refused clients.
         let own = (files / 8).clamp(768, 4_096).min(files / 2);
         budget.set_total(Connections, files - own);
         Self { budget, wanted: AtomicU64::new(0) }

@@ -380,7 +380,7 @@ impl Account {
             };
         }
 
-        // Nobody reports the size of the node's backups, so they leave the margin to the services.
+        // The size of the node's backups is not reported, so they leave the margin to the services.
         let stops_first = is_greediest || resource == Resource::Disk && self.name() == CLUSTER;
         let limit = match (is_elastic, stops_first) {
             (true, false) => total.saturating_add(margin),

@@ -81,7 +81,7 @@ impl Pressure {
         lock(&self.pack).is_some_and(|(draft, _)| draft == request.file)
     }
 
-    /// Makes a member's report say that it has room, while a pack is forced. The state grants no lease
+    /// Marks a member's report as not full, while a pack is forced. The state grants no lease
     /// on full servers.
     pub(crate) fn open_for_pack(&self, query: &mut Query) {
         if let Query::Disk(DiskQuery::Report(report)) = query
@@ -129,7 +129,7 @@ impl Master {
         command: &Command,
         refusal: Refusal,
     ) -> Result<Response, Declined> {
-        // A refusal says that nothing was changed, but an earlier attempt may have taken effect.
+        // A refusal means that nothing was changed, but an earlier attempt may have taken effect.
         self.catch_up().await?;
         let asked = command.clone();
         let facts = move |state: &Namespace| (state.earlier_response(&asked), state.takes_chunks());
