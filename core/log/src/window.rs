@@ -19,6 +19,12 @@ impl Window {
         self.in_flight.len() < max_messages && self.size_bytes < max_bytes
     }
 
+    /// The size of all messages in flight.
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
     /// Records a sent message with entries up to `last`.
     pub fn sent(&mut self, last: Index, size_bytes: usize) {
         self.in_flight.push_back((last, size_bytes));

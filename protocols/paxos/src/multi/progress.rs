@@ -5,6 +5,11 @@ use alloc::vec::Vec;
 use synod_consensus::Index;
 use synod_log::{CatchUp, FollowerProgress, Presence, Standing, Window};
 
+/// The data that a slow link is expected to carry between two heartbeats.
+pub(crate) const BYTES_PER_HEARTBEAT: usize = 64 << 10;
+/// Maximum number of requests in a row that are ignored because their answer is in flight.
+const MAX_IGNORED_REQUESTS: usize = 20;
+
 /// A follower's progress, and the messages in flight to it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Progress {
@@ -25,6 +30,10 @@ pub(crate) struct Progress {
     /// The chosen index last sent to the follower.
     pub(crate) announced_chosen: Index,
     window: Window,
+    /// The last instance that left memory before it was sent.
+    skipped: Index,
+    /// Requests for values in flight since the follower last acknowledged any.
+    ignored_requests: usize,
     /// Whether the link broke. No values are sent until the follower responds again.
     is_silent: bool,
     /// The last read round that the follower confirmed.
@@ -45,6 +54,8 @@ impl Progress {
             floor: next,
             announced_chosen: Index::ZERO,
             window: Window::default(),
+            skipped: Index::ZERO,
+            ignored_requests: 0,
             is_silent: false,
             round: 0,
             catch_up: CatchUp::default(),
@@ -73,6 +84,7 @@ impl Progress {
     pub(crate) fn accepted(&mut self, prefix: Index, beyond: Option<(Index, Index)>) -> bool {
         let mut is_news = prefix > self.prefix;
         self.prefix = self.prefix.max(prefix);
+        self.ignored_requests = 0;
 
         // Each instance is chosen on its own (§3), so acceptances after a gap count too.
         if let Some((first, last)) = beyond.filter(|(_, last)| *last > self.prefix) {
@@ -103,6 +115,38 @@ impl Progress {
     /// Whether the follower accepted values after a gap.
     pub(crate) fn has_gap(&self) -> bool {
         !self.beyond.is_empty()
+    }
+
+    /// Leaves the unsent values up to `last` for the follower to request.
+    pub(crate) fn skip(&mut self, last: Index) {
+        if self.next <= last {
+            self.next = last.next();
+            self.skipped = last;
+        }
+    }
+
+    /// Whether a request for the values from `from` on is premature, because they are still in flight.
+    /// `served_bytes` is the size of an earlier answer to the same request.
+    ///
+    /// A follower repeats its request at every heartbeat. On a slow link, each answer would delay the
+    /// next values, and so cause further requests.
+    pub(crate) fn ignores_request(&mut self, from: Index, served_bytes: Option<usize>) -> bool {
+        let was_proposed = self.floor <= from && self.skipped < from && from < self.next;
+        if !was_proposed && served_bytes.is_none() {
+            return false;
+        }
+
+        let queued_bytes = self.window.size_bytes() + served_bytes.unwrap_or(0);
+        if self.ignored_requests < MAX_IGNORED_REQUESTS.min(queued_bytes / BYTES_PER_HEARTBEAT) {
+            self.ignored_requests += 1;
+            return true;
+        }
+
+        // The follower has dropped the values. Its requests for the next ones must not wait as well.
+        if core::mem::take(&mut self.ignored_requests) > 0 && was_proposed {
+            self.lacks(from);
+        }
+        false
     }
 
     /// Records that the follower lacks the values from `from` on.

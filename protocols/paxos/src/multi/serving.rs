@@ -9,6 +9,7 @@ use synod_consensus::{Batch, Index, Task};
 use synod_engine::{NodeId, TaskId};
 
 use crate::Ballot;
+use crate::multi::progress::BYTES_PER_HEARTBEAT;
 use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules};
 
@@ -22,6 +23,8 @@ pub(crate) struct Serving {
     /// The disk read for each node: the task, the ballot of the request, and the first instance.
     reading: BTreeMap<NodeId, (TaskId, Ballot, Index)>,
     installs: BTreeMap<NodeId, Installing>,
+    /// The last large answer to each node: its first instance, and its size in bytes.
+    served: BTreeMap<NodeId, (Index, usize)>,
 }
 
 /// A snapshot that was sent.
@@ -38,6 +41,11 @@ impl Serving {
         self.installs.contains_key(&node)
     }
 
+    /// The size of the last large answer to `node`, if that began at `from`.
+    pub(crate) fn served_bytes(&self, node: NodeId, from: Index) -> Option<usize> {
+        self.served.get(&node).filter(|(first, _)| *first == from).map(|(_, bytes)| *bytes)
+    }
+
     /// Records that `node` has everything up to `index`.
     pub(crate) fn has(&mut self, node: NodeId, index: Index) {
         if self.installs.get(&node).is_some_and(|install| install.index <= index) {
@@ -48,6 +56,7 @@ impl Serving {
     /// Forgets a node that was removed or starts from scratch.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.installs.remove(&node);
+        self.served.remove(&node);
     }
 }
 
@@ -74,8 +83,7 @@ impl<R: Rules> State<R> {
         } else {
             let values = self.slots.range(from, self.replica.commit);
             let values = piece(values, self.config.bounds.max_append_bytes);
-            let chosen = self.replica.commit;
-            context.send_now(node, Message::Learned { ballot, values, chosen });
+            self.send_learned(context, node, ballot, values);
         }
     }
 
@@ -135,6 +143,20 @@ impl<R: Rules> State<R> {
         }
 
         let values = piece(values.into_iter(), self.config.bounds.max_append_bytes);
+        self.send_learned(context, node, ballot, values);
+    }
+
+    fn send_learned(
+        &mut self,
+        context: &mut Context<'_, R>,
+        node: NodeId,
+        ballot: Ballot,
+        values: Vec<Batch>,
+    ) {
+        let size_bytes = values.iter().map(Batch::size_bytes).sum();
+        if size_bytes >= BYTES_PER_HEARTBEAT {
+            self.serving.served.insert(node, (values[0].first(), size_bytes));
+        }
         context.send_now(node, Message::Learned { ballot, values, chosen: self.replica.commit });
     }
 

@@ -168,3 +168,30 @@ fn values_commit_on_arrival_if_a_heartbeat_has_overtaken_them() {
     cluster.at(3, |node| node.receive(1, late.clone().unwrap()));
     assert_eq!(cluster.commits(), [1, 1, 1]);
 }
+
+#[test]
+fn large_values_are_not_repeated_while_they_may_still_be_in_flight() {
+    // With one slow follower the values get chosen, and with two they do not.
+    for slow in [&[3][..], &[2, 3]] {
+        let mut cluster = Cluster::start(3);
+        cluster.elect(1);
+        cluster.at(1, |node| node.propose(1, vec![7; 1 << 20]));
+
+        let mut copies = 0;
+        for _ in 0..10 {
+            cluster.at(1, |node| node.fire(Timer::Heartbeat));
+            cluster.settle_but(|envelope| {
+                let is_held = slow.contains(&envelope.to)
+                    && matches!(envelope.message, Message::Accept { .. } | Message::Learned { .. });
+                copies += usize::from(is_held);
+                is_held
+            });
+        }
+        assert_eq!(copies, slow.len());
+
+        // The values never arrive, so the leader must repeat them in the end.
+        (0..10).for_each(|_| cluster.beat(1));
+        assert_eq!(cluster.commits(), [1, 1, 1]);
+        cluster.assert_sound();
+    }
+}

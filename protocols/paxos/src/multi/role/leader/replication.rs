@@ -60,6 +60,10 @@ impl Leader {
     ) {
         let Some(progress) = self.followers.get_mut(&node) else { return };
         progress.record_response();
+        if progress.ignores_request(from, state.serving.served_bytes(node, from)) {
+            return;
+        }
+
         if from > state.replica.commit {
             progress.lacks(from);
         }
@@ -153,7 +157,7 @@ pub(super) fn send_values<R: Rules>(
     let config = &state.config;
 
     // Evicted values are chosen. The follower notices the gap, and requests them with `Learn`.
-    progress.next = progress.next.max(state.slots.evicted().next());
+    progress.skip(state.slots.evicted());
     while progress.next <= last
         && progress.has_room(config.bounds.max_in_flight_appends, config.bounds.max_in_flight_bytes)
     {
