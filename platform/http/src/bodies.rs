@@ -23,6 +23,8 @@ const MAX_WHOLE_BYTES: u64 = 32 << 20;
 /// Size of the pieces of a response. The transport asks for the next one when the client has made
 /// progress.
 const PIECE_BYTES: usize = 256 << 10;
+/// The most that the two transports of a relayed response buffer together.
+const RELAYED_BYTES: u64 = 1 << 20;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 
@@ -148,11 +150,33 @@ pub async fn reads_in_turn(request: Request, next: Next) -> Response {
     }
 }
 
+/// Passes on another node's response. Its body is read only once there is room for the pieces in transit.
+pub(crate) async fn relay(buffers: &Buffers, mut response: Response) -> Response {
+    let length = response.body().size_hint().exact().unwrap_or(u64::MAX);
+    let charge = buffers.reserve(length.min(RELAYED_BYTES) as usize).await;
+    response.extensions_mut().insert(Relayed(Arc::new(charge)));
+    response
+}
+
+/// The charge of a relayed response, which lasts until the whole body is sent.
+#[derive(Clone)]
+struct Relayed(Arc<BufferCharge>);
+
 /// Counts a response, and keeps its request in flight, until it is sent.
-pub(crate) fn track(response: Response, buffers: Buffers, in_flight: InFlight) -> Response {
-    let is_counted = response.extensions().get::<Counted>().is_some();
+pub(crate) fn track(mut response: Response, buffers: Buffers, in_flight: InFlight) -> Response {
+    let relayed = response.extensions_mut().remove().map(|Relayed(charge)| charge);
+    let is_counted = relayed.is_some() || response.extensions().get::<Counted>().is_some();
     let rest = Bytes::new();
-    response.map(|body| Body::new(Sent { body, rest, buffers, is_counted, _in_flight: in_flight }))
+    response.map(|body| {
+        Body::new(Sent {
+            body,
+            rest,
+            buffers,
+            is_counted,
+            _relayed: relayed,
+            _in_flight: in_flight,
+        })
+    })
 }
 
 struct Sent {
@@ -161,6 +185,7 @@ struct Sent {
     rest: Bytes,
     buffers: Buffers,
     is_counted: bool,
+    _relayed: Option<Arc<BufferCharge>>,
     _in_flight: InFlight,
 }
 

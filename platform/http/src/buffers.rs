@@ -278,6 +278,10 @@ impl Drop for Entry {
 }
 
 impl BufferCharge {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Changes the amount without waiting. As a last resort, an increase evicts a connection.
     pub fn set(&mut self, bytes: usize) {
         let change = bytes as i64 - std::mem::replace(&mut self.bytes, bytes) as i64;

@@ -31,9 +31,10 @@ use synod_runtime::{Handle, Oneshot, Outcome};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::bodies::relay;
 use crate::forward::{FORWARDED, forward};
+use crate::json_response::{json_in_turn, json_of_read};
 use crate::memory::refuse_over_quota;
-use crate::pages::json;
 use crate::request::{RequestContext, refuse};
 
 const WAITED: HeaderName = HeaderName::from_static("synod-waited-ms");
@@ -99,7 +100,7 @@ where
             let _memory = admitted.map_err(refuse_over_quota)?;
             let response =
                 request.execute(&calls.handle, || calls.handle.write(command.clone())).await?;
-            Ok::<_, Response>(json(&response))
+            Ok::<_, Response>(json_in_turn(&request.context.buffers, response).await)
         })
     }
 
@@ -170,7 +171,7 @@ where
             }
             drop(turn);
         }
-        let mut answer = json(&present(response).await);
+        let mut answer = json_in_turn(&request.context.buffers, present(response).await).await;
         answer.headers_mut().insert(WAITED, (waited.as_millis() as u64).into());
         Ok(answer)
     }
@@ -206,8 +207,7 @@ where
                 }
                 outcome => outcome,
             };
-            let answer = request.execute(&calls.handle, read).await?;
-            Ok::<_, Response>(json(&answer))
+            json_of_read(&request.context.buffers, || request.execute(&calls.handle, read)).await
         })
     }
 
@@ -238,7 +238,8 @@ where
         request: &JsonRequest,
         call: impl Fn() -> F,
     ) -> Result<Response, Response> {
-        Ok(json(&request.execute(&self.handle, call).await?))
+        let answer = request.execute(&self.handle, call).await?;
+        Ok(json_in_turn(&request.context.buffers, answer).await)
     }
 
     /// Waits until this request is first in the queue and a result may be available. Returns `None`
@@ -360,7 +361,7 @@ impl JsonRequest {
             return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, what));
         };
         match forward(&address, &self.context.uri, self.body.clone()).await {
-            Ok(answer) => Err(answer),
+            Ok(answer) => Err(relay(&self.context.buffers, answer).await),
             Err(error) if error.outcome == synod_net::Outcome::Unknown => Err(refuse(
                 StatusCode::GATEWAY_TIMEOUT,
                 format!("the connection to the leader was lost: {error}; {UNKNOWN}"),

@@ -47,6 +47,7 @@ mod forward;
 mod health;
 mod health_metrics;
 mod http;
+mod json_response;
 mod json_service;
 mod json_tree;
 mod lifecycle;

@@ -188,6 +188,28 @@ async fn responses_that_exceed_the_buffers_together_all_arrive() {
 }
 
 #[tokio::test]
+async fn large_tasks_wait_for_room_before_they_become_json() {
+    let cluster = start("['kv', 'queue']").await;
+    let task = format!(r#"{{"work": "{}"}}"#, "x".repeat(900_000));
+    until("the push succeeds", async || fetch(&cluster, "POST /queue/push", task.as_bytes()).await)
+        .await;
+
+    // Each repetition of a request gets the same task. Six responses exceed a socket's buffer.
+    let take = r#"{"client": 1, "number": 1, "silence_ms": 600000}"#;
+    let head = format!("POST /queue/take HTTP/1.1\r\ncontent-length: {}\r\n", take.len());
+    let requests =
+        format!("{head}\r\n{take}").repeat(5) + &format!("{head}connection: close\r\n\r\n{take}");
+    let sizes = join_all((0..80).map(async |_| {
+        let mut stream = TcpStream::connect(&cluster.https[0]).await.unwrap();
+        stream.write_all(requests.as_bytes()).await.unwrap();
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.unwrap()
+    }));
+    assert!(sizes.await.iter().all(|bytes| *bytes > 6 * 900_000));
+    assert_eq!(evictions(&cluster), 0);
+}
+
+#[tokio::test]
 async fn a_service_without_descriptors_refuses_its_clients_and_others_get_in() {
     let settings = format!("services = {WITH_ZOOKEEPER}\nlimits.max_connections = 1000");
     let mut cluster = Cluster::make(1, &settings);
