@@ -113,6 +113,17 @@ fn a_command_whose_reply_has_no_room_is_measured_and_changes_nothing() {
 }
 
 #[test]
+fn one_push_builds_only_a_few_large_replies_for_blocked_clients() {
+    let mut rig = Rig::start();
+    for _ in 0..100 {
+        assert_eq!(rig.submit(Work::Wait, "BRPOPLPUSH ring ring 0", 500), "");
+    }
+    let answers = rig.ask(&format!("RPUSH ring {}", "x".repeat(90_000)));
+    assert_eq!(answers.matches("$90000").count(), 24);
+    assert_eq!(answers.matches("needs 90010").count(), 76);
+}
+
+#[test]
 fn a_transaction_keeps_its_watches_while_it_waits_for_room() {
     let mut rig = Rig::start();
     for (meanwhile, expected) in [("GET n", "*2 :1 $991"), ("INCR n", "*-1")] {

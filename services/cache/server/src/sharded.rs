@@ -28,12 +28,16 @@ impl Sharded {
         Self { session: Session::new(host, client), proxy, view: host.view() }
     }
 
-    /// A shard cannot undo a script or a transaction, so these do not start while the buffers are full.
+    /// A shard cannot undo a write, so one whose reply may be large does not start while the buffers
+    /// are full.
     #[inline]
     fn must_wait(&self, command: &Command) -> bool {
         let session = &self.session;
-        let starts =
-            if session.queue.is_some() { command.id == Id::Exec } else { command.is_eval() };
+        let starts = if session.queue.is_some() {
+            command.id == Id::Exec
+        } else {
+            command.is_eval() || returns_data(command.id)
+        };
         starts && session.reserved_bytes == 0 && session.front.budget.room_bytes() == 0
     }
 
@@ -62,6 +66,17 @@ impl Sharded {
         }
         Step::Done
     }
+}
+
+/// Whether this is a write that replies with stored data.
+#[inline]
+fn returns_data(id: Id) -> bool {
+    matches!(id, Id::Getex | Id::Getdel | Id::Getset | Id::Sort | Id::Spop)
+        || matches!(id, Id::Lpop | Id::Rpop | Id::Lmpop | Id::Lmove | Id::Rpoplpush)
+        || matches!(id, Id::Blpop | Id::Brpop | Id::Blmpop | Id::Blmove | Id::Brpoplpush)
+        || matches!(id, Id::Zpopmin | Id::Zpopmax | Id::Zmpop)
+        || matches!(id, Id::Bzpopmin | Id::Bzpopmax | Id::Bzmpop)
+        || matches!(id, Id::Xreadgroup | Id::Xclaim | Id::Xautoclaim)
 }
 
 impl Backend for Sharded {

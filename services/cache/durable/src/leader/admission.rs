@@ -28,6 +28,10 @@ impl Leader {
         self.batches().map(|batch| batch.records.len() + batch.reply_bytes).sum()
     }
 
+    pub(super) fn held_reply_bytes(&self) -> usize {
+        self.batches().map(|batch| batch.reply_bytes).sum()
+    }
+
     pub(super) fn is_log_busy(&self, context: &Context<'_>) -> bool {
         // A full log waits for its snapshot. Each refused attempt would add its effects and their undo
         // to that snapshot, which then might never end.

@@ -243,8 +243,9 @@ impl Leader {
         let mut response = Response { database: request.database, ..Response::default() };
         let mut is_blocked = false;
         let mut bounds = self.bounds(&request, context);
-        if request.may_write {
-            // A pop hands its item to one client only, which must keep its place in the queue.
+        if request.may_write && self.held_reply_bytes() <= LARGE_ROOM_BYTES {
+            // A client that waited for room would lose its place in the queue. That must be accepted
+            // once replies pile up, because `BLMOVE` and `XREADGROUP` can hand one item to all clients.
             bounds.room_bytes = bounds.max_bytes;
         }
         request.commands.visit(|args, _| {

@@ -228,6 +228,7 @@ impl Session {
                     true
                 });
                 self.pending = commands;
+                self.may_write |= may_write;
                 self.client.needed_bytes = Some(bytes);
             }
             (

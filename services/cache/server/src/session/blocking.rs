@@ -8,7 +8,7 @@ use synod_cache_keyspace::command::Command;
 use synod_cache_keyspace::{Blocked, Now, Protocol, Reply};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::data::common_slot;
 use super::{Forwarding, Refusal, Session};
@@ -20,8 +20,17 @@ use crate::shard::{Shard, ShardState};
 /// Interval between checks whether the shard still serves the keys.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A reply, and the position that the replica must reach before it may leave.
-type Served = (Vec<u8>, Option<Ticket>);
+/// Size of the replies after which a write stops running blocked commands. Otherwise one large item
+/// could be copied for any number of clients at once.
+const MAX_SERVED_BYTES: usize = 2 << 20;
+
+/// The result for a blocked command whose key has changed.
+enum Served {
+    /// A reply, and the position that the replica must reach before it may leave.
+    Reply(Vec<u8>, Option<Ticket>),
+    /// The command has not run. Its connection repeats it with room for this many bytes.
+    NeedsRoom(usize),
+}
 
 struct Waiter {
     command: &'static Command,
@@ -42,16 +51,26 @@ impl ShardState {
     /// Runs the blocked commands whose keys have changed.
     #[inline]
     pub(crate) fn serve_waiters(&mut self, now: Now) {
+        let mut served_bytes = 0;
+        let mut largest_bytes = 0;
         while !self.waiters.all.is_empty()
             && let Some(number) = self.keyspace.next_woken(now)
         {
-            self.retry(number, now);
+            if served_bytes <= MAX_SERVED_BYTES {
+                let bytes = self.retry(number, now);
+                served_bytes += bytes;
+                largest_bytes = bytes.max(largest_bytes);
+            } else if let Some(waiter) = self.waiters.all.remove(&number) {
+                self.keyspace.unblock(number);
+                waiter.sender.send(Served::NeedsRoom(largest_bytes)).ok();
+            }
         }
     }
 
-    fn retry(&mut self, number: u64, now: Now) {
+    /// Runs a blocked command, and returns the size of its reply.
+    fn retry(&mut self, number: u64, now: Now) -> usize {
         let Self { keyspace, replication, waiters } = self;
-        let Some(waiter) = waiters.all.get(&number) else { return };
+        let Some(waiter) = waiters.all.get(&number) else { return 0 };
         // A waiter that is dropped here tries again by itself, wherever its slot is then.
         let may_run =
             !waiter.sender.is_closed() && replication.admit(Some(waiter.slot), true).is_ok();
@@ -69,12 +88,16 @@ impl ShardState {
                 .is_some()
         };
         let ticket = replication.commit();
-        if !is_blocked {
-            keyspace.unblock(number);
-            if let Some(waiter) = waiters.all.remove(&number).filter(|_| may_run) {
-                waiter.sender.send((reply, ticket)).ok();
-            }
+        if is_blocked {
+            return 0;
         }
+
+        let reply_bytes = reply.len();
+        keyspace.unblock(number);
+        if let Some(waiter) = waiters.all.remove(&number).filter(|_| may_run) {
+            waiter.sender.send(Served::Reply(reply, ticket)).ok();
+        }
+        reply_bytes
     }
 }
 
@@ -99,6 +122,7 @@ impl Session {
             .ok()
             .flatten()
             .expect("the command has run on one slot");
+        let has_room = self.reserved_bytes > 0;
         self.mailbox.set_blocked(true);
         let ending = loop {
             let (sender, mut receiver) = oneshot::channel();
@@ -125,19 +149,30 @@ impl Session {
                 Ok(served) = &mut receiver => (Some(served), None),
                 why = self.client.interruption(&words, deadline, socket) => (None, Some(why)),
                 () = lost => (None, None),
+                // Another client has taken the item. A long wait must not keep the room.
+                () = std::future::ready(()), if has_room => (None, None),
             };
 
             // The command may have run until the registration ends.
             let shard = registration.map(|registration| registration.0.clone());
-            if let Some(((reply, ticket), shard)) =
-                served.or_else(|| receiver.try_recv().ok()).zip(shard)
-            {
-                out.extend(reply);
-                self.held.extend(ticket.map(|ticket| (shard, ticket)));
-                break Ok(None::<Interruption>);
-            } else if interruption.is_some() {
-                break Ok(interruption);
-            }
+            let needed_bytes = match served.or_else(|| receiver.try_recv().ok()).zip(shard) {
+                Some((Served::Reply(reply, ticket), shard)) => {
+                    out.extend(reply);
+                    self.held.extend(ticket.map(|ticket| (shard, ticket)));
+                    break Ok(None::<Interruption>);
+                }
+                _ if interruption.is_some() => break Ok(interruption),
+                Some((Served::NeedsRoom(bytes), _)) => bytes,
+                None if has_room => 0,
+                None => continue,
+            };
+
+            // The connection changes its reservation, and calls this function again.
+            let left = deadline.map(|deadline| deadline - Instant::now());
+            let timeout_ms = left.map_or(0, |left| left.as_millis() as u64 + 1);
+            self.blocked = Some(Blocked { timeout_ms, args: args.clone() });
+            self.needed_bytes = Some(needed_bytes);
+            break Ok(None);
         };
         self.mailbox.set_blocked(false);
         match ending {

@@ -134,6 +134,28 @@ fn large_replies_wait_for_the_budget_unless_they_can_never_fit() {
 }
 
 #[test]
+fn one_large_item_reaches_many_blocked_clients_in_turn() {
+    let rig = Rig::with(Limits { budget_bytes: 24 << 20, ..patient() }, 100);
+    let item = "x".repeat(8_000_000);
+    std::thread::scope(|scope| {
+        for _ in 0..12 {
+            scope.spawn(|| {
+                let mut client = rig.connect();
+                client.send(request(&["BRPOPLPUSH", "a", "a", "0"]));
+                // The replies pile up meanwhile.
+                client.0.get_ref().peek(&mut [0]).unwrap();
+                std::thread::sleep(Duration::from_millis(200));
+                assert_eq!(client.receive().len(), item.len());
+            });
+        }
+        let mut pusher = rig.connect();
+        until("all are blocked", || pusher.ask("INFO clients").contains("blocked_clients:12"));
+        pusher.send(request(&["RPUSH", "a", &item]));
+        assert_eq!(pusher.receive(), "1");
+    });
+}
+
+#[test]
 fn a_message_counts_once_for_all_its_subscribers() {
     let rig = Rig::with(Limits { budget_bytes: 3 << 20, ..patient() }, 100);
     let mut subscribers = [(); 20].map(|()| rig.connect());
