@@ -60,6 +60,11 @@ impl Disk {
     /// Releases the space taken by `fill`.
     pub(crate) fn free(&self) {
         // The ballast file exists only while the disk is full.
+        let Ok(ballast) = File::options().write(true).open(self.ballast()) else { return };
+
+        // Removal alone frees nothing while a child that another thread is starting has the file open.
+        // And ext4 reuses blocks only once its journal is committed.
+        ballast.set_len(0).and_then(|()| ballast.sync_all()).ok();
         std::fs::remove_file(self.ballast()).ok();
     }
 
@@ -116,6 +121,7 @@ mod tests {
         let other = dir.path().join("disk/other");
         disk.fill().unwrap();
         assert!(std::fs::write(&other, [7; 8_192]).is_err());
+        let _inherited = File::open(disk.ballast()).unwrap();
         disk.free();
         std::fs::write(&other, [7; 8_192]).unwrap();
         drop(disk);
