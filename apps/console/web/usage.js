@@ -5,6 +5,8 @@ import { card, formatBytes, formatCount, h, meter, table } from "./kit.js";
 /** The figures of one node, by service and by name. @typedef {Record<string, Record<string, number>>} Usage */
 
 const RESOURCES = ["Disk", "Memory", "Buffers", "Connections"];
+/** Number of resources that fit on a narrow screen. */
+const NARROW_RESOURCES = 2;
 /** Maximum number of services in a cell. */
 const MAX_SERVICES = 3;
 /** The fraction of its limit from which a service is highlighted. */
@@ -17,9 +19,10 @@ const NEARLY_FULL = 0.8;
 export function usageCard(checks) {
   const nodes = checks.flatMap((check) => Object.entries(check.usage ?? {}));
   if (nodes.length === 0) return null;
+  const columns = ["Node", ...RESOURCES.map((title, index) => ({ title, wide: index >= NARROW_RESOURCES }))];
   const rows = nodes.map(([node, usage]) => [node, ...RESOURCES.map((title) => users(usage, title.toLowerCase()))]);
   const title = ["Resources", h("small", null, "the largest users, each with its limit")];
-  const element = card(title, table(["Node", ...RESOURCES], rows));
+  const element = card(title, table(columns, rows));
   element.classList.add("usage");
   return element;
 }
