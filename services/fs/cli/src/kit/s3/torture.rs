@@ -25,6 +25,7 @@ use synod_kit::torture::{
 use synod_sim::Rng;
 use synod_tls::Connector;
 use synod_tls::authority::hexadecimal;
+use tokio::time::{Instant, sleep};
 
 use super::client::{self, Client, Error, elements};
 use crate::kit::torture::contents::{self, Usage};
@@ -374,6 +375,9 @@ impl Live for Bucket {
 }
 
 impl Service for Bucket {
+    /// A put is slow, so a short round on a busy machine would otherwise check few calls.
+    const MIN_WRITES: u64 = 20;
+
     async fn begin(&self, servers: &[Server]) -> Result<(), String> {
         let clients = self.connect(servers, 2).await?;
         clients[0].make_bucket().await.map_err(|error| error.message)
@@ -388,10 +392,17 @@ impl Service for Bucket {
         &self,
         servers: &[Server],
         _: &[Arc<Vec<Client>>],
-        _: Duration,
+        within: Duration,
     ) -> Result<(), Verdict> {
+        let deadline = Instant::now() + within;
         for s3 in self.connect(servers, 2).await.map_err(Verdict::Stalled)? {
-            s3.list(&self.prefix(0), "").await.map_err(|error| Verdict::Stalled(error.message))?;
+            // The cluster may have recovered before a restarted node has opened this port.
+            while let Err(error) = s3.list(&self.prefix(0), "").await {
+                if Instant::now() >= deadline {
+                    return Err(Verdict::Stalled(error.message));
+                }
+                sleep(Duration::from_millis(200)).await;
+            }
         }
         Ok(())
     }
