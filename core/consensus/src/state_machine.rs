@@ -18,6 +18,10 @@ pub trait StateMachine: Sized {
     type Answer;
     /// An immutable copy of the state. Creating it must take time independent of the state's size.
     /// The copy is written out while later commands are applied.
+    ///
+    /// A state that cannot be copied cheaply may return a handle instead. Its snapshot then runs ahead
+    /// of its index. It must hold only committed commands, and a restored state must skip those
+    /// that it has already.
     type Frozen;
 
     /// Applies a committed command. An invalid command returns an error and changes nothing,
@@ -78,6 +82,11 @@ pub trait StateMachine: Sized {
     /// # Errors
     /// [`RestoreError`] if the chunks are not a valid snapshot.
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError>;
+
+    /// Called once when a restored state machine takes the place of the old one. A machine that shares
+    /// its state with a server hands the new state over here, and not in `restore`: the result of
+    /// that is dropped if the snapshot turns out to be damaged.
+    fn installed(&mut self) {}
 }
 
 /// The empty state machine, for a log that is used only for its elections.

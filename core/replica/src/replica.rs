@@ -117,6 +117,7 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
         }
 
         self.state = state;
+        self.state.installed();
         self.applied = snapshot.index;
 
         // The duties have not seen the commands that the snapshot skips.

@@ -63,6 +63,7 @@ impl StoredLog {
             let read =
                 file.and_then(|file| read_snapshot(&state, BufReader::new(file), snapshot.blob));
             state = read.map_err(|why| format!("snapshot {}: {why}", path.display()))?;
+            state.installed();
             applied = snapshot.index;
             epoch = snapshot.epoch;
         }

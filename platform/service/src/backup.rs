@@ -63,6 +63,7 @@ pub fn load<S: HostedState + Default>(
     resume: impl FnOnce(&mut S, u64),
 ) -> Result<Frozen, RestoreError> {
     let mut state = S::default().restore(chunks)?;
+    state.installed();
     resume(&mut state, index.0);
     Ok(Frozen::of(&state, index, epoch))
 }

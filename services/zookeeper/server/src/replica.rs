@@ -149,22 +149,13 @@ impl Reply<Replica> for Waiter {
 /// The server as the log's state machine.
 pub(crate) struct Replica {
     shared: Arc<Shared>,
-    /// The state of a snapshot. It takes effect at the first use, because the runtime drops a
-    /// restored machine whose file turns out to be damaged.
-    restored: Mutex<Option<State>>,
+    /// The state of a snapshot, until it is installed.
+    restored: Option<State>,
 }
 
 impl Replica {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, restored: Mutex::default() }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        let mut inner = self.shared.lock();
-        if let Some(state) = lock(&self.restored).take() {
-            inner.server.install(state);
-        }
-        inner
+        Self { shared, restored: None }
     }
 }
 
@@ -182,27 +173,25 @@ impl StateMachine for Replica {
     type Frozen = State;
 
     fn apply(&mut self, index: Index, command: &[u8]) -> Applied {
-        self.lock().server.apply(index.0, command)
+        self.shared.lock().server.apply(index.0, command)
     }
 
     fn memory_bytes(&self) -> usize {
-        self.lock().server.state().memory_bytes()
+        self.shared.lock().server.state().memory_bytes()
     }
 
     fn settle(&mut self) {
-        self.shared.flush(self.lock());
+        self.shared.flush(self.shared.lock());
     }
 
-    fn read(&self, (): &()) {
-        drop(self.lock());
-    }
+    fn read(&self, (): &()) {}
 
     fn uses_disk_reserve(command: &[u8]) -> bool {
         synod_zookeeper_core::Command::uses_disk_reserve(command)
     }
 
     fn freeze(&self) -> State {
-        self.lock().server.state().clone()
+        self.shared.lock().server.state().clone()
     }
 
     fn chunks(frozen: &State) -> impl Iterator<Item = Bytes> {
@@ -211,7 +200,13 @@ impl StateMachine for Replica {
 
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
         let state = State::restore(chunks).map_err(|error| RestoreError(error.to_string()))?;
-        Ok(Self { shared: self.shared.clone(), restored: Mutex::new(Some(state)) })
+        Ok(Self { shared: self.shared.clone(), restored: Some(state) })
+    }
+
+    fn installed(&mut self) {
+        if let Some(state) = self.restored.take() {
+            self.shared.lock().server.install(state);
+        }
     }
 }
 
@@ -219,6 +214,6 @@ impl Replicated for Replica {
     type Rules = Sound;
 
     fn with_server<T>(&self, look: impl FnOnce(&Server) -> T) -> T {
-        look(&self.lock().server)
+        look(&self.shared.lock().server)
     }
 }

@@ -1,12 +1,11 @@
 //! The server as the log's state machine.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_cache_durable::{Fate, Server, SnapshotId, State, Ticket};
 use synod_consensus::{Index, Outcome, Refusal, RestoreError, StateMachine};
 use synod_engine::NodeId;
-use synod_io::sync::lock;
 use synod_runtime::Reply;
 use tokio::sync::oneshot;
 
@@ -47,14 +46,13 @@ impl Reply<Replica> for Waiter {
 
 pub(super) struct Replica {
     node: Arc<Node>,
-    /// The state of a snapshot. It takes effect at the first use, because the runtime drops a
-    /// restored machine whose file turns out to be damaged.
-    restored: Mutex<Option<State>>,
+    /// The state of a snapshot, until it is installed.
+    restored: Option<State>,
 }
 
 impl Replica {
     pub(super) fn new(node: Arc<Node>) -> Self {
-        Self { node, restored: Mutex::default() }
+        Self { node, restored: None }
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Server) -> T) -> T {
@@ -62,12 +60,6 @@ impl Replica {
         let result = change(server);
         self.node.figures.update(server.state());
         result
-    }
-
-    fn install(&self) {
-        let restored = lock(&self.restored).take();
-        // The old state is freed outside the lock.
-        drop(restored.map(|state| self.change(|server| server.install(state))));
     }
 }
 
@@ -104,7 +96,6 @@ impl StateMachine for Replica {
     type Frozen = Arc<Node>;
 
     fn apply(&mut self, index: Index, entry: &[u8]) {
-        self.install();
         let applied = self.change(|server| server.apply(index.0, entry));
         applied.expect("this version can read the log of the service `redis`");
     }
@@ -115,25 +106,20 @@ impl StateMachine for Replica {
     }
 
     fn is_brief_query(&self, (): &()) -> bool {
-        lock(&self.restored).is_none()
+        true
     }
 
     fn memory_bytes(&self) -> usize {
-        self.install();
         self.node.figures.memory().0 as usize
     }
 
     fn settle(&mut self) {
-        self.install();
         self.node.has_work.notify_one();
     }
 
-    fn read(&self, (): &()) {
-        self.install();
-    }
+    fn read(&self, (): &()) {}
 
     fn freeze(&self) -> Arc<Node> {
-        self.install();
         self.node.clone()
     }
 
@@ -146,6 +132,11 @@ impl StateMachine for Replica {
         let seed = self.node.lock().server.config().hash_seed;
         let state =
             State::restore(seed, chunks).map_err(|error| RestoreError(error.to_string()))?;
-        Ok(Self { node: self.node.clone(), restored: Mutex::new(Some(state)) })
+        Ok(Self { node: self.node.clone(), restored: Some(state) })
+    }
+
+    fn installed(&mut self) {
+        // The old state is freed outside the lock.
+        drop(self.restored.take().map(|state| self.change(|server| server.install(state))));
     }
 }
