@@ -6,13 +6,13 @@
 //! live records.
 
 use std::io;
-
-use synod_codec::hash;
+use std::sync::Arc;
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::SyncError;
-use crate::format::{BATCH_HEADER_BYTES, BatchHeader, SEGMENT_HEADER_BYTES, first_record};
-use crate::ledger::Ledger;
+use crate::format::{BATCH_HEADER_BYTES, SECTOR_BYTES, SEGMENT_HEADER_BYTES, first_record};
+use crate::ledger::{Ledger, Readable};
+use crate::scrub::{BadBatch, ScrubState, read_batch};
 use crate::segment::name;
 
 /// Bytes read from the oldest segment per sync, in whole batches. Raised to twice the sync's own
@@ -30,6 +30,20 @@ pub(crate) struct Copier {
     pub(crate) records: u32,
     /// Whether the last step ended at a record that did not fit the current segment.
     pub(crate) lacks_room: bool,
+    /// Set if the log's owner repairs damage. Damaged batches are then reported here, and skipped.
+    pub(crate) scrub: Option<Arc<ScrubState>>,
+    /// A damaged segment whose readable records are all copied.
+    pub(crate) salvaged: Option<u64>,
+}
+
+/// The result of one step of copying.
+pub(crate) enum Gathered {
+    /// More live records may follow.
+    Part,
+    /// No live record remains.
+    All,
+    /// The segment has ended, and was damaged. Only these records were found.
+    Salvaged(Readable),
 }
 
 /// A segment before the current one.
@@ -50,6 +64,8 @@ struct Source {
     body: Vec<u8>,
     /// The offset of the next record in `body`.
     at: usize,
+    readable: Readable,
+    has_skipped: bool,
 }
 
 impl Copier {
@@ -59,7 +75,7 @@ impl Copier {
     }
 
     /// Collects up to `room` bytes of live records of `oldest` into [`copied`](Self::copied), for a
-    /// sync that itself writes `written` bytes. Returns true if no live records remain to copy.
+    /// sync that itself writes `written` bytes.
     pub(crate) fn gather(
         &mut self,
         disk: &dyn Disk,
@@ -68,7 +84,7 @@ impl Copier {
         ledger: &Ledger,
         room: usize,
         written: usize,
-    ) -> Result<bool, SyncError> {
+    ) -> Result<Gathered, SyncError> {
         self.copied.clear();
         self.copied.resize(BATCH_HEADER_BYTES, 0);
         self.records = 0;
@@ -93,22 +109,26 @@ impl Copier {
                     let enough = self.records > 0 && gathered + record.size_bytes() > most;
                     self.lacks_room = gathered + record.size_bytes() > room;
                     if enough || self.lacks_room {
-                        return Ok(false);
+                        return Ok(Gathered::Part);
                     }
                     record.encode(&mut self.copied);
                     self.records += 1;
                 }
+                ledger.note(&mut source.readable, oldest.sequence, record.group, record.position);
                 source.at += record.size_bytes();
             }
 
             if source.offset >= source.segment.end {
-                self.source = None;
-                return Ok(true);
+                let damaged = self.source.take().filter(|source| source.has_skipped);
+                self.salvaged = damaged.is_some().then_some(oldest.sequence);
+                return Ok(
+                    damaged.map_or(Gathered::All, |source| Gathered::Salvaged(source.readable))
+                );
             }
             if source.offset >= stop {
-                return Ok(false);
+                return Ok(Gathered::Part);
             }
-            source.next_batch(disk, log)?;
+            source.next_batch(disk, log, self.scrub.as_deref())?;
         }
     }
 }
@@ -116,29 +136,39 @@ impl Copier {
 impl Source {
     fn open(disk: &dyn Disk, segment: Older) -> Result<Self, SyncError> {
         let file = disk.open(&name(segment.sequence)).map_err(unreadable)?;
-        Ok(Self { segment, file, offset: SEGMENT_HEADER_BYTES, body: Vec::new(), at: 0 })
+        Ok(Self {
+            segment,
+            file,
+            offset: SEGMENT_HEADER_BYTES,
+            body: Vec::new(),
+            at: 0,
+            readable: Readable::default(),
+            has_skipped: false,
+        })
     }
 
-    fn next_batch(&mut self, disk: &dyn Disk, log: u64) -> Result<(), SyncError> {
-        let mut header = [0; BATCH_HEADER_BYTES];
-        self.file.read_at(&mut header, self.offset).map_err(unreadable)?;
-        let Some((header, _)) = BatchHeader::decode(&header, log, self.segment.sequence) else {
-            return Err(self.damaged(disk, "the header of a batch has changed"));
-        };
-        if self.offset + header.extent() > self.segment.end {
-            return Err(self.damaged(disk, "a batch goes beyond the last one"));
-        }
-
-        self.body.resize(header.length as usize, 0);
+    fn next_batch(
+        &mut self,
+        disk: &dyn Disk,
+        log: u64,
+        scrub: Option<&ScrubState>,
+    ) -> Result<(), SyncError> {
         self.at = 0;
-        let body_at = self.offset + BATCH_HEADER_BYTES as u64;
-        self.file.read_at(&mut self.body, body_at).map_err(unreadable)?;
 
         // The copies get a new checksum, which would hide damage that is not detected here.
-        if hash(&self.body) != header.body {
-            return Err(self.damaged(disk, "the records of a batch have changed"));
+        match (read_batch(&*self.file, log, self.segment, self.offset, &mut self.body), scrub) {
+            (Ok(extent), _) => self.offset += extent,
+            (Err(BadBatch::Unreadable(error)), None) => return Err(unreadable(error)),
+            (Err(BadBatch::Changed(why)), None) => return Err(self.damaged(disk, why)),
+            (Err(bad), Some(scrub)) => {
+                scrub.report(self.segment.sequence, self.offset, &bad);
+                self.has_skipped = true;
+                self.body.clear();
+
+                // The length of the batch may be lost, but every batch starts at a sector.
+                self.offset += SECTOR_BYTES;
+            }
         }
-        self.offset += header.extent();
         Ok(())
     }
 

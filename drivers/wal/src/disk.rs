@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FallocateFlags, OFlags, fallocate, fstatvfs};
+use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fstatvfs};
 
 /// A flat directory. Errors come from the operating system.
 pub trait Disk: Send + Sync {
@@ -47,6 +47,11 @@ pub trait DiskFile: Send {
     fn allocate(&self, size_bytes: u64) -> io::Result<()>;
     /// Makes everything written durable.
     fn sync(&self) -> io::Result<()>;
+    /// Drops the cached pages before `end`, so that the next read comes from the disk.
+    #[doc(hidden)]
+    fn evict(&self, end: u64) {
+        let _ = end;
+    }
 }
 
 /// A real directory.
@@ -195,5 +200,10 @@ impl DiskFile for File {
     fn sync(&self) -> io::Result<()> {
         // Recovery needs the content and the length, but not the modification time.
         self.sync_data()
+    }
+
+    fn evict(&self, end: u64) {
+        // This is only advice. Without it, the next read checks the cache.
+        fadvise(self, 0, end.try_into().ok(), Advice::DontNeed).ok();
     }
 }

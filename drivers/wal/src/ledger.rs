@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use synod_codec::hash;
 use synod_engine::GroupId;
 
 use crate::format::Kind;
@@ -36,7 +37,25 @@ struct Share {
     bytes: u64,
     /// The position of the newest of these records.
     newest: u64,
+    /// The position of the oldest of them, which may have died since.
+    oldest: u64,
+    /// Shows whether a damaged segment still has all of them.
+    positions: PositionSum,
 }
+
+/// A checksum of a set of positions, in any order.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct PositionSum(u64);
+
+impl PositionSum {
+    fn add(&mut self, position: u64) {
+        self.0 = self.0.wrapping_add(hash(&position.to_le_bytes()));
+    }
+}
+
+/// The records of each group that could be read in one segment.
+#[derive(Default)]
+pub(crate) struct Readable(BTreeMap<GroupId, PositionSum>);
 
 impl Ledger {
     /// Registers the group's next record and returns its position.
@@ -72,15 +91,19 @@ impl Ledger {
         let Some(entry) = self.groups.get_mut(&group) else { return };
 
         // The search starts at the end, where the share of the current segment usually is.
-        match entry.live.iter_mut().rev().find(|share| share.segment == segment) {
-            Some(share) => {
-                share.bytes += bytes;
+        let place = entry.live.iter().rposition(|share| share.segment == segment);
+        let place = place.unwrap_or_else(|| {
+            let positions = PositionSum::default();
+            entry.live.push(Share { segment, bytes: 0, newest: 0, oldest: position, positions });
+            entry.live.len() - 1
+        });
 
-                // A record that was copied forward may be older than others in its new segment.
-                share.newest = share.newest.max(position);
-            }
-            None => entry.live.push(Share { segment, bytes, newest: position }),
-        }
+        // A record that was copied forward may be older than others in its new segment.
+        let share = &mut entry.live[place];
+        share.newest = share.newest.max(position);
+        share.oldest = share.oldest.min(position);
+        share.positions.add(position);
+        share.bytes += bytes;
 
         *self.segments.entry(segment).or_default() += bytes;
         self.live_bytes += bytes;
@@ -92,6 +115,40 @@ impl Ledger {
             entry.live.retain(|share| share.segment != segment);
         }
         self.live_bytes -= self.segments.remove(&segment).unwrap_or(0);
+    }
+
+    /// Adds a record that was read in `segment` to `readable`.
+    pub(crate) fn note(
+        &self,
+        readable: &mut Readable,
+        segment: u64,
+        group: GroupId,
+        position: u64,
+    ) {
+        let mut shares = self.groups.get(&group).into_iter().flat_map(|entry| &entry.live);
+        if shares.any(|share| share.segment == segment && share.oldest <= position) {
+            readable.0.entry(group).or_default().add(position);
+        }
+    }
+
+    /// Like `abandon`, for a damaged segment. A group that has lost a record there keeps the segment
+    /// until its next checkpoint.
+    pub(crate) fn abandon_readable(&mut self, segment: u64, readable: &Readable) {
+        for (group, entry) in &mut self.groups {
+            let is_copied = |share: &mut Share| {
+                share.segment == segment && readable.0.get(group) == Some(&share.positions)
+            };
+            for share in entry.live.extract_if(.., is_copied) {
+                release(&mut self.segments, segment, share.bytes);
+                self.live_bytes -= share.bytes;
+            }
+        }
+    }
+
+    /// The groups with live records in `segment` or before it.
+    pub(crate) fn groups_up_to(&self, segment: u64) -> Vec<GroupId> {
+        let holds = |entry: &Group| entry.live.iter().any(|share| share.segment <= segment);
+        self.groups.iter().filter(|(_, entry)| holds(entry)).map(|(group, _)| *group).collect()
     }
 
     /// Whether this record is still needed.

@@ -48,7 +48,8 @@
 //! used up too, and loses no data.
 //!
 //! Read on: [`Batch`], [`Log`], [`Reader`], `format` (the on-disk format), `recovery` (validation
-//! at startup), `copy` (copying forward), [`Survey`] (for fault injection), `supply` and `segment`
+//! at startup), `copy` (copying forward), `scrub` (damage in an open log),
+//! [`Survey`] (for fault injection), `supply` and `segment`
 //! (preparing files).
 
 #![forbid(unsafe_code)]
@@ -67,6 +68,8 @@ mod reader;
 mod recovery;
 mod replay;
 mod scan;
+#[doc(hidden)]
+pub mod scrub;
 mod segment;
 mod supply;
 mod survey;

@@ -1,5 +1,7 @@
 //! The write path of the log: one sync per batch. Opening a log is in [`crate::opening`].
 
+mod reclaim;
+
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -53,6 +55,8 @@ pub struct Log {
     pub(crate) written_floor: u64,
     pub(crate) synced_floor: u64,
     pub(crate) poisoned: bool,
+    /// Whether the last batch has no records.
+    pub(crate) ends_empty: bool,
     /// The number of spare segments that the disk currently has room for.
     pub(crate) spared: usize,
     /// Whether spare segments count towards the size above which the log is trimmed.
@@ -213,8 +217,53 @@ impl Log {
         self.supply.set_small(bytes < 3 * self.options.segment_bytes);
     }
 
+    /// Writes and syncs a sector, to show that the disk still works. This also proves that the last
+    /// records were synced, so that damage to them cannot pass for a torn write.
+    ///
+    /// # Errors
+    /// As [`sync`](Self::sync).
+    #[doc(hidden)]
+    pub fn probe(&mut self) -> Result<(), SyncError> {
+        if self.poisoned {
+            return Err(SyncError::Poisoned);
+        }
+        let result = self.write_probe();
+        self.poisoned = result.is_err();
+        result
+    }
+
+    fn write_probe(&mut self) -> Result<(), SyncError> {
+        // The last sector is kept for a new floor.
+        if self.left_bytes() == 0 {
+            if self.supply.ready_bytes() == 0 {
+                return Ok(());
+            }
+            self.roll()?;
+        }
+        if !self.ends_empty {
+            self.write_batch(&mut [0; BATCH_HEADER_BYTES], 0, 0)?;
+            return self.make_durable();
+        }
+
+        // Zeros after the last batch do not make an idle log grow.
+        let file = &self.current.file;
+        let written = file.write_at(&[0; BATCH_HEADER_BYTES], self.offset);
+        written
+            .and_then(|()| file.sync())
+            .map_err(|error| SyncError::Io { doing: "sync the log", error })
+    }
+
+    /// Moves on from a damaged segment, once the next one is ready.
+    fn leave_damage(&mut self) -> Result<(), SyncError> {
+        if self.damaged_segment() == Some(self.current.sequence) && self.supply.ready_bytes() > 0 {
+            self.roll()?;
+        }
+        Ok(())
+    }
+
     fn write_and_sync(&mut self, batch: &mut Batch) -> Result<(), SyncError> {
         let size_bytes = batch.size_bytes();
+        self.leave_damage()?;
         let result = self.write(batch);
 
         // These steps also run on a full disk, because they are the ones that free segments.
@@ -309,60 +358,10 @@ impl Log {
         // The offset advances to the next sector, not to the end of the padding. The next batch
         // overwrites the rest of the padding.
         self.number += 1;
+        self.ends_empty = records == 0;
         self.previous = checksum;
         self.offset += header.extent();
         self.written_floor = self.floor;
-        Ok(())
-    }
-
-    /// Copies some live records of the oldest segment to the end, if the log is large and mostly
-    /// dead.
-    fn copy_forward(&mut self, written: usize) -> Result<(), SyncError> {
-        let Some(oldest) = self.older.front().copied() else { return Ok(()) };
-
-        // Copying a mostly live log would write more bytes than it frees.
-        let used = self.used_bytes();
-        if !self.is_large(used) || self.ledger().live_bytes() > used / 2 {
-            return Ok(());
-        }
-
-        // A segment without live records only waits for a durable floor above it.
-        if self.ledger().oldest_segment() != Some(oldest.sequence) {
-            return Ok(());
-        }
-
-        // Copies never wait for a new segment. Usually the next records start one, but an idle log
-        // must do so itself.
-        if written == 0 && self.copier.lacks_room && self.supply.ready_bytes() > 0 {
-            self.roll()?;
-        }
-        let room = self.room();
-        let mut copier = std::mem::take(&mut self.copier);
-        let done = {
-            let ledger = lock(&self.ledger);
-            copier.gather(&*self.disk, self.log, oldest, &ledger, room, written)?
-        };
-
-        // A copy keeps its position. The ledger counts both copy and original until the old segment
-        // is abandoned.
-        if copier.records > 0 {
-            let mut ledger = lock(&self.ledger);
-            let mut rest = &copier.copied[BATCH_HEADER_BYTES..];
-            while let Some(record) = first_record(rest) {
-                let size = record.size_bytes();
-                ledger.add(record.group, record.position, self.current.sequence, size as u64);
-                rest = &rest[size..];
-            }
-            drop(ledger);
-
-            let records_bytes = copier.copied.len() - BATCH_HEADER_BYTES;
-            self.write_batch(&mut copier.copied, records_bytes, copier.records)?;
-        }
-
-        if done {
-            self.ledger().abandon(oldest.sequence);
-        }
-        self.copier = copier;
         Ok(())
     }
 
@@ -392,71 +391,11 @@ impl Log {
             synced.map_err(|error| SyncError::Io { doing: "sync the log", error })?;
             self.proven = self.number - 1;
             self.synced_floor = self.written_floor;
+            if let Some(scrub) = &self.copier.scrub {
+                scrub.set_durable(self.written_part());
+            }
         }
         Ok(())
-    }
-
-    /// Retires the segments below the durable floor, and ensures that the next segment is prepared.
-    fn reclaim(&mut self) -> Result<(), SyncError> {
-        assert_eq!(self.proven + 1, self.number, "the floor is computed from durable records only");
-        let io = |doing| move |error| SyncError::Io { doing, error };
-
-        // The floor normally reaches the disk in the header of the next batch, at no extra cost.
-        let needed = self.ledger().oldest_segment();
-        let needed = needed.unwrap_or(self.current.sequence);
-        self.floor = self.floor.max(needed.min(self.current.sequence));
-
-        self.spare_the_disk().map_err(io("check the free space for the log"))?;
-        let is_frugal = self.spared < self.options.max_spare_segments.max(1);
-        let needs_space = self.supply.is_short() || is_frugal;
-        let fits_empty_batch = self.offset + FLOOR_BYTES <= self.current.size_bytes;
-        if needs_space && self.floor > self.synced_floor && fits_empty_batch {
-            // Space is short and another batch may not come, so record the new floor now.
-            self.write_batch(&mut [0; BATCH_HEADER_BYTES], 0, 0)?;
-            self.make_durable()?;
-        }
-
-        // Recovery requires every segment from the floor on disk onwards. A segment that was
-        // retired before the new floor is durable would be reported as missing after a crash.
-        while let Some(oldest) = self.older.front()
-            && oldest.sequence < self.synced_floor
-        {
-            let retired = self.supply.retire(oldest.sequence, oldest.size_bytes);
-            retired.map_err(io("retire a segment"))?;
-            self.copier.close(oldest.sequence);
-            self.older.pop_front();
-        }
-
-        // Retiring comes first, so that the next segment can reuse one of those files.
-        self.supply.replenish().map_err(io("make the next segment"))
-    }
-
-    /// Limits the spare segments so that `reserve_bytes` of the disk stay free.
-    fn spare_the_disk(&mut self) -> io::Result<()> {
-        // If the free space is unknown, the previous limit stays. That is no reason to fail a sync.
-        let Ok(free) = self.disk.free_bytes() else { return Ok(()) };
-
-        // The existing spares count as free space. Otherwise removing one would raise the limit
-        // again.
-        let taken = self.used_bytes() + self.supply.ready_bytes();
-        let kept = self.supply.allocated_bytes().saturating_sub(taken);
-        let mut room = free.saturating_add(kept).saturating_sub(self.options.reserve_bytes);
-        if self.trims_spares {
-            // Segments below the floor are about to become spares.
-            let needed = self.older.iter().filter(|older| older.sequence >= self.floor);
-            let needed_bytes = needed.map(|older| older.size_bytes).sum();
-            let unused_bytes = self.options.copy_above_bytes.saturating_sub(needed_bytes);
-            room = room.min(unused_bytes.max(self.options.segment_bytes));
-        }
-        let spared = usize::try_from(room / self.options.segment_bytes).unwrap_or(usize::MAX);
-        let before = std::mem::replace(&mut self.spared, spared);
-
-        // Keep one spare, which may be needed before there is room for a new file.
-        let keeps = |spared: usize| spared.max(1).min(self.options.max_spare_segments);
-        if keeps(spared) == keeps(before) {
-            return Ok(());
-        }
-        self.supply.keep_spares(keeps(spared))
     }
 }
 

@@ -141,6 +141,7 @@ impl Log {
             written_floor: floor,
             synced_floor: floor,
             poisoned: false,
+            ends_empty: false,
             spared: usize::MAX,
             trims_spares: false,
         };

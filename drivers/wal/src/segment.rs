@@ -182,7 +182,7 @@ impl Pool {
         self.remove(sequence, size_bytes)
     }
 
-    fn remove(&self, sequence: u64, size_bytes: u64) -> io::Result<()> {
+    pub(crate) fn remove(&self, sequence: u64, size_bytes: u64) -> io::Result<()> {
         match self.disk.remove(&name(sequence)) {
             // Some file systems need free space to remove a file. The next start removes it.
             Err(error) if is_full(&error) => return Ok(()),

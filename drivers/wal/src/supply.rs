@@ -48,6 +48,7 @@ enum Maker {
 enum Order {
     Prepare(u64),
     Retire { sequence: u64, size_bytes: u64 },
+    Remove { sequence: u64, size_bytes: u64 },
     KeepSpares(usize),
 }
 
@@ -120,6 +121,16 @@ impl Supply {
             Maker::Inline(pool) => pool.retire(sequence, size_bytes),
             Maker::Background { orders, .. } => {
                 send(orders.as_ref(), Order::Retire { sequence, size_bytes })
+            }
+        }
+    }
+
+    /// Like `retire`, for a file that must not be reused.
+    pub(crate) fn remove(&mut self, sequence: u64, size_bytes: u64) -> io::Result<()> {
+        match &mut self.maker {
+            Maker::Inline(pool) => pool.remove(sequence, size_bytes),
+            Maker::Background { orders, .. } => {
+                send(orders.as_ref(), Order::Remove { sequence, size_bytes })
             }
         }
     }
@@ -227,6 +238,9 @@ fn make(mut pool: Pool, orders: &Receiver<Order>, made: &Sender<io::Result<Segme
             Order::Prepare(sequence) => pool.prepare(sequence).map(Some),
             Order::Retire { sequence, size_bytes } => {
                 pool.retire(sequence, size_bytes).map(|()| None)
+            }
+            Order::Remove { sequence, size_bytes } => {
+                pool.remove(sequence, size_bytes).map(|()| None)
             }
             Order::KeepSpares(most) => pool.keep_spares(most).map(|()| None),
         };

@@ -5,5 +5,6 @@ mod damage;
 mod faulty;
 mod files;
 mod reading;
+mod scrub;
 mod space;
 mod survey;

@@ -7,10 +7,10 @@ use crate::faulty::{Crash, FaultyDisk};
 use synod_engine::{GroupId, Random};
 use synod_wal::{Entry, Kind, Log, OpenError, Options, Preparation, Recovered, SyncError};
 
-const GROUP: GroupId = GroupId(1);
-const FIRST: &str = "0000000000000001.wal";
-const SECOND: &str = "0000000000000002.wal";
-const SEGMENT_BYTES: u64 = 16 << 10;
+pub(crate) const GROUP: GroupId = GroupId(1);
+pub(crate) const FIRST: &str = "0000000000000001.wal";
+pub(crate) const SECOND: &str = "0000000000000002.wal";
+pub(crate) const SEGMENT_BYTES: u64 = 16 << 10;
 
 fn options() -> Options {
     Options {
@@ -24,12 +24,12 @@ fn options() -> Options {
     }
 }
 
-fn open(disk: &FaultyDisk) -> Result<(Log, Recovered), OpenError> {
+pub(crate) fn open(disk: &FaultyDisk) -> Result<(Log, Recovered), OpenError> {
     Log::open_on(disk.shared(), options(), Preparation::Inline)
 }
 
 /// Syncs each payload on its own; the first three batches stand at 4096, 4608 and 5120.
-fn write(log: &mut Log, payloads: &[&[u8]]) {
+pub(crate) fn write(log: &mut Log, payloads: &[&[u8]]) {
     let mut batch = log.batch();
     for payload in payloads {
         batch.append(GROUP, Kind::Fact, payload).expect("the payload is short");

@@ -1,0 +1,140 @@
+//! The steps of a sync that free old segments.
+
+use std::io;
+
+use synod_io::sync::lock;
+
+use super::{FLOOR_BYTES, Log};
+use crate::copy::Gathered;
+use crate::error::SyncError;
+use crate::format::{BATCH_HEADER_BYTES, first_record};
+
+impl Log {
+    /// Copies some live records of the oldest segment to the end, if the log is large and mostly
+    /// dead, or damaged.
+    pub(super) fn copy_forward(&mut self, written: usize) -> Result<(), SyncError> {
+        let Some(oldest) = self.older.front().copied() else { return Ok(()) };
+
+        // Copying a mostly live log would write more bytes than it frees.
+        let used = self.used_bytes();
+        let frees_space = self.is_large(used) && self.ledger().live_bytes() <= used / 2;
+        if !frees_space && self.damaged_segment().is_none() {
+            return Ok(());
+        }
+
+        // The rest of a damaged segment waits for checkpoints.
+        if self.copier.salvaged == Some(oldest.sequence) {
+            return Ok(());
+        }
+
+        // A segment without live records only waits for a durable floor above it.
+        if self.ledger().oldest_segment() != Some(oldest.sequence) {
+            return Ok(());
+        }
+
+        // Copies never wait for a new segment. Usually the next records start one, but an idle log
+        // must do so itself.
+        if written == 0 && self.copier.lacks_room && self.supply.ready_bytes() > 0 {
+            self.roll()?;
+        }
+        let room = self.room();
+        let mut copier = std::mem::take(&mut self.copier);
+        let gathered = {
+            let ledger = lock(&self.ledger);
+            copier.gather(&*self.disk, self.log, oldest, &ledger, room, written)?
+        };
+
+        // A copy keeps its position. The ledger counts both copy and original until the old segment
+        // is abandoned.
+        if copier.records > 0 {
+            let mut ledger = lock(&self.ledger);
+            let mut rest = &copier.copied[BATCH_HEADER_BYTES..];
+            while let Some(record) = first_record(rest) {
+                let size = record.size_bytes();
+                ledger.add(record.group, record.position, self.current.sequence, size as u64);
+                rest = &rest[size..];
+            }
+            drop(ledger);
+
+            let records_bytes = copier.copied.len() - BATCH_HEADER_BYTES;
+            self.write_batch(&mut copier.copied, records_bytes, copier.records)?;
+        }
+
+        match gathered {
+            Gathered::Part => {}
+            Gathered::All => self.ledger().abandon(oldest.sequence),
+            Gathered::Salvaged(found) => self.ledger().abandon_readable(oldest.sequence, &found),
+        }
+        self.copier = copier;
+        Ok(())
+    }
+
+    /// Retires the segments below the durable floor, and ensures that the next segment is prepared.
+    pub(super) fn reclaim(&mut self) -> Result<(), SyncError> {
+        assert_eq!(self.proven + 1, self.number, "the floor is computed from durable records only");
+        let io = |doing| move |error| SyncError::Io { doing, error };
+
+        // The floor normally reaches the disk in the header of the next batch, at no extra cost.
+        let needed = self.ledger().oldest_segment();
+        let needed = needed.unwrap_or(self.current.sequence);
+        self.floor = self.floor.max(needed.min(self.current.sequence));
+
+        self.spare_the_disk().map_err(io("check the free space for the log"))?;
+        let is_frugal = self.spared < self.options.max_spare_segments.max(1);
+        let is_urgent = self.supply.is_short() || is_frugal || self.damaged_segment().is_some();
+        let fits_empty_batch = self.offset + FLOOR_BYTES <= self.current.size_bytes;
+        if is_urgent && self.floor > self.synced_floor && fits_empty_batch {
+            // Another batch may not come, so record the new floor now.
+            self.write_batch(&mut [0; BATCH_HEADER_BYTES], 0, 0)?;
+            self.make_durable()?;
+        }
+
+        // Recovery requires every segment from the floor on disk onwards. A segment that was
+        // retired before the new floor is durable would be reported as missing after a crash.
+        while let Some(oldest) = self.older.front()
+            && oldest.sequence < self.synced_floor
+        {
+            // A damaged file may lie on bad sectors, so it is not reused.
+            let retired = match &self.copier.scrub {
+                Some(scrub) if scrub.retire(oldest.sequence) => {
+                    self.supply.remove(oldest.sequence, oldest.size_bytes)
+                }
+                _ => self.supply.retire(oldest.sequence, oldest.size_bytes),
+            };
+            retired.map_err(io("retire a segment"))?;
+            self.copier.close(oldest.sequence);
+            self.older.pop_front();
+        }
+
+        // Retiring comes first, so that the next segment can reuse one of those files.
+        self.supply.replenish().map_err(io("make the next segment"))
+    }
+
+    /// Limits the spare segments so that `reserve_bytes` of the disk stay free.
+    fn spare_the_disk(&mut self) -> io::Result<()> {
+        // If the free space is unknown, the previous limit stays. That is no reason to fail a sync.
+        let Ok(free) = self.disk.free_bytes() else { return Ok(()) };
+
+        // The existing spares count as free space. Otherwise removing one would raise the limit
+        // again.
+        let taken = self.used_bytes() + self.supply.ready_bytes();
+        let kept = self.supply.allocated_bytes().saturating_sub(taken);
+        let mut room = free.saturating_add(kept).saturating_sub(self.options.reserve_bytes);
+        if self.trims_spares {
+            // Segments below the floor are about to become spares.
+            let needed = self.older.iter().filter(|older| older.sequence >= self.floor);
+            let needed_bytes = needed.map(|older| older.size_bytes).sum();
+            let unused_bytes = self.options.copy_above_bytes.saturating_sub(needed_bytes);
+            room = room.min(unused_bytes.max(self.options.segment_bytes));
+        }
+        let spared = usize::try_from(room / self.options.segment_bytes).unwrap_or(usize::MAX);
+        let before = std::mem::replace(&mut self.spared, spared);
+
+        // Keep one spare, which may be needed before there is room for a new file.
+        let keeps = |spared: usize| spared.max(1).min(self.options.max_spare_segments);
+        if keeps(spared) == keeps(before) {
+            return Ok(());
+        }
+        self.supply.keep_spares(keeps(spared))
+    }
+}
