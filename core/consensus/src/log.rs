@@ -6,7 +6,7 @@ use core::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_engine::{Blob, Context, Engine, Instant, NodeId, Token};
+use synod_engine::{Blob, Context, Engine, Instant, NodeId, TaskId, Token};
 
 use crate::{BadChange, Batch, Change, Epoch, Index, Membership};
 
@@ -221,6 +221,13 @@ pub enum Task {
         /// The last record.
         last: u64,
     },
+}
+
+impl Task {
+    /// The id of a snapshot that the driver writes unasked, because the newest one is damaged. The log
+    /// adopts it even if it covers no further entry.
+    #[doc(hidden)]
+    pub const REWRITE: TaskId = TaskId(u64::MAX);
 }
 
 /// The result of a [`Task`].

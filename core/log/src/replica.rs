@@ -213,7 +213,7 @@ impl Replica {
     /// its checkpoint should keep.
     pub fn adopt_snapshot(&mut self, built: Built, epoch: Epoch) -> usize {
         let Built { index, blob, was_asked } = built;
-        assert!(index > self.snapshot_id().index, "a new snapshot covers more entries");
+        assert!(index >= self.snapshot_id().index, "a new snapshot covers the old one");
         self.snapshot = Some(Snapshot { index, epoch, blob });
         self.members.rebase(index, self.members.at(index).clone());
 

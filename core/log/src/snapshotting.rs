@@ -1,7 +1,7 @@
 //! Decides when a snapshot is due. The engine starts the snapshot, writes the checkpoint that names
 //! it, and compacts the log.
 
-use synod_consensus::{Index, Snapshot};
+use synod_consensus::{Index, Snapshot, Task};
 use synod_engine::{Blob, TaskId};
 
 /// Settings that limit the log's growth after a snapshot.
@@ -190,6 +190,11 @@ impl Snapshotting {
         built: Option<(Index, Blob)>,
         behind: Behind,
     ) -> Option<Built> {
+        if task == Task::REWRITE {
+            let (index, blob) = built?;
+            return (index >= behind.covered()).then_some(Built { index, blob, was_asked: false });
+        }
+
         self.running.take_if(|running| *running == task)?;
         let was_asked = core::mem::take(&mut self.is_asked);
 

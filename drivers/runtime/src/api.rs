@@ -1,6 +1,7 @@
 //! The types with which a program configures a node, starts it and sends it requests.
 
 pub(crate) mod config;
+pub(crate) mod control;
 pub(crate) mod duties;
 pub(crate) mod engine_group;
 pub(crate) mod freeze;

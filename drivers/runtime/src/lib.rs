@@ -48,6 +48,8 @@ mod storage;
 mod transport;
 
 pub use api::config::{Limits, NodeConfig};
+#[doc(hidden)]
+pub use api::control::NodeControl;
 pub use api::duties::{DutiesHandle, DutiesSender, DutiesSession, InputRefused};
 pub use api::engine_group::EngineHandle;
 pub use api::freeze::{Freezer, Frozen};

@@ -7,4 +7,5 @@ pub(crate) mod identity;
 pub(crate) mod known_peers;
 pub(crate) mod old_log;
 pub mod private;
+pub(crate) mod scrub;
 pub(crate) mod sync;

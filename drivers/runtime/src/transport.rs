@@ -44,6 +44,7 @@ use crate::core::incarnations::{Admission, Admissions};
 use crate::core::log::Decoder;
 use crate::metrics::Metrics;
 use crate::storage::known_peers::{KnownPeers, PeerMatch};
+use crate::storage::scrub::Scrub;
 use crate::transport::duplicates::DuplicateDetector;
 use crate::transport::endpoints::RoundTrip;
 use crate::{Identity, Limits, Resolver};
@@ -97,6 +98,7 @@ pub(crate) struct Net {
     pub(crate) known_peers: KnownPeers,
     pub(crate) admissions: Admissions,
     pub(crate) store: Store,
+    pub(crate) scrub: Arc<Scrub>,
     pub(crate) budget: crate::budget::Budget,
     pub(crate) peers: Peers,
     /// The addresses that peers advertise.

@@ -16,7 +16,7 @@ use crate::requests::queue::RequestQueue;
 use crate::resources::memory::{MemoryQuota, MemoryReservation, QuotaExceeded};
 use crate::transport::contacts::Contacts;
 use crate::transport::duplicates::DuplicateDetector;
-use crate::{Answer, Leadership, Oneshot, PeerVersion, Reply};
+use crate::{Answer, Leadership, NodeControl, Oneshot, PeerVersion, Reply};
 
 /// A request to a group.
 pub enum Call<S: StateMachine, R> {
@@ -78,16 +78,18 @@ pub struct Handle<S: StateMachine, R> {
     twins: Arc<DuplicateDetector>,
     contacts: Arc<Contacts>,
     memory: MemoryQuota,
+    control: Arc<NodeControl>,
 }
 
 impl<S: StateMachine, R> Clone for Handle<S, R> {
     fn clone(&self) -> Self {
-        let Self { request_queue, twins, contacts, memory } = self;
+        let Self { request_queue, twins, contacts, memory, control } = self;
         Self {
             request_queue: request_queue.clone(),
             twins: twins.clone(),
             contacts: contacts.clone(),
             memory: memory.clone(),
+            control: control.clone(),
         }
     }
 }
@@ -98,8 +100,16 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
         twins: Arc<DuplicateDetector>,
         contacts: Arc<Contacts>,
         memory: MemoryQuota,
+        control: Arc<NodeControl>,
     ) -> Self {
-        Self { request_queue, twins, contacts, memory }
+        Self { request_queue, twins, contacts, memory, control }
+    }
+
+    /// The handle of the whole node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn node(&self) -> &NodeControl {
+        &self.control
     }
 
     /// The group's account in the node's memory quota. Proposing does not check it.

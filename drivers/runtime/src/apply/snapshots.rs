@@ -33,11 +33,11 @@ const SNAPSHOT_NICENESS: i32 = 5;
 /// Snapshots that are written at the same time.
 const AT_A_TIME: usize = 2;
 
-/// The queue of groups that want to write a snapshot. Each group has at most one request.
+/// The queue of groups that want to write a snapshot.
 #[derive(Default)]
 pub(crate) struct Snapshots {
     waiting: VecDeque<(GroupSlot, TaskId)>,
-    writing: usize,
+    writing: Vec<(GroupSlot, TaskId)>,
 }
 
 impl Snapshots {
@@ -48,18 +48,23 @@ impl Snapshots {
     }
 
     /// Records that a snapshot finished or failed. Returns the request that may begin now.
-    pub(crate) fn done(&mut self) -> Option<(GroupSlot, TaskId)> {
-        assert!(self.writing > 0, "only a snapshot that has begun can finish");
-        self.writing -= 1;
+    pub(crate) fn done(&mut self, slot: GroupSlot, id: TaskId) -> Option<(GroupSlot, TaskId)> {
+        let place = self.writing.iter().position(|request| *request == (slot, id));
+        self.writing.remove(place.expect("only a snapshot that has begun can finish"));
         self.begin()
     }
 
+    /// Whether a snapshot of this group waits, or is being written.
+    pub(crate) fn has(&self, slot: GroupSlot) -> bool {
+        self.writing.iter().chain(&self.waiting).any(|(other, _)| *other == slot)
+    }
+
     fn begin(&mut self) -> Option<(GroupSlot, TaskId)> {
-        if self.writing == AT_A_TIME {
+        if self.writing.len() == AT_A_TIME {
             return None;
         }
         let next = self.waiting.pop_front()?;
-        self.writing += 1;
+        self.writing.push(next);
         Some(next)
     }
 }
@@ -67,8 +72,8 @@ impl Snapshots {
 /// The snapshot handling of one group, as far as it does not depend on the state machine's type.
 pub(crate) struct GroupSnapshots {
     writer: Writer,
-    /// The thread that writes the newest snapshot.
-    thread: Option<JoinHandle<()>>,
+    /// The threads that write snapshots. A repair may run beside the log's own snapshot.
+    threads: Vec<JoinHandle<()>>,
 }
 
 /// The resources of a thread that writes a snapshot.
@@ -93,15 +98,16 @@ impl GroupSnapshots {
             metrics: resources.common.metrics.clone(),
             stopped: resources.stopped.clone(),
         };
-        Self { writer, thread: None }
+        Self { writer, threads: Vec::new() }
     }
 
     /// Writes `frozen` on a new thread, which reports the result of task `id` to the core.
     pub(crate) fn write(&mut self, id: TaskId, frozen: Frozen) {
         let writer = self.writer.clone();
         let state = writer.memory.account().state();
+        self.threads.retain(|thread| !thread.is_finished());
         match spawn("synod-snapshot", move || writer.run(id, &frozen, state)) {
-            Ok(thread) => self.thread = Some(thread),
+            Ok(thread) => self.threads.push(thread),
             Err(error) => {
                 // The task must still end, or it would count against `AT_A_TIME` forever.
                 error!("no thread for a snapshot: {error}");
@@ -116,9 +122,9 @@ impl GroupSnapshots {
         info!(%snapshot, "installed");
     }
 
-    /// Waits for the thread that writes the newest snapshot.
+    /// Waits for the threads that write snapshots.
     pub(crate) fn finish(&mut self) {
-        if let Some(Err(_)) = self.thread.take().map(JoinHandle::join) {
+        for _panic in self.threads.drain(..).filter_map(|thread| thread.join().err()) {
             warn!("the thread that wrote a snapshot panicked");
         }
     }
@@ -177,8 +183,8 @@ mod tests {
             wanted.iter().filter_map(|(slot, id)| snapshots.ask(*slot, *id)).collect();
         assert_eq!(begun, wanted[..AT_A_TIME]);
         let mut rest = Vec::new();
-        for _ in 0..5 {
-            rest.extend(snapshots.done());
+        for (slot, id) in &wanted {
+            rest.extend(snapshots.done(*slot, *id));
         }
         assert_eq!(rest, wanted[AT_A_TIME..]);
         assert_eq!(snapshots.ask(GroupSlot(9), TaskId(1)), Some((GroupSlot(9), TaskId(1))));

@@ -57,7 +57,9 @@ fn stream(
     blob: Blob,
     claim: &Claim,
 ) -> io::Result<()> {
-    let mut file = File::open(claim.path())?;
+    // Sending a damaged file again cannot help, so the scrub must look at it.
+    let suspect = |_: &io::Error| net.scrub.state().is_suspicious = true;
+    let mut file = File::open(claim.path()).inspect_err(suspect)?;
     let mut stream = call::reach(net, transfer, to, group)?;
     stream.send(kind::OFFER, |out| out.extend_from_slice(message))?;
     let resume = expect(&mut stream, kind::RESUME)?;
@@ -73,7 +75,7 @@ fn stream(
             return Err(io::Error::other("the node stops"));
         }
         let length = left.min(CHUNK_BYTES as u64) as usize;
-        file.read_exact(&mut chunk[..length])?;
+        file.read_exact(&mut chunk[..length]).inspect_err(suspect)?;
         stream.send(kind::CHUNK, |out| out.extend_from_slice(&chunk[..length]))?;
         net.metrics.bytes_out.inc_by(length as u64);
         if let Some(slot) = net.groups.slot(group) {
@@ -81,7 +83,7 @@ fn stream(
         }
         left -= length as u64;
     }
-    expect(&mut stream, kind::DONE).map(drop)
+    expect(&mut stream, kind::DONE).inspect_err(suspect).map(drop)
 }
 
 /// Waits for a frame of this kind. Returns the peer's error if it reports one.

@@ -1,10 +1,10 @@
-//! The core's reactions to a disk that stalls or fills.
+//! The core's reactions to a disk that stalls, fills or damages a file.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use synod_consensus::{Request, Role};
-use synod_engine::{Instant, NodeId};
+use synod_consensus::{Request, Role, Task};
+use synod_engine::{GroupId, Instant, NodeId};
 use tracing::warn;
 
 use super::Core;
@@ -25,14 +25,31 @@ impl Core {
     /// Transfers leadership of all groups that this node leads, because its disk is unusable.
     /// Every transfer that the runtime starts by itself must go through here.
     pub(super) fn hand_over_leadership(&mut self, now: Instant, to: Option<NodeId>, why: &str) {
-        for slot in (0..self.groups.len()).map(GroupSlot) {
+        for slot in self.led_groups() {
+            warn!(group = %self.groups[slot.0].own.group, "{why}: transferring leadership");
+            self.metrics.stall_handovers.inc();
+            self.ask(now, slot, Request::Transfer(to));
+        }
+    }
+
+    /// The groups that this node leads, and may hand over.
+    pub(super) fn led_groups(&self) -> Vec<GroupSlot> {
+        let is_led = |slot: &GroupSlot| {
             let group = &self.groups[slot.0];
             let leads = group.log.status().is_some_and(|status| status.role == Role::Leader);
-            if leads && !group.own.keeps_leadership {
-                warn!(group = %group.own.group, "{why}: transferring leadership");
-                self.metrics.stall_handovers.inc();
-                self.ask(now, slot, Request::Transfer(to));
-            }
+            leads && !group.own.keeps_leadership
+        };
+        (0..self.groups.len()).map(GroupSlot).filter(is_led).collect()
+    }
+
+    /// Writes a group's state again, in place of a damaged snapshot.
+    pub(super) fn rewrite_snapshot(&mut self, group: GroupId) {
+        // A snapshot that is under way will replace the damaged one too.
+        if let Some(slot) = self.shared.net.groups.slot(group)
+            && !self.shared.snapshots.has(slot)
+            && let Some((slot, id)) = self.shared.snapshots.ask(slot, Task::REWRITE)
+        {
+            self.input(slot).user.snapshot(id);
         }
     }
 

@@ -101,6 +101,14 @@ pub(crate) enum Control {
     Compact {
         slot: GroupSlot,
     },
+    /// A group's newest snapshot is damaged.
+    RewriteSnapshot {
+        group: GroupId,
+    },
+    /// A request to transfer the leadership of all groups.
+    HandOver {
+        to: Option<NodeId>,
+    },
     /// The requests of a group's duties, and the delay until the duties run again.
     Duties {
         slot: GroupSlot,

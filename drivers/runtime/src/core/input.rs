@@ -33,7 +33,7 @@ impl Core {
                 Some(Control::TaskDone { slot, id, output, claim }) => {
                     // A snapshot that has ended makes room for that of the next waiting group.
                     if matches!(output, Output::Snapshot { .. } | Output::SnapshotFailed)
-                        && let Some((next_slot, next_id)) = self.shared.snapshots.done()
+                        && let Some((next_slot, next_id)) = self.shared.snapshots.done(slot, id)
                     {
                         self.input(next_slot).user.snapshot(next_id);
                     }
@@ -57,6 +57,12 @@ impl Core {
                 Some(Control::Compact { slot }) => {
                     self.ask(now, slot, Request::Compact);
                     self.shared.journal.wants_room();
+                }
+                Some(Control::RewriteSnapshot { group }) => self.rewrite_snapshot(group),
+                Some(Control::HandOver { to }) => {
+                    for slot in self.led_groups() {
+                        self.ask(now, slot, Request::Transfer(to));
+                    }
                 }
                 Some(Control::Duties { slot, mut requests, after }) => {
                     self.input(slot);

@@ -282,6 +282,10 @@ impl GroupOutlets<'_> {
     fn persist_any(&mut self, record: &Persisted, write: &mut dyn FnMut(&mut Vec<u8>)) {
         let Self { shared, own, .. } = self;
         let Persisted { position, checkpoint, blob } = *record;
+        if let Some(blob) = blob {
+            shared.net.scrub.state().snapshots.insert(own.group, blob);
+        }
+
         let blob = blob.map(|blob| blob.id);
         if let Err(Missing(id)) = own.blobs.persisted(position, checkpoint.is_some(), blob) {
             // If this record became durable, the next start would refuse the directory.
@@ -386,6 +390,9 @@ impl GroupOutlets<'_> {
                     ));
                 }
                 own.committed = snapshot.index;
+
+                // At startup, no new record names the snapshot.
+                shared.net.scrub.state().snapshots.entry(own.group).or_insert(snapshot.blob);
             }
             Event::ReadReady { tokens, .. } => {
                 // A leader has confirmed the commit index, so the queued commits include all that

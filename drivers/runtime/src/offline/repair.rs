@@ -198,13 +198,22 @@ fn replay(
 
 /// Verifies the file's size and checksum.
 pub(crate) fn check(path: &Path, blob: Blob) -> Result<(), String> {
-    let mut file = File::open(path).map_err(|error| error.to_string())?;
+    check_paced(File::open(path).map_err(|error| error.to_string())?, blob, &mut |_| true)
+}
+
+/// Like [`check`]. `pace` gets the bytes of each read, and may end the check without a finding.
+pub(crate) fn check_paced(
+    mut file: File,
+    blob: Blob,
+    pace: &mut dyn FnMut(u64) -> bool,
+) -> Result<(), String> {
     let mut hash = Hash::default();
     let mut size = 0;
-    let mut piece = vec![0; 1 << 20];
+    let mut piece = vec![0; 64 << 10];
     loop {
         match file.read(&mut piece).map_err(|error| error.to_string())? {
             0 => break,
+            read if !pace(read as u64) => return Ok(()),
             read => {
                 hash.update(&piece[..read]);
                 size += read as u64;

@@ -47,13 +47,14 @@ use crate::storage::commit_marks::{Mark, Marks};
 use crate::storage::directory::Home;
 use crate::storage::known_peers::KnownPeers;
 use crate::storage::old_log::{Counted, OldLog};
+use crate::storage::scrub::ScrubThread;
 use crate::storage::sync::Journal;
 use crate::transport::contacts::Contacts;
 use crate::transport::peers::Peers;
 use crate::transport::{Net, dial, listen};
 use crate::{
-    AnyNode, AnySeed, Disk, Endpoints, Identity, Limits, Lock, NodeConfig, NodeStatus, Reserved,
-    StartError,
+    AnyNode, AnySeed, Disk, Endpoints, Identity, Limits, Lock, NodeConfig, NodeControl, NodeStatus,
+    Reserved, StartError,
 };
 
 /// The parts of a node.
@@ -63,6 +64,7 @@ pub(crate) struct NodeParts {
     runtime: Runtime,
     listeners: Vec<TcpListener>,
     recovery: Recovery,
+    journal: Journal,
     net: Arc<Net>,
     inbox: Arc<Inbox>,
     wake: Arc<Notify>,
@@ -117,6 +119,7 @@ impl NodeParts {
             known_peers: KnownPeers::new(config.dir.clone(), identity.clone()),
             identity,
             store: recovery.store.clone(),
+            scrub: Arc::default(),
             peers,
             contacts: Arc::new(Contacts::new(config.node, own, http).sharing(endpoints.maximum)),
             is_fixed: endpoints.is_fixed,
@@ -141,7 +144,22 @@ impl NodeParts {
         let net = Arc::new(net);
         let listeners = listen.into_iter().map(Reserved::listen).collect::<Result<_, _>>();
         let listeners = listeners.map_err(io)?;
-        Ok(Self { registry, metrics, runtime, listeners, recovery, net, inbox, wake, random })
+
+        // Three batches rotate: one is filled, one waits, and one is synced.
+        let batch = || recovery.log.batch();
+        let journal = Journal::new(batch(), vec![batch(), batch()]);
+        Ok(Self {
+            registry,
+            metrics,
+            runtime,
+            listeners,
+            recovery,
+            journal,
+            net,
+            inbox,
+            wake,
+            random,
+        })
     }
 
     /// Starts the threads. `seeds` is in index order.
@@ -226,6 +244,11 @@ impl NodeParts {
             stopped: self.net.stopped.clone(),
             twins: self.net.twins.clone(),
             contacts: self.net.contacts.clone(),
+            control: Arc::new(NodeControl {
+                inbox: self.inbox.clone(),
+                syncs: self.journal.handover(),
+                scrub: self.net.scrub.clone(),
+            }),
         }
     }
 
@@ -318,12 +341,12 @@ impl NodeParts {
         let count = groups.len();
         let pool = Arc::new(Pool::new(lanes, limits.max_unapplied, self.inbox.clone()));
         let marks = self.marks(config, incarnation, &groups);
+        let scrub_thread = self.scrub_thread();
         let log = self.recovery.log;
         let reader = log.reader();
         let old_log = Arc::new(OldLog::default());
 
-        // Three batches rotate: one is filled, one waits, and one is synced.
-        let journal = Journal::new(log.batch(), vec![log.batch(), log.batch()]);
+        let journal = self.journal;
         let inbox = self.inbox.clone();
         let metrics = self.metrics.clone();
         let sizer = LogSizer { budget: self.net.budget.clone(), limits: limits.clone() };
@@ -332,7 +355,7 @@ impl NodeParts {
         // At most one thread serves a group, so more threads than groups would be idle.
         let workers = workers.apply(limits.apply_threads.clamp(1, count))?;
         let workers = workers.watch(watch, marks, disk)?;
-        let workers = workers.read(old_log.clone(), reader, counted)?;
+        let workers = workers.read(old_log.clone(), reader, counted, scrub_thread)?;
 
         let shared = Shared {
             journal,
@@ -384,6 +407,16 @@ impl NodeParts {
             followers: Followers::new(followers),
         };
         Ok((self.runtime, core, workers))
+    }
+
+    fn scrub_thread(&mut self) -> ScrubThread {
+        ScrubThread {
+            scrub: self.net.scrub.clone(),
+            log: self.recovery.log.scrubber(),
+            store: self.recovery.store.clone(),
+            inbox: self.inbox.clone(),
+            budget: self.net.budget.clone(),
+        }
     }
 
     fn marks(&self, config: &NodeConfig, incarnation: Incarnation, groups: &[Group]) -> Marks {

@@ -35,6 +35,7 @@ pub(crate) struct NodeResources {
     pub(crate) stopped: Arc<AtomicBool>,
     pub(crate) twins: Arc<DuplicateDetector>,
     pub(crate) contacts: Arc<Contacts>,
+    pub(crate) control: Arc<crate::NodeControl>,
 }
 
 /// The parts of a state machine that is ready for requests.
@@ -108,6 +109,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
                 resources.twins.clone(),
                 resources.contacts.clone(),
                 memory,
+                resources.control.clone(),
             )),
         }
     }

@@ -1,5 +1,5 @@
 //! The threads that work for the core: one makes the log durable, some apply, one watches the disk, one reads
-//! old log.
+//! old log, and one scrubs.
 
 use std::io;
 use std::pin::Pin;
@@ -18,6 +18,7 @@ use crate::resources::disk::DiskMonitor;
 use crate::resources::pressure::LogSizer;
 use crate::storage::commit_marks::Marks;
 use crate::storage::old_log::{self, Counted, OldLog};
+use crate::storage::scrub::{Scrub, ScrubThread};
 use crate::storage::sync::{self, Handover, SyncReport, Synced};
 
 /// The threads that work for the core.
@@ -28,6 +29,7 @@ pub(crate) struct Workers {
     /// Stops the disk monitor by a message, or by being dropped.
     unwatch: Option<mpsc::Sender<()>>,
     old_log: Option<Arc<OldLog>>,
+    scrub: Option<Arc<Scrub>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -46,7 +48,15 @@ impl Workers {
         let report = move |sync_report| report(&core_inbox, &metrics, sync_report);
         let sync =
             spawn("synod-sync", move || sync::run(&mut log, Some(&sizer), &batches, report))?;
-        Ok(Self { handover, pool, inbox, unwatch: None, old_log: None, threads: vec![sync] })
+        Ok(Self {
+            handover,
+            pool,
+            inbox,
+            unwatch: None,
+            old_log: None,
+            scrub: None,
+            threads: vec![sync],
+        })
     }
 
     /// The threads that apply.
@@ -71,17 +81,21 @@ impl Workers {
         Ok(self)
     }
 
-    /// The thread that reads old log.
+    /// The threads that read old log, for followers and for the scrub.
     pub(crate) fn read(
         mut self,
         old_log: Arc<OldLog>,
         mut reader: Reader,
         counted: Vec<Counted>,
+        scrub_thread: ScrubThread,
     ) -> io::Result<Self> {
+        let scrub = self.scrub.insert(scrub_thread.scrub.clone()).clone();
+        self.threads.push(spawn("synod-scrub", move || scrub_thread.run())?);
+
         let reads = old_log.clone();
         let inbox = self.inbox.clone();
         self.old_log = Some(old_log);
-        let read = move || old_log::run(&reads, &mut reader, &counted, &inbox);
+        let read = move || old_log::run(&reads, &mut reader, &counted, &inbox, &scrub);
         self.threads.push(spawn("synod-read", read)?);
         Ok(self)
     }
@@ -98,6 +112,7 @@ impl Workers {
             unwatch.send(()).ok();
         }
         self.old_log.iter().for_each(|old_log| old_log.close());
+        self.scrub.iter().for_each(|scrub| scrub.close());
 
         for thread in self.threads {
             if thread.join().is_err() {

@@ -17,6 +17,7 @@ use tracing::warn;
 use crate::api::groups::GroupSlot;
 use crate::core::inbox::{Control, Inbox, Stop};
 use crate::core::log::Decoder;
+use crate::storage::scrub::Scrub;
 
 /// The reads that wait.
 #[derive(Default)]
@@ -85,7 +86,13 @@ impl OldLog {
 }
 
 /// The thread's main loop. `groups` is in index order. A panic stops the node.
-pub(crate) fn run(reads: &OldLog, reader: &mut Reader, groups: &[Counted], inbox: &Inbox) {
+pub(crate) fn run(
+    reads: &OldLog,
+    reader: &mut Reader,
+    groups: &[Counted],
+    inbox: &Inbox,
+    scrub: &Scrub,
+) {
     let serve = AssertUnwindSafe(|| {
         while let Some(request) = reads.next() {
             let counted = &groups[request.slot.0];
@@ -98,6 +105,8 @@ pub(crate) fn run(reads: &OldLog, reader: &mut Reader, groups: &[Counted], inbox
                 warn!(%group, first, last, "old log could not be read: {why}");
                 Output::LogFailed
             });
+
+            scrub.state().is_suspicious |= output == Output::LogFailed;
 
             let ReadRequest { slot, id, .. } = request;
             let done = Control::TaskDone { slot, id, output, claim: None };

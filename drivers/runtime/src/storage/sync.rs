@@ -4,13 +4,13 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use synod_engine::{GroupId, Position, Record};
-use synod_io::sync::{lock, wait};
+use synod_io::sync::lock;
 use synod_wal::{Batch, Kind, Log, SyncError};
 use tracing::warn;
 
@@ -26,11 +26,18 @@ const FULL_PAUSE: Duration = Duration::from_millis(200);
 const CROWDED_PAUSE: Duration = Duration::from_millis(250);
 const MAX_ASKED: usize = 16;
 
+/// Pause after the last batch until the disk is probed. The probe also marks that batch as synced.
+const FIRST_PROBE_PAUSE: Duration = Duration::from_secs(1);
+/// Interval between further probes. Without them, an idle node would not notice a hung disk.
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
+
 /// The handover slot for batches between the core and the sync thread.
 pub(crate) struct Handover {
     state: Mutex<HandoverState>,
     changed: Condvar,
     undurable_bytes: AtomicUsize,
+    /// The start of the sync in progress.
+    sync_began: Mutex<Option<Instant>>,
 }
 
 struct HandoverState {
@@ -75,6 +82,7 @@ impl Journal {
             state: Mutex::new(HandoverState { next: None, spare, closed: false }),
             changed: Condvar::new(),
             undurable_bytes: AtomicUsize::new(0),
+            sync_began: Mutex::default(),
         };
         let handover = Arc::new(handover);
         Self {
@@ -191,17 +199,42 @@ impl Handover {
         self.changed.notify_one();
     }
 
-    fn next(&self) -> Option<Next> {
-        let mut state = lock(&self.state);
+    /// Waits for a batch. `None` after `timeout`, or once the slot is closed and empty.
+    fn next(&self, timeout: Duration) -> Option<Next> {
+        let is_idle = |state: &mut HandoverState| state.next.is_none() && !state.closed;
+        let woken = self.changed.wait_timeout_while(lock(&self.state), timeout, is_idle);
+        woken.unwrap_or_else(PoisonError::into_inner).0.next.take()
+    }
+
+    /// Waits for a batch, and calls `probe` while there is none. `None` once the slot is closed.
+    fn next_or_probe(
+        &self,
+        mut probe: impl FnMut() -> Result<(), SyncError>,
+    ) -> Result<Option<Next>, SyncError> {
+        let mut pause = FIRST_PROBE_PAUSE;
         loop {
-            if let Some(next) = state.next.take() {
-                return Some(next);
+            if let Some(next) = self.next(pause) {
+                return Ok(Some(next));
             }
-            if state.closed {
-                return None;
+            if self.is_closed() {
+                // A last batch may have arrived after the timeout.
+                return Ok(self.next(Duration::ZERO));
             }
-            state = wait(&self.changed, state);
+            self.timed(&mut probe)?;
+            pause = PROBE_INTERVAL;
         }
+    }
+
+    fn timed<T>(&self, sync: impl FnOnce() -> T) -> T {
+        *lock(&self.sync_began) = Some(Instant::now());
+        let result = sync();
+        *lock(&self.sync_began) = None;
+        result
+    }
+
+    /// The time that the sync in progress has taken so far.
+    pub(crate) fn current_sync_time(&self) -> Duration {
+        lock(&self.sync_began).map_or(Duration::ZERO, |began| began.elapsed())
     }
 
     fn is_closed(&self) -> bool {
@@ -245,11 +278,14 @@ pub(crate) fn run(
     report: impl Fn(SyncReport),
 ) {
     let synced = catch_unwind(AssertUnwindSafe(|| sync_all(log, sizer, handover, &report)));
-    if synced.is_err() {
-        report(SyncReport::Failed(
-            "the sync thread panicked: a bug; nothing more is durable".into(),
-        ));
-    }
+    report(SyncReport::Failed(match synced {
+        Ok(Ok(())) => return,
+        Ok(Err(error)) => format!(
+            "the log could not be made durable: {error}; what was not acknowledged may be lost; \
+             check the disk, then start the node again"
+        ),
+        Err(_) => "the sync thread panicked: a bug; nothing more is durable".into(),
+    }));
 }
 
 fn sync_all(
@@ -257,17 +293,22 @@ fn sync_all(
     sizer: Option<&LogSizer>,
     handover: &Handover,
     report: &impl Fn(SyncReport),
-) {
+) -> Result<(), SyncError> {
     let resize = |log: &mut Log, need| sizer.iter().for_each(|sizer| sizer.update(log, need));
     resize(log, Need::Other);
     let mut asked: Option<Instant> = None;
-    while let Some(Next { mut batch, position, wants_room }) = handover.next() {
+
+    // On a full file system that copies on write, even an overwrite can fail.
+    let has_room = || sizer.is_some_and(|sizer| sizer.budget.pressure().low_node().is_none());
+    while let Some(Next { mut batch, position, wants_room }) =
+        handover.next_or_probe(|| if has_room() { log.probe() } else { Ok(()) })?
+    {
         let records = batch.records();
         let bytes = batch.size_bytes();
         let begin = Instant::now();
         let mut waited = false;
         loop {
-            match log.sync(&mut batch) {
+            match handover.timed(|| log.sync(&mut batch)) {
                 Ok(()) => break,
                 // The unwritten records are still in the batch, and the engines have acted on them.
                 // They can be delayed, but not dropped.
@@ -279,13 +320,7 @@ fn sync_all(
                     resize(log, Need::Compaction);
                 }
                 // A failed sync is not retried: a second one could succeed without the data.
-                Err(error) => {
-                    report(SyncReport::Failed(format!(
-                        "the log could not be made durable: {error}; what was not acknowledged may \
-                         be lost; check the disk, then start the node again"
-                    )));
-                    return;
-                }
+                Err(error) => return Err(error),
             }
         }
         let took = begin.elapsed();
@@ -308,6 +343,7 @@ fn sync_all(
 
         report(SyncReport::Durable(Synced { position, records, bytes, took, waited, crowding }));
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -344,7 +380,7 @@ mod tests {
         assert_eq!(append(3, 10), Err(Refused::Before));
         let handover = journal.handover();
         journal.hand_over();
-        let Next { batch, position, .. } = handover.next().unwrap();
+        let Next { batch, position, .. } = handover.next(Duration::ZERO).unwrap();
         assert_eq!((batch.records(), position), (1, Position(1)));
     }
 }

@@ -53,7 +53,11 @@ impl<R: Rules> State<R> {
         built: Option<(Index, Blob)>,
     ) {
         let Some(built) = self.replica.snapshot_ended(id, built) else { return };
-        let epoch = self.slots.epoch_at(built.index).expect("applied values are in the log");
+        let epoch = match self.replica.snapshot {
+            // The last value of a rewritten snapshot may be compacted.
+            Some(old) if old.index == built.index => old.epoch,
+            _ => self.slots.epoch_at(built.index).expect("applied values are in the log"),
+        };
         let keep_log_bytes = self.replica.adopt_snapshot(built, epoch);
         self.write_checkpoint_with(context, keep_log_bytes);
     }
