@@ -144,6 +144,7 @@ impl HttpServer {
         let mut own = ServiceHealth::default();
         own.health.problems = self.cluster_problems();
         own.health.problems.extend(self.process_problem());
+        own.health.problems.extend(self.disk_problems());
         self.add_usage(CLUSTER, &mut own.health);
         reports.into_iter().chain([(CLUSTER.to_owned(), own)]).chain(self.backup_health()).collect()
     }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use synod_consensus::StateMachine;
 use synod_engine::NodeId;
 use synod_io::sync::lock;
-use synod_runtime::{Handle, MemoryQuota, NodeStatus, Oneshot, Outcome};
+use synod_runtime::{Handle, MemoryQuota, NodeControl, NodeStatus, Oneshot, Outcome};
 
 use crate::readiness::ReadinessProbe;
 use crate::{Gate, Needs, Service};
@@ -88,6 +88,10 @@ where
 
     fn status(&self) -> NodeStatus {
         self.handle.status()
+    }
+
+    fn node_control(&self) -> Option<&NodeControl> {
+        Some(self.handle.node())
     }
 
     fn memory(&self) -> Option<MemoryQuota> {

@@ -41,6 +41,7 @@ mod calls;
 mod connections;
 mod deprecated;
 mod descriptors;
+mod disk_health;
 mod download;
 mod exposition;
 mod forward;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use synod_consensus::{Index, Status};
-use synod_runtime::Disk;
+use synod_runtime::{Disk, NodeControl};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -33,6 +33,8 @@ pub(crate) enum Unready {
     Behind { applied: Index, commit: Index },
     /// Disk space is low: the node refuses writes, and leads only if no other can.
     DiskLow,
+    /// The disk completes no syncs.
+    DiskHung,
     /// The service refuses clients, for this reason.
     Full(String),
 }
@@ -49,6 +51,7 @@ impl fmt::Display for Unready {
                  all that its leader has committed"
             ),
             Self::DiskLow => write!(f, "its disk is low: it refuses writes until there is room"),
+            Self::DiskHung => write!(f, "its disk hangs: a sync has not completed for 10 s"),
             Self::Full(why) => f.write_str(why),
         }
     }
@@ -126,7 +129,9 @@ impl Hosted {
     pub(crate) fn unready(&self) -> Option<Unready> {
         let status = self.service.status();
         let Status { leader, applied, commit, .. } = status.log;
-        if leader.is_none() {
+        if self.service.node_control().is_some_and(NodeControl::is_disk_hung) {
+            Some(Unready::DiskHung)
+        } else if leader.is_none() {
             Some(Unready::Leaderless)
         } else if status.disk == Disk::Low {
             Some(Unready::DiskLow)
@@ -140,7 +145,7 @@ impl Hosted {
     /// Probes now, and returns the reason why the service is not ready.
     pub(crate) async fn check_readiness(&self) -> Option<Unready> {
         self.ask();
-        if self.service.status().log.leader.is_some() {
+        if !matches!(self.unready(), Some(Unready::Leaderless | Unready::DiskHung)) {
             self.settled().await;
         }
         self.unready()

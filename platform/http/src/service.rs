@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::Router;
 use serde_json::{Map, Value};
 use synod_engine::NodeId;
-use synod_runtime::{MemoryQuota, NodeStatus};
+use synod_runtime::{MemoryQuota, NodeControl, NodeStatus};
 
 use crate::readiness::ReadinessProbe;
 use crate::{Gate, Needs};
@@ -45,6 +45,12 @@ pub trait Service: Send + Sync + 'static {
 
     /// The account of the service's group in the node's memory quota.
     fn memory(&self) -> Option<MemoryQuota> {
+        None
+    }
+
+    /// The node that runs the service's group.
+    #[doc(hidden)]
+    fn node_control(&self) -> Option<&NodeControl> {
         None
     }
 

@@ -72,6 +72,7 @@ pub(crate) struct Connection {
 }
 
 pub(crate) struct Router {
+    http: HttpServer,
     gateway: Gateway,
     security: Arc<Security>,
     requests: S3Service,
@@ -100,7 +101,7 @@ impl Router {
 
         // A form is valid until its policy expires. The library would also end it 15 minutes after signing.
         config.presigned_url_max_skew_time_secs = u32::MAX;
-        Self { requests, forms: service(&config), gateway, security }
+        Self { requests, forms: service(&config), gateway, security, http: http.clone() }
     }
 
     pub(crate) async fn answer(
@@ -111,7 +112,11 @@ impl Router {
         connection.slot.set_idle(false);
         let busy = Busy(connection.slot.clone());
         let is_head = request.method() == Method::HEAD;
-        let mut response = self.route(request, connection).await.unwrap_or_else(error_response);
+        let routed = match self.http.is_disk_hung() {
+            true => Err(s3_error!(ServiceUnavailable, "this node's disk hangs; use another node")),
+            false => self.route(request, connection).await,
+        };
+        let mut response = routed.unwrap_or_else(error_response);
         if is_head
             && response.status() == StatusCode::OK
             && response.headers().contains_key(CONTENT_RANGE)

@@ -245,6 +245,12 @@ impl Node {
         &self,
         work: impl FnOnce(&Store) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
+        // Writers then turn to other servers at once, and the heartbeats stop.
+        let is_hung = self.local_master().is_some_and(|master| master.group.node().is_disk_hung());
+        if is_hung && self.store.shares_disk {
+            return Err(Fault::Io("the disk hangs".into()));
+        }
+
         let store = self.store.clone();
         self.disk_threads
             .run(move || work(&store))

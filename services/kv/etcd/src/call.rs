@@ -11,7 +11,7 @@ use synod_tls::Stream;
 use tokio::time::timeout;
 
 use crate::auth::{self, Permissions, Tokens};
-use crate::low_disk::LowDisk;
+use crate::bad_disk::BadDisk;
 use crate::maintenance::snapshot::Backups;
 use crate::messages::ResponseHeader;
 use crate::metrics::Metrics;
@@ -40,7 +40,7 @@ pub(crate) struct Api {
     pub(crate) adoption: crate::adoption::Adoption,
     pub(crate) uncounted: Uncounted,
     pub(crate) removal: Removal,
-    pub(crate) low_disk: LowDisk,
+    pub(crate) bad_disk: BadDisk,
 }
 
 impl Api {
@@ -139,7 +139,7 @@ impl Call {
             biased;
             () = self.api.http.stopping() => Err(Status::STOPPED),
             () = self.api.leader_lost(), if self.requires_leader => Err(Status::NO_LEADER),
-            status = self.api.low_disk.refusal(path) => Err(status),
+            status = self.api.bad_disk.refusal(path) => Err(status),
             // The handler comes first, so that a watch can report why it is cancelled.
             outcome = handler => outcome,
             outcome = auth::follow(&self) => outcome,

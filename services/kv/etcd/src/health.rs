@@ -130,7 +130,7 @@ async fn read(api: &Api, consistency: Consistency) -> Result<(), String> {
         return Err("the member was removed from the cluster".into());
     }
     if consistency == Consistency::Linearizable {
-        api.adoption.check().and(api.low_disk.check("")).map_err(|status| status.message)?;
+        api.adoption.check().and(api.bad_disk.check("")).map_err(|status| status.message)?;
     }
     let read = async {
         if consistency == Consistency::Serializable {

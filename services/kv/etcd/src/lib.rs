@@ -11,6 +11,7 @@
 
 mod adoption;
 mod auth;
+mod bad_disk;
 mod call;
 mod capacity;
 pub mod client;
@@ -29,7 +30,6 @@ mod lease;
 mod limits;
 mod listeners;
 mod lock;
-mod low_disk;
 mod maintenance;
 pub mod messages;
 mod method;

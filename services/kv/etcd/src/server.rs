@@ -19,12 +19,12 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::auth::Tokens;
+use crate::bad_disk::{self, BadDisk};
 use crate::call::Api;
 use crate::capacity;
 use crate::connection::{self, DRAIN_TIMEOUT};
 use crate::gateway::routing::{Ports, Routes};
 use crate::listeners::{self, Offer};
-use crate::low_disk::{self, LowDisk};
 use crate::maintenance::housekeeping;
 use crate::maintenance::snapshot::Backups;
 use crate::metrics::Metrics;
@@ -83,7 +83,7 @@ impl Server {
             has_caught_up: false.into(),
             uncounted: Uncounted::default(),
             removal: Removal::default(),
-            low_disk: LowDisk::default(),
+            bad_disk: BadDisk::default(),
             tokens: Tokens::default(),
             backups: Backups::new(backups),
             adoption: crate::adoption::Adoption::of(&http),
@@ -106,7 +106,7 @@ impl Server {
                 _ = async { tokio::join!(passed, own) } => {}
                 () = removal::follow(&api) => {}
                 () = api.metrics.member.follow(&api) => {}
-                () = low_disk::follow(&api) => {}
+                () = bad_disk::follow(&api) => {}
                 () = api.hub.run() => {}
                 () = api.uncounted.run(api.store.feed()) => {}
                 () = housekeeping::run(&api) => {}

@@ -7,7 +7,7 @@ use synod_kv_core::mvcc::{Done, Error, Read, Write};
 use synod_kv_server::{CallError, Consistency};
 
 use crate::call::Api;
-use crate::{Code, Status, low_disk};
+use crate::{Code, Status, bad_disk};
 
 impl Api {
     pub(crate) async fn write(&self, write: &Write) -> Result<Done, Status> {
@@ -46,7 +46,7 @@ impl Api {
             CallError::Refused(Refusal::DiskFull { .. })
                 if !self.store.group().memory().is_majority_low() =>
             {
-                low_disk::LOW_HERE
+                bad_disk::LOW_HERE
             }
             error => Status::from(error),
         };

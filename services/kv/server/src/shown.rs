@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use synod_engine::NodeId;
 use synod_http::{ConnectionSlots, Needs, ReadinessProbe, Service};
 use synod_kv_core::message::Query;
-use synod_runtime::{Call, Handle, MemoryQuota, NodeStatus};
+use synod_runtime::{Call, Handle, MemoryQuota, NodeControl, NodeStatus};
 
 use crate::http::Gateway;
 use crate::outbox::ReplyTo;
@@ -31,6 +31,10 @@ impl Service for Shown {
 
     fn status(&self) -> NodeStatus {
         self.handle.status()
+    }
+
+    fn node_control(&self) -> Option<&NodeControl> {
+        Some(self.handle.node())
     }
 
     fn memory(&self) -> Option<MemoryQuota> {

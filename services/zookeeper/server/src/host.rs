@@ -258,6 +258,8 @@ async fn choose_mode(host: &Host) {
         let mode = match is_current {
             // An empty tree must not pass for the data that ZooKeeper has left.
             _ if lacks_data || host.is_split.load(Relaxed) => Mode::Closed,
+            // Reads need no disk, but this node's vote does.
+            _ if host.http.is_disk_hung() => Mode::Closed,
             true => Mode::Serving,
             false if confirmed.elapsed() < max_outage => before,
             false if host.settings.read_only_mode && !host.shared.log().is_removed() => {

@@ -21,7 +21,7 @@ use synod_http::{
 };
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
-use synod_runtime::{MemoryQuota, NodeStatus};
+use synod_runtime::{MemoryQuota, NodeControl, NodeStatus};
 use synod_zookeeper_core::ensemble::{Ensemble, node_id};
 use synod_zookeeper_core::jute::Reader;
 use synod_zookeeper_core::{Error, Import, Mode};
@@ -55,6 +55,10 @@ impl Service for Routes {
 
     fn twins(&self) -> Vec<NodeId> {
         self.0.shared.log().twins()
+    }
+
+    fn node_control(&self) -> Option<&NodeControl> {
+        Some(self.0.shared.log().node())
     }
 
     fn memory(&self) -> Option<MemoryQuota> {

@@ -19,7 +19,7 @@ use synod_http::backup::external::ExternalData;
 use synod_http::{AnnouncedPort, Hosted, Lifecycle, Needs, Page, ReadinessProbe, Service, Setup};
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
-use synod_runtime::{MemoryQuota, NodeStatus};
+use synod_runtime::{MemoryQuota, NodeControl, NodeStatus};
 use tokio::time::timeout;
 
 use super::NAME;
@@ -72,6 +72,10 @@ impl Service for Routes {
 
     fn twins(&self) -> Vec<NodeId> {
         self.0.log().twins()
+    }
+
+    fn node_control(&self) -> Option<&NodeControl> {
+        Some(self.0.log().node())
     }
 
     fn memory(&self) -> Option<MemoryQuota> {

@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ use synod_cache_scripts::{Limits, Scripts};
 use synod_engine::NodeId;
 use synod_io::random;
 use synod_io::sync::lock;
+use synod_io::task::next_tick;
 use synod_runtime::budget::Resource;
 use synod_runtime::{Call, Handle};
 use synod_tls::Connector;
@@ -107,6 +108,8 @@ pub(crate) struct Node {
     reports: Mutex<Vec<Report>>,
     /// The time since which the node has known no leader.
     leaderless_since: Mutex<Option<Instant>>,
+    /// Whether the node lacks committed writes because its disk is full.
+    is_behind: AtomicBool,
     /// Makes the data thread take reports and outputs.
     pub(super) has_work: Notify,
     has_client: Notify,
@@ -142,6 +145,7 @@ impl Node {
             inner: Mutex::new(inner),
             reports: Mutex::default(),
             leaderless_since: Mutex::default(),
+            is_behind: AtomicBool::new(false),
             has_work: Notify::new(),
             has_client: Notify::new(),
             started: Instant::now(),
@@ -279,10 +283,37 @@ impl Node {
             || lock(&self.leaderless_since).is_some_and(|since| since.elapsed() > CUT_OFF_AFTER)
     }
 
+    /// Whether the disk keeps this node's copy from following the log.
+    pub(super) fn has_bad_disk(&self) -> bool {
+        self.log().node().is_disk_hung() || self.is_behind.load(Ordering::Relaxed)
+    }
+
+    /// Closes the subscribers while the disk is bad. Their messages come from this node's copy.
+    async fn watch_disk(self: Arc<Self>) {
+        loop {
+            next_tick(IDLE_TICK).await;
+
+            // A low disk takes entries until its reserve is used up, which only a read shows. One
+            // read may fail in an election.
+            let catch_up = async {
+                while !self.is_current().await {
+                    sleep(TICK).await;
+                }
+            };
+            let is_behind = self.log().memory().is_disk_low()
+                && timeout(CUT_OFF_AFTER, catch_up).await.is_err();
+            self.is_behind.store(is_behind, Ordering::Relaxed);
+            if self.has_bad_disk() {
+                lock(&self.serving().front.subscribers).close_all();
+            }
+        }
+    }
+
     /// Runs on the data thread for as long as that does.
     pub(super) async fn run(self: Arc<Self>) {
         let front = &self.serving().front;
         front.spawn(self.clone().tick());
+        front.spawn(self.clone().watch_disk());
         front.spawn(self.clone().follow_leader());
         loop {
             self.has_work.notified().await;

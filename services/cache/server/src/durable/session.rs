@@ -139,6 +139,9 @@ impl Session {
             },
             // Load balancers and probes judge a server by these.
             Id::Ping | Id::Role if self.node.is_cut_off() => reply.error(NO_LEADER),
+            Id::Ping | Id::Role if self.node.has_bad_disk() => {
+                reply.error("LOADING this node's disk hangs or is full; use another node");
+            }
             Id::Info => self.info(args, reply),
             _ => assert!(
                 self.client.run_simple(command, args, out),

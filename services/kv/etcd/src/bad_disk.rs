@@ -1,5 +1,5 @@
-//! Sends clients away from a follower that has used up its disk reserve. It takes no entries from its
-//! leader, so its watches would stay silent. A follower whose disk is only low goes on serving.
+//! Sends clients away from a node whose disk hangs, and from a follower that has used up its disk
+//! reserve. Their watches would fall silent. A follower whose disk is only low goes on serving.
 
 use std::time::Duration;
 
@@ -27,24 +27,36 @@ pub(crate) const LOW_HERE: Status = Status::constant(
     "synod: this member's disk is nearly full (disk_reserve_bytes); use another member",
 );
 
-/// The effect of a node's free space on its clients.
-#[derive(Default)]
-pub(crate) struct LowDisk {
-    /// Whether the node lacks committed writes because its disk is full.
-    is_behind: watch::Sender<bool>,
+const HUNG_HERE: Status =
+    Status::constant(Code::Unavailable, "synod: this member's disk hangs; use another member");
+
+#[derive(Clone, Copy, PartialEq)]
+enum Fault {
+    Hung,
+    /// The node lacks committed writes because its disk is full.
+    Behind,
 }
 
-impl LowDisk {
-    /// Refuses a call of the method at `path` while the node is behind.
+/// The effect of a node's disk on its clients.
+#[derive(Default)]
+pub(crate) struct BadDisk {
+    fault: watch::Sender<Option<Fault>>,
+}
+
+impl BadDisk {
+    /// Refuses a call of the method at `path` while the disk has a fault.
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
-        let is_refused =
-            *self.is_behind.borrow() && !OPERATORS.iter().any(|start| path.starts_with(start));
-        if is_refused { Err(LOW_HERE) } else { Ok(()) }
+        match *self.fault.borrow() {
+            None => Ok(()),
+            Some(_) if OPERATORS.iter().any(|start| path.starts_with(start)) => Ok(()),
+            Some(Fault::Hung) => Err(HUNG_HERE),
+            Some(Fault::Behind) => Err(LOW_HERE),
+        }
     }
 
     /// Waits until [`check`](Self::check) refuses `path`.
     pub(crate) async fn refusal(&self, path: &str) -> Status {
-        let mut changes = self.is_behind.subscribe();
+        let mut changes = self.fault.subscribe();
         loop {
             if let Err(status) = self.check(path) {
                 return status;
@@ -54,7 +66,7 @@ impl LowDisk {
     }
 }
 
-/// Keeps `api.low_disk` up to date. Never returns.
+/// Keeps `api.bad_disk` up to date. Never returns.
 pub(crate) async fn follow(api: &Api) {
     loop {
         let status = api.store.status();
@@ -65,9 +77,11 @@ pub(crate) async fn follow(api: &Api) {
             let read = api.store.read(Read::Settings, Consistency::Linearizable);
             !timeout(READ_TIMEOUT, read).await.is_ok_and(|read| read.is_ok())
         };
-        api.low_disk
-            .is_behind
-            .send_if_modified(|was| std::mem::replace(was, is_behind) != is_behind);
+        let fault = match api.http.is_disk_hung() {
+            true => Some(Fault::Hung),
+            false => is_behind.then_some(Fault::Behind),
+        };
+        api.bad_disk.fault.send_if_modified(|old| std::mem::replace(old, fault) != fault);
         next_tick(CHECK_INTERVAL).await;
     }
 }

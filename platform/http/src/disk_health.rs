@@ -1,0 +1,57 @@
+//! Reports a disk that hangs, or that has damaged the log or a snapshot.
+
+use std::time::Duration;
+
+use synod_lifecycle::Problem;
+use synod_runtime::NodeControl;
+
+use crate::HttpServer;
+
+/// Time for which a repair is reported. A disk that has damaged one file may damage more.
+const REPAIR_WARNING_TIME: Duration = Duration::from_hours(24);
+
+impl HttpServer {
+    /// The node that runs the services.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn node_control(&self) -> Option<&NodeControl> {
+        self.services[0].service.node_control()
+    }
+
+    /// See [`NodeControl::is_disk_hung`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_disk_hung(&self) -> bool {
+        self.node_control().is_some_and(NodeControl::is_disk_hung)
+    }
+
+    pub(crate) fn disk_problems(&self) -> Vec<Problem> {
+        let Some(control) = self.node_control() else { return Vec::new() };
+        let node = self.common.node.0;
+        let mut problems = Vec::new();
+        if control.is_disk_hung() {
+            problems.push(Problem::error(
+                "disk_hung",
+                format!("the disk of node {node} hangs, so that node counts in no majority"),
+                "stop no other node; check the disk, or replace the node with `synod members replace`",
+            ));
+        }
+        for what in control.damage() {
+            problems.push(Problem::error(
+                "file_damaged",
+                format!("node {node} is replacing a damaged file: {what}"),
+                "keep the node running; the repair needs free space, and may need a leader",
+            ));
+        }
+        if let Some((what, age)) = control.last_repair()
+            && age < REPAIR_WARNING_TIME
+        {
+            problems.push(Problem::warning(
+                "file_repaired",
+                format!("node {node} has replaced a damaged file: {what}"),
+                "nothing was lost; check the disk; this warning ends after a day, or with a restart",
+            ));
+        }
+        problems
+    }
+}
