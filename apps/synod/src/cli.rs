@@ -198,7 +198,7 @@ pub(crate) enum MembersCommand {
         /// From 0 to 255; members with a higher priority are preferred
         priority: u8,
     },
-    /// Transfer leadership to another voter
+    /// Transfer the leadership of every service to another voter
     Lead {
         /// The new leader's id [default: chosen by the current leader]
         node: Option<u64>,

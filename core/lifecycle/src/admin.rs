@@ -21,6 +21,9 @@ pub enum AdminRequest {
     Departure(NodeId),
     /// Changes the cluster's state. Only the leader accepts it.
     Change(ClusterCommand),
+    /// Starts to transfer all services that the asked node leads to this node. The reply is
+    /// [`AdminReply::Retry`], because a transfer may fail.
+    HandOver(NodeId),
 }
 
 /// A node's reply.

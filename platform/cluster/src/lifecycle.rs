@@ -1,4 +1,4 @@
-//! A node's own part in the cluster's state: it enforces the feature level, and announces restarts.
+//! A node's own part in the cluster's state: it enforces the feature level, and prepares restarts.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use synod_kv_server::peer_version_of;
 use synod_lifecycle::{ClusterCommand, ClusterState, FeatureLevel};
 use synod_runtime::{AnyNode, NodeStatus};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::config::Node;
 
@@ -17,6 +17,8 @@ use crate::config::Node;
 const ANNOUNCE_TIMEOUT_MS: u64 = 6_000;
 /// Time that the workers of a restarted node get to report to their masters.
 const SETTLE_DELAY: Duration = Duration::from_secs(5);
+/// Time for which a stopping node waits for other nodes to lead its services.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Keeps out peers that cannot read the commands of the cluster's feature level.
 ///
@@ -66,6 +68,29 @@ pub async fn end_restart(config: &Node, http: &HttpServer) -> Infallible {
                 .ok();
         }
     }
+}
+
+/// Hands the services that this node leads to other nodes, which spares their clients an election.
+#[doc(hidden)]
+pub async fn hand_over_services(http: &HttpServer) {
+    let Some(control) = http.node_control() else { return };
+    let leads = |status: &NodeStatus| status.log.leader == Some(status.log.node);
+    if !http.services().any(|(_, status)| leads(&status) && has_majority(&status)) {
+        return;
+    }
+    control.hand_over(None);
+
+    // A successor may need this node's vote, so stepping down is not enough.
+    let is_pending = |status: NodeStatus| {
+        has_majority(&status) && (leads(&status) || status.log.leader.is_none())
+    };
+    let moved = async {
+        while http.services().any(|(_, status)| is_pending(status)) {
+            sleep(HANDOVER_TIMEOUT / 100).await;
+        }
+    };
+    // After a failed transfer, the others hold an election.
+    timeout(HANDOVER_TIMEOUT, moved).await.ok();
 }
 
 /// Announces that this node stops and will be back soon, so that services wait for it.

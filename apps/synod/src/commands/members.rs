@@ -121,7 +121,7 @@ impl Session {
             MembersCommand::Replace { node, address, accept_data_loss } => {
                 self.replace(NodeId(node), &target::address(&address)?, accept_data_loss).await?;
             }
-            MembersCommand::Lead { node } => self.operator().lead(node.map(NodeId)).await?,
+            MembersCommand::Lead { node } => self.lead(node.map(NodeId)).await?,
             MembersCommand::Promote { node } => self.change(Change::Promote(NodeId(node))).await?,
             MembersCommand::Demote { node } => self.change(Change::Demote(NodeId(node))).await?,
             MembersCommand::Priority { node, priority } => {
@@ -129,6 +129,14 @@ impl Session {
             }
         }
         self.extend(STEP_TIMEOUT);
+        Ok(())
+    }
+
+    async fn lead(&self, node: Option<NodeId>) -> Result<()> {
+        self.operator().lead(node).await?;
+        for service in self.operator().lead_services(node).await? {
+            note!("{service} keeps its leader, which runs an earlier release");
+        }
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use synod_cli::{LogFormat, block_on};
 use synod_cluster::config::{Member, Node, STORE};
 use synod_cluster::directory::Layout;
 use synod_cluster::founding::begin_services;
-use synod_cluster::lifecycle::{announce_restart, end_restart, enforce_level};
+use synod_cluster::lifecycle::{announce_restart, end_restart, enforce_level, hand_over_services};
 use synod_cluster::listening::{Listening, allow_connections, listen};
 use synod_cluster::notify;
 use synod_cluster::processes::die_with;
@@ -281,6 +281,7 @@ async fn begin_stop(config: &Node, http: &HttpServer, cause: StopCause) {
     tracing::info!(node = config.id, signal, "stopping");
     http.prepare_stop().await;
     announce_restart(config, http).await;
+    hand_over_services(http).await;
 }
 
 /// Runs the node's periodic work. Never returns.

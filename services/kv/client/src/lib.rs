@@ -64,6 +64,7 @@ mod delete;
 mod deprecated;
 mod driver;
 mod error;
+mod leaders;
 mod lease;
 mod lock;
 mod members;

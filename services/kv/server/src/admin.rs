@@ -45,6 +45,10 @@ async fn answer(
             AdminReply::Departure(services.departure(node, caller).await)
         }
         AdminRequest::Change(command) => change(handle, services, &command).await,
+        AdminRequest::HandOver(to) => {
+            handle.node().hand_over(Some(to));
+            AdminReply::Retry("its leader is still handing it over".into())
+        }
         _ => AdminReply::Refused("this node does not know the request".into()),
     }
 }
