@@ -47,6 +47,13 @@ macro_rules! engine_tests {
                 a_founder_whose_directory_was_removed_is_refused_until_it_is_repaired,
                 a_damaged_or_missing_snapshot_is_reported_and_repaired,
             );
+            engine_tests!(@ $name, scrub:
+                a_leader_replaces_a_damaged_log_that_a_follower_needs,
+                a_leader_replaces_a_damaged_snapshot_that_a_follower_needs,
+            );
+            engine_tests!(@ $name, leaders:
+                every_service_moves_on_request_and_before_a_stop,
+            );
             engine_tests!(@ $name, torture:
                 a_cluster_survives_torture_and_the_torture_goes_on_where_it_ended,
             );

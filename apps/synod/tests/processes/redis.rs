@@ -20,7 +20,7 @@ async fn start(nodes: usize, settings: &str) -> Cluster {
 }
 
 /// Waits until a node serves. Returns its address, and the leader.
-async fn locate(cluster: &Cluster, node: usize) -> (String, usize) {
+pub(crate) async fn locate(cluster: &Cluster, node: usize) -> (String, usize) {
     let finder =
         Finder::new(vec![cluster.https[node - 1].clone()], Duration::from_secs(10)).durable();
     until("the node serves Redis clients", async || {

@@ -94,7 +94,7 @@ async fn exchange(address: &str, bytes: &[u8]) -> Vec<u8> {
     answer
 }
 
-async fn word(address: &str, word: &str) -> String {
+pub(crate) async fn word(address: &str, word: &str) -> String {
     String::from_utf8(exchange(address, word.as_bytes()).await).unwrap()
 }
 
