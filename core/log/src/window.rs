@@ -5,6 +5,11 @@ use alloc::collections::VecDeque;
 
 use synod_consensus::Index;
 
+/// The data that a slow link is expected to carry between two heartbeats.
+const BYTES_PER_HEARTBEAT: usize = 64 << 10;
+/// Heartbeats in which such a link delivers at least one message of the default size.
+const MAX_TRANSIT_HEARTBEATS: usize = 20;
+
 /// The in-flight messages with entries, ordered by their last entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Window {
@@ -19,10 +24,12 @@ impl Window {
         self.in_flight.len() < max_messages && self.size_bytes < max_bytes
     }
 
-    /// The size of all messages in flight.
+    /// The heartbeats for which a leader waits longer for an answer, because the messages in flight and
+    /// `further_bytes` may be crossing a slow link. Sending them again would only lengthen its queue.
+    #[doc(hidden)]
     #[must_use]
-    pub fn size_bytes(&self) -> usize {
-        self.size_bytes
+    pub fn transit_heartbeats(&self, further_bytes: usize) -> u32 {
+        ((self.size_bytes + further_bytes) / BYTES_PER_HEARTBEAT).min(MAX_TRANSIT_HEARTBEATS) as u32
     }
 
     /// Records a sent message with entries up to `last`.

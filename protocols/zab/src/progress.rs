@@ -160,7 +160,8 @@ impl Progress {
         }
 
         self.silence += 1;
-        let is_due = self.silence >= PATIENCE_HEARTBEATS << self.asked.min(MAX_DOUBLINGS);
+        let timeout = PATIENCE_HEARTBEATS << self.asked.min(MAX_DOUBLINGS);
+        let is_due = self.silence >= timeout + self.window.transit_heartbeats(0);
         if is_due {
             self.silence = 0;
             self.asked += 1;
@@ -215,6 +216,14 @@ mod tests {
         assert!((0..10).any(|_| progress.is_stuck()), "NEWLEADER is not acknowledged");
         progress.syncs(Index(4));
         assert!((0..10).all(|_| !progress.is_stuck()), "it has everything");
+    }
+
+    #[test]
+    fn large_entries_get_time_to_cross_a_slow_link() {
+        let mut progress = Progress::new(Presence::default());
+        progress.enter(Stage::Follows);
+        progress.sent(Index(1), 1 << 20);
+        assert_eq!((1..30).find(|_| progress.is_stuck()), Some(18));
     }
 
     #[test]

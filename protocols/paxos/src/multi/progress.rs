@@ -5,11 +5,6 @@ use alloc::vec::Vec;
 use synod_consensus::Index;
 use synod_log::{CatchUp, FollowerProgress, Presence, Standing, Window};
 
-/// The data that a slow link is expected to carry between two heartbeats.
-pub(crate) const BYTES_PER_HEARTBEAT: usize = 64 << 10;
-/// Maximum number of requests in a row that are ignored because their answer is in flight.
-const MAX_IGNORED_REQUESTS: usize = 20;
-
 /// A follower's progress, and the messages in flight to it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Progress {
@@ -33,7 +28,7 @@ pub(crate) struct Progress {
     /// The last instance that left memory before it was sent.
     skipped: Index,
     /// Requests for values in flight since the follower last acknowledged any.
-    ignored_requests: usize,
+    ignored_requests: u32,
     /// Whether the link broke. No values are sent until the follower responds again.
     is_silent: bool,
     /// The last read round that the follower confirmed.
@@ -136,8 +131,7 @@ impl Progress {
             return false;
         }
 
-        let queued_bytes = self.window.size_bytes() + served_bytes.unwrap_or(0);
-        if self.ignored_requests < MAX_IGNORED_REQUESTS.min(queued_bytes / BYTES_PER_HEARTBEAT) {
+        if self.ignored_requests < self.window.transit_heartbeats(served_bytes.unwrap_or(0)) {
             self.ignored_requests += 1;
             return true;
         }

@@ -9,13 +9,14 @@ use synod_consensus::{Batch, Index, Task};
 use synod_engine::{NodeId, TaskId};
 
 use crate::Ballot;
-use crate::multi::progress::BYTES_PER_HEARTBEAT;
 use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules};
 
 /// Number of repeated requests after which a snapshot is sent again. A driver that is still
 /// streaming it ignores the second copy.
 const INSTALL_PATIENCE_QUESTIONS: u32 = 20;
+/// Size from which an answer is not repeated at once.
+const LARGE_ANSWER_BYTES: usize = 64 << 10;
 
 /// The disk reads and snapshots in progress for requesting nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -154,7 +155,7 @@ impl<R: Rules> State<R> {
         values: Vec<Batch>,
     ) {
         let size_bytes = values.iter().map(Batch::size_bytes).sum();
-        if size_bytes >= BYTES_PER_HEARTBEAT {
+        if size_bytes >= LARGE_ANSWER_BYTES {
             self.serving.served.insert(node, (values[0].first(), size_bytes));
         }
         context.send_now(node, Message::Learned { ballot, values, chosen: self.replica.commit });
