@@ -8,11 +8,15 @@
 use std::io;
 use std::sync::Arc;
 
+use synod_engine::GroupId;
+
 use crate::disk::{Disk, DiskFile};
 use crate::error::SyncError;
-use crate::format::{BATCH_HEADER_BYTES, SECTOR_BYTES, SEGMENT_HEADER_BYTES, first_record};
+use crate::format::{
+    BATCH_HEADER_BYTES, RawRecord, SECTOR_BYTES, SEGMENT_HEADER_BYTES, first_record,
+};
 use crate::ledger::{Ledger, Readable};
-use crate::scrub::{BadBatch, ScrubState, read_batch};
+use crate::scrub::{BadBatch, ScrubState, is_lost, read_batch};
 use crate::segment::name;
 
 /// Bytes read from the oldest segment per sync, in whole batches. Raised to twice the sync's own
@@ -33,7 +37,7 @@ pub(crate) struct Copier {
     /// Set if the log's owner repairs damage. Damaged batches are then reported here, and skipped.
     pub(crate) scrub: Option<Arc<ScrubState>>,
     /// A damaged segment whose readable records are all copied.
-    pub(crate) salvaged: Option<u64>,
+    salvaged: Option<u64>,
 }
 
 /// The result of one step of copying.
@@ -44,6 +48,8 @@ pub(crate) enum Gathered {
     All,
     /// The segment has ended, and was damaged. Only these records were found.
     Salvaged(Readable),
+    /// The records of this group were taken from memory.
+    Group(GroupId),
 }
 
 /// A segment before the current one.
@@ -90,10 +96,21 @@ impl Copier {
         self.records = 0;
         self.lacks_room = false;
 
+        if self.salvaged == Some(oldest.sequence) {
+            return Ok(self.gather_from_memory(oldest.sequence, ledger, room));
+        }
+
         // One segment may take many syncs to copy. Each resumes where the previous one stopped.
         let source = match &mut self.source {
             Some(source) if source.segment.sequence == oldest.sequence => source,
-            source => source.insert(Source::open(disk, oldest)?),
+            source => match (Source::open(disk, oldest), &self.scrub) {
+                (Err(error), Some(scrub)) if is_lost(&error) => {
+                    scrub.report(oldest.sequence, 0, &error.into());
+                    self.salvaged = Some(oldest.sequence);
+                    return Ok(Gathered::Part);
+                }
+                (opened, _) => source.insert(opened.map_err(unreadable)?),
+            },
         };
 
         // The limits bound the delay of this sync. They grow with its size, so that copying keeps
@@ -131,11 +148,25 @@ impl Copier {
             source.next_batch(disk, log, self.scrub.as_deref())?;
         }
     }
+
+    /// Collects one small group that has lost records in `segment`. Large ones need checkpoints.
+    fn gather_from_memory(&mut self, segment: u64, ledger: &Ledger, room: usize) -> Gathered {
+        let Some((group, records)) = ledger.small_group_in(segment) else { return Gathered::Part };
+        self.lacks_room = records.iter().map(RawRecord::size_bytes).sum::<usize>() > room;
+        if self.lacks_room {
+            return Gathered::Part;
+        }
+
+        // Recovery drops the duplicates among them.
+        records.iter().for_each(|record| record.encode(&mut self.copied));
+        self.records = records.len() as u32;
+        Gathered::Group(group)
+    }
 }
 
 impl Source {
-    fn open(disk: &dyn Disk, segment: Older) -> Result<Self, SyncError> {
-        let file = disk.open(&name(segment.sequence)).map_err(unreadable)?;
+    fn open(disk: &dyn Disk, segment: Older) -> io::Result<Self> {
+        let file = disk.open(&name(segment.sequence))?;
         Ok(Self {
             segment,
             file,

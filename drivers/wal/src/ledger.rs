@@ -10,7 +10,10 @@ use std::collections::BTreeMap;
 use synod_codec::hash;
 use synod_engine::GroupId;
 
-use crate::format::Kind;
+use crate::format::{Kind, RawRecord, first_record};
+
+/// Size up to which the records of a group are also kept in memory.
+const SMALL_GROUP_BYTES: usize = 16 << 10;
 
 /// Live bytes per group and segment.
 #[derive(Default)]
@@ -28,6 +31,10 @@ struct Group {
     /// The position of its oldest live record.
     oldest_live: u64,
     live: Vec<Share>,
+    /// All live records, unless the group `is_large`. Elections and unused logs write no checkpoint on
+    /// request, so only this copy can repair them.
+    records: Vec<u8>,
+    is_large: bool,
 }
 
 /// A group's live records in one segment.
@@ -83,7 +90,7 @@ impl Ledger {
 
     /// Registers a group's range of positions, as found during recovery.
     pub(crate) fn restore(&mut self, group: GroupId, oldest_live: u64, last: u64) {
-        self.groups.insert(group, Group { last, oldest_live, live: Vec::new() });
+        self.groups.insert(group, Group { last, oldest_live, ..Group::default() });
     }
 
     /// Registers that the live record of `group` at `position` takes `bytes` in `segment`.
@@ -111,10 +118,38 @@ impl Ledger {
 
     /// Releases `segment` after all its live records were copied elsewhere.
     pub(crate) fn abandon(&mut self, segment: u64) {
-        for entry in self.groups.values_mut() {
-            entry.live.retain(|share| share.segment != segment);
+        self.abandon_if(segment, |_, _| true);
+    }
+
+    /// Keeps a copy of a group's newest record, while the group is small.
+    pub(crate) fn remember(&mut self, record: &RawRecord<'_>) {
+        let Some(entry) = self.groups.get_mut(&record.group) else { return };
+        if record.kind == (Kind::Checkpoint { keeps: 0 }) {
+            entry.records.clear();
+            entry.is_large = false;
         }
-        self.live_bytes -= self.segments.remove(&segment).unwrap_or(0);
+        entry.is_large |= entry.records.len() + record.size_bytes() > SMALL_GROUP_BYTES;
+        match entry.is_large {
+            true => entry.records = Vec::new(),
+            false => record.encode(&mut entry.records),
+        }
+    }
+
+    /// A small group that holds `segment`, and its live records.
+    pub(crate) fn small_group_in(&self, segment: u64) -> Option<(GroupId, Vec<RawRecord<'_>>)> {
+        let (group, entry) = self.groups.iter().find(|(_, entry)| {
+            !entry.is_large && entry.live.iter().any(|share| share.segment == segment)
+        })?;
+        let mut rest = &entry.records[..];
+        let records = std::iter::from_fn(|| {
+            first_record(rest).inspect(|record| rest = &rest[record.size_bytes()..])
+        });
+        Some((*group, records.filter(|record| record.position >= entry.oldest_live).collect()))
+    }
+
+    /// Like `abandon`, for the records of one group.
+    pub(crate) fn abandon_group(&mut self, segment: u64, group: GroupId) {
+        self.abandon_if(segment, |other, _| other == group);
     }
 
     /// Adds a record that was read in `segment` to `readable`.
@@ -134,10 +169,13 @@ impl Ledger {
     /// Like `abandon`, for a damaged segment. A group that has lost a record there keeps the segment
     /// until its next checkpoint.
     pub(crate) fn abandon_readable(&mut self, segment: u64, readable: &Readable) {
+        self.abandon_if(segment, |group, share| readable.0.get(&group) == Some(&share.positions));
+    }
+
+    fn abandon_if(&mut self, segment: u64, is_copied: impl Fn(GroupId, &Share) -> bool) {
         for (group, entry) in &mut self.groups {
-            let is_copied = |share: &mut Share| {
-                share.segment == segment && readable.0.get(group) == Some(&share.positions)
-            };
+            let is_copied =
+                |share: &mut Share| share.segment == segment && is_copied(*group, share);
             for share in entry.live.extract_if(.., is_copied) {
                 release(&mut self.segments, segment, share.bytes);
                 self.live_bytes -= share.bytes;

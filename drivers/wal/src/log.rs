@@ -15,8 +15,8 @@ use crate::copy::{Copier, Older};
 use crate::disk::Disk;
 use crate::error::SyncError;
 use crate::format::{
-    BATCH_HEADER_BYTES, BatchHeader, PAGE_BYTES, SECTOR_BYTES, SEGMENT_HEADER_BYTES, first_record,
-    set_position,
+    BATCH_HEADER_BYTES, BatchHeader, PAGE_BYTES, RawRecord, SECTOR_BYTES, SEGMENT_HEADER_BYTES,
+    first_record, set_position,
 };
 use crate::ledger::Ledger;
 use crate::options::Options;
@@ -233,6 +233,12 @@ impl Log {
     }
 
     fn write_probe(&mut self) -> Result<(), SyncError> {
+        // An idle log has no sync that would notice its next segment.
+        self.supply
+            .replenish()
+            .map_err(|error| SyncError::Io { doing: "make the next segment", error })?;
+        self.update_scrubber();
+
         // The last sector is kept for a new floor.
         if self.left_bytes() == 0 {
             if self.supply.ready_bytes() == 0 {
@@ -253,9 +259,9 @@ impl Log {
             .map_err(|error| SyncError::Io { doing: "sync the log", error })
     }
 
-    /// Moves on from a damaged segment, once the next one is ready.
+    /// Moves on until the damaged segments are behind, whenever the next one is ready.
     fn leave_damage(&mut self) -> Result<(), SyncError> {
-        if self.damaged_segment() == Some(self.current.sequence) && self.supply.ready_bytes() > 0 {
+        if self.damaged_segment() >= Some(self.current.sequence) && self.supply.ready_bytes() > 0 {
             self.roll()?;
         }
         Ok(())
@@ -391,9 +397,7 @@ impl Log {
             synced.map_err(|error| SyncError::Io { doing: "sync the log", error })?;
             self.proven = self.number - 1;
             self.synced_floor = self.written_floor;
-            if let Some(scrub) = &self.copier.scrub {
-                scrub.set_durable(self.written_part());
-            }
+            self.update_scrubber();
         }
         Ok(())
     }
@@ -406,6 +410,7 @@ fn number_records(ledger: &Mutex<Ledger>, segment: u64, mut records: &mut [u8]) 
     while let Some(record) = first_record(records) {
         let size = record.size_bytes();
         let position = ledger.append(record.group, record.kind, segment, size as u64);
+        ledger.remember(&RawRecord { position, ..record });
         set_position(records, position);
         records = &mut records[size..];
         count += 1;

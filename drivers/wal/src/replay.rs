@@ -96,6 +96,7 @@ impl Replay {
             for Found { position, segment, kind, payload } in found.records {
                 let size_bytes = RECORD_HEADER_BYTES + payload.len();
                 ledger.add(group, position, segment, size_bytes as u64);
+                ledger.remember(&RawRecord { group, position, kind, payload: &payload });
                 entries.push(Entry { group, position, kind, payload });
             }
         }

@@ -2,12 +2,14 @@
 //!
 //! Recovery reads every segment from the floor on, so a repair must raise the floor above the damage.
 //! The log leaves a damaged segment, and copies the readable records of all segments up to it forward.
-//! The owner replaces the unreadable ones by checkpoints of the groups that [`Damage`] names.
+//! It has those of small groups in memory. The owner replaces the rest by checkpoints of the groups that
+//! [`Damage`] names.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 
+use rustix::io::Errno;
 use synod_codec::hash;
 use synod_engine::GroupId;
 use synod_io::sync::lock;
@@ -63,9 +65,8 @@ impl Log {
     #[doc(hidden)]
     pub fn scrubber(&mut self) -> Scrubber {
         let scrub = self.copier.scrub.get_or_insert_default().clone();
-        for segment in self.older.iter().copied().chain([self.written_part()]) {
-            scrub.set_durable(segment);
-        }
+        self.older.iter().for_each(|segment| scrub.set_durable(*segment));
+        self.update_scrubber();
         Scrubber { disk: self.disk.clone(), log: self.log, ledger: self.ledger.clone(), scrub }
     }
 
@@ -74,15 +75,28 @@ impl Log {
         lock(&self.copier.scrub.as_ref()?.0).damaged.keys().next_back().copied()
     }
 
-    /// The current segment, up to its last batch.
-    pub(crate) fn written_part(&self) -> Older {
-        let sequence = self.current.sequence;
-        Older { sequence, size_bytes: self.current.size_bytes, end: self.offset }
+    /// Publishes the current segment, which must be synced, and the prepared ones.
+    pub(crate) fn update_scrubber(&self) {
+        let Some(scrub) = &self.copier.scrub else { return };
+        let prepared = self.supply.ready().map(|segment| (segment, SEGMENT_HEADER_BYTES));
+        for (segment, end) in prepared.chain([(&self.current, self.offset)]) {
+            scrub.set_durable(Older {
+                sequence: segment.sequence,
+                size_bytes: segment.size_bytes,
+                end,
+            });
+        }
     }
 }
 
+/// Whether a failure to open a file means that it is lost. A lack of descriptors, for example, does not.
+#[must_use]
+pub fn is_lost(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::NotFound || Errno::from_io_error(error) == Some(Errno::IO)
+}
+
 impl ScrubState {
-    pub(crate) fn set_durable(&self, segment: Older) {
+    fn set_durable(&self, segment: Older) {
         lock(&self.0).needed.insert(segment.sequence, segment);
     }
 
@@ -108,8 +122,15 @@ impl Scrubber {
     pub fn verify(&self, pace: &mut dyn FnMut(u64) -> bool) {
         let segments = Vec::from_iter(lock(&self.scrub.0).needed.values().copied());
         for segment in segments {
-            // A lack of descriptors is no damage. The next pass tries again.
-            let Ok(file) = self.disk.open(&name(segment.sequence)) else { continue };
+            let file = match self.disk.open(&name(segment.sequence)) {
+                Ok(file) => file,
+                Err(error) if is_lost(&error) => {
+                    self.scrub.report(segment.sequence, 0, &error.into());
+                    continue;
+                }
+                // The next pass tries again.
+                Err(_) => continue,
+            };
             file.evict(segment.end);
 
             let mut offset = 0;

@@ -186,6 +186,7 @@ impl Pool {
         match self.disk.remove(&name(sequence)) {
             // Some file systems need free space to remove a file. The next start removes it.
             Err(error) if is_full(&error) => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             removed => removed?,
         }
         self.shared.allocated_bytes.fetch_sub(size_bytes, Ordering::Relaxed);

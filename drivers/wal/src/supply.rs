@@ -148,6 +148,10 @@ impl Supply {
         self.shared.is_small.store(is_small, Ordering::Relaxed);
     }
 
+    pub(crate) fn ready(&self) -> impl Iterator<Item = &Segment> {
+        self.ready.iter()
+    }
+
     /// Bytes of the segments that are ready.
     pub(crate) fn ready_bytes(&self) -> u64 {
         self.ready.iter().map(|segment| segment.size_bytes).sum()

@@ -12,7 +12,7 @@ pub(crate) const FIRST: &str = "0000000000000001.wal";
 pub(crate) const SECOND: &str = "0000000000000002.wal";
 pub(crate) const SEGMENT_BYTES: u64 = 16 << 10;
 
-fn options() -> Options {
+pub(crate) fn options() -> Options {
     Options {
         segment_bytes: SEGMENT_BYTES,
         max_record_bytes: 3000,

@@ -1,9 +1,12 @@
 //! Tests that damage in an open log is found, and that no record is lost by its repair.
 
-use synod_engine::{GroupId, Random};
-use synod_wal::{Kind, OpenError};
+use std::sync::Arc;
 
-use crate::damage::{FIRST, GROUP, SECOND, SEGMENT_BYTES, open, write};
+use synod_engine::{GroupId, Random};
+use synod_wal::disk::Directory;
+use synod_wal::{Kind, Log, OpenError, Preparation};
+
+use crate::damage::{FIRST, GROUP, SECOND, SEGMENT_BYTES, open, options, write};
 use crate::faulty::{Crash, FaultyDisk};
 
 #[test]
@@ -16,8 +19,9 @@ fn a_flipped_bit_is_repaired_by_a_checkpoint_of_the_one_group_that_it_hit() {
         let scrubber = log.scrubber();
         let mut batch = log.batch();
         let mut expected = vec![Vec::new(); 3];
-        for number in 0..20 {
-            let group = random.below(3) as usize;
+        for number in 0..42 {
+            // Groups 0 and 1 become too large to be kept in memory.
+            let group = if number == 3 || number == 15 { 2 } else { usize::from(number % 2) };
             batch.append(GroupId(group as u32), Kind::Fact, &[number; 900]).unwrap();
             log.sync(&mut batch).unwrap();
             expected[group].push(vec![number; 900]);
@@ -28,9 +32,10 @@ fn a_flipped_bit_is_repaired_by_a_checkpoint_of_the_one_group_that_it_hit() {
         scrubber.verify(&mut |_| true);
 
         // Copying alone frees the groups whose records are intact.
-        (0..5).for_each(|_| log.sync(&mut batch).unwrap());
+        (0..9).for_each(|_| log.sync(&mut batch).unwrap());
         if let Some(damage) = scrubber.damage() {
             let [group] = damage.groups[..] else { panic!("seed {seed}: {damage:?}") };
+            assert_ne!(group, GroupId(2), "a small group needs no checkpoint");
             batch.append(group, Kind::Checkpoint { keeps: 0 }, b"state").unwrap();
             log.sync(&mut batch).unwrap();
             expected[group.0 as usize] = vec![b"state".to_vec()];
@@ -43,6 +48,28 @@ fn a_flipped_bit_is_repaired_by_a_checkpoint_of_the_one_group_that_it_hit() {
         assert!(payloads == expected.concat(), "seed {seed}");
     }
     assert!(repairs > 100, "only {repairs} flips hit a batch");
+}
+
+#[test]
+fn a_lost_segment_is_replaced_even_if_it_is_only_prepared() {
+    for file in [FIRST, SECOND] {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || {
+            let disk = Arc::new(Directory::open(dir.path()).unwrap());
+            Log::open_on(disk, options(), Preparation::Inline).unwrap()
+        };
+        write(&mut open().0, &[b"vote"]);
+        let (mut log, before) = open();
+        let scrubber = log.scrubber();
+
+        std::fs::remove_file(dir.path().join(file)).unwrap();
+        scrubber.verify(&mut |_| true);
+        assert!(scrubber.damage().unwrap().description.contains(file));
+        (0..5).for_each(|_| log.sync(&mut log.batch()).unwrap());
+        assert!(scrubber.damage().is_none());
+        drop(log);
+        assert_eq!(open().1, before);
+    }
 }
 
 #[test]

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::ErrorKind;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -13,7 +12,7 @@ use std::time::{Duration, Instant};
 use synod_engine::{Blob, GroupId};
 use synod_io::sync::lock;
 use synod_wal::disk::DiskFile;
-use synod_wal::scrub::Scrubber;
+use synod_wal::scrub::{Scrubber, is_lost};
 use tracing::{error, info};
 
 use crate::blobs::Store;
@@ -92,12 +91,12 @@ impl ScrubThread {
         // The start of the node has verified everything.
         let mut ended = Instant::now();
         let mut took = Duration::ZERO;
+        let mut snapshots = Vec::new();
         while self.scrub.pause(SUSPICIOUS_REST) {
             let rest = match self.scrub.state().is_suspicious {
                 true => took,
                 false => MIN_REST.max(REST_FACTOR * took),
             };
-            let mut snapshots = Vec::new();
             if ended.elapsed() >= rest {
                 let began = Instant::now();
                 snapshots = self.verify();
@@ -106,7 +105,7 @@ impl ScrubThread {
             }
 
             // The log also finds damage by itself, when it copies records forward.
-            self.repair(snapshots);
+            self.repair(&mut snapshots);
         }
     }
 
@@ -132,8 +131,8 @@ impl ScrubThread {
                     file.evict(blob.size_bytes);
                     check_paced(file, blob, &mut pace).err()?
                 }
-                Err(error) if error.kind() == ErrorKind::NotFound => error.to_string(),
-                // A lack of descriptors is no damage.
+                Err(error) if is_lost(&error) => error.to_string(),
+                // The next pass tries again.
                 Err(_) => return None,
             };
             let description = format!("{}: {why}", claim.path().display());
@@ -146,10 +145,11 @@ impl ScrubThread {
         self.scrub.state().snapshots.get(&group) == Some(&blob)
     }
 
-    /// Returns when no damage is left, or the node stops.
-    fn repair(&self, mut snapshots: Vec<DamagedSnapshot>) {
-        let mut next_request = Instant::now();
-        loop {
+    /// Works on the known damage, for a limited time. A stuck repair must not hide further damage.
+    fn repair(&self, snapshots: &mut Vec<DamagedSnapshot>) {
+        let began = Instant::now();
+        let mut next_request = began;
+        while began.elapsed() < MIN_REST {
             // The store keeps a snapshot until the record of the next one is durable.
             snapshots.retain(|snapshot| self.store.whole(snapshot.blob.id).is_some());
             let log = self.log.damage();
@@ -170,7 +170,7 @@ impl ScrubThread {
                 next_request = Instant::now() + SNAPSHOT_INTERVAL;
                 let groups = log.into_iter().flat_map(|log| log.groups);
                 self.inbox.put(|arrivals| arrivals.crowding.extend(groups));
-                for &DamagedSnapshot { group, blob, .. } in &snapshots {
+                for &DamagedSnapshot { group, blob, .. } in &*snapshots {
                     if self.is_newest(group, blob) {
                         self.inbox.control(Control::RewriteSnapshot { group });
                     }

@@ -22,11 +22,6 @@ impl Log {
             return Ok(());
         }
 
-        // The rest of a damaged segment waits for checkpoints.
-        if self.copier.salvaged == Some(oldest.sequence) {
-            return Ok(());
-        }
-
         // A segment without live records only waits for a durable floor above it.
         if self.ledger().oldest_segment() != Some(oldest.sequence) {
             return Ok(());
@@ -62,6 +57,7 @@ impl Log {
 
         match gathered {
             Gathered::Part => {}
+            Gathered::Group(group) => self.ledger().abandon_group(oldest.sequence, group),
             Gathered::All => self.ledger().abandon(oldest.sequence),
             Gathered::Salvaged(found) => self.ledger().abandon_readable(oldest.sequence, &found),
         }
