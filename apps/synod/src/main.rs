@@ -2,10 +2,13 @@
 
 use std::process::ExitCode;
 
+use mimalloc::MiMalloc;
+use synod_cli::allocator::WithinLimit;
+
 /// With the C library's allocator, freeing memory across threads takes a fifth of a loaded node's
 /// time (decision 10).
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: WithinLimit<MiMalloc> = WithinLimit::new(MiMalloc);
 
 fn main() -> ExitCode {
     synod::main()

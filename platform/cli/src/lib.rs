@@ -17,6 +17,8 @@
 //! `synod-service`.
 
 pub mod absent;
+#[doc(hidden)]
+pub mod allocator;
 mod deprecated;
 pub mod exit;
 pub mod footprint;
