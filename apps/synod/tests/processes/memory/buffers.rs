@@ -86,6 +86,28 @@ async fn an_etcd_client_that_never_reads_loses_its_connection_and_no_other_does(
 }
 
 #[tokio::test]
+async fn a_compaction_disconnects_no_reader_of_a_large_range() {
+    let cluster = start("['kv', 'etcd']").await;
+    let writer = Client::connect(&cluster.clients[0]).await.unwrap();
+    for key in 0..8 {
+        put(&writer, key.to_string(), 1 << 20).await;
+    }
+    let mut readers = Vec::new();
+    for _ in 0..8 {
+        let client = Client::connect(&cluster.clients[0]).await.unwrap();
+        readers.push((unread_range(&client).await.unwrap(), client));
+    }
+
+    // The history holds 4 MiB, so these writes compact it.
+    for _ in 0..10 {
+        put(&writer, "0".into(), 1 << 20).await;
+    }
+    tokio::time::sleep(std::time::Duration::from_millis(1_500)).await;
+    let ranges = join_all(readers.iter_mut().map(|(responses, _)| responses.next())).await;
+    assert!(ranges.iter().all(|range| matches!(range, Ok(Some(_)))));
+}
+
+#[tokio::test]
 async fn incomplete_requests_of_every_protocol_share_one_bound() {
     let cluster = start("['kv', 'fs']").await;
     let length = 2_000_000_u32.to_le_bytes();
