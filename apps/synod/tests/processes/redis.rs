@@ -202,3 +202,21 @@ fn a_new_cluster_with_the_cache_prints_the_durable_address_first() {
     let first = printed.split("redis://").nth(1).unwrap().lines().next().unwrap();
     assert!(status.contains(first) && status.contains("leader"), "{printed}{status}");
 }
+
+#[tokio::test]
+async fn a_pop_that_has_waited_for_room_keeps_its_deadline() {
+    let cluster = start(1, "").await;
+    let mut pops = Vec::new();
+    for _ in 0..5 {
+        let mut worker = connect(&cluster, 1).await;
+        pops.push(tokio::spawn(async move { worker.send("BLPOP jobs 15").await }));
+    }
+    let mut pusher = connect(&cluster, 1).await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+
+    // All workers but two compete for the last item. A new timeout would last another 15 s.
+    pusher.send(&format!("RPUSH jobs {0} {0} {0}", "x".repeat(1_100_000))).await;
+    let replies = futures_util::future::try_join_all(pops);
+    let replies = tokio::time::timeout(Duration::from_secs(13), replies).await.unwrap().unwrap();
+    assert!(replies.iter().filter(|reply| *reply == "*-1").count() >= 2);
+}

@@ -169,6 +169,8 @@ impl Session {
             });
         }
 
+        // A reply shows that a repeated blocking command has ended.
+        self.blocked_until.take_if(|_| !response.replies.is_empty());
         rest.keep_rest(&response);
         append(out, response.replies);
         self.may_write &= !rest.is_empty() || response.blocked.is_some();
@@ -205,11 +207,12 @@ impl Session {
         });
         let args = borrow(&args);
         let may_write = args.first().and_then(|name| Command::find(name)).is_some_and(may_write);
+        let deadline = self.blocked_until.take().or_else(|| deadline(timeout_ms));
         let (number, mut answer) = self.submit(Work::Wait, command, may_write, 0)?;
         let (answer, why) = tokio::select! {
             biased;
             answer = &mut answer => (answer, None),
-            why = self.client.interruption(&args, deadline(timeout_ms), socket) => {
+            why = self.client.interruption(&args, deadline, socket) => {
                 self.node.drive(|inner, _| inner.server.cancel(number));
                 (answer.await, Some(why))
             }
@@ -229,6 +232,7 @@ impl Session {
                 });
                 self.pending = commands;
                 self.may_write |= may_write;
+                self.blocked_until = deadline;
                 self.client.needed_bytes = Some(bytes);
             }
             (

@@ -30,6 +30,8 @@ pub(crate) struct Session {
     pub(super) may_write: bool,
     /// The command before these that waits for a key, with its timeout.
     pub(super) blocked: Option<(u64, Commands)>,
+    /// The deadline of a blocking command that is repeated because its reply had no room.
+    pub(super) blocked_until: Option<tokio::time::Instant>,
     /// The number of the request that has no answer yet.
     pub(super) in_flight: Option<u64>,
     /// A guess at the size of the next reply.
@@ -57,6 +59,7 @@ impl Session {
             pending,
             may_write: false,
             blocked: None,
+            blocked_until: None,
             in_flight: None,
             expected_bytes: 0,
             watches: 0,
