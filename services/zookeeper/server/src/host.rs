@@ -260,6 +260,7 @@ async fn choose_mode(host: &Host) {
             _ if lacks_data || host.is_split.load(Relaxed) => Mode::Closed,
             // Reads need no disk, but this node's vote does.
             _ if host.http.is_disk_hung() => Mode::Closed,
+            true if before != Mode::Serving && !members::has_joined(host) => before,
             true => Mode::Serving,
             false if confirmed.elapsed() < max_outage => before,
             false if host.settings.read_only_mode && !host.shared.log().is_removed() => {

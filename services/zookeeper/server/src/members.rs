@@ -64,6 +64,27 @@ pub(crate) async fn follow(host: &Host) {
     }
 }
 
+/// Whether every log of this node has given it its role. Operators stop the next server once this one
+/// serves, so its vote must count by then.
+pub(crate) fn has_joined(host: &Host) -> bool {
+    let stored = Ensemble::of(&host.shared.lock().server.state().tree);
+    let must_vote = host.settings.ensemble().is_some()
+        && stored.voters().any(|id| node_id(id) == host.file.id());
+
+    let mut logs = host.http.services().filter(|(_, status)| !status.log.members.is_empty());
+    logs.all(|(_, NodeStatus { log, incarnation, .. })| {
+        let Some(member) = log.members.member(log.node) else { return false };
+
+        // The member with this number may still be the directory that this one replaces.
+        let is_own = match &member.contact {
+            Some(contact) => contact.incarnation == incarnation,
+            None => !incarnation.is_newcomer(),
+        };
+        let is_settled = log.members_settled && !log.members.is_joint();
+        is_own && is_settled && !(must_vote && member.seat == MemberRole::Learner)
+    })
+}
+
 fn is_connected(status: &NodeStatus, node: NodeId) -> bool {
     node == status.log.node
         || status.peers.iter().any(|peer| peer.node == node && peer.version.is_some())

@@ -54,6 +54,29 @@ async fn an_observer_and_a_server_that_has_lost_its_disk_join_on_their_own() {
 }
 
 #[tokio::test]
+async fn the_next_disk_can_be_replaced_as_soon_as_a_server_reports_its_role() {
+    let mut ensemble = Ensemble::new(3);
+    let lines = ensemble.lines(1..=3);
+    for server in 1..=3 {
+        ensemble.configure(server, &lines);
+        ensemble.start(server, Program::Synod);
+    }
+    for server in 1..=3 {
+        ensemble.wait_for(server, VOTER).await;
+    }
+    create(&client(&[ensemble.address(1)]), "/a", b"v", 0).await;
+
+    for server in 1..=3 {
+        ensemble.kill(server);
+        fs::remove_dir_all(ensemble.data(server)).unwrap();
+        ensemble.configure(server, &lines);
+        ensemble.start(server, Program::Synod);
+        ensemble.wait_for(server, VOTER).await;
+    }
+    assert_eq!(read(&client(&[ensemble.address(1)]), "/a").await.unwrap().0, b"v");
+}
+
+#[tokio::test]
 async fn a_server_does_not_serve_beside_a_majority_that_started_without_its_data() {
     let mut ensemble = Ensemble::standalone(Program::Synod, "", "").await;
     create(&client(&[ensemble.address(1)]), "/a", b"v", 0).await;
