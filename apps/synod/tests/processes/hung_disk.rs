@@ -26,7 +26,7 @@ int fdatasync(int file) { hang(); return syscall(SYS_fdatasync, file); }
 
 /// Starts three nodes. The syncs of the first hang while the file `hang` exists.
 async fn start() -> Cluster {
-    let services = "['kv', 'etcd', 'zookeeper', 'redis', 'fs', 's3']";
+    let services = "['kv', 'etcd', 'zookeeper', 'redis', 'store', 'fs', 's3']";
     let ports = ["zookeeper", "redis", "s3"].map(|name| format!("{name}.listen = '127.0.0.1:0'\n"));
     let settings =
         format!("services = {services}\n{}{KEYS}s3.buckets = ['box']\n{STEADY}", ports.concat());
@@ -59,6 +59,7 @@ async fn every_port_of_an_idle_node_reports_its_hung_disk() {
             ("etcd", get(&cluster.clients[0], "/health").contains("200 OK")),
             ("PING", Client::open(&redis).await.send("PING").await == "+PONG"),
             ("srvr", zookeeper::word(&zookeeper, "srvr").await.contains("Mode:")),
+            ("store", get(http, "/store/keys/default/absent").contains("404 Not Found")),
             ("S3", s3.send("GET /box", &[]).await.status == 200),
         ];
         ensure(signals.iter().all(|signal| signal.1 == is_healthy), || format!("{signals:?}"))
