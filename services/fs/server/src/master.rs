@@ -17,6 +17,7 @@ use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, DiskUsage, FeatureLevel};
 use synod_runtime::{Handle, Oneshot};
 use synod_tls::Connector;
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use crate::inquiry::Callers;
@@ -32,6 +33,11 @@ use crate::stalls::Stalls;
 const MAX_NAME_BYTES: usize = 261;
 /// Interval between the proposals of a command that needs a reserved directory.
 const RESERVED_PAUSE: Duration = Duration::from_millis(20);
+/// Size of the large entries that wait for the log at a time. All services share each sync of the log,
+/// so their writes wait for these bytes too.
+const WINDOW_BYTES: usize = 768 << 10;
+/// Size up to which an entry does not wait for the window.
+const SMALL_ENTRY_BYTES: usize = 16 << 10;
 /// Time after which such a command is refused. A client waits 3 s for one node's answer.
 const RESERVED_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -42,6 +48,8 @@ pub(crate) struct Master {
     /// This node has applied all that was committed before then. The audit's reads keep it recent.
     current_at: Mutex<Option<Instant>>,
     pub(crate) pressure: Pressure,
+    /// The free part of [`WINDOW_BYTES`].
+    window: Semaphore,
     pub(crate) uploads: Uploads,
     pub(crate) activity: Mutex<Activity>,
     pub(crate) enabled: Enabled,
@@ -63,6 +71,7 @@ impl Master {
             group,
             current_at: Mutex::default(),
             pressure: Pressure::default(),
+            window: Semaphore::new(WINDOW_BYTES),
             uploads: Uploads::default(),
             activity: Mutex::new(Activity::new(Instant::now())),
             enabled: Enabled::default(),
@@ -129,6 +138,10 @@ impl Master {
         let _memory = match quota::admit(self, &entry.command, &encoded).await? {
             Ok(reservation) => reservation,
             Err(refusal) => return Ok(refusal),
+        };
+        let _window = match encoded.len() {
+            ..=SMALL_ENTRY_BYTES => None,
+            bytes => self.window.acquire_many(bytes.min(WINDOW_BYTES) as u32).await.ok(),
         };
         match self.group.write(encoded).await {
             Outcome::Refused(Refusal::TooLarge { .. }) => Ok(Err(Error::Malformed)),
