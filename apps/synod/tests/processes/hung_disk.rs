@@ -1,4 +1,4 @@
-//! A node whose syncs hang says so at every port, and serves again when they complete.
+//! A node whose syncs hang reports that at every port, and serves again when they complete.
 
 use std::fs;
 use std::process::Command;

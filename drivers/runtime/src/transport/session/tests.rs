@@ -39,6 +39,7 @@ fn net() -> (Arc<Net>, tempfile::TempDir) {
     let (address, client_address) = ("127.0.0.1:2".to_owned(), String::new());
     let own = Contact { incarnation: identity.incarnation, address, client_address };
     let net = Net {
+        scrub: Arc::default(),
         me: NodeId(1),
         decoders: vec![Decoder::of::<Raft>()],
         admissions: Admissions::new(vec![Incarnations::default()]),
