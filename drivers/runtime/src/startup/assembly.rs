@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use prometheus_client::registry::Registry;
 use synod_consensus::{Contact, Index};
-use synod_engine::{Incarnation, Position, Random};
+use synod_engine::{Incarnation, NodeId, Position, Random};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{Notify, watch};
 use tracing::{error, info};
@@ -95,22 +95,14 @@ impl NodeParts {
         let wake = Arc::new(Notify::new());
         let inbox = Arc::new(Inbox::new(wake.clone(), config.limits.max_inbox_bytes));
 
-        let mut hints: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        let numbers = config.peers.iter().map(|(node, address)| (*node, address.to_string()));
-        for (node, address) in peers.into_iter().chain(numbers) {
-            let addresses = hints.entry(node).or_default();
-            // A peer may be listed both by name and by address.
-            if !addresses.contains(&address) {
-                addresses.push(address);
-            }
-        }
-        let peers = Peers::new(config.node, hints, config.limits.max_outbox_bytes);
+        let peers =
+            Peers::new(config.node, address_hints(config, peers), config.limits.max_outbox_bytes);
 
         let incarnations = |seed: &AnySeed| match seed.log.status() {
             Some(log) => Incarnations::of(&log.members),
             None => Incarnations::default(),
         };
-        let net = Net {
+        let net = Arc::new(Net {
             me: config.node,
             budget: config.budget().cloned().unwrap_or_default(),
             groups,
@@ -138,10 +130,9 @@ impl NodeParts {
             stopped: Arc::default(),
             process: (synod_io::random::u64() as u32).max(1),
             twins: Arc::default(),
-        };
+        });
 
         let random = Random::new(synod_io::random::u64());
-        let net = Arc::new(net);
         let listeners = listen.into_iter().map(Reserved::listen).collect::<Result<_, _>>();
         let listeners = listeners.map_err(io)?;
 
@@ -452,6 +443,23 @@ impl NodeParts {
         }
         Ok(())
     }
+}
+
+/// The configured addresses of each peer.
+fn address_hints(
+    config: &NodeConfig,
+    peers: impl IntoIterator<Item = (NodeId, String)>,
+) -> BTreeMap<NodeId, Vec<String>> {
+    let mut hints: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let numbers = config.peers.iter().map(|(node, address)| (*node, address.to_string()));
+    for (node, address) in peers.into_iter().chain(numbers) {
+        let addresses = hints.entry(node).or_default();
+        // A peer may be listed both by name and by address.
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+    }
+    hints
 }
 
 /// The groups built from the seeds, in index order.
