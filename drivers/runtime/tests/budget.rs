@@ -185,3 +185,18 @@ async fn a_leader_with_room_spares_the_reserve_of_a_full_majority() {
     second.shutdown().await;
     until("a stopped node does not count", || first.handle().memory().is_disk_low()).await;
 }
+
+#[tokio::test]
+async fn a_modest_state_does_not_lengthen_the_log_of_a_small_disk() {
+    let Some(disk) = SmallDisk::make(4 * DISK_MIB) else { return };
+    let (node, config) = begin(config(1, &disk.node(), &addresses(1)));
+    for _ in 0..48 {
+        write(&[&node], PUSH).await;
+    }
+
+    // Four snapshots on top of the planned 32 MiB would be 80 MiB.
+    for _ in 0..250 {
+        write(&[&node], TOUCH).await;
+    }
+    until("the log is trimmed", || config.budget().unwrap().log_bytes() <= 48 * MIB).await;
+}

@@ -199,7 +199,7 @@ impl DiskMonitor {
     /// `asked` has the time of the last request for each group's snapshot.
     fn reclaim(&self, asked: &mut BTreeMap<GroupId, Instant>) {
         let pressure = self.budget.pressure();
-        let mut wants_sync = pressure.is_exhausted();
+        let mut wants_sync = pressure.is_exhausted() || pressure.slows_any();
         if let Some(space) = self.budget.space() {
             space.hold_room();
             if space.is_loaded() {

@@ -23,6 +23,8 @@ use crate::Limits;
 pub(crate) struct Pressure {
     /// The size above which the log is trimmed. 0 leaves it to the node's limits.
     pub(super) log_target_bytes: AtomicU64,
+    /// The size at which the log would have taken all unused room. 0 if that is unknown.
+    pub(super) log_limit_bytes: AtomicU64,
     /// Whether the services leave the log no room to borrow.
     pub(super) is_tight: AtomicBool,
     /// Whether the free space is below what is kept for votes.
@@ -52,6 +54,10 @@ impl Pressure {
 
     pub(crate) fn is_slowed(&self, group: GroupId) -> bool {
         *lock(&self.slowed) == Some(group)
+    }
+
+    pub(super) fn slows_any(&self) -> bool {
+        lock(&self.slowed).is_some()
     }
 
     pub(crate) fn low_node(&self) -> Option<NodeId> {
@@ -121,7 +127,10 @@ impl LogSizer {
         // that hold less than a segment are not the cause.
         let is_overgrown =
             pressure.is_tight.load(Relaxed) && log_bytes > target_bytes + 3 * segment_bytes;
-        let largest = is_overgrown.then(|| log.largest_group()).flatten();
+
+        // The log can take the last room before the next measurement shows that the disk is tight.
+        let is_beyond_room = (1..log_bytes).contains(&pressure.log_limit_bytes.load(Relaxed));
+        let largest = (is_overgrown || is_beyond_room).then(|| log.largest_group()).flatten();
         let largest = largest.filter(|(_, live_bytes)| *live_bytes > segment_bytes);
         *lock(&pressure.slowed) = largest.map(|(group, _)| group);
     }

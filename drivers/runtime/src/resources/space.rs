@@ -37,6 +37,7 @@ pub(crate) struct Space {
     free: FreeSpace,
     limits: Limits,
     planned_log_bytes: u64,
+    disk_bytes: u64,
     started_at: Instant,
     /// Locked during a measurement too, so that no byte counts as both free and held.
     held: Mutex<HeldRoom>,
@@ -60,6 +61,7 @@ impl Space {
             free: config.free_space.clone(),
             limits: config.limits.clone(),
             planned_log_bytes: plan.log_bytes,
+            disk_bytes: plan.disk_bytes,
             started_at: Instant::now(),
             held: Mutex::new(HeldRoom::new(&config.dir)),
             snapshot_bytes: AtomicU64::new(0),
@@ -185,8 +187,13 @@ impl Space {
     pub(super) fn size_log(&self, budget: &Budget) {
         let Limits { log_segment_bytes: segment_bytes, log_trim_above_bytes, .. } = self.limits;
         let min_bytes = MIN_LOG_SEGMENTS * self.short_segment_bytes();
+        let snapshots_bytes = next_snapshots_bytes(budget);
         let wanted_bytes =
-            self.planned_log_bytes.saturating_add(LOG_PER_SNAPSHOT * next_snapshots_bytes(budget));
+            self.planned_log_bytes.saturating_add(LOG_PER_SNAPSHOT * snapshots_bytes);
+
+        // On a small disk, only a large state justifies a longer log than planned.
+        let most_bytes = self.planned_log_bytes.max(self.disk_bytes / 16).max(2 * snapshots_bytes);
+        let wanted_bytes = wanted_bytes.min(most_bytes);
 
         // The log takes half of the unused room, and so shrinks ahead of a service that fills the disk.
         let room_bytes = budget.own_account().room(Resource::Disk);
@@ -198,6 +205,8 @@ impl Space {
 
         let pressure = budget.pressure();
         pressure.log_target_bytes.store(size_bytes.min(log_trim_above_bytes), Relaxed);
+        let kept_bytes = KEPT_LOG_SEGMENTS * self.short_segment_bytes() + borrowed_bytes;
+        pressure.log_limit_bytes.store(kept_bytes.saturating_add(room_bytes), Relaxed);
         pressure.is_tight.store(room_bytes < 2 * segment_bytes, Relaxed);
     }
 }
