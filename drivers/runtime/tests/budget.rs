@@ -88,6 +88,22 @@ async fn write(nodes: &[&BlockNode], operation: u8) {
     }
 }
 
+/// Writes files while there is room, until they have at least `mebibytes`.
+async fn fill_with_files(config: &NodeConfig, mebibytes: u64) {
+    let reserve = DiskReserve::of(config).for_service("files");
+    let account = config.budget().unwrap().account("files");
+    let mut files = 0;
+    until("the files have their room", || {
+        while reserve.check(&config.dir, MIB).is_ok() {
+            files += 1;
+            std::fs::write(config.dir.join(files.to_string()), vec![0; MIB as usize]).unwrap();
+            account.report_files(files * MIB);
+        }
+        files >= mebibytes
+    })
+    .await;
+}
+
 async fn is_refused(node: &BlockNode) -> bool {
     matches!(node.handle().write(vec![TOUCH]).await, Outcome::Refused(Refusal::DiskFull { .. }))
 }
@@ -101,22 +117,12 @@ async fn overwrites_go_on_beside_files_that_took_all_their_room() {
     }
 
     // The idle log must give back what it borrowed before the files get this much.
-    let reserve = DiskReserve::of(&config).for_service("files");
-    let account = config.budget().unwrap().account("files");
-    let mut files = 0;
-    until("the files have their room", || {
-        while reserve.check(&config.dir, MIB).is_ok() {
-            files += 1;
-            std::fs::write(config.dir.join(files.to_string()), vec![0; MIB as usize]).unwrap();
-            account.report_files(files * MIB);
-        }
-        files >= 62
-    })
-    .await;
+    fill_with_files(&config, 62).await;
 
     for _ in 0..600 {
         write(&[&node], TOUCH).await;
-        assert_eq!(node.handle().status().disk, Disk::Ample);
+        let log_mib = config.budget().unwrap().log_bytes() / MIB;
+        assert_eq!(node.handle().status().disk, Disk::Ample, "the log has {log_mib} MiB");
     }
     assert!(node.handle().memory().reserve(BLOCK_BYTES).is_ok());
 }
@@ -136,8 +142,9 @@ async fn a_state_stops_while_its_snapshots_fit_and_deleting_it_frees_the_disk() 
 
     write(&[&node], CLEAR).await;
     assert!(node.handle().memory().reserve(BLOCK_BYTES).is_ok());
-    let reserve = DiskReserve::of(&config).for_service("files");
-    until("the snapshot is replaced", || reserve.check(&config.dir, 40 * MIB).is_ok()).await;
+
+    // The old snapshot is replaced once another service needs its room.
+    fill_with_files(&config, 56).await;
 }
 
 #[tokio::test]
@@ -198,5 +205,11 @@ async fn a_modest_state_does_not_lengthen_the_log_of_a_small_disk() {
     for _ in 0..250 {
         write(&[&node], TOUCH).await;
     }
-    until("the log is trimmed", || config.budget().unwrap().log_bytes() <= 48 * MIB).await;
+    for _ in 0..1_000 {
+        if config.budget().unwrap().log_bytes() <= 48 * MIB {
+            return;
+        }
+        write(&[&node], TOUCH).await;
+    }
+    panic!("the log is not trimmed");
 }

@@ -88,7 +88,7 @@ impl Space {
     pub(super) fn measure(&self, budget: &Budget) -> io::Result<u64> {
         let held = lock(&self.held);
         let held_bytes = held.bytes();
-        let blob_bytes = self.blob_bytes();
+        let blob_bytes = self.folder_bytes("blobs");
         let free_bytes = self.free.measure(&self.dir)?.saturating_add(held_bytes);
 
         // Accounts pay for two snapshots, written or not. Blobs within that amount count as free
@@ -96,7 +96,10 @@ impl Space {
         let next_bytes = next_snapshots_bytes(budget);
         let paid_bytes = blob_bytes.min(2 * next_bytes);
         let log_bytes = KEPT_LOG_SEGMENTS * self.short_segment_bytes();
-        let unwritten_log_bytes = log_bytes.saturating_sub(budget.log_bytes());
+
+        // Segments are removed after the sync that reports the log's size. With that figure, the
+        // services would get the room that is set aside for the log.
+        let unwritten_log_bytes = log_bytes.saturating_sub(self.folder_bytes("log"));
         let upkeep_bytes = unwritten_log_bytes + 2 * self.short_segment_bytes();
         let kept_bytes = self
             .limits
@@ -120,8 +123,8 @@ impl Space {
         self.limits.log_segment_bytes.min(SHORT_SEGMENT_BYTES)
     }
 
-    fn blob_bytes(&self) -> u64 {
-        let files = std::fs::read_dir(self.dir.join("blobs")).into_iter().flatten().flatten();
+    fn folder_bytes(&self, name: &str) -> u64 {
+        let files = std::fs::read_dir(self.dir.join(name)).into_iter().flatten().flatten();
         files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
     }
 
