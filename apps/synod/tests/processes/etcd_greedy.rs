@@ -149,6 +149,9 @@ async fn watchers_that_do_not_read_hold_back_no_events() {
             if number % 16 == 15 {
                 let compaction = CompactionRequest { revision: revision - 8, physical: false };
                 client.call(&compaction).await.unwrap();
+
+                // Compacted events stay for a second, and a fast machine writes all of them in less.
+                sleep(Duration::from_millis(150)).await;
             }
         }
     };
