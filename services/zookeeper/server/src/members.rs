@@ -64,14 +64,17 @@ pub(crate) async fn follow(host: &Host) {
     }
 }
 
-/// Whether every log of this node has given it its role. Operators stop the next server once this one
+/// Whether the service's logs have given this node its role. Operators stop the next server once this one
 /// serves, so its vote must count by then.
 pub(crate) fn has_joined(host: &Host) -> bool {
     let stored = Ensemble::of(&host.shared.lock().server.state().tree);
     let must_vote = host.settings.ensemble().is_some()
         && stored.voters().any(|id| node_id(id) == host.file.id());
 
-    let mut logs = host.http.services().filter(|(_, status)| !status.log.members.is_empty());
+    // An unfinished change in an unrelated service must not keep this one closed.
+    let mut logs = host.http.services().filter(|(name, status)| {
+        ["kv", "auth", crate::NAME].contains(name) && !status.log.members.is_empty()
+    });
     logs.all(|(_, NodeStatus { log, incarnation, .. })| {
         let Some(member) = log.members.member(log.node) else { return false };
 
