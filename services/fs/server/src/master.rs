@@ -33,13 +33,13 @@ use crate::stalls::Stalls;
 const MAX_NAME_BYTES: usize = 261;
 /// Interval between the proposals of a command that needs a reserved directory.
 const RESERVED_PAUSE: Duration = Duration::from_millis(20);
+/// Time after which such a command is refused. A client waits 3 s for one node's answer.
+const RESERVED_TIMEOUT: Duration = Duration::from_secs(2);
 /// Size of the large entries that wait for the log at a time. All services share each sync of the log,
 /// so their writes wait for these bytes too.
 const WINDOW_BYTES: usize = 768 << 10;
 /// Size up to which an entry does not wait for the window.
 const SMALL_ENTRY_BYTES: usize = 16 << 10;
-/// Time after which such a command is refused. A client waits 3 s for one node's answer.
-const RESERVED_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) type Answered = Result<Answer, Error>;
 
