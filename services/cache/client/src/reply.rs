@@ -86,10 +86,13 @@ pub fn array(reply: &[u8]) -> Option<(usize, &[u8])> {
 /// The encoded elements of an array or set. Other types have none.
 pub fn elements(reply: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = array(reply).map_or(&[][..], |(_, rest)| rest);
-    std::iter::from_fn(move || {
-        let length = Scanner::default().scan(rest).ok()??;
-        rest.split_off(..length)
-    })
+    std::iter::from_fn(move || take(&mut rest))
+}
+
+/// Removes the first of several replies, if it is complete.
+pub fn take<'a>(replies: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = Scanner::default().scan(replies).ok()??;
+    replies.split_off(..length)
 }
 
 #[cfg(test)]

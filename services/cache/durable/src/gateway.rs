@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use synod_cache_keyspace::command::Command;
 use synod_engine::{NodeId, Without};
 
 use crate::Rules;
 use crate::driver::{Answer, LinkId, Output};
-use crate::leader::is_pop;
 use crate::message::{Channel, ClockReading, Down, Request, Response, Up, Work};
+use crate::silence::{CUT_OFF_MS, Silence};
 
 /// Time after which a request is given up. Several elections fit.
 const TIMEOUT_MS: u64 = 15_000;
@@ -17,9 +16,6 @@ const TIMEOUT_MS: u64 = 15_000;
 const POP_TIMEOUT_MS: u64 = 3_000;
 /// The timeout of a pop that is already blocked. Its client may have no timeout, so it outlasts a slow election.
 const BLOCKED_POP_TIMEOUT_MS: u64 = 5_000;
-/// The timeout of any pop, if the next link shows that this node was cut off. Common clients time out
-/// after one second.
-const CUT_OFF_POP_TIMEOUT_MS: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
@@ -57,27 +53,19 @@ impl Pending {
         }
     }
 
+    /// Whether the request has no deadline, or was submitted more than `age_ms` ago.
+    fn is_older_than(&self, age_ms: u64, now_ms: u64) -> bool {
+        self.deadline_ms.is_none_or(|deadline_ms| now_ms + TIMEOUT_MS > deadline_ms + age_ms)
+    }
+
     /// Whether the request has a pop that has neither run nor begun to wait in [time](POP_TIMEOUT_MS).
     fn is_stale_pop(&self, now_ms: u64) -> bool {
-        let is_old = |deadline_ms| now_ms + TIMEOUT_MS > deadline_ms + POP_TIMEOUT_MS;
-        self.deadline_ms.is_some_and(is_old) && self.has_pop()
+        self.deadline_ms.is_some() && self.is_older_than(POP_TIMEOUT_MS, now_ms) && self.may_pop()
     }
 
-    fn has_pop(&self) -> bool {
-        let mut has_pop = false;
-        if self.request.may_write {
-            let commands = &self.request.commands;
-            commands.for_each(&mut |args| has_pop |= Command::find(args[0]).is_some_and(is_pop));
-        }
-        has_pop
+    fn may_pop(&self) -> bool {
+        self.request.may_write && self.request.commands.may_pop()
     }
-}
-
-/// The start of a time with work, and without a welcomed link.
-#[derive(Clone, Copy, Debug)]
-struct Stranded {
-    since_ms: u64,
-    last_request: u64,
 }
 
 #[derive(Debug)]
@@ -91,7 +79,11 @@ pub(crate) struct Gateway {
     leader: Option<NodeId>,
     /// The leader of the latest welcomed link.
     welcomed_by: Option<NodeId>,
-    stranded: Option<Stranded>,
+    /// The start of a time with work, and without a welcomed link.
+    stranded_ms: Option<u64>,
+    silence: Silence,
+    /// The number of times that this node may have been cut off.
+    pub(crate) cut_offs: u64,
     pending: BTreeMap<u64, Pending>,
     /// No pending request needs a tick before this time. Blocked clients thus cost nothing.
     due_ms: u64,
@@ -111,7 +103,9 @@ impl Gateway {
             link: None,
             leader: None,
             welcomed_by: None,
-            stranded: None,
+            stranded_ms: None,
+            silence: Silence::default(),
+            cut_offs: 0,
             pending,
             due_ms: 0,
             last_request: 0,
@@ -238,8 +232,14 @@ impl Gateway {
     pub(crate) fn receive(&mut self, message: Down, now_ms: u64, out: &mut Vec<Output>) {
         match message {
             Down::Welcome => {
+                // The other nodes have kept their leader, or have replaced this node. Any other change
+                // of the leader explains the silence, and pops outlive it.
+                let earlier = std::mem::replace(&mut self.welcomed_by, self.leader);
+                if self.silence.end(now_ms) && [self.leader, Some(self.node)].contains(&earlier) {
+                    self.end_pops(|_| true, out);
+                }
                 self.link = self.link().map(|link| (link, true));
-                self.cancel_pops_if_cut_off(now_ms);
+                self.stranded_ms = None;
                 for ((kind, name), count) in &self.listeners {
                     self.send(Up::Listen(*kind, name.clone(), *count), out);
                 }
@@ -255,25 +255,34 @@ impl Gateway {
                 self.due_ms = 0;
             }
             Down::Probe => self.send(Up::Alive, out),
-            Down::Clock(_) => {}
+            Down::Clock(reading) => {
+                if self.silence.end_with(reading.clock_ms, now_ms) {
+                    self.end_pops(|_| true, out);
+                }
+            }
         }
     }
 
-    /// A partition hides that a client has left, for some time after it has healed. An election does
-    /// not, so pops outlive that.
-    fn cancel_pops_if_cut_off(&mut self, now_ms: u64) {
-        // The other nodes have kept their leader, or have replaced this node.
-        let earlier = std::mem::replace(&mut self.welcomed_by, self.leader);
-        let was_cut_off = earlier == self.leader || earlier == Some(self.node);
-
-        if let Some(Stranded { since_ms, last_request }) = self.stranded.take()
-            && was_cut_off
-            && now_ms > since_ms + CUT_OFF_POP_TIMEOUT_MS
-        {
-            for (_, pending) in self.pending.range_mut(..=last_request) {
-                pending.is_cancelled |= pending.has_pop();
+    /// A partition hides that a client has left, for some time after it has healed. No pop that has
+    /// begun before may therefore take anything.
+    fn end_pops(&mut self, chosen: impl Fn(&Pending) -> bool, out: &mut Vec<Output>) {
+        if !self.rules.cut_off_gateway_ends_pops() {
+            return;
+        }
+        self.cut_offs += 1;
+        let link = self.open_link();
+        for (id, pending) in &mut self.pending {
+            if chosen(pending) && pending.may_pop() {
+                pending.is_cancelled = true;
+                out.extend(link.map(|link| Output::Up(link, Up::Cancel(*id))));
             }
         }
+    }
+
+    /// This node has lost the lead, perhaps in a partition. The others replace it only after an
+    /// election timeout, so younger requests have arrived over a working network.
+    pub(crate) fn deposed(&mut self, now_ms: u64, out: &mut Vec<Output>) {
+        self.end_pops(|pending| pending.is_older_than(CUT_OFF_MS, now_ms), out);
     }
 
     pub(crate) fn awaits(&self, id: u64) -> bool {
@@ -338,14 +347,20 @@ impl Gateway {
     }
 
     pub(crate) fn tick(&mut self, now_ms: u64, out: &mut Vec<Output>) {
+        if self.link.is_some() || self.has_work() {
+            self.silence.count(now_ms);
+        } else {
+            // An idle node expects no message.
+            self.silence.end(now_ms);
+        }
+
         // Clients that wait without a limit must learn that this node is cut off, and go to another.
         let is_stranded = self.has_work() && self.open_link().is_none();
-        let start = Stranded { since_ms: now_ms, last_request: self.last_request };
-        self.stranded = is_stranded.then(|| self.stranded.unwrap_or(start));
-        if self.stranded.is_some_and(|start| now_ms > start.since_ms + BLOCKED_POP_TIMEOUT_MS) {
+        self.stranded_ms = is_stranded.then(|| self.stranded_ms.unwrap_or(now_ms));
+        if self.stranded_ms.is_some_and(|since_ms| now_ms > since_ms + BLOCKED_POP_TIMEOUT_MS) {
             self.fail(|pending| pending.deadline_ms.is_none() && pending.request.may_write, out);
         }
-        if self.stranded.take_if(|start| now_ms > start.since_ms + TIMEOUT_MS).is_some() {
+        if self.stranded_ms.take_if(|since_ms| now_ms > *since_ms + TIMEOUT_MS).is_some() {
             self.fail(|pending| pending.deadline_ms.is_none(), out);
             out.push(Output::MessagesLost);
         }

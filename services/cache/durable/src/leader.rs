@@ -17,7 +17,6 @@ use synod_cache_keyspace::{Keyspace, Now};
 pub use self::databases::parse_database;
 use self::peers::Peers;
 use self::pops::Pushes;
-pub use self::pops::is_pop;
 use self::probes::HeldRequests;
 use self::waits::Wait;
 use crate::Rules;
@@ -39,8 +38,8 @@ const MAX_PIECES: usize = 8;
 const FULL_DISK_MS: u64 = 1_000;
 /// Time for which writes are put off after the log has refused a batch for another reason.
 const BUSY_LOG_MS: u64 = 100;
-/// Interval between the readings of the keys' clock that the gateways get.
-const CLOCK_INTERVAL_MS: u64 = 1_000;
+/// Interval between the readings of the keys' clock that the gateways get. A late one shows a partition.
+const CLOCK_INTERVAL_MS: u64 = 100;
 
 /// The parts of the node that the leader works on.
 pub(crate) struct Context<'a> {

@@ -26,6 +26,8 @@
 //!    command is undone. The gateway sends the command again once it has the room.
 //! 7. **An item is popped only for a gateway that has answered since its push.** The clients of a
 //!    dead node therefore take nothing that is pushed later. This needs feature level 6.
+//! 8. **A gateway that was cut off ends its pops** before it answers again. Their clients may have
+//!    left, which a partition hides for some time after it has healed.
 //!
 //! | file | contents |
 //! |---|---|
@@ -33,6 +35,7 @@
 //! | `gateway.rs`, `message.rs` | the requests of this node's clients, and the messages on a link |
 //! | `leader.rs`, `leader/` | batches, commands, transactions and blocked clients |
 //! | `state.rs`, `record.rs`, `snapshot.rs` | the replicated state, and its formats |
+//! | `silence.rs` | how a gateway notices that it was cut off |
 //! | `clock.rs` | the clock by which keys expire |
 //! | `crossing.rs` | `MOVE` and `SWAPDB` in constant time, and the undo of all databases |
 //! | `digest.rs` | the digest by which replicas are compared |
@@ -49,6 +52,7 @@ mod listeners;
 mod message;
 mod record;
 mod server;
+mod silence;
 mod snapshot;
 mod state;
 
@@ -56,7 +60,7 @@ pub use coding::Malformed;
 pub use config::{Check, Config, Pressure};
 pub use digest::{DigestId, DigestStep};
 pub use driver::{Answer, Fate, LinkId, Output, Ticket, Time};
-pub use leader::{is_pop, parse_database};
+pub use leader::parse_database;
 pub use listeners::Listeners;
 pub use message::{Channel, ClockReading, Commands, Down, ReplyRoom, Request, Response, Up, Work};
 pub use server::Server;
@@ -76,6 +80,8 @@ synod_engine::rules! {
         fn retry_waits_for_fence;
         /// An item is popped only for a gateway that has answered since its push.
         fn pop_waits_for_gateway;
+        /// A gateway that was cut off ends the pops that it has begun before.
+        fn cut_off_gateway_ends_pops;
         /// A node that gets the leader's time late does not set its clock back.
         fn delayed_time_is_ignored;
     }

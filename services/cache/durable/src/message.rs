@@ -80,6 +80,11 @@ impl Commands {
         self.0.len()
     }
 
+    /// Removes the commands that were added since the buffer had this size.
+    pub(crate) fn truncate(&mut self, bytes: usize) {
+        self.0.truncate(bytes);
+    }
+
     /// Whether there is no command.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -119,9 +119,17 @@ impl Server {
         self.leader.as_ref().map_or(0, Leader::held_bytes)
     }
 
+    /// An estimate of the average time that the expiring keys of a database have left.
+    #[must_use]
+    pub fn average_ttl_ms(&self, database: u8) -> u64 {
+        let found = self.state.databases().find(|(index, _)| *index == database).zip(self.clock);
+        found.map_or(0, |((_, keyspace), clock)| keyspace.average_ttl_ms(clock.now_ms(self.time)))
+    }
+
     /// Reports the log's leader.
     pub fn set_leader(&mut self, leader: Option<NodeId>) {
-        if std::mem::replace(&mut self.known_leader, leader) == leader {
+        let earlier = std::mem::replace(&mut self.known_leader, leader);
+        if earlier == leader {
             return;
         }
         self.step_down();
@@ -129,6 +137,10 @@ impl Server {
             self.unrouted.push(Output::Close(link));
             self.gateway.disconnected();
         }
+        if earlier == Some(self.config.node) {
+            self.gateway.deposed(self.time.elapsed_ms, &mut self.unrouted);
+        }
+
         // An earlier confirmation may be older than the last leader's entries.
         self.catching_up = None;
         self.elected_ms = self.time.elapsed_ms;
@@ -143,6 +155,13 @@ impl Server {
             self.resume();
         }
         id
+    }
+
+    /// The number of times that this node may have been cut off. The pops in flight were then
+    /// cancelled. The driver must not submit a pop that it has received before the last time.
+    #[must_use]
+    pub fn cut_offs(&self) -> u64 {
+        self.gateway.cut_offs
     }
 
     /// Ends a request's wait for a key, and its retries. Its answer still follows.

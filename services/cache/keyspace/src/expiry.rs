@@ -12,6 +12,10 @@ const SWEEP_BUDGET: usize = 2000;
 /// Cost of removing a key, in the units of [`SWEEP_BUDGET`].
 const REMOVAL_COST: usize = 4;
 
+/// The slots, and the buckets of each, from which the average lifetime is estimated.
+const SAMPLED_SLOTS: usize = 64;
+const SAMPLED_BUCKETS: usize = 32;
+
 /// A position in a walk over all keys.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Position {
@@ -34,6 +38,30 @@ impl Position {
 }
 
 impl Keyspace {
+    /// The average time that the keys with a deadline have left, in a sample. 0 if that has none.
+    #[must_use]
+    pub fn average_ttl_ms(&self, now_ms: u64) -> u64 {
+        let next = |from| self.store.expiring.next(from, Some(&self.store.hidden));
+        let slots = std::iter::successors(next(0), |slot| next(slot + 1));
+        let (mut sum_ms, mut count) = (0, 0);
+        for slot in slots.take(SAMPLED_SLOTS).filter_map(|slot| self.store.slot(slot)) {
+            let mut cursor = 0;
+            for _ in 0..SAMPLED_BUCKETS {
+                let (entries, next_cursor) = slot.table.scan(cursor);
+                for left_ms in entries.filter_map(|entry| entry.deadline_ms()?.checked_sub(now_ms))
+                {
+                    sum_ms += u128::from(left_ms);
+                    count += 1;
+                }
+                cursor = next_cursor;
+                if cursor == 0 {
+                    break;
+                }
+            }
+        }
+        sum_ms.checked_div(count).unwrap_or(0) as u64
+    }
+
     /// Removes `key` if it has expired.
     #[inline]
     pub(crate) fn expire_if_due(&mut self, key: Key<'_>, now_ms: u64, effects: &mut Vec<u8>) {

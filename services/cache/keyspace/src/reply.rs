@@ -82,6 +82,12 @@ impl<'a> Reply<'a> {
         self.out.len() + self.skipped_bytes
     }
 
+    /// The bytes that were stored after `position`.
+    #[must_use]
+    pub fn since(&self, position: usize) -> &[u8] {
+        self.out.get(position..).unwrap_or_default()
+    }
+
     /// Discards everything that was written after `position`.
     pub fn rewind(&mut self, position: usize) {
         self.skipped_bytes = self.skipped_bytes.min(position.saturating_sub(self.out.len()));

@@ -7,6 +7,7 @@ mod departure;
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -100,6 +101,10 @@ pub(crate) trait Backend: Send + 'static {
     fn release_replies(&mut self) -> impl Future<Output = bool> + Send {
         std::future::ready(true)
     }
+
+    /// Reports that the output is empty again. The replies in the range `undelivered` have certainly
+    /// reached no client, and the connection then ends.
+    fn end_output(&mut self, _undelivered: Range<usize>) {}
 
     /// Answers the request whose shard has stayed unavailable.
     fn give_up(&mut self, _out: &mut Vec<u8>) {}
@@ -228,7 +233,7 @@ pub(crate) async fn serve(mut backend: impl Backend, stream: Stream) {
         end = rounds => end,
     };
 
-    let Connection { mut wire, mut backend, .. } = connection;
+    let Connection { mut wire, mut backend, drops_output, .. } = connection;
     let mut message = Vec::new();
     if matches!(end, End::Limit(_) | End::Malformed(_)) {
         front.stats.dropped_connections.fetch_add(1, Ordering::Relaxed);
@@ -245,6 +250,8 @@ pub(crate) async fn serve(mut backend: impl Backend, stream: Stream) {
             Reply::new(&mut message, Protocol::Resp2).error(&error.to_string());
         }
     }
+    // A client that wants no reply has discarded its items on purpose.
+    backend.end_output(if drops_output { 0..0 } else { wire.unsent() });
     backend.client().note_replies(&message, true);
     drop(backend);
     wire.close(&message).await;
@@ -380,6 +387,12 @@ impl<B: Backend> Connection<B> {
 
     /// Sends the replies once replication has released them.
     async fn send(&mut self, needs_input: bool) -> Result<(), End> {
+        self.exchange(needs_input).await?;
+        self.backend.end_output(0..0);
+        Ok(())
+    }
+
+    async fn exchange(&mut self, needs_input: bool) -> Result<(), End> {
         let has_pending = self.backend.is_pending();
         self.backend.client().note_replies(&self.wire.output, has_pending);
         if self.drops_output {

@@ -6,6 +6,7 @@
 //! | `replica` | the server as the log's state machine |
 //! | `links` | the connections between gateways and the leader |
 //! | `session`, `pipeline` | a client's commands, and their way to the leader |
+//! | `returns` | puts back the items whose reply has reached no client |
 //! | `local`, `info`, `wait` | the commands that run on the client's own node |
 //! | `directory`, `sentinel` | the addresses and progress of the other nodes; the port that names the leader |
 //! | `http`, `settings` | the status and health; the table `[redis]` |
@@ -18,6 +19,7 @@ mod local;
 mod node;
 mod pipeline;
 mod replica;
+mod returns;
 mod sentinel;
 mod session;
 mod settings;
@@ -132,13 +134,15 @@ fn announced_address(
 }
 
 /// The address to which Sentinel sends clients. An announced `0.0.0.0` would mean their own machine,
-/// so the host of the node's address for clients, or else for peers, takes its place.
-fn reachable(file: &File, announced: &str) -> String {
+/// so the host of the node's address for clients, or else for peers, takes its place. A port that is
+/// `bound` to a host of its own is reachable only there.
+fn reachable(file: &File, announced: &str, bound: Option<&str>) -> String {
     let is_specific = |address: &&str| {
         !endpoint(address).0.parse::<IpAddr>().is_ok_and(|host| host.is_unspecified())
     };
     let own = file.me();
-    let chosen = [announced, &own.client, &own.peer].into_iter().find(is_specific);
+    let bound = bound.filter(|bound| endpoint(bound).0 != endpoint(file.listen().0).0);
+    let chosen = bound.into_iter().chain([announced, &own.client, &own.peer]).find(is_specific);
     let (host, _) = chosen.unwrap_or(announced).rsplit_once(':').unwrap_or_default();
     format!("{host}:{}", endpoint(announced).1)
 }
@@ -194,9 +198,8 @@ fn start(
     let front = Front::start(options).map_err(cannot)?;
     let sentinel = sentinel::start(node, file, http)?;
     tracing::info!(address, "redis: listening");
-    node.directory
-        .own
-        .get_or_init(|| Announcement { address: reachable(file, &address), sentinel });
+    let announced = reachable(file, &address, node.settings.unannounced_listen());
+    node.directory.own.get_or_init(|| Announcement { address: announced, sentinel });
     node.serving.get_or_init(|| Serving {
         front: front.clone(),
         connector: Connector::current(),
@@ -239,15 +242,18 @@ fn startup_text(up: &Startup<'_>) -> String {
 mod tests {
     use super::*;
 
-    /// The listen address and the announced address of the port for Sentinel.
-    fn sentinel_of(settings: &str) -> Result<String, String> {
+    fn file_with(settings: &str) -> Result<File, String> {
         PROFILE.declare();
         let text = format!(
             "id = 1\ndir = 'd'\ncluster = '1'\nservices = ['kv', 'redis']\n\
              node = [{{ id = 1, client = 'db:7101', peer = 'db:7201' }}]\n{settings}"
         );
-        let file = File::of("node.toml".as_ref(), &text).map_err(|error| error.what)?;
-        let port = PROFILE.addresses(&file)?.remove(1);
+        File::of("node.toml".as_ref(), &text).map_err(|error| error.what)
+    }
+
+    /// The listen address and the announced address of the port for Sentinel.
+    fn sentinel_of(settings: &str) -> Result<String, String> {
+        let port = PROFILE.addresses(&file_with(settings)?)?.remove(1);
         Ok(format!("{} {}", port.listen, port.announced))
     }
 
@@ -263,6 +269,23 @@ mod tests {
             ("redis = { address = 'apps:1', sentinel_address = 'other:2' }", "other:2 other:2"),
         ] {
             assert_eq!(sentinel_of(settings).unwrap(), expected, "{settings}");
+        }
+    }
+
+    #[test]
+    fn clients_are_sent_to_the_host_on_which_a_port_listens() {
+        for (text, expected) in [
+            ("redis.listen = 'apps:6379'", ["apps:6379", "apps:7851"]),
+            ("redis.listen = '0.0.0.0:6379'", ["db:6379", "db:7851"]),
+            ("redis = { listen = 'apps:1', address = 'outer:2' }", ["outer:2", "outer:7851"]),
+            ("listen.client = 'inner:7101'\nredis.listen = 'inner:1'", ["db:1", "db:7851"]),
+        ] {
+            let file = file_with(text).unwrap();
+            let settings: Settings = file.settings(NAME).unwrap();
+            let ports = PROFILE.addresses(&file).unwrap();
+            let data = reachable(&file, &ports[0].announced, settings.unannounced_listen());
+            let bound = settings.unannounced_sentinel_listen();
+            assert_eq!([data, reachable(&file, &ports[1].announced, bound)], expected, "{text}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! The socket and buffers of a connection, with the limits on their size and on stalled clients.
 
 use std::future::poll_fn;
+use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
 
@@ -198,6 +199,11 @@ impl Wire {
         self.charge.set(self.input.capacity() + self.output.capacity() + other_bytes)
     }
 
+    /// The part of the output that has certainly not reached the client.
+    pub(crate) fn unsent(&self) -> Range<usize> {
+        self.sent..self.output.len()
+    }
+
     /// Frees the buffers and closes the connection. The final `message` is sent only if no reply
     /// is dropped. The client would take it for the refusal of a command that has run.
     pub(crate) async fn close(self, message: &[u8]) {
@@ -217,7 +223,13 @@ impl Wire {
                     self.sent += count;
                     self.progress += count;
                 }
-                Poll::Ready(_) => return Poll::Ready(Err(End::Closed)),
+                Poll::Ready(_) => {
+                    // TLS may have sent some records before the one that has failed.
+                    if self.stream.is_secure() {
+                        self.sent = self.output.len();
+                    }
+                    return Poll::Ready(Err(End::Closed));
+                }
                 Poll::Pending => return Poll::Pending,
             }
         }

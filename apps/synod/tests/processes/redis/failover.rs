@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use synod_io::process::Signal;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::{connect, locate, start};
@@ -85,6 +87,42 @@ async fn a_follower_that_resumes_pops_nothing_for_a_client_that_has_left() {
     })
     .await;
     neighbour.expect(&[("LLEN jobs", ":2")]).await;
+}
+
+#[tokio::test]
+async fn items_whose_client_has_left_return_once_also_under_another_leader() {
+    let (mut cluster, [leader, follower, third]) = start_upgraded().await;
+    let mut observer = connect(&cluster, follower).await;
+    observer.expect(&[("RPUSH jobs a b c d; ZADD due 1.5 a; SADD ids a", ":4 :1 :1")]).await;
+    // The node has answered since the pushes, so the next pops need no probe.
+    observer.expect(&[("LMOVE jobs jobs LEFT LEFT", "$1 a")]).await;
+    let mut worker = TcpStream::connect(locate(&cluster, follower).await.0).await.unwrap();
+
+    // The pops run once the other nodes resume, by when their connection has been reset.
+    cluster.signal(leader, Signal::STOP);
+    cluster.signal(third, Signal::STOP);
+    let pops = "LPOP jobs 2\r\nRPOP jobs\r\nZPOPMIN due\r\nSPOP ids\r\nINCR popped\r\n";
+    worker.write_all(pops.as_bytes()).await.unwrap();
+    until("the node has passed the pops on", async || {
+        observer.send("CLIENT LIST").await.contains("cmd=incr").then_some(())
+    })
+    .await;
+    worker.set_zero_linger().unwrap();
+    drop(worker);
+    cluster.signal(leader, Signal::CONT);
+    cluster.signal(third, Signal::CONT);
+    until("the connection has ended", async || {
+        (!observer.send("CLIENT LIST").await.contains("cmd=incr")).then_some(())
+    })
+    .await;
+    cluster.kill(leader);
+
+    let mut reader = connect(&cluster, third).await;
+    until("the items are back", async || {
+        let found = reader.send("LRANGE jobs 0 -1; ZSCORE due a; SCARD ids").await;
+        (found == "*4 $1 a $1 b $1 c $1 d $3 1.5 :1").then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -8,28 +8,98 @@ use std::collections::BTreeMap;
 use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Flags, SLOTS, key_slot};
 
-use crate::message::Request;
+use crate::message::{Commands, Request};
 
 /// Whether the command pops from its first key, and pushes to its second.
 fn is_move(command: &Command) -> bool {
-    matches!(command.id, Id::Lmove | Id::Rpoplpush | Id::Blmove | Id::Brpoplpush)
+    matches!(command.id, Id::Lmove | Id::Rpoplpush | Id::Blmove | Id::Brpoplpush | Id::Smove)
 }
 
-/// Whether the command hands items of a list, a sorted set or a stream to one client only.
-#[must_use]
-pub fn is_pop(command: &Command) -> bool {
-    use Id::{Lmpop, Lpop, Rpop, Zmpop, Zpopmax, Zpopmin};
-    (command.is_write() && command.flags.contains(Flags::BLOCKING))
-        || is_move(command)
-        || matches!(command.id, Lpop | Rpop | Lmpop | Zpopmin | Zpopmax | Zmpop)
+/// Whether the command hands items or a value to one client only.
+fn is_pop(command: &Command, args: &[&[u8]]) -> bool {
+    match command.id {
+        Id::Lpop | Id::Rpop | Id::Lmpop | Id::Zpopmin | Id::Zpopmax | Id::Zmpop | Id::Spop => true,
+        Id::Getdel | Id::Getset | Id::Xclaim | Id::Xautoclaim => true,
+        Id::Set => args.iter().skip(3).any(|option| option.eq_ignore_ascii_case(b"get")),
+        _ => is_move(command) || (command.is_write() && command.flags.contains(Flags::BLOCKING)),
+    }
 }
 
-/// Whether the command may give one of its keys an item to pop. It must add data or move some.
+/// Whether the command removes items without returning them. After a read, that amounts to a pop.
+fn is_removal(command: &Command) -> bool {
+    use Id::{Del, Hdel, Lrem, Ltrim, Srem, Unlink, Xdel, Xtrim, Zrem};
+    matches!(command.id, Del | Unlink | Hdel | Lrem | Ltrim | Srem | Xdel | Xtrim | Zrem)
+        || matches!(command.id, Id::Zremrangebylex | Id::Zremrangebyrank | Id::Zremrangebyscore)
+}
+
+/// Whether the command may give one of its keys something to pop. It must add data or move some.
 #[inline]
 fn is_push(command: &Command) -> bool {
-    let adds_items = command.flags.contains(Flags::DENYOOM)
-        && matches!(command.group, "list" | "sorted-set" | "stream" | "generic");
-    adds_items || is_move(command) || matches!(command.id, Id::Rename | Id::Renamenx | Id::Move)
+    command.flags.contains(Flags::DENYOOM)
+        || is_move(command)
+        || matches!(command.id, Id::Rename | Id::Renamenx | Id::Move)
+}
+
+/// Whether the command may push to a key for which clients are blocked.
+fn may_wake(command: &Command) -> bool {
+    command.is_eval()
+        || (is_push(command)
+            && matches!(command.group, "list" | "sorted-set" | "stream" | "generic"))
+}
+
+impl Commands {
+    /// Whether the replies may have an item that no other client will get.
+    #[must_use]
+    pub fn may_pop(&self) -> bool {
+        let (mut pops, mut reads, mut removes) = (false, false, false);
+        self.for_each(&mut |args| {
+            let Some(command) = Command::find(args[0]) else { return };
+            pops |= is_pop(command, args) || matches!(command.id, Id::Eval | Id::Evalsha);
+            reads |= command.is_readonly();
+            removes |= is_removal(command);
+        });
+        pops || (reads && removes)
+    }
+}
+
+/// The slots from which a command takes items.
+fn sources(command: &Command, args: &[&[u8]]) -> impl Iterator<Item = u16> {
+    slots(command, args).take(if is_move(command) { 1 } else { usize::MAX })
+}
+
+/// The slots from which a script or a transaction has taken items that are newer than its gateway's
+/// last answer. Only running a script shows whether it pops, and from which keys.
+#[derive(Debug, Default)]
+pub(super) struct UnprovenPops {
+    pub(super) slots: Vec<u16>,
+    /// Whether a command was a pop, and not only a [removal](is_removal).
+    has_pop: bool,
+}
+
+impl UnprovenPops {
+    /// The slots that a command is about to take from, and that were pushed to after `proven`.
+    pub(super) fn of(command: &Command, args: &[&[u8]], pushes: &Pushes, proven: u64) -> Self {
+        let has_pop = is_pop(command, args);
+        if proven >= pushes.last_arrival || !(has_pop || is_removal(command)) {
+            return Self::default();
+        }
+        let is_newer = |slot: &u16| pushes.latest([*slot].into_iter()) > proven;
+        let slots = Vec::from_iter(sources(command, args).filter(is_newer));
+        Self { has_pop: has_pop && !slots.is_empty(), slots }
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        self.slots.extend(other.slots);
+        self.has_pop |= other.has_pop;
+    }
+
+    /// Whether the client gets an item. A script that releases a lock or trims a rate limit returns
+    /// only numbers, and so stays as fast as any other.
+    pub(super) fn hands_out_items(&self, reply: &[u8]) -> bool {
+        let is_string = |line: &[u8]| line.starts_with(b"$") && !line.starts_with(b"$-");
+        self.has_pop
+            || (!self.slots.is_empty() && reply.split(|byte| *byte == b'\n').any(is_string))
+    }
 }
 
 pub(super) fn slots(command: &Command, args: &[&[u8]]) -> impl Iterator<Item = u16> {
@@ -52,13 +122,11 @@ impl Slots {
         }
         request.commands.for_each(&mut |args| {
             let Some(command) = Command::find(args[0]) else { return };
-            let sources = usize::from(is_move(command));
-            if is_pop(command) {
-                let count = if is_move(command) { 1 } else { usize::MAX };
-                found.popped.extend(slots(command, args).take(count));
+            if is_pop(command, args) {
+                found.popped.extend(sources(command, args));
             }
-            if is_push(command) || command.is_eval() {
-                found.pushed.extend(slots(command, args).skip(sources));
+            if may_wake(command) {
+                found.pushed.extend(slots(command, args).skip(is_move(command).into()));
             }
         });
         found

@@ -8,6 +8,8 @@
 //! answered. It holds a pop until its own gateway has. Later requests on the same keys queue behind,
 //! and one probe covers all that have arrived. A gateway that is silent holds nothing up: its waits
 //! are skipped until it answers, and its pops are sent back.
+//!
+//! A script runs first. If it has popped an item too early, it is undone, and held like a pop.
 
 use std::collections::VecDeque;
 
@@ -132,7 +134,7 @@ impl HeldRequests {
     pub(super) fn cancel(&mut self, link: LinkId, id: u64) -> bool {
         self.remove_all(link, |held| {
             let Task::Request(other, request) = &held.task else { return false };
-            *other == id && (request.work == Work::Wait || !held.slots.popped.is_empty())
+            *other == id && (request.work == Work::Wait || request.commands.may_pop())
         })
     }
 
@@ -156,11 +158,27 @@ fn uses_probes(context: &Context<'_>) -> bool {
 }
 
 impl Leader {
+    /// The arrival of the last push whose items the gateway may pop.
+    pub(super) fn proven(&self, link: LinkId, context: &Context<'_>) -> u64 {
+        if !uses_probes(context) {
+            return u64::MAX;
+        }
+        self.peers.get(link).map_or(0, |peer| peer.liveness.proven)
+    }
+
     /// Whether the gateway has answered since the last push to the keys that it would pop from.
     pub(super) fn may_pop(&self, link: LinkId, slots: &Slots, context: &Context<'_>) -> bool {
-        let pushed = self.pushes.latest(slots.popped.iter().copied());
-        !uses_probes(context)
-            || self.peers.get(link).is_some_and(|peer| peer.liveness.proven >= pushed)
+        self.proven(link, context) >= self.pushes.latest(slots.popped.iter().copied())
+    }
+
+    /// Holds the running request, which was undone because it has popped from these slots too early.
+    pub(super) fn hold_again(&mut self, link: LinkId, id: u64, request: Request, popped: Vec<u16>) {
+        let mut slots = Slots::of(&request);
+        slots.popped.extend(popped);
+        // The request keeps its arrival and its place, so that one probe also covers its own pushes.
+        let arrival = self.pushes.running;
+        self.held.push(Held { arrival, link, task: Task::Request(id, request), slots });
+        self.held.queue.rotate_right(1);
     }
 
     pub(super) fn run_or_hold(
@@ -195,11 +213,14 @@ impl Leader {
                 continue;
             }
 
-            for (link, peer) in &mut self.peers.0 {
-                if unproven.contains(link) && peer.liveness.probe.is_none() {
+            for link in unproven {
+                let peer = self.peers.0.get_mut(&link).expect("only peers are unproven");
+                if peer.liveness.probe.is_none() {
                     peer.liveness.probe =
                         Some((self.pushes.last_arrival, context.now.monotonic_ms));
-                    context.out.push(Output::Down(*link, Down::Probe));
+                    // The reading lets the gateway notice a partition before it answers.
+                    self.send_clock(link, context);
+                    context.out.push(Output::Down(link, Down::Probe));
                 }
             }
             return;

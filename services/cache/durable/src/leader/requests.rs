@@ -5,8 +5,9 @@ use synod_cache_scripts::Scripts;
 
 use super::admission::LARGE_ROOM_BYTES;
 use super::peers::Peer;
+use super::pops::UnprovenPops;
 use super::probes::Liveness;
-use super::run::{DISK_FULL, Run};
+use super::run::{DISK_FULL, Need, Run};
 use super::transactions::run_watched;
 use super::{Context, Leader};
 use crate::driver::{LinkId, Output};
@@ -91,6 +92,9 @@ impl Leader {
     ) -> Run<'a> {
         Run {
             is_disk_full: self.is_disk_full(),
+            proven: client.map_or(u64::MAX, |(link, _)| self.proven(link, context)),
+            is_compound: false,
+            unproven: UnprovenPops::default(),
             pressure: context.pressure,
             has_added: false,
             state: context.state,
@@ -128,19 +132,20 @@ impl Leader {
             response.replies.reserve_exact(bounds.room_bytes);
         }
 
-        match request.work {
+        let ran = match request.work {
             Work::Pipeline => self.run_pipeline(link, &request, scripts, &mut response, context),
             Work::Transaction(watches) => {
                 let mut run = self.run(Some((link, &request)), context);
                 let reply = &mut Reply::new(&mut response.replies, request.protocol);
-                response.needed_bytes =
-                    run_watched(&mut run, &request.commands, watches, bounds, scripts, reply).err();
+                let ran = run_watched(&mut run, &request.commands, watches, bounds, scripts, reply);
                 response.database = run.database;
                 context.snapshots.add(&self.open.records[start..]);
+                ran
             }
             Work::Wait => return self.begin_wait(link, id, request, context),
             Work::Configure if self.is_disk_full() => {
                 Reply::new(&mut response.replies, request.protocol).error(DISK_FULL);
+                Ok(())
             }
             Work::Configure => {
                 request.commands.visit(|pair, _| {
@@ -156,6 +161,14 @@ impl Leader {
                 // that first. So the response stays out of the log. Repeating the request does no harm.
                 return self.respond((link, id), false, response);
             }
+        };
+        match ran {
+            Err(Need::Room(bytes)) => response.needed_bytes = Some(bytes),
+            Err(Need::Proof(popped)) if response.replies.is_empty() => {
+                return self.hold_again(link, id, request, popped);
+            }
+            // The gateway sends the rest of a pipeline again, with the undone command first.
+            Err(Need::Proof(_)) | Ok(()) => {}
         }
         response.script_calls = std::mem::take(&mut self.script_calls);
         self.conclude((link, id), &request, start, response, context);
@@ -169,8 +182,9 @@ impl Leader {
         scripts: &mut Scripts,
         response: &mut Response,
         context: &mut Context<'_>,
-    ) {
+    ) -> Result<(), Need> {
         let bounds = self.bounds(request, context);
+        let mut ending = Ok(());
         response.remaining_bytes = request.commands.bytes();
         request.commands.visit(|args, remaining_bytes| {
             let (start, replied) = (self.open.records.len(), response.replies.len());
@@ -190,11 +204,11 @@ impl Leader {
                 }
             };
             response.database = run.database;
+            context.snapshots.add(&self.open.records[start..]);
             let Ok(blocked) = ran else {
-                response.needed_bytes = ran.err();
+                ending = ran.map(drop);
                 return false;
             };
-            context.snapshots.add(&self.open.records[start..]);
             self.serve_waits(context);
 
             response.remaining_bytes = remaining_bytes;
@@ -206,6 +220,7 @@ impl Leader {
             }
             response.blocked.is_none() && response.replies.len() < PIPELINE_BYTES
         });
+        ending
     }
 
     /// Answers a request whose records begin at `start` in the open batch.

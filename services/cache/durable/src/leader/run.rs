@@ -6,7 +6,7 @@ use synod_cache_scripts::{Ending, Scripts, Target};
 
 use super::admission::Bounds;
 use super::peers::Peers;
-use super::pops::Pushes;
+use super::pops::{Pushes, UnprovenPops};
 use crate::coding::Reader;
 use crate::config::{Check, Pressure};
 use crate::crossing::Marks;
@@ -39,6 +39,11 @@ pub(super) struct Run<'a> {
     pub(super) state: &'a mut State,
     pub(super) peers: &'a mut Peers,
     pub(super) pushes: &'a mut Pushes,
+    /// The arrival after which the client's gateway is known to have run.
+    pub(super) proven: u64,
+    /// Whether a script or a transaction is running. The pops of other commands are checked beforehand.
+    pub(super) is_compound: bool,
+    pub(super) unproven: UnprovenPops,
     pub(super) script_calls: &'a mut Commands,
     /// Whether a script is running whose calls belong into `script_calls`.
     pub(super) lists_calls: bool,
@@ -57,6 +62,14 @@ pub(super) struct Run<'a> {
     /// `None` for the leader's own work.
     pub(super) client: Option<(LinkId, &'a Request)>,
     pub(super) database: u8,
+}
+
+/// The reason why a command was undone, and must run again.
+pub(super) enum Need {
+    /// Its reply needs this much room.
+    Room(usize),
+    /// Its gateway must answer a probe before it pops from these slots.
+    Proof(Vec<u16>),
 }
 
 /// A point to which a script or a transaction is undone if it exceeds a limit.
@@ -114,24 +127,34 @@ impl Run<'_> {
         self.records.append(self.scratch);
     }
 
-    /// Runs `step`, and undoes it if its reply exceeds the room. The error is the room that another
-    /// attempt needs. A reply that can never fit becomes an error reply instead.
+    /// Runs `step`, and undoes it if its reply exceeds the room, or has items that its gateway may
+    /// not pop yet. A reply that can never fit becomes an error reply instead.
     #[inline]
     pub(super) fn bounded<T: Default>(
         &mut self,
         bounds: Bounds,
         reply: &mut Reply<'_>,
         step: impl FnOnce(&mut Self, &mut Reply<'_>) -> T,
-    ) -> Result<T, usize> {
+    ) -> Result<T, Need> {
         let checkpoint = self.checkpoint();
-        reply.within(bounds.room_bytes, |reply| step(self, reply)).or_else(|needed_bytes| {
-            self.undo(&checkpoint);
-            if needed_bytes <= bounds.max_bytes {
-                return Err(needed_bytes);
+        let start = reply.position();
+        let listed_bytes = self.script_calls.bytes();
+        let need = match reply.within(bounds.room_bytes, |reply| step(self, reply)) {
+            Ok(_) if self.unproven.hands_out_items(reply.since(start)) => {
+                reply.rewind(start);
+                Need::Proof(std::mem::take(&mut self.unproven).slots)
             }
+            Ok(result) => return Ok(result),
+            Err(needed_bytes) => Need::Room(needed_bytes),
+        };
+
+        self.undo(&checkpoint);
+        self.script_calls.truncate(listed_bytes);
+        if matches!(need, Need::Room(bytes) if bytes > bounds.max_bytes) {
             reply.too_long(bounds.max_bytes);
-            Ok(T::default())
-        })
+            return Ok(T::default());
+        }
+        Err(need)
     }
 
     /// The command, unless it is refused. A gateway of a later version may know more of them.
@@ -192,6 +215,7 @@ impl Run<'_> {
         scripts: &mut Scripts,
         reply: &mut Reply<'_>,
     ) -> bool {
+        self.is_compound = true;
         match self.find(args, reply) {
             Some(command) if command.kind == Kind::Script => {
                 return self.script(command, args, scripts, reply) == Ending::Finished;
@@ -222,6 +246,7 @@ impl Run<'_> {
         let (database, had_scripts) = (self.database, !self.state.scripts.is_empty());
         let (start, used_bytes) = (reply.position(), self.state.used_bytes());
         self.has_added = false;
+        self.is_compound = true;
         self.lists_calls = self.client.is_some_and(|(_, request)| request.is_monitored);
         let mut ending = scripts.execute_on(command, args, self, reply);
         self.lists_calls = false;
@@ -323,6 +348,9 @@ impl Target for Run<'_> {
     #[inline]
     fn run(&mut self, command: &'static Command, args: &[&[u8]], reply: &mut Reply<'_>) {
         self.has_added |= adds_data(command);
+        let start = self.records.len();
+        let unproven =
+            self.is_compound.then(|| UnprovenPops::of(command, args, self.pushes, self.proven));
         self.pushes.note(command, args);
         if self.lists_calls && self.script_calls.bytes() < SCRIPT_CALLS_BYTES {
             self.script_calls.push(&[&[&[self.database][..]], args].concat());
@@ -352,6 +380,11 @@ impl Target for Run<'_> {
             _ => self.on(self.database, |keyspace, now, effects| {
                 keyspace.execute_admitted(command, args, now, reply, effects);
             }),
+        }
+
+        // A script that polls an empty queue takes nothing, and needs no probe.
+        if let Some(unproven) = unproven.filter(|_| self.records.len() > start) {
+            self.unproven.add(unproven);
         }
     }
 }

@@ -5,7 +5,7 @@ use synod_cache_keyspace::{Flags, Reply};
 use synod_cache_scripts::{Scripts, Target};
 
 use super::admission::Bounds;
-use super::run::Run;
+use super::run::{Need, Run};
 use crate::message::Commands;
 
 /// Limit on a transaction's replies, new data and effects together.
@@ -19,7 +19,7 @@ pub(super) fn run_watched(
     bounds: Bounds,
     scripts: &mut Scripts,
     reply: &mut Reply<'_>,
-) -> Result<(), usize> {
+) -> Result<(), Need> {
     let Some(watches) = run.take_unchanged_watches(count) else {
         reply.null_array();
         return Ok(());

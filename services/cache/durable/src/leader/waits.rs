@@ -5,6 +5,7 @@ use synod_cache_keyspace::command::Command;
 
 use super::admission::LARGE_ROOM_BYTES;
 use super::pops::Slots;
+use super::run::Need;
 use super::{Context, Leader};
 use crate::driver::LinkId;
 use crate::message::{Request, Response};
@@ -103,7 +104,8 @@ impl Leader {
             let mut run = self.run(Some((link, request)), context);
             match run.bounded(bounds, reply, |run, reply| run.alone(args, None, reply)) {
                 Ok(blocked) => is_blocked = blocked.is_some(),
-                Err(bytes) => response.needed_bytes = Some(bytes),
+                Err(Need::Room(bytes)) => response.needed_bytes = Some(bytes),
+                Err(Need::Proof(_)) => unreachable!("no script or transaction blocks"),
             }
             false
         });

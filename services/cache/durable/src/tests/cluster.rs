@@ -227,7 +227,7 @@ impl Cluster {
 
     fn answer(&mut self, node: usize, client: u64, answer: Answer) {
         let text = self.replies.entry(client).or_default();
-        let Answer::Done(response, _) = answer else {
+        let Answer::Done(response, mut rest) = answer else {
             return text.push_str(&format!("{answer:?}"));
         };
         text.push_str(&String::from_utf8_lossy(&response.replies));
@@ -237,7 +237,12 @@ impl Cluster {
         });
         if let Some((_, commands)) = response.blocked {
             let request = Request { work: Work::Wait, commands, ..self.clients[&client].1.clone() };
-            self.submit(node, client, request);
+            return self.submit(node, client, request);
+        }
+        let request = &self.clients[&client].1;
+        rest.keep_rest(&response);
+        if request.work == Work::Pipeline && response.needed_bytes.is_none() && !rest.is_empty() {
+            self.submit(node, client, Request { commands: rest, ..request.clone() });
         }
     }
 }

@@ -21,6 +21,8 @@ const POPS: [(&str, &str, &str); 9] = [
     ),
 ];
 
+const POP_SCRIPT: &str = "EVAL return(redis.call('rpop','jobs')) 0";
+
 #[test]
 fn a_dead_gateway_gets_no_later_item_and_delays_a_live_one_briefly() {
     for (pop, push, expected) in POPS {
@@ -88,13 +90,25 @@ fn an_unforeseen_push_goes_to_the_first_waiter() {
 
 #[test]
 fn a_request_that_outlives_its_gateway_pops_nothing() {
+    let read_and_remove =
+        "EVAL return{redis.call('zrange','jobs',0,0),redis.call('zrem','jobs','a')} 0";
     let requests = [
-        (Work::Pipeline, "BRPOP jobs 0"),
-        (Work::Pipeline, "RPOP jobs"),
-        (Work::Wait, "BRPOP jobs 0"),
-        (Work::Transaction(0), "INCR n; RPOP jobs"),
+        (Work::Pipeline, "BRPOP jobs 0", "RPUSH jobs a"),
+        (Work::Pipeline, "RPOP jobs", "RPUSH jobs a"),
+        (Work::Wait, "BRPOP jobs 0", "RPUSH jobs a"),
+        (Work::Transaction(0), "INCR n; RPOP jobs", "RPUSH jobs a"),
+        (Work::Transaction(0), "LRANGE jobs 0 9; LTRIM jobs 10 -1", "RPUSH jobs a"),
+        (Work::Transaction(0), "HGETALL jobs; DEL jobs", "HSET jobs a 1"),
+        (Work::Pipeline, "SPOP jobs", "SADD jobs a"),
+        (Work::Pipeline, "SMOVE jobs done a", "SADD jobs a"),
+        (Work::Pipeline, "getdel jobs", "SET jobs a"),
+        (Work::Pipeline, "SET jobs none GET", "SET jobs a"),
+        (Work::Pipeline, POP_SCRIPT, "RPUSH jobs a"),
+        (Work::Pipeline, &format!("INCR n; {POP_SCRIPT}"), "RPUSH jobs a"),
+        (Work::Transaction(0), POP_SCRIPT, "RPUSH jobs a"),
+        (Work::Pipeline, read_and_remove, "ZADD jobs 1 a"),
     ];
-    for (work, lines) in requests {
+    for (work, lines, push) in requests {
         let mut cluster = Cluster::start();
         cluster.ask(1, "GET n");
         cluster.ask(0, "GET n");
@@ -102,10 +116,75 @@ fn a_request_that_outlives_its_gateway_pops_nothing() {
         // The request is still in the leader's socket when the push runs.
         cluster.submit(1, 1, request(work, lines, 500));
         cluster.nodes[1].is_stopped = true;
-        cluster.submit(0, 2, request(Work::Pipeline, "RPUSH jobs a", 500));
+        cluster.submit(0, 2, request(Work::Pipeline, &format!("{push}; DUMP jobs"), 500));
         cluster.pass(300);
-        assert_eq!(cluster.ask(2, "LLEN jobs"), ":1", "{lines}");
+        let pushed = cluster.replies(2);
+        assert_eq!(cluster.ask(2, "DUMP jobs"), pushed.split_once(' ').unwrap().1, "{lines}");
+
+        cluster.nodes[1].is_stopped = false;
+        cluster.pass(100);
+        let replies = cluster.replies(1);
+        assert!(replies.contains("$1 a") || replies == ":1", "{lines}: {replies}");
     }
+}
+
+#[test]
+fn only_a_script_that_takes_a_new_item_costs_a_probe() {
+    let mut cluster = Cluster::start();
+    let unlock = "EVAL return(redis.call('get','lock')=='me')and(redis.call('del','lock')) 0";
+    assert_eq!(cluster.ask(1, "SET lock me; RPUSH jobs a; DEL jobs"), "+OK :1 :1");
+    assert_eq!(cluster.ask(1, &format!("{unlock}; {POP_SCRIPT}")), ":1 $-1");
+    assert_eq!(cluster.probes, 0);
+
+    // The undone attempt leaves nothing behind, and one probe covers the rest of the pipeline.
+    let counted = "EVAL return{redis.call('incr','n'),redis.call('rpop','jobs')} 0";
+    let lines = format!("RPUSH jobs a; {counted}; RPUSH jobs b; {counted}");
+    assert_eq!(cluster.ask(1, &lines), ":1 *2 :1 $1 a :1 *2 :2 $1 b");
+    assert_eq!(cluster.probes, 1);
+}
+
+#[test]
+fn a_partition_that_breaks_no_link_ends_the_pops_of_its_node() {
+    let mut cluster = Cluster::start();
+    cluster.send(1, 1, "BLPOP jobs 0");
+    cluster.nodes[1].delay_ms = u64::MAX / 2;
+    cluster.send(0, 2, "RPUSH jobs a");
+    cluster.send(1, 3, POP_SCRIPT);
+    cluster.pass(450);
+
+    cluster.nodes[1].delay_ms = 0;
+    cluster.pass(100);
+    assert_eq!([1, 2, 3].map(|client| cluster.replies(client)), ["", ":1", "NotRun"]);
+    assert_eq!(cluster.ask(1, "BLPOP jobs 0"), "*2 $4 jobs $1 a");
+}
+
+#[test]
+fn a_stall_of_either_node_or_one_lost_packet_ends_no_pop() {
+    for (stalled, delay_ms, duration_ms) in [(0, 0, 2_000), (1, 0, 2_000), (2, 200, 500)] {
+        let mut cluster = Cluster::start();
+        cluster.send(1, 1, "BLPOP jobs 0");
+        cluster.nodes[stalled].is_stopped = true;
+        cluster.nodes[1].delay_ms = delay_ms;
+        cluster.pass(duration_ms);
+
+        cluster.nodes[stalled].is_stopped = false;
+        cluster.nodes[1].delay_ms = 0;
+        cluster.pass(100);
+        cluster.ask(0, "RPUSH jobs a");
+        assert_eq!(cluster.replies(1), "*2 $4 jobs $1 a", "{stalled}");
+    }
+}
+
+#[test]
+fn a_leader_that_was_replaced_unawares_ends_its_pops() {
+    let mut cluster = Cluster::start();
+    cluster.send(0, 1, "BLPOP jobs 0");
+    cluster.fail_over(1);
+    cluster.ask(1, "RPUSH jobs a");
+    cluster.nodes[0].is_stopped = false;
+    cluster.elect(1);
+    cluster.pass(100);
+    assert_eq!([cluster.replies(1), cluster.ask(1, "LLEN jobs")], ["NotRun", ":1"]);
 }
 
 #[test]
@@ -120,8 +199,10 @@ fn a_client_that_has_left_before_the_push_gets_nothing() {
 #[test]
 fn a_slow_gateway_gets_items_of_a_key_that_is_never_quiet() {
     let mut cluster = Cluster::start();
-    cluster.send(1, 1, "BLPOP jobs 0");
     cluster.nodes[1].delay_ms = 600;
+    cluster.send(1, 1, "BLPOP jobs 0");
+    // A steady delay is no partition.
+    cluster.pass(1_500);
     cluster.send(1, 2, "BLPOP jobs 0");
     for client in 10..90 {
         cluster.send(0, client, "LPUSH jobs a");
@@ -169,12 +250,11 @@ fn a_short_partition_ends_the_pops_of_its_node_and_a_slow_election_does_not() {
         cluster.send(node, 1, "BLPOP jobs 0");
         cluster.nodes[node].server.set_leader(None);
         cluster.send(node, 2, "LPOP jobs");
-        cluster.pass(1_500);
+        cluster.pass(400);
 
-        // This request has just reached the node, so its client has not left unnoticed.
-        cluster.send(node, 3, "LPOP mails");
         cluster.elect(leader);
         cluster.pass(100);
+        cluster.send(node, 3, "LPOP mails");
         let expected = if is_cut_off { ["NotRun", "NotRun", "$-1"] } else { ["", "$-1", "$-1"] };
         assert_eq!([1, 2, 3].map(|client| cluster.replies(client)), expected, "{node}, {leader}");
     }

@@ -20,8 +20,9 @@ pub(crate) struct Facts<'a> {
     pub tcp_port: u16,
     /// The totals of each keyspace on this node.
     pub copies: Vec<Stats>,
-    /// The number, the keys and the expiring keys of each database that the client sees.
-    pub databases: Vec<(u8, u64, u64)>,
+    /// For each database that the client sees: its number, its keys, the expiring ones, and the
+    /// average time that these have left, in milliseconds.
+    pub databases: Vec<(u8, u64, u64, u64)>,
     pub memory_limit: (u64, Policy),
     pub scripts: &'a ScriptCache,
     pub lua_bytes: usize,
@@ -114,9 +115,9 @@ impl Client {
             &[("cluster_enabled", &u8::from(self.port == PortKind::Cluster))],
             NONE,
         );
-        let filled = facts.databases.iter().filter(|(_, keys, _)| *keys > 0);
-        let rows = filled.map(|(index, keys, expiring)| {
-            (format!("db{index}"), format!("keys={keys},expires={expiring},avg_ttl=0"))
+        let filled = facts.databases.iter().filter(|(_, keys, ..)| *keys > 0);
+        let rows = filled.map(|(index, keys, expiring, ttl_ms)| {
+            (format!("db{index}"), format!("keys={keys},expires={expiring},avg_ttl={ttl_ms}"))
         });
         sections.add_rows("Keyspace", rows);
         reply.verbatim(&sections.text);

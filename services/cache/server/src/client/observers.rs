@@ -113,14 +113,14 @@ impl Client {
         self.front.observers.has_monitors.load(Relaxed) && !self.is_monitor
     }
 
-    /// Starts to time a request, and shows it to the monitors.
+    /// Starts to time a request, and shows it to the monitors unless it is rejected.
     #[inline]
     pub(crate) fn begin_request(&mut self, args: &[&[u8]]) {
         if args.is_empty() {
             return;
         }
         self.tally.begin_request();
-        if self.is_monitored() {
+        if self.is_monitored() && self.accept(args).is_some() {
             let address = self.update_info(|info| info.remote.clone());
             self.show_to_monitors(self.database, &address, args);
         }

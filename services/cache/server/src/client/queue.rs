@@ -40,9 +40,9 @@ impl Client {
     pub(crate) fn frame_transaction(&mut self, command: &Command, out: &mut Vec<u8>) -> bool {
         let reply = &mut Reply::new(out, self.protocol);
         match (command.id, self.queue.is_some()) {
-            (Id::Multi, true) => {
+            (Id::Multi | Id::Watch, true) => {
                 self.fail_transaction();
-                reply.error("ERR MULTI calls can not be nested");
+                reply.error(&not_allowed(command));
             }
             (Id::Multi, false) => {
                 self.queue = Some(Queue::default());
@@ -50,7 +50,6 @@ impl Client {
             }
             (Id::Exec, false) => reply.error("ERR EXEC without MULTI"),
             (Id::Discard, false) => reply.error("ERR DISCARD without MULTI"),
-            (Id::Watch, true) => reply.error("ERR WATCH inside MULTI is not allowed"),
             _ => return false,
         }
         true
@@ -65,7 +64,7 @@ impl Client {
             || matches!(command.id, Id::Auth | Id::Hello | Id::Monitor)
             || command.name.ends_with("subscribe")
         {
-            reply.error("ERR Command not allowed inside a transaction");
+            reply.error(&not_allowed(command));
         } else if self.has_room(bytes, reply) {
             if let Some(queue) = self.queue.as_mut().filter(|queue| !queue.has_failed) {
                 queue.commands.push(args.iter().map(|arg| arg.to_vec()).collect());
@@ -99,6 +98,10 @@ impl Client {
         }
         fits
     }
+}
+
+fn not_allowed(command: &Command) -> String {
+    format!("ERR Command '{}' not allowed inside a transaction", command.name)
 }
 
 pub(crate) fn discarded(why: &str) -> String {

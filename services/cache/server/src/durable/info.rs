@@ -102,7 +102,11 @@ impl Session {
         let (databases, scripts, max_bytes, lua_bytes) = node.drive(|inner, lua| {
             let state = inner.server.state();
             (
-                Vec::from_iter(state.stats()),
+                Vec::from_iter(
+                    state
+                        .stats()
+                        .map(|(index, stats)| (index, stats, inner.server.average_ttl_ms(index))),
+                ),
                 state.scripts().clone(),
                 state.max_memory_bytes(),
                 lua.memory_bytes(),
@@ -117,10 +121,10 @@ impl Session {
         let write_status = if can_store { "ok" } else { "err" };
         let facts = Facts {
             tcp_port: endpoint(&node.serving().address).1,
-            copies: databases.iter().map(|(_, stats)| *stats).collect(),
+            copies: databases.iter().map(|(_, stats, _)| *stats).collect(),
             databases: databases
                 .iter()
-                .map(|(index, stats)| (*index, stats.keys, stats.expiring_keys))
+                .map(|(index, stats, ttl_ms)| (*index, stats.keys, stats.expiring_keys, *ttl_ms))
                 .collect(),
             memory_limit: (node.limit_bytes(max_bytes), Policy::NoEviction),
             scripts: &scripts,

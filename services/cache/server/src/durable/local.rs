@@ -132,7 +132,7 @@ impl Session {
         }
         let mut commands = Commands::default();
         changes.iter().for_each(|(name, value)| commands.push(&[name, value.as_str()]));
-        out.extend(self.call(Work::Configure, commands, true, socket).await?.0.replies);
+        out.extend(self.call(Work::Configure, commands, true, socket).await?.response.replies);
         Ok(())
     }
 }

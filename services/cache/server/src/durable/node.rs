@@ -241,6 +241,7 @@ impl Node {
             }
         }
         inner.outputs = outputs;
+        self.absence.note_cut_offs(inner.server.cut_offs());
         self.count_buffers(&mut inner);
         // The task runs after the connections that are ready now, so their requests share a batch.
         if inner.server.needs_flush() {

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use synod_cache_durable::{Answer, Commands, ReplyRoom, Request, Response, Work, is_pop};
+use synod_cache_durable::{Answer, Commands, ReplyRoom, Request, Response, Work};
 use synod_cache_keyspace::command::{Command, Id};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
@@ -11,6 +11,7 @@ use tokio::sync::oneshot::Receiver;
 use tokio::time::{sleep, timeout};
 
 use super::node::WINDOW_BYTES;
+use super::returns;
 use super::session::Session;
 use crate::budget::FREE_BYTES;
 use crate::client::{Interruption, deadline};
@@ -41,14 +42,24 @@ pub(super) const NO_LEADER: &str =
 
 const ORPHANED: &str = "LOADING this node was unavailable and the client has closed its side, so the command has not run";
 
-/// Whether the replies may have an item that no other client will get.
-fn may_pop(commands: &Commands) -> bool {
-    let mut may_pop = false;
-    commands.for_each(&mut |args| {
-        may_pop |= Command::find(args[0])
-            .is_some_and(|command| is_pop(command) || command.is_eval() || command.id == Id::Spop);
-    });
-    may_pop
+const CUT_OFF: &str = "LOADING this node was cut off from the others, and the command has not run";
+
+/// A request that has no answer yet.
+pub(super) struct InFlight {
+    pub(super) number: u64,
+    pub(super) answer: Receiver<Answer>,
+    /// The database in which the request begins, if it may pop items that can be put back.
+    pub(super) pops_in: Option<u8>,
+}
+
+/// The end of a [call](Session::call).
+pub(super) struct Answered {
+    pub(super) response: Response,
+    commands: Commands,
+    /// As in [`InFlight`].
+    pops_in: Option<u8>,
+    /// Whether the client has stopped sending, and the request has taken long enough to time out.
+    has_left: bool,
 }
 
 /// Whether running a command twice could do harm.
@@ -73,12 +84,19 @@ impl Session {
         commands: Commands,
         may_write: bool,
         reserved_bytes: usize,
-    ) -> Result<(u64, Receiver<Answer>), End> {
+    ) -> Result<InFlight, End> {
+        // The server has cancelled the pops that it had. This one was between two of its requests.
+        let may_pop = may_write && commands.may_pop();
+        if may_pop && self.cut_offs != self.node.absence.cut_offs() {
+            return Err(End::Unavailable(CUT_OFF));
+        }
+
         let client = &self.client;
+        let database = self.pending_database.unwrap_or(client.database);
         let request = Request {
             connection: client.id,
             protocol: client.protocol,
-            database: self.pending_database.unwrap_or(client.database),
+            database,
             rights: client.access.rights(),
             may_write,
             work,
@@ -90,8 +108,31 @@ impl Session {
             is_monitored: client.is_monitored(),
         };
         let (number, answer) = self.node.submit(request).ok_or(End::Closed)?;
-        self.in_flight = Some(number);
-        Ok((number, answer))
+        let pops_in = (may_pop && matches!(work, Work::Pipeline | Work::Wait)).then_some(database);
+        Ok(InFlight { number, answer, pops_in })
+    }
+
+    /// Appends the replies of a pipeline. If they have items for a client that is gone, the connection
+    /// ends instead of sending them, so that these can be put back.
+    fn deliver(
+        &mut self,
+        answered: Answered,
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) -> Result<Commands, End> {
+        let Answered { response, mut commands, pops_in, has_left } = answered;
+        if let Some(database) = pops_in {
+            let replies = &response.replies;
+            self.returns.extend(returns::of_pipeline(&commands, database, replies, out.len()));
+        }
+        commands.keep_rest(&response);
+        append(out, response.replies);
+
+        // A connection that was reset has no peer.
+        if !self.returns.is_empty() && (has_left || socket.peer_addr().is_err()) {
+            return Err(End::Closed);
+        }
+        Ok(commands)
     }
 
     /// Waits until `bytes` more may be on their way between this node and the leader.
@@ -115,7 +156,7 @@ impl Session {
         }
     }
 
-    /// Returns the response, and the commands. Without one, the connection ends,
+    /// Sends a request, and awaits its response. Without one, the connection ends,
     /// as it does when a Redis server fails.
     pub(super) async fn call(
         &mut self,
@@ -123,9 +164,9 @@ impl Session {
         commands: Commands,
         may_write: bool,
         socket: &TcpStream,
-    ) -> Result<(Response, Commands), End> {
+    ) -> Result<Answered, End> {
         let (absence, last_write) = (&self.node.absence, &mut self.last_write);
-        if may_write && absence.is_orphaned_pop(last_write, socket, || may_pop(&commands)).await {
+        if may_write && absence.is_orphaned_pop(last_write, socket, || commands.may_pop()).await {
             return Err(End::Unavailable(ORPHANED));
         }
 
@@ -142,19 +183,21 @@ impl Session {
             bytes => Some(Box::pin(self.enter_window(bytes, socket)).await?),
         };
 
-        let (number, mut answer) = self.submit(work, commands, may_write, reserved_bytes)?;
-        let answer = tokio::select! {
+        let request = self.submit(work, commands, may_write, reserved_bytes)?;
+        let InFlight { number, pops_in, .. } = request;
+        let answer = &mut self.in_flight.insert(request).answer;
+        let (answer, has_left) = tokio::select! {
             biased;
-            answer = &mut answer => answer,
+            answer = &mut *answer => (answer, false),
             // The client may go on elsewhere, and a late write would undo what it does there.
             () = departure(socket, DEPARTURE_DELAY) => {
                 self.node.drive(|inner, _| inner.server.cancel(number));
-                answer.await
+                (answer.await, true)
             }
         };
         self.in_flight = None;
         match answer {
-            Ok(Answer::Done(response, rest)) => {
+            Ok(Answer::Done(response, commands)) => {
                 response.script_calls.for_each(&mut |call| {
                     if let Some((&&[database], args)) = call.split_first() {
                         self.client.show_script_call(database, args);
@@ -162,7 +205,7 @@ impl Session {
                 });
                 self.client.needed_bytes = response.needed_bytes;
                 self.expected_bytes = (response.replies.len() / 4 * 5).min(MAX_EXPECTED_BYTES);
-                Ok((response, rest))
+                Ok(Answered { response, commands, pops_in, has_left })
             }
             other => {
                 self.client.front.stats.unavailable.fetch_add(1, Ordering::Relaxed);
@@ -187,11 +230,11 @@ impl Session {
         }
         let (commands, began) = (std::mem::take(&mut self.pending), Instant::now());
         let request_bytes = commands.bytes();
-        let (mut response, mut rest) =
-            self.call(Work::Pipeline, commands, self.may_write, socket).await?;
+        let mut answered = self.call(Work::Pipeline, commands, self.may_write, socket).await?;
+        let Answered { response, commands, .. } = &mut answered;
         if self.client.front.observers.is_slow(began.elapsed()) {
             let mut is_first = true;
-            rest.for_each(&mut |args| {
+            commands.for_each(&mut |args| {
                 if std::mem::take(&mut is_first) {
                     self.client.log_slow(args, began.elapsed());
                 }
@@ -207,15 +250,15 @@ impl Session {
 
         // A reply shows that a repeated blocking command has ended.
         self.blocked_until.take_if(|_| !response.replies.is_empty());
-        rest.keep_rest(&response);
-        append(out, response.replies);
-        self.may_write &= !rest.is_empty() || response.blocked.is_some();
+        let blocked = response.blocked.take();
+        let rest = self.deliver(answered, socket, out)?;
+        self.may_write &= !rest.is_empty() || blocked.is_some();
         // An empty buffer would keep the memory of a large request.
         if !rest.is_empty() || request_bytes <= SMALL_REQUEST_BYTES {
             self.pending = rest;
         }
-        self.client.mailbox.set_blocked(response.blocked.is_some());
-        self.blocked = response.blocked;
+        self.client.mailbox.set_blocked(blocked.is_some());
+        self.blocked = blocked;
         Ok(())
     }
 
@@ -245,10 +288,12 @@ impl Session {
         let args = borrow(&args);
         let may_write = args.first().and_then(|name| Command::find(name)).is_some_and(may_write);
         let deadline = self.blocked_until.take().or_else(|| deadline(timeout_ms));
-        let (number, mut answer) = self.submit(Work::Wait, command, may_write, 0)?;
+        let request = self.submit(Work::Wait, command, may_write, 0)?;
+        let InFlight { number, pops_in, .. } = request;
+        let answer = &mut self.in_flight.insert(request).answer;
         let (answer, why) = tokio::select! {
             biased;
-            answer = &mut answer => (answer, None),
+            answer = &mut *answer => (answer, None),
             why = self.client.interruption(&args, deadline, socket) => {
                 self.node.drive(|inner, _| inner.server.cancel(number));
                 (answer.await, Some(why))
@@ -258,8 +303,9 @@ impl Session {
         self.client.mailbox.set_blocked(false);
 
         match (answer, why) {
-            (Ok(Answer::Done(response, _)), _) if !response.replies.is_empty() => {
-                append(out, response.replies);
+            (Ok(Answer::Done(response, commands)), _) if !response.replies.is_empty() => {
+                let has_left = has_left(socket);
+                self.deliver(Answered { response, commands, pops_in, has_left }, socket, out)?;
             }
             (Ok(Answer::Done(Response { needed_bytes: Some(bytes), .. }, mut commands)), None) => {
                 // The data has arrived, so the command runs as an ordinary one once there is room.

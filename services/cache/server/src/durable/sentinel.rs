@@ -89,7 +89,7 @@ fn open(node: &Arc<Node>, file: &File) -> Result<String, String> {
         let listening = Listener { front: front.clone(), kind: PortKind::Sentinel, open };
         front.listen(listener, listening).map_err(|error| error.to_string())?;
     }
-    Ok(reachable(file, &address))
+    Ok(reachable(file, &address, node.settings.unannounced_sentinel_listen()))
 }
 
 /// A connection at the port.

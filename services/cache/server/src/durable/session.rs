@@ -1,16 +1,18 @@
 //! A connection of the durable mode. Commands on data go to the leader, and the others run here.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use synod_cache_client::reply;
-use synod_cache_durable::{Channel, Commands, Work, parse_database};
+use synod_cache_durable::{Answer, Channel, Commands, Work, parse_database};
 use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Kind, Reply};
 use tokio::net::TcpStream;
 
 use super::local;
 use super::node::Node;
-use super::pipeline::{append, may_write};
+use super::pipeline::{Answered, InFlight, append, may_write};
+use super::returns::{self, Return};
 use crate::client::{Client, WATCH_BYTES, subcommand};
 use crate::connection::{Backend, Step};
 use crate::plain::borrow;
@@ -34,8 +36,11 @@ pub(crate) struct Session {
     pub(super) blocked: Option<(u64, Commands)>,
     /// The deadline of a blocking command that is repeated because its reply had no room.
     pub(super) blocked_until: Option<tokio::time::Instant>,
-    /// The number of the request that has no answer yet.
-    pub(super) in_flight: Option<u64>,
+    pub(super) in_flight: Option<InFlight>,
+    /// The inverses of the pops whose replies are in the output.
+    pub(super) returns: Vec<Return>,
+    /// The node's count of partitions when the pending commands were received.
+    pub(super) cut_offs: u64,
     /// The time of the last request that may write, or else of the connection's start.
     pub(super) last_write: tokio::time::Instant,
     /// A guess at the size of the next reply.
@@ -73,6 +78,8 @@ impl Session {
             blocked: None,
             blocked_until: None,
             in_flight: None,
+            returns: Vec::new(),
+            cut_offs: 0,
             last_write: tokio::time::Instant::now(),
             expected_bytes: 0,
             watches: 0,
@@ -243,7 +250,7 @@ impl Session {
             writes |= may_write(queued_command(args));
         }
         let work = Work::Transaction(self.watches);
-        let (response, _) = self.call(work, commands, writes, socket).await?;
+        let Answered { response, .. } = self.call(work, commands, writes, socket).await?;
         if response.needed_bytes.is_some() {
             // The connection runs `EXEC` again once the reply has room.
             self.client.queue = Some(queue);
@@ -279,6 +286,14 @@ impl Session {
 impl Backend for Session {
     fn client(&mut self) -> &mut Client {
         &mut self.client
+    }
+
+    fn begin_batch(&mut self) {
+        self.cut_offs = self.node.absence.cut_offs();
+    }
+
+    fn end_output(&mut self, undelivered: Range<usize>) {
+        self.returns.retain(|popped| undelivered.contains(&popped.position));
     }
 
     #[inline]
@@ -338,13 +353,33 @@ impl Backend for Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        if let Some(request) = self.in_flight {
-            self.node.abandon(self.client.id, request);
+        let connection = self.client.id;
+        let in_flight = self.in_flight.take();
+        match in_flight {
+            // The pop may have run, so its answer is still needed.
+            Some(InFlight { number, pops_in: Some(_), .. }) => {
+                self.node.drive(|inner, _| inner.server.cancel(number));
+            }
+            Some(InFlight { number, .. }) => self.node.abandon(connection, number),
+            None => {}
         }
         // The leader may still have the watches of a pending transaction, which `watches` has lost.
         if self.has_watched {
             self.node.drive(|inner, _| inner.server.unwatch(self.client.id));
         }
         self.client.unsubscribe_all(self.listen());
+
+        let mut returns = std::mem::take(&mut self.returns);
+        if in_flight.is_some() || !returns.is_empty() {
+            let node = self.node.clone();
+            self.client.front.spawn(async move {
+                if let Some(InFlight { answer, pops_in: Some(database), .. }) = in_flight
+                    && let Ok(Answer::Done(response, commands)) = answer.await
+                {
+                    returns.extend(returns::of_pipeline(&commands, database, &response.replies, 0));
+                }
+                node.put_back(connection, returns).await;
+            });
+        }
     }
 }

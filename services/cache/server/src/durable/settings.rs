@@ -23,7 +23,6 @@ pub(super) enum FollowerRole {
 
 #[derive(Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-#[allow(dead_code, reason = "the addresses are read through the declared ports")]
 pub(super) struct Settings {
     /// The announced address of the port for clients.
     address: Option<String>,
@@ -80,6 +79,17 @@ impl Settings {
             }
             _ => self.sentinel_passwords(file).map(drop),
         }
+    }
+
+    /// The listen address of the port for clients, unless the table says what to announce.
+    pub(super) fn unannounced_listen(&self) -> Option<&str> {
+        self.listen.as_deref().filter(|_| self.address.is_none())
+    }
+
+    /// The same for the port for Sentinel, which shares the other's host by default.
+    pub(super) fn unannounced_sentinel_listen(&self) -> Option<&str> {
+        let listen = self.sentinel_listen.as_deref().or(self.listen.as_deref());
+        listen.filter(|_| self.address.is_none() && self.sentinel_address.is_none())
     }
 
     pub(super) fn master_name(&self) -> &str {

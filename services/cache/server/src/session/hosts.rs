@@ -151,12 +151,17 @@ impl Session {
         let mut totals = ["keys=", "expires="]
             .map(|name| others.iter().map(|info| figure(info, name)).sum::<u64>());
         let (mut copies, mut replicas) = (Vec::new(), BTreeSet::new());
+        // The keys of this host are a sample of all keys.
+        let (mut ttl_sum_ms, mut expiring_keys) = (0, 0);
         for shard in host.shards() {
             let state = shard.lock();
             let stats = state.keyspace.stats();
             if state.replication.is_primary() {
                 totals = [totals[0] + stats.keys, totals[1] + stats.expiring_keys];
                 replicas.extend(state.replication.connected_replicas());
+                let ttl_ms = state.keyspace.average_ttl_ms(crate::clock::now_ms());
+                ttl_sum_ms += u128::from(ttl_ms) * u128::from(stats.expiring_keys);
+                expiring_keys += u128::from(stats.expiring_keys);
             }
             copies.push(stats);
         }
@@ -167,7 +172,12 @@ impl Session {
         Facts {
             tcp_port: endpoint(address).1,
             copies,
-            databases: vec![(0, totals[0], totals[1])],
+            databases: vec![(
+                0,
+                totals[0],
+                totals[1],
+                ttl_sum_ms.checked_div(expiring_keys).unwrap_or(0) as u64,
+            )],
             memory_limit: host.memory_limit(),
             scripts: &host.scripts,
             lua_bytes: host.with_scripts(|scripts| scripts.memory_bytes()),

@@ -208,8 +208,14 @@ impl Node {
                 (Asked::Write(entry), ticket)
             }
             Output::Confirm(ticket) => (Asked::Read(()), ticket),
-            Output::Open(link, leader) => return self.links.open(context, link, leader),
+            Output::Open(link, leader) => {
+                self.observer.leader = Some(leader);
+                return self.links.open(context, link, leader);
+            }
             Output::Up(link, message) => {
+                if let Up::Request(number, _) = message {
+                    self.observer.last_request = self.observer.last_request.max(number);
+                }
                 if matches!(message, Up::Hello { fence: 1.., .. }) {
                     context.reached("fence after a broken link");
                 }
@@ -348,6 +354,7 @@ impl<L: Wired> App<L> for Node {
             self.server.borrow_mut().upgrade();
         }
         self.server.borrow_mut().tick();
+        self.observer.silent_ticks += 1;
         for (request, deadline) in
             self.in_flight.values_mut().flatten().filter(|(_, deadline)| context.now() > *deadline)
         {

@@ -1,4 +1,4 @@
-//! Checks two rules on the messages from the leader to the gateways. The history shows neither: a
+//! Checks three rules on the messages from the leader to the gateways. The history shows none: a
 //! dead client returns nothing, and only a bound from the network limits how late a clock may be.
 
 use std::collections::BTreeMap;
@@ -15,16 +15,22 @@ use super::history::Answer;
 use super::node::{Context, Shared};
 
 pub(super) const GATEWAY_IS_ALIVE: &str = "No Job Goes To A Gateway That Was Dead At Its Push";
+pub(super) const POP_IS_RECENT: &str = "No Job Goes To A Pop That Began Before A Partition";
 pub(super) const CLOCK_IS_KEPT: &str = "A Failover Does Not Extend Lifetimes";
 
 /// The time that a node's clock may lose to its allowance for drift during a run.
 const DRIFT_MS: i64 = 200;
+
+/// The number of a node's ticks without a message that show a partition. Each takes 25 ms or more.
+const CUT_OFF_TICKS: u32 = 14;
 
 /// Facts about the whole cluster, which no single node has.
 #[derive(Default)]
 pub(super) struct Overview {
     /// The time of the last message that each gateway has received, by its node and start.
     heard: BTreeMap<(NodeId, u32), Duration>,
+    /// The last request that each gateway had sent before a partition ended.
+    cut_off: BTreeMap<(NodeId, u32), u64>,
     /// The number of elections that were won.
     term: u64,
     /// The term in which each reading of the clock was sent, by its encoding.
@@ -57,6 +63,13 @@ pub(super) struct Observer {
     term: u64,
     /// The latest term of which the node has a reading, and the best offset of these from real time.
     best_reading: Option<(u64, i64)>,
+    /// The leader of the gateway's last link, and that of the last welcomed one.
+    pub leader: Option<NodeId>,
+    welcomed_by: Option<NodeId>,
+    /// The highest number of a request that the gateway has sent.
+    pub last_request: u64,
+    /// The ticks since the gateway's last message.
+    pub silent_ticks: u32,
 }
 
 fn encoded(message: &Down) -> Vec<u8> {
@@ -65,9 +78,25 @@ fn encoded(message: &Down) -> Vec<u8> {
     bytes
 }
 
+/// Only the reply of `BLPOP` names a list, and only that of the script is a single string.
+fn has_job(reply: &[u8]) -> bool {
+    String::from_utf8_lossy(reply).contains("/running\r\n")
+        || (reply.starts_with(b"$") && !reply.starts_with(b"$-"))
+}
+
 impl Observer {
     pub(super) fn new(shared: Rc<Shared>) -> Self {
-        Self { shared, upgraded: None, has_caught_up: false, term: 0, best_reading: None }
+        Self {
+            shared,
+            upgraded: None,
+            has_caught_up: false,
+            term: 0,
+            best_reading: None,
+            leader: None,
+            welcomed_by: None,
+            last_request: 0,
+            silent_ticks: 0,
+        }
     }
 
     pub(super) fn wall_error_ms<L: Wired>(&self, context: &Context<'_, L>) -> u64 {
@@ -78,6 +107,7 @@ impl Observer {
         let overview = &mut *self.shared.overview.borrow_mut();
         overview.term += 1;
         self.term = overview.term;
+        self.welcomed_by = None;
         if self.wall_error_ms(context) > 0 {
             overview.has_wrong_clock |= self.best_reading.is_none();
             if !overview.has_wrong_clock {
@@ -98,7 +128,18 @@ impl Observer {
 
     pub(super) fn received<L: Wired>(&mut self, context: &Context<'_, L>, message: &Down) {
         let overview = &mut *self.shared.overview.borrow_mut();
-        overview.heard.insert((context.node(), context.start_count()), context.now());
+        let gateway = (context.node(), context.start_count());
+        overview.heard.insert(gateway, context.now());
+
+        // The leader is the same as before the silence, so no election explains that.
+        let was_silent = std::mem::take(&mut self.silent_ticks) >= CUT_OFF_TICKS;
+        if *message == Down::Welcome
+            && std::mem::replace(&mut self.welcomed_by, self.leader) == self.leader
+            && was_silent
+        {
+            overview.cut_off.insert(gateway, self.last_request);
+        }
+
         if let Down::Clock(reading) = message
             && self.has_caught_up
         {
@@ -119,10 +160,11 @@ impl Observer {
                 self.shared.overview.borrow_mut().readings.insert(encoded(message), self.term);
                 self.check_clock(context, reading.clock_ms);
             }
-            // Only the reply of `BLPOP` names a list.
-            (Down::Response(_, response), Some(gateway))
-                if String::from_utf8_lossy(&response.replies).contains("/running\r\n") =>
-            {
+            (Down::Response(request, response), Some(gateway)) if has_job(&response.replies) => {
+                if self.shared.overview.borrow().cut_off.get(&gateway) >= Some(request) {
+                    let detail = format!("request {request} of node {} has got a job", gateway.0);
+                    context.violated(POP_IS_RECENT, detail);
+                }
                 self.check_pop(context, gateway, &Answer::of(&response.replies));
             }
             (Down::Probe, _) => context.reached("gateway probed"),

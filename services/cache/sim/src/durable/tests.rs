@@ -5,7 +5,7 @@ use synod_engine::{Sometimes, Without};
 use synod_sim::{Plan, Report, Verdict};
 
 use super::history::{Answer, Call, Step, check_locks, drop_spare_calls};
-use super::observer::{CLOCK_IS_KEPT, GATEWAY_IS_ALIVE};
+use super::observer::{CLOCK_IS_KEPT, GATEWAY_IS_ALIVE, POP_IS_RECENT};
 use super::trial::LINEARIZABLE;
 use super::{MIXES, POINTS, RULES, TRANSPORTS, run};
 
@@ -49,6 +49,7 @@ fn each_injected_bug_is_found() {
     for rule in RULES {
         let invariant = match *rule {
             "pop_waits_for_gateway" => GATEWAY_IS_ALIVE,
+            "cut_off_gateway_ends_pops" => POP_IS_RECENT,
             "delayed_time_is_ignored" => CLOCK_IS_KEPT,
             _ => LINEARIZABLE,
         };

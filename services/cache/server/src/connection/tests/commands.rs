@@ -122,7 +122,11 @@ fn a_transaction_runs_whole_or_not_at_all() {
         let replies = client.ask(&format!("MULTI; INCR a; {refused}; INCR a; EXEC"));
         assert_replies(&replies, &format!("OK; QUEUED; ERR ...; QUEUED; {ABORTED}"));
     }
-    assert_replies(&client.ask("MULTI; INCR a; MULTI; EXEC"), "OK; QUEUED; ERR ...; EXECABORT ...");
+    for (nested, name) in [("MULTI", "multi"), ("WATCH a", "watch")] {
+        let error = format!("ERR Command '{name}' not allowed inside a transaction");
+        let replies = client.ask(&format!("MULTI; INCR a; {nested}; EXEC"));
+        assert_replies(&replies, &format!("OK; QUEUED; {error}; EXECABORT ..."));
+    }
     assert_eq!(client.ask("MULTI; INCR a; DISCARD; GET a"), "OK; QUEUED; OK; 2");
     for (change, outcome) in [("GET b", "[3]"), ("SET b 1", "nil")] {
         assert_eq!(client.ask("WATCH b"), "OK");
@@ -244,10 +248,21 @@ fn a_cursor_of_another_host_begins_its_slot_again() {
 }
 
 #[test]
+fn info_has_the_average_lifetime() {
+    let rig = Rig::start();
+    let mut client = rig.connect();
+    client.ask("SET a 1 EX 1000; SET b 1 EX 3000; SET c 1");
+    let info = client.ask("INFO keyspace");
+    let ttl_ms: u64 = info.split_once("avg_ttl=").unwrap().1.trim().parse().unwrap();
+    assert!((1_900_000..=2_000_000).contains(&ttl_ms), "{info}");
+}
+
+#[test]
 fn commands_and_the_calls_of_scripts_are_observed() {
     let rig = Rig::start();
     let (mut client, mut monitor) = (rig.connect(), rig.connect());
     assert_eq!(monitor.ask("MONITOR"), "OK");
+    assert_replies(&client.ask("NOPE secret; GET"), "ERR unknown ...; ERR wrong ...");
     assert_eq!(client.ask("EVAL return(redis.call([[incr]],KEYS[1])) 1 a"), "1");
     assert_contains(&monitor.receive(), "\"EVAL\"");
     assert_contains(&monitor.receive(), "[0 lua] \"incr\" \"a\"");

@@ -5,6 +5,7 @@
 //! sending side alone does not show that a client has left, because it may still read its replies.
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use synod_io::sync::lock;
@@ -26,16 +27,20 @@ struct Times {
     tick_due: Option<Instant>,
     /// The end of the last stall.
     stall: Option<Instant>,
-    leader_change: Option<Instant>,
+    /// The last change of the leader, or end of a partition.
+    reconnection: Option<Instant>,
 }
 
 #[derive(Default)]
-pub(in crate::durable) struct Absence(Mutex<Times>);
+pub(in crate::durable) struct Absence {
+    times: Mutex<Times>,
+    cut_offs: AtomicU64,
+}
 
 impl Absence {
     /// A connection may run before the late tick does, so each reader looks for a stall.
     fn times(&self, now: Instant) -> Times {
-        let mut times = lock(&self.0);
+        let mut times = lock(&self.times);
         if times.tick_due.take_if(|due| now > *due + MIN_STALL).is_some() {
             times.stall = Some(now);
         }
@@ -46,12 +51,24 @@ impl Absence {
     pub(super) fn note_tick(&self, pause: Duration) {
         let now = Instant::now();
         self.times(now);
-        lock(&self.0).tick_due = Some(now + pause);
+        lock(&self.times).tick_due = Some(now + pause);
     }
 
     /// A node that is cut off loses its leader, and finds one afterwards.
     pub(super) fn note_leader_change(&self) {
-        lock(&self.0).leader_change = Some(Instant::now());
+        lock(&self.times).reconnection = Some(Instant::now());
+    }
+
+    /// Takes the server's count, which also has the partitions that are too short to lose the leader.
+    pub(super) fn note_cut_offs(&self, count: u64) {
+        if self.cut_offs() != count {
+            self.cut_offs.store(count, Ordering::Relaxed);
+            self.note_leader_change();
+        }
+    }
+
+    pub(in crate::durable) fn cut_offs(&self) -> u64 {
+        self.cut_offs.load(Ordering::Relaxed)
     }
 
     /// Whether a request pops, and its client has probably left during an absence. `last_write` is the
@@ -63,8 +80,8 @@ impl Absence {
         has_pop: impl FnOnce() -> bool,
     ) -> bool {
         let now = Instant::now();
-        let Times { stall, leader_change, .. } = self.times(now);
-        if stall.max(leader_change) > Some(std::mem::replace(last_write, now)) {
+        let Times { stall, reconnection, .. } = self.times(now);
+        if stall.max(reconnection) > Some(std::mem::replace(last_write, now)) {
             return has_pop()
                 && Box::pin(timeout(CLOSE_DELAY, departure(socket, Duration::ZERO))).await.is_ok();
         }
