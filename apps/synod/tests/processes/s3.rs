@@ -2,6 +2,7 @@
 
 mod access;
 mod damage;
+mod exposure;
 mod facts;
 mod objects;
 mod space;

@@ -37,7 +37,8 @@ impl<R: Rules> Namespace<R> {
         let is_put = created_ms > 0 && details.and_then(|own| own.attribute(ETAG)).is_some();
         let own_ms = match self.arrivals.get(&id) {
             Some(&arrival_ms) => arrival_ms,
-            None if is_put => created_ms,
+            // Older programs did not record a move, so an older put may have come here much later.
+            None if is_put => created_ms.max(self.level_6_since_ms),
             // Older programs recorded nothing. The file arrived before the records began.
             None if self.has_level_6 => self.level_6_since_ms,
             None => self.counters.now_ms,

@@ -20,6 +20,7 @@ use crate::leases::{Grant, Slot, Stored};
 use crate::logged::LoggedChunk;
 use crate::mounts::{Reservation, Session};
 use crate::objects::Upload;
+use crate::objects::successors::Place;
 use crate::objects::uploads::UploadName;
 use crate::removals::{Removal, RemovedLink};
 use crate::state::Counters;
@@ -72,6 +73,7 @@ enum Row {
     /// This row and those below are present only from feature level 6 on.
     HasLevel6(u64),
     Arrival(InodeId, u64),
+    Vacated(Place, u64),
 }
 
 fn rows<'a, K: Clone + 'a, V: Clone + 'a>(
@@ -120,7 +122,8 @@ impl<R: Rules> Namespace<R> {
             .chain(rows(&self.mounts.last_paths, Row::LastPath));
         let of_level_6 =
             (self.has_level_6.then_some(Row::HasLevel6(self.level_6_since_ms)).into_iter())
-                .chain(rows(&self.arrivals, Row::Arrival));
+                .chain(rows(&self.arrivals, Row::Arrival))
+                .chain(rows(&self.private_names.vacated, Row::Vacated));
         let large = rows(&self.details, Row::Details)
             .chain(rows(&self.logged.chunks, Row::Logged))
             .chain(rows(&self.locks, Row::Locks))
@@ -177,6 +180,7 @@ impl<R: Rules> Namespace<R> {
                 (self.has_level_6, self.level_6_since_ms) = (true, since_ms);
             }
             Row::Arrival(id, time_ms) => drop(self.arrivals.insert(id, time_ms)),
+            Row::Vacated(place, uptime_ms) => self.private_names.remember(place, uptime_ms),
             Row::Composite(handle, extents) => self.composites.insert(handle, extents),
             Row::Tail(handle, length) => drop(self.tails.insert(handle, length)),
             Row::Draft(id, until_ms) => drop(self.drafts.insert(id, until_ms)),

@@ -136,6 +136,7 @@ impl<R: Rules> Namespace<R> {
             + ENTRY_BYTES * (self.composites.extents.len() + self.removals.records.len())
             + CHUNK_BYTES * (self.chunks.len() + self.grants.len())
             + ARRIVAL_BYTES * self.arrivals.len()
+            + 2 * ENTRY_BYTES * self.private_names.vacated.len()
             + self.open_bytes()
             + self.trash_bytes
             + self.logged.bytes
@@ -194,6 +195,7 @@ impl<R: Rules> Namespace<R> {
 
     /// Adds or replaces the details of an inode.
     pub(crate) fn put_details(&mut self, id: InodeId, details: Details) {
+        self.follow_privacy(id, &details);
         self.follow_acl(id, details.attribute(crate::objects::ACL));
         self.heap_bytes += details.heap_bytes();
         self.heap_bytes -= self.details.insert(id, details).map_or(0, |old| old.heap_bytes());

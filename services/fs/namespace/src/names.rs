@@ -148,7 +148,6 @@ impl<R: Rules> Namespace<R> {
         let added = Amount { bytes: update.size.unwrap_or(contents_bytes), files: 1 };
         let freed = replaced.map_or(Amount::default(), |old| self.amount_of(old));
         self.check_quota(entry.0, added.without(freed))?;
-        let was_private = self.is_private(replaced);
         replaced
             .into_iter()
             .for_each(|old| self.remove_name(&name, entry, old, Remover::Replacement));
@@ -162,9 +161,7 @@ impl<R: Rules> Namespace<R> {
         let target_bytes = details.heap_bytes();
         self.heap_bytes += target_bytes;
         self.apply_update(id, update);
-        if was_private {
-            self.keep_private(id);
-        }
+        self.protect_new(entry, id);
         if let Some(lock) = lock {
             self.lock(id, lock).expect("the lock was checked, and a new file has no others");
         }
@@ -186,6 +183,7 @@ impl<R: Rules> Namespace<R> {
         self.check_room()?;
         self.check_quota(entry.0, self.amount_of(id))?;
         self.link(entry, id);
+        self.protect_successor(entry, id);
         self.change_details(id).further_links += 1;
         Ok(vec![id, entry.0])
     }
@@ -237,6 +235,7 @@ impl<R: Rules> Namespace<R> {
 
     /// Removes the name of a file or of an empty directory.
     fn remove_name(&mut self, name: &Name, entry: EntryName<'_>, id: InodeId, remover: Remover) {
+        self.vacate(entry, id);
         let is_from_mount = matches!(name, Name::In(..));
         if is_from_mount && self.has_objects {
             return self.remove_recorded(entry, id, remover);

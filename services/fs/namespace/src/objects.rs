@@ -11,6 +11,7 @@
 //! | `changes` | buckets, drafts, puts and deletions |
 //! | `folders` | the directories that come and go with keys, and those that stay |
 //! | `inheritance` | the attributes that pass to a duplicate or a replacement |
+//! | `successors` | the files through which a program replaces a private object |
 //! | `uploads` | multipart uploads |
 //! | `public` | what anyone may do without a login |
 
@@ -21,6 +22,7 @@ pub(crate) mod keys;
 mod listing;
 #[doc(hidden)]
 pub mod public;
+pub(crate) mod successors;
 pub(crate) mod uploads;
 
 use alloc::boxed::Box;
@@ -36,7 +38,7 @@ use synod_fs_chunks::Rules;
 
 use crate::inode::{InodeError, Opened};
 use crate::{InodeId, Layout, Namespace, Path};
-pub use inheritance::is_inherited;
+pub use inheritance::{WITHHELD, is_inherited};
 
 /// The most bytes of a key.
 pub const MAX_KEY_BYTES: usize = 1_024;

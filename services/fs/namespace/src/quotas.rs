@@ -215,6 +215,8 @@ impl<R: Rules> Namespace<R> {
         if let Some(quotas) = set_aside {
             self.quotas = quotas;
         }
+        self.vacate(old, id);
+        self.protect_renamed(new, id);
 
         // A bucket that leaves its place is no longer the bucket for which its settings were chosen.
         if self.has_level_6 && old.0 != new.0 && self.inodes[&id].is_directory() {

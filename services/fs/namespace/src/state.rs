@@ -19,6 +19,7 @@ use crate::leases::{Grant, Slot, Stored};
 use crate::logged::Logged;
 use crate::mounts::Mounts;
 use crate::objects::ObjectQuery;
+use crate::objects::successors::PrivateNames;
 use crate::objects::uploads::Uploads;
 use crate::quotas::Quota;
 use crate::removals::Removals;
@@ -101,6 +102,7 @@ pub struct Namespace<R = Sound> {
     pub(crate) quotas: OrdMap<InodeId, Quota>,
     /// The inodes with a public ACL of S3. Derived from the attributes.
     pub(crate) published: OrdSet<InodeId>,
+    pub(crate) private_names: PrivateNames,
     pub(crate) grants: OrdMap<Handle, Grant>,
     /// The grants that are for writing, by their slot.
     pub(crate) writing: OrdMap<Slot, Handle>,
@@ -180,6 +182,7 @@ impl<R: Rules> Namespace<R> {
             uploads: Uploads::default(),
             quotas: OrdMap::new(),
             published: OrdSet::new(),
+            private_names: PrivateNames::default(),
             grants: OrdMap::new(),
             writing: OrdMap::new(),
             trash: OrdMap::new(),

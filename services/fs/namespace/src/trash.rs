@@ -33,6 +33,7 @@ impl<R: Rules> Namespace<R> {
         if !recursive && self.children(root, "").next().is_some() {
             return Err(Error::NotEmpty);
         }
+        self.vacate(entry, root);
         self.delete_entry(entry, root, Some(path.clone()));
         Ok(root)
     }
@@ -86,6 +87,7 @@ impl<R: Rules> Namespace<R> {
 
     pub(crate) fn expire_trash(&mut self, trash_ms: u64) {
         self.expire_links(trash_ms);
+        self.private_names.expire(self.counters.uptime_ms);
         let age_ms = |number: &u64| self.counters.uptime_ms - self.trash[number].uptime_ms;
 
         // On full disks the temporary files go first, and the other deletions wait for the next tick.

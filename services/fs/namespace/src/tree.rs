@@ -134,7 +134,6 @@ impl<R: Rules> Namespace<R> {
         layout.check()?;
         // If the name is taken, no parent was missing: a refusal below has changed nothing.
         let entry = self.make_parents(path, &access.owner)?;
-        let was_private = self.is_private(self.lookup(entry));
         match self.lookup(entry) {
             Some(id) if self.inodes[&id].is_directory() => return Err(Error::IsADirectory),
             Some(_) if !replace => return Err(Error::Exists),
@@ -142,9 +141,7 @@ impl<R: Rules> Namespace<R> {
             None => {}
         }
         let id = self.add(entry, Some(layout), access);
-        if was_private {
-            self.keep_private(id);
-        }
+        self.protect_new(entry, id);
         Ok(id)
     }
 
@@ -367,6 +364,7 @@ impl<R: Rules> Namespace<R> {
         let is_directory = self.inodes[&id].is_directory();
         self.labels.extend(label(&entry.1, is_directory).map(|label| (entry.0, label, id)));
         self.count_entry((entry.0, &entry.1), id, true);
+        self.count_private_name(entry.0, id, true);
         if is_directory {
             *self.subdirectories.entry(entry.0).or_default() += u32::from(&*entry.1 != SNAPSHOTS);
             self.parents.insert(id, entry.clone());
@@ -383,6 +381,7 @@ impl<R: Rules> Namespace<R> {
         let id = self.entries.remove(entry).expect("the name was looked up before");
         self.heap_bytes -= entry.1.len();
         self.count_entry((entry.0, &entry.1), id, false);
+        self.count_private_name(entry.0, id, false);
         let is_directory = self.parents.remove(&id).is_some();
         if let Some(label) = label(&entry.1, is_directory) {
             self.labels.remove(&(entry.0, label, id));

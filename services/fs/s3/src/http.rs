@@ -210,6 +210,7 @@ impl Router {
         });
         head.extensions.insert(arrival.clone());
         let response = arrival.parsing.guard(service.call(Request::from_parts(head, body))).await;
+        arrival.meter.refusal().map_or(Ok(()), Err)?;
         let response =
             response.ok_or_else(|| s3_error!(InvalidRequest, "the request is malformed"))?;
         let mut response =

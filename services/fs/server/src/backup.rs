@@ -4,8 +4,10 @@
 //! a snapshot or, if the cluster cannot take one, of a node's frozen [`view`] of the namespace.
 //!
 //! [`tree`] reads from either, or from a stopped node. [`walk`] turns that into [`piece`]s, and
-//! [`guard`] has the server's rules. A restore may be limited to a [`selection`].
+//! [`guard`] has the server's rules. A restore may be limited to a [`selection`], and
+//! [`exposure`] keeps it from publishing anything.
 
+mod exposure;
 mod guard;
 mod piece;
 mod selection;
@@ -29,6 +31,7 @@ use synod_runtime::Frozen;
 use tokio::time::{Instant, sleep};
 
 use crate::{Config, Store};
+use exposure::Exposure;
 use piece::Piece;
 use selection::Selection;
 use tree::Tree;
@@ -204,28 +207,31 @@ impl Files {
     async fn restore(&self, source: Source<'_>) -> Result<(), String> {
         let Source { chunks, missing, refused } = source;
         let rejected = RefCell::new(BTreeSet::new());
-        let write = async |piece: Piece| {
+        let is_awaited = exposure::is_awaited(&self.nodes, self.timeout).await;
+        let exposure = about(Path::root(), Exposure::new(&self.client, is_awaited)).await?;
+        let write = async |mut piece: Piece| {
             // The cluster has something else at the name of a rejected original.
             let why = match piece.original().filter(|path| rejected.borrow().contains(*path)) {
                 Some(original) => linked_to(original),
-                None => match piece.write(&self.client).await {
+                None => match exposure.write(&mut piece).await {
                     Err(Error::Refused(
                         why @ (Refusal::IsADirectory | Refusal::NotADirectory | Refusal::Exists),
                     )) => why.to_string(),
-                    written => return written.map_err(|error| named(&piece.path, &error)),
+                    Err(error) => return Err(named(&piece.path, &error)),
+                    Ok(left_out) => {
+                        left_out.inspect(|why| refused(piece.path.as_str(), why));
+                        return Ok(());
+                    }
                 },
             };
             refused(piece.path.as_str(), &why);
             rejected.borrow_mut().insert(piece.path);
             Ok(())
         };
-        let (mut in_flight, mut was_link, mut has_level) = (FuturesUnordered::new(), false, false);
-        let (parents, reconfigured) = match &self.selection {
-            Some(part) => (
-                about(part.to.clone(), part.missing_parents(&self.client)).await?,
-                about(part.to.clone(), part.reconfigured_buckets(&self.client)).await?,
-            ),
-            None => Default::default(),
+        let (mut in_flight, mut was_link) = (FuturesUnordered::new(), false);
+        let parents = match &self.selection {
+            Some(part) => about(part.to.clone(), part.missing_parents(&self.client)).await?,
+            None => Vec::new(),
         };
         for chunk in chunks {
             let piece = Piece::decode(&chunk)?;
@@ -239,24 +245,23 @@ impl Files {
                 }
                 None => Some(piece),
             };
-            let Some(mut piece) = piece else { continue };
-            if reconfigured.contains(&piece.path) {
-                piece.drop_settings();
-                let why = "the bucket is in use, so its saved ACL, policy and rules are left out";
-                refused(piece.path.as_str(), why);
-            }
+            let Some(piece) = piece else { continue };
             // A run of hard links waits for the files before it.
             let is_link = piece.original().is_some();
-            let needs_level = piece.extension.is_some() && !has_level;
+            let needs_level = piece.extension.is_some() && !exposure.has_level.get();
+            let unexamined = exposure.unexamined(&piece);
             let is_parallel = piece.is_whole_file() && (was_link || !is_link) && !needs_level;
-            let others = if is_parallel { PARALLEL - 1 } else { 0 };
+            let others = if is_parallel && unexamined.is_empty() { PARALLEL - 1 } else { 0 };
             was_link = is_link;
             while in_flight.len() > others {
                 in_flight.try_next().await?;
             }
             if needs_level {
                 about(piece.path.clone(), self.await_level()).await?;
-                has_level = true;
+                exposure.has_level.set(true);
+            }
+            for path in unexamined {
+                about(path.clone(), exposure.examine(path)).await?;
             }
             match piece.is_whole_file() {
                 true => in_flight.push(write(piece)),

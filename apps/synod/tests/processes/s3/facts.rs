@@ -18,9 +18,9 @@ use crate::fs::webhdfs;
 const OLD_S: i64 = 5_000_000;
 const CONTENTS: &str = "word 1\n";
 
-struct Site {
-    cluster: Cluster,
-    s3: S3,
+pub(super) struct Site {
+    pub(super) cluster: Cluster,
+    pub(super) s3: S3,
     client: Client,
 }
 
@@ -29,7 +29,7 @@ fn path(text: &str) -> Path {
 }
 
 impl Site {
-    async fn start(settings: &str) -> Self {
+    pub(super) async fn start(settings: &str) -> Self {
         let (cluster, s3) = start(1, settings).await;
         let client = Client::new(&cluster.https, Options::default());
         until("the level has risen", async || client.has_level_6().await.ok()?.then_some(())).await;
@@ -37,7 +37,7 @@ impl Site {
     }
 
     /// Runs a shell's command line as the user `ann`, and returns its exit code and output.
-    fn shell(&self, line: &str) -> (Option<i32>, String) {
+    pub(super) fn shell(&self, line: &str) -> (Option<i32>, String) {
         let synod = self.cluster.command(&[]);
         let mut shell = Command::new("sh");
         shell.args(["-ec", &format!("synod() {{ \"$0\" \"$@\"; }}; {line}")]);
@@ -48,7 +48,7 @@ impl Site {
         (ran.code, ran.out + &ran.err)
     }
 
-    fn done(&self, line: &str) {
+    pub(super) fn done(&self, line: &str) {
         let (code, output) = self.shell(line);
         assert_eq!(code, Some(0), "{line}: {output}");
     }
@@ -66,7 +66,7 @@ impl Site {
         self.client.perform(set).await.unwrap();
     }
 
-    async fn object(&self, bucket: &str, name: &str) -> Object {
+    pub(super) async fn object(&self, bucket: &str, name: &str) -> Object {
         let key = Key { bucket: path(&format!("/buckets/{bucket}")), name: name.into() };
         match self.client.query_objects(ObjectQuery::Get(key, false)).await {
             Ok(ObjectAnswer::Get(_, Some(object))) => *object,
@@ -74,7 +74,7 @@ impl Site {
         }
     }
 
-    async fn is_public(&self, target: &str) -> bool {
+    pub(super) async fn is_public(&self, target: &str) -> bool {
         let anyone = S3 { keys: None, ..self.s3.clone() };
         let status = anyone.send(&format!("GET /{target}"), &[]).await.status;
         assert!([200, 403].contains(&status), "{target}: {status}");

@@ -232,10 +232,8 @@ async fn downloads_outlast_the_trash() {
     assert!(command.wait().unwrap().success());
 }
 
-#[tokio::test]
-async fn forms_wait_for_memory() {
-    // The buffers have 32 MiB.
-    let (_cluster, s3) = start(1, "limits.memory_quota_bytes = 33_554_432").await;
+/// The request of a signed form with a file of this size.
+fn form(bytes: usize) -> Vec<u8> {
     let encode =
         |bytes: &[u8]| base64::Engine::encode(&base64::engine::general_purpose::STANDARD, bytes);
     let policy = encode(
@@ -243,7 +241,7 @@ async fn forms_wait_for_memory() {
     );
     let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, b"test-secret");
     let signature = encode(hmac::sign(&key, policy.as_bytes()).as_ref());
-    let file = "x".repeat(1 << 20);
+    let file = "x".repeat(bytes);
     let fields = [
         ("key", "k"),
         ("AWSAccessKeyId", "test"),
@@ -255,7 +253,43 @@ async fn forms_wait_for_memory() {
         format!("--B\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
     });
     let request = format!("POST /box {}--B--\r\n", fields.concat());
-    let request = sign(&request, &[("content-type", "multipart/form-data; boundary=B")], None);
+    sign(&request, &[("content-type", "multipart/form-data; boundary=B")], None)
+}
+
+#[tokio::test]
+async fn slow_forms_give_way_to_others() {
+    // Forms have 8 MiB, and small ones 4 MiB more.
+    let (_cluster, s3) = start(1, "limits.memory_quota_bytes = 33_554_432").await;
+    let mut slow = Vec::new();
+    for bytes in [8_300_000, 4_100_000] {
+        let mut stream = s3.connector.connect(&s3.address).await.unwrap();
+        stream.write_all(&form(bytes)[..200_000]).await.unwrap();
+        slow.push(stream);
+    }
+    let trickle = async {
+        loop {
+            sleep(Duration::from_millis(200)).await;
+            for stream in &mut slow {
+                // The write fails once the server has ended the form.
+                stream.write_all(b"x").await.ok();
+            }
+        }
+    };
+    let other = async {
+        sleep(Duration::from_secs(1)).await;
+        tokio::time::timeout(Duration::from_secs(50), s3.exchange(&form(1 << 20))).await
+    };
+    tokio::select! {
+        () = trickle => {}
+        response = other => assert_eq!(response.expect("the form is blocked").status, 204),
+    }
+}
+
+#[tokio::test]
+async fn forms_wait_for_memory() {
+    // The buffers have 32 MiB.
+    let (_cluster, s3) = start(1, "limits.memory_quota_bytes = 33_554_432").await;
+    let request = form(1 << 20);
 
     // No form ends before the pause does, so the node cannot hold them all.
     let (most, rest) = request.split_at(request.len() - 100);

@@ -11,14 +11,18 @@ use super::{ACL, PREFIX, TAGS};
 use crate::{InodeId, Namespace};
 
 /// The value of [`ACL`] that keeps an object private in a public bucket.
-const PRIVATE: &[u8] = b"private";
+pub(super) const PRIVATE: &[u8] = b"private";
+/// The value of [`ACL`] on a file that may become a private object. It grants nothing, like `private`,
+/// but does not pass to a replacement, and a rename can end it.
+#[doc(hidden)]
+pub const WITHHELD: &[u8] = b"withheld";
 
 /// Whether a duplicate of a file or directory gets this extended attribute.
 #[doc(hidden)]
 #[must_use]
 pub fn is_inherited(name: &str, value: &[u8], is_directory: bool) -> bool {
     match name {
-        ACL => value == PRIVATE,
+        ACL => value == PRIVATE || value == WITHHELD,
         TAGS => true,
         // Any other setting of a bucket could publish or delete its objects.
         _ => !(is_directory && name.starts_with(PREFIX)),
@@ -57,6 +61,7 @@ impl<R: Rules> Namespace<R> {
     /// Gives a file the ACL `private`, unless it has an ACL of its own.
     pub(crate) fn keep_private(&mut self, id: InodeId) {
         let mut attributes = self.attributes(id);
+        attributes.retain(|name, value| name != ACL || *value != WITHHELD);
         attributes.entry(String::from(ACL)).or_insert(Bytes::from_static(PRIVATE));
         self.replace_attributes(id, attributes);
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_fs_client::inode::{Kind, Make, Op, Owner, Stat, Time, Update};
-use synod_fs_client::objects::{ACL, Attributes, is_inherited};
+use synod_fs_client::objects::{ACL, Attributes, WITHHELD, is_inherited};
 use synod_fs_client::{Access, Attribute, Change, Client, Error, Layout, Path, Refusal, Status};
 use synod_http::backup::external::Sink;
 
@@ -148,9 +148,14 @@ impl Piece {
         }
     }
 
+    /// The saved ACL, if this piece has it.
+    pub(super) fn acl(&self) -> Option<&Bytes> {
+        self.details()?.attributes.get(ACL)
+    }
+
     /// The ACL that a file needs before its first byte, so that a public bucket never shows it.
     fn privacy(&self) -> Option<&Bytes> {
-        let acl = self.details()?.attributes.get(ACL)?;
+        let acl = self.acl()?;
         (self.is_first && is_inherited(ACL, acl, false)).then_some(acl)
     }
 
@@ -176,8 +181,9 @@ impl Piece {
         (!matches!(kind, Kind::File | Kind::Directory)).then_some(kind)
     }
 
-    /// Writes the piece in place of what has its name. Can be repeated.
-    pub(super) async fn write(&self, client: &Client) -> Done {
+    /// Writes the piece in place of what has its name. Can be repeated. A file gets `first_acl` before
+    /// the piece's bytes.
+    pub(super) async fn write(&self, client: &Client, first_acl: Option<Bytes>) -> Done {
         let path = &self.path;
         if let Some(original) = self.original() {
             return self.link(client, original).await;
@@ -194,8 +200,13 @@ impl Piece {
                 true => client.create_as(path, layout, self.access.clone(), true).await?,
                 false => client.open(path).await?,
             };
-            if let Some(acl) = self.privacy() {
-                self.set_attribute(client, ACL, acl).await?;
+            if let Some(acl) = first_acl {
+                // A provisional ACL must not replace the one that the master has given the file.
+                let exists = (acl == WITHHELD).then_some(false);
+                match self.set_attribute(client, ACL, Some(acl), exists).await {
+                    Ok(()) | Err(Error::Refused(Refusal::Exists)) => {}
+                    Err(error) => return Err(error),
+                }
             }
             file.write(self.offset, self.bytes.clone()).await?;
         } else {
@@ -231,14 +242,20 @@ impl Piece {
         set(Access::clone(&client.status(&self.path).await?.access)).await
     }
 
-    async fn set_attribute(&self, client: &Client, name: &str, value: &Bytes) -> Done {
-        let (subject, name, value) = ((&self.path).into(), name.into(), Some(value.clone()));
-        client.perform(Op::SetAttribute { subject, name, value, exists: None }).await.map(drop)
+    pub(super) async fn set_attribute(
+        &self,
+        client: &Client,
+        name: &str,
+        value: Option<Bytes>,
+        exists: Option<bool>,
+    ) -> Done {
+        let (subject, name) = ((&self.path).into(), name.into());
+        client.perform(Op::SetAttribute { subject, name, value, exists }).await.map(drop)
     }
 
     async fn set_details(&self, client: &Client, details: &Details) -> Done {
         for (name, value) in &details.attributes {
-            self.set_attribute(client, name, value).await?;
+            self.set_attribute(client, name, Some(value.clone()), None).await?;
         }
         let mut update = Update::default();
         update.mode = Some(details.mode);

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::iter::successors;
 
 use bytes::Bytes;
-use synod_fs_client::objects::Attributes;
 use synod_fs_client::{Client, Path, Refusal};
 use synod_http::backup::external::Counts;
 
@@ -18,8 +17,6 @@ pub(super) struct Selection {
     deep: Vec<Path>,
     /// Files outside the selection that have a hard link in it, each with the first such link.
     outside: BTreeMap<Path, Path>,
-    /// The saved [settings](Piece::settings) of the buckets that return to their own paths.
-    buckets: Vec<(Path, Attributes)>,
 }
 
 impl Selection {
@@ -30,13 +27,8 @@ impl Selection {
         chunks: &mut dyn Iterator<Item = Bytes>,
     ) -> Result<(Self, Counts), String> {
         let parse = |text: &str| text.parse::<Path>().map_err(|why| format!("{text:?}: {why}"));
-        let mut selection = Self {
-            only: parse(only)?,
-            to: parse(to)?,
-            deep: Vec::new(),
-            outside: BTreeMap::new(),
-            buckets: Vec::new(),
-        };
+        let mut selection =
+            Self { only: parse(only)?, to: parse(to)?, deep: Vec::new(), outside: BTreeMap::new() };
         synod_fs_client::check_visible(&selection.to).map_err(|why| format!("{to:?}: {why}"))?;
 
         let (mut counts, mut moves) = (None, Vec::new());
@@ -51,10 +43,6 @@ impl Selection {
             let (files, bytes) = counts.get_or_insert((0, 0));
             *files += u64::from(piece.layout.is_some() && piece.is_last);
             *bytes += piece.bytes.len() as u64;
-            let settings = piece.settings();
-            if selection.to == selection.only && !settings.is_empty() {
-                selection.buckets.push((piece.path.clone(), settings));
-            }
             if let Some(original) = piece.original().filter(|original| !selection.has(original)) {
                 selection.outside.entry(original.clone()).or_insert(piece.path.clone());
             }
@@ -85,21 +73,6 @@ impl Selection {
             }
         }
         Ok(missing)
-    }
-
-    /// The buckets that are in use, and lack a saved setting. Its return could publish or delete the
-    /// objects that were stored since the backup.
-    pub(super) async fn reconfigured_buckets(&self, client: &Client) -> Done<Vec<Path>> {
-        let mut changed = Vec::new();
-        for (path, saved) in &self.buckets {
-            if client.find(path).await?.is_some_and(|found| found.is_directory() && found.size > 0)
-            {
-                let present = client.attributes(path).await?;
-                let differs = saved.iter().any(|(name, value)| present.get(name) != Some(value));
-                changed.extend(differs.then(|| path.clone()));
-            }
-        }
-        Ok(changed)
     }
 
     /// The piece with its new path. `None` if it is not to be written.

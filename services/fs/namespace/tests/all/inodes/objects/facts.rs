@@ -241,7 +241,7 @@ fn no_key_is_older_than_the_command_that_brought_it() {
 }
 
 #[test]
-fn files_of_older_programs_age_from_the_upgrade_unless_s3_stored_them() {
+fn files_of_older_programs_age_from_the_upgrade() {
     let mut master = Master::new();
     master.enable_objects();
     master.copy_in("/old");
@@ -253,14 +253,14 @@ fn files_of_older_programs_age_from_the_upgrade_unless_s3_stored_them() {
     master.store("private/f");
     master.wait(LATER_MS);
     master.rename("/old", "/a/moved");
-    assert_eq!(master.stored()["moved"], master.now_ms);
+    assert_eq!([master.stored()["p/put"], master.stored()["moved"]], [1, master.now_ms]);
 
     master.perform(Op::EnableLevel6).unwrap();
     let upgraded_ms = master.now_ms;
     master.wait(LATER_MS);
     master.perform(Op::EnableLevel6).unwrap();
     let stored = master.stored();
-    assert_eq!([stored["p/put"], stored["moved"]], [1, upgraded_ms]);
+    assert_eq!([stored["p/put"], stored["moved"]], [upgraded_ms; 2]);
 
     ["p/put", "private/f"].into_iter().for_each(|name| master.delete(name));
     assert_eq!(master.list("", ""), ["moved", "private/"]);
@@ -423,4 +423,45 @@ fn the_parts_of_an_open_upload_leave_less_room_for_every_client() {
         assert_eq!(master.perform(op), Err(InodeError::OverQuota));
     }
     master.put("large", parts).unwrap();
+}
+
+#[test]
+fn a_file_that_may_replace_a_private_object_is_withheld() {
+    let mut master = Master::at_level_6();
+    let acl =
+        |master: &Master, key: &str| master.get(key).attributes.remove(ACL).unwrap_or_default();
+    let create = |master: &mut Master, key: &str, mode| {
+        let mut make = file(name(&format!("/a/{key}")));
+        make.update.mode = Some(mode);
+        master.make(make);
+        master.restore_twin();
+        acl(master, key)
+    };
+    master.store("key.txt");
+    assert_eq!(create(&mut master, "LICENSE", 0o600), "");
+    master.set("/a/key.txt", ACL, "private");
+
+    for key in [".key.txt.swp", "key.txt~", "key.txt.tmp", "#key.txt#", "key.txt._COPYING_"] {
+        assert_eq!(create(&mut master, key, 0o644), "withheld", "{key}");
+    }
+    for key in ["sedAb12Cd", ".page.html.Ab12Cd"] {
+        assert_eq!(create(&mut master, key, 0o600), "withheld", "{key}");
+    }
+    for (key, mode) in [("key.txt2", 0o644), ("README", 0o644), ("kept.html", 0o600)] {
+        assert_eq!(create(&mut master, key, mode), "", "{key}");
+    }
+    master.rename("/a/.page.html.Ab12Cd", "/a/page.html");
+    assert_eq!(acl(&master, "page.html"), "");
+
+    // Programs rename over the object, delete it first, or move it away first.
+    master.rename("/a/sedAb12Cd", "/a/key.txt");
+    master.change("/a/key.txt", DELETE).unwrap();
+    master.restore_twin();
+    master.rename("/a/key.txt._COPYING_", "/a/key.txt");
+    master.rename("/a/key.txt", "/a/old");
+    assert_eq!(create(&mut master, "key.txt", 0o644), "private");
+
+    master.change("/a/key.txt", DELETE).unwrap();
+    master.wait(601_000);
+    assert_eq!(create(&mut master, "key.txt", 0o644), "");
 }
