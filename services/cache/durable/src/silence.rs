@@ -1,4 +1,4 @@
-//! Tells a partition between a gateway and the leader from a node that is only slow.
+//! Distinguishes a partition between a gateway and the leader from a node that is only slow.
 //!
 //! The leader sends its clock ten times a second, and before each probe. A gap between two readings
 //! is harmless if this node did not run, because its kernel still saw clients leave. It is harmless

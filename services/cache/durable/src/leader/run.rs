@@ -66,9 +66,9 @@ pub(super) struct Run<'a> {
 
 /// The reason why a command was undone, and must run again.
 pub(super) enum Need {
-    /// Its reply needs this much room.
+    /// The reply needs this much room.
     Room(usize),
-    /// Its gateway must answer a probe before it pops from these slots.
+    /// The gateway must answer a probe before it pops from these slots.
     Proof(Vec<u16>),
 }
 

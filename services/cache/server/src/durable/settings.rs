@@ -81,12 +81,12 @@ impl Settings {
         }
     }
 
-    /// The listen address of the port for clients, unless the table says what to announce.
+    /// The listen address of the port for clients, unless `address` is set.
     pub(super) fn unannounced_listen(&self) -> Option<&str> {
         self.listen.as_deref().filter(|_| self.address.is_none())
     }
 
-    /// The same for the port for Sentinel, which shares the other's host by default.
+    /// An address on the host that the port for Sentinel binds, unless an announced address is set.
     pub(super) fn unannounced_sentinel_listen(&self) -> Option<&str> {
         let listen = self.sentinel_listen.as_deref().or(self.listen.as_deref());
         listen.filter(|_| self.address.is_none() && self.sentinel_address.is_none())
