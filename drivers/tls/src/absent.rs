@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::stream::Duplex;
-use crate::{Certificate, Files, Mode, Policy, Refused};
+use crate::{Certificate, Files, Mode, Pem, Policy, Refused};
 
 /// A stub that cannot be constructed without the feature `rustls`.
 #[derive(Clone, Debug)]
@@ -17,6 +17,13 @@ pub struct Tls(Infallible);
 
 #[derive(Debug)]
 pub(crate) enum Session {}
+
+#[allow(missing_docs, reason = "see the crate with its feature")]
+impl Pem {
+    pub fn of_group(_: &[[u8; 32]]) -> Result<Self, String> {
+        Err("this program was built without TLS".into())
+    }
+}
 
 #[allow(missing_docs, reason = "see the crate with its feature")]
 impl Tls {
@@ -47,6 +54,23 @@ impl Tls {
 
     pub fn group(_: impl Fn() -> Vec<[u8; 32]> + Send + Sync + 'static) -> io::Result<Self> {
         Self::client(Files::trusting(""))
+    }
+
+    pub fn server_from(
+        names: Files,
+        _: Policy,
+        _: impl Fn() -> Result<Pem, String> + Send + Sync + 'static,
+    ) -> io::Result<Self> {
+        Self::client(names)
+    }
+
+    pub fn peer_from(
+        names: Files,
+        _: Mode,
+        _: Policy,
+        _: impl Fn() -> Result<Pem, String> + Send + Sync + 'static,
+    ) -> io::Result<Self> {
+        Self::client(names)
     }
 
     pub fn is_node(&self) -> bool {
@@ -85,7 +109,10 @@ impl Tls {
         match self.0 {}
     }
 
-    pub(crate) fn connect_blocking(&self, _: std::net::TcpStream) -> io::Result<Box<dyn Duplex>> {
+    pub(crate) fn connect_blocking(
+        &self,
+        _: std::net::TcpStream,
+    ) -> io::Result<(Box<dyn Duplex>, Vec<Vec<u8>>)> {
         match self.0 {}
     }
 }
@@ -100,6 +127,10 @@ impl Session {
     }
 
     pub(crate) fn certificate(&self) -> Option<&Certificate> {
+        match *self {}
+    }
+
+    pub(crate) fn shown_chain(&self) -> Vec<Vec<u8>> {
         match *self {}
     }
 

@@ -17,7 +17,8 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::address::{host, resolvable, without_scheme};
-use crate::{Blocking, Certificate, Credential, Files, Mode, Stream, Tls};
+use crate::remote::Check;
+use crate::{Blocking, Certificate, Credential, Files, Mode, Remote, Stream, Tls};
 
 /// Delay before the next address of a name is tried in parallel (RFC 8305, section 5).
 const NEXT_AFTER: Duration = Duration::from_millis(250);
@@ -39,6 +40,7 @@ pub struct Connector {
     met: Arc<Mutex<BTreeMap<String, Certificate>>>,
     /// An error in the environment's settings. Every connection fails with it.
     fault: Option<String>,
+    check: Option<Check>,
 }
 
 impl Connector {
@@ -52,6 +54,25 @@ impl Connector {
     #[must_use]
     pub fn with(self, credential: Credential) -> Self {
         Self { credential: Some(credential), ..self }
+    }
+
+    /// Adds a check that the other side is a node, which returns the reason if it is none. The
+    /// check may block. It applies to servers that are dialled with TLS, and to callers that are
+    /// [screened](Self::screen).
+    #[must_use]
+    pub fn checking(
+        self,
+        check: impl Fn(&Remote) -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        Self { check: Some(Check(Arc::new(check))), ..self }
+    }
+
+    /// Marks a caller that fails the [check](Self::checking) as a [stranger](Stream::distrust).
+    pub async fn screen(&self, stream: &mut Stream) {
+        if let Some(check) = &self.check {
+            let remote = Remote::of(stream);
+            stream.distrust = check.run(remote).await.err().map(Into::into);
+        }
     }
 
     /// Creates a connector from environment variables, on top of `files`. An identity in the
@@ -200,6 +221,10 @@ impl Connector {
             Err(_) if tls.mode() == Mode::Accept => dial(address).await?.into(),
             session => Stream::secure(session?),
         };
+        if let Some(check) = self.check.as_ref().filter(|_| stream.is_secure()) {
+            let remote = Remote::of(&stream).map(|remote| Remote { is_dialled: true, ..remote });
+            check.run(remote).await.map_err(denied)?;
+        }
         let mut met = lock(&self.met);
         if let Some(certificate) = stream.certificate().filter(|_| met.len() < MAX_REMEMBERED) {
             met.insert(address.into(), certificate.clone());
@@ -219,11 +244,22 @@ impl Connector {
         };
         let socket = dial()?;
         let Some(tls) = &self.tls else { return Ok(Blocking { socket, secure: None }) };
-        match tls.connect_blocking(socket.try_clone()?) {
-            Err(_) if tls.mode() == Mode::Accept => Ok(Blocking { socket: dial()?, secure: None }),
-            secure => Ok(Blocking { socket, secure: Some(secure?) }),
+        let (secure, chain) = match tls.connect_blocking(socket.try_clone()?) {
+            Err(_) if tls.mode() == Mode::Accept => {
+                return Ok(Blocking { socket: dial()?, secure: None });
+            }
+            secure => secure?,
+        };
+        if let Some(Check(check)) = &self.check {
+            let remote = Remote::new(socket.local_addr()?, address, chain);
+            check(&Remote { is_dialled: true, ..remote }).map_err(denied)?;
         }
+        Ok(Blocking { socket, secure: Some(secure) })
     }
+}
+
+fn denied(why: String) -> io::Error {
+    io::Error::new(ErrorKind::PermissionDenied, why)
 }
 
 /// Finds the TLS refusal that caused `error`, if any. In that case no request was served.

@@ -29,6 +29,30 @@ impl Files {
     }
 }
 
+/// Certificates and a key that are in memory, as PEM.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Pem {
+    /// The authorities that are trusted.
+    pub authorities: String,
+    /// This side's certificate chain.
+    pub chain: String,
+    /// The key of the chain's first certificate.
+    pub key: String,
+}
+
+impl Pem {
+    /// A first line for a client's file of authorities. With it, the client accepts servers as a
+    /// [peer](crate::Tls::peer) does, whatever their host names.
+    pub const ANY_HOST: &str = "# synod: these certificates are valid for any host\n";
+}
+
+/// The key stays out of logs.
+impl fmt::Debug for Pem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pem").finish_non_exhaustive()
+    }
+}
+
 /// A node's policy for plain connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Mode {

@@ -31,6 +31,7 @@ mod credential;
 mod deprecated;
 mod files;
 mod policy;
+mod remote;
 mod stream;
 
 #[cfg(not(feature = "rustls"))]
@@ -41,8 +42,9 @@ pub use connector::{Connector, refusal_behind};
 pub use credential::Credential;
 #[allow(deprecated)]
 pub use deprecated::farewell;
-pub use files::{Certificate, Files, Mode};
+pub use files::{Certificate, Files, Mode, Pem};
 pub use policy::Policy;
+pub use remote::Remote;
 pub use secure::Tls;
 #[cfg(feature = "rustls")]
 pub use secure::authority;

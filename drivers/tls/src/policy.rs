@@ -14,6 +14,8 @@ pub struct Policy {
     pub refuses_tls13: bool,
     /// The allowed cipher suites of TLS 1.2, by their IANA names. `None` allows all.
     pub tls12_suites: Option<Vec<String>>,
+    /// The same for TLS 1.3.
+    pub tls13_suites: Option<Vec<String>>,
     /// Whether the handshake fails for a caller without a certificate. Between peers it always does.
     pub requires_certificate: bool,
     /// Whether a caller is asked for a certificate that it need not show.
@@ -21,6 +23,11 @@ pub struct Policy {
     /// Whether a listener's own certificate may be of X.509 version 1, and so may that of a caller if a
     /// trusted authority has signed it and there is no revocation list.
     pub accepts_version_1: bool,
+    /// With `accepts_version_1`: whether a certificate that is itself among the trusted ones is
+    /// accepted whatever its extensions, as in Java.
+    pub accepts_pinned: bool,
+    /// With `accepts_version_1`: whether a caller's certificate may be valid only for a server.
+    pub accepts_server_usage: bool,
     /// Unless empty: the other side's certificate must have one of these common names.
     pub allowed_names: Vec<String>,
     /// Unless empty: the other side's certificate must be valid for one of these hosts.
@@ -44,4 +51,8 @@ impl Policy {
         "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
         "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
     ];
+
+    /// The cipher suites of TLS 1.3 that are implemented.
+    pub const TLS13_SUITES: &[&str] =
+        &["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 }

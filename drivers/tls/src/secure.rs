@@ -3,6 +3,7 @@
 //! Next: `config` (builds configurations from files), `session` (one connection), `explain` (error
 //! messages), `der` (certificate fields), `group` (certificates from a shared secret), [`authority`].
 
+mod any_node;
 pub mod authority;
 mod config;
 mod der;
@@ -21,7 +22,7 @@ use std::{fmt, io};
 
 use synod_io::sync::lock;
 
-use crate::{Certificate, Files, Mode, Policy};
+use crate::{Certificate, Files, Mode, Pem, Policy};
 use config::{Configs, Texts};
 pub(crate) use session::Session;
 
@@ -48,10 +49,13 @@ enum Usage {
     Peer,
 }
 
+/// Returns the certificates that are valid now.
+type Source = Box<dyn Fn() -> Result<Pem, String> + Send + Sync>;
+
 struct Shared {
     files: Files,
     /// The source of the certificates, if it is not `files`.
-    secrets: Option<group::Secrets>,
+    source: Option<Source>,
     usage: Usage,
     policy: Policy,
     /// The node's mode; `None` for a client.
@@ -124,6 +128,34 @@ impl Tls {
         Self::open(files, Usage::Peer, Some(Mode::Require), policy)
     }
 
+    /// Like [`server_with`](Self::server_with), with the certificates that `source` returns at each
+    /// [refresh](Self::refresh). The paths in `names` only appear in messages.
+    ///
+    /// # Errors
+    /// If the source fails, or as [`server_with`](Self::server_with).
+    pub fn server_from(
+        names: Files,
+        policy: Policy,
+        source: impl Fn() -> Result<Pem, String> + Send + Sync + 'static,
+    ) -> io::Result<Self> {
+        let asks_for_certificates = policy.requires_certificate || policy.asks_for_certificate;
+        let usage = Usage::Server { asks_for_certificates };
+        Self::open_with(names, Some(Box::new(source)), usage, Some(Mode::Accept), policy)
+    }
+
+    /// Like [`peer_with`](Self::peer_with), with a source as in [`server_from`](Self::server_from).
+    ///
+    /// # Errors
+    /// If the source fails, or as [`peer_with`](Self::peer_with).
+    pub fn peer_from(
+        names: Files,
+        mode: Mode,
+        policy: Policy,
+        source: impl Fn() -> Result<Pem, String> + Send + Sync + 'static,
+    ) -> io::Result<Self> {
+        Self::open_with(names, Some(Box::new(source)), Usage::Peer, Some(mode), policy)
+    }
+
     /// Whether these are the settings of a [node](Self::node).
     #[must_use]
     pub fn is_node(&self) -> bool {
@@ -136,18 +168,18 @@ impl Tls {
 
     fn open_with(
         files: Files,
-        secrets: Option<group::Secrets>,
+        source: Option<Source>,
         usage: Usage,
         mode: Option<Mode>,
         policy: Policy,
     ) -> io::Result<Self> {
-        let texts = load(&files, secrets.as_ref(), &policy).map_err(io::Error::other)?;
+        let texts = load(&files, source.as_ref(), &policy).map_err(io::Error::other)?;
         let configs = Configs::of(&files, &texts, usage, &policy).map_err(io::Error::other)?;
         let now = Instant::now();
         let current =
             Current { configs: Arc::new(configs), texts: Ok(texts), read_at: now, checked_at: now };
         let (current, generation) = (Mutex::new(current), AtomicU64::new(0));
-        Ok(Self(Arc::new(Shared { files, secrets, usage, policy, mode, current, generation })))
+        Ok(Self(Arc::new(Shared { files, source, usage, policy, mode, current, generation })))
     }
 
     /// The policy for plain connections.
@@ -164,8 +196,8 @@ impl Tls {
     /// use. A node calls this every second, which ends connections whose certificates are no longer
     /// valid.
     pub fn refresh(&self) -> Option<io::Result<()>> {
-        let Shared { files, secrets, usage, policy, generation, .. } = &*self.0;
-        let texts = load(files, secrets.as_ref(), policy);
+        let Shared { files, source, usage, policy, generation, .. } = &*self.0;
+        let texts = load(files, source.as_ref(), policy);
         let mut current = self.current();
         current.read_at = Instant::now();
         let news = (texts != current.texts).then(|| {
@@ -216,8 +248,8 @@ impl Tls {
     }
 }
 
-fn load(files: &Files, secrets: Option<&group::Secrets>, policy: &Policy) -> Result<Texts, String> {
-    secrets.map_or_else(|| Texts::read(files, policy), |secrets| group::texts(&secrets()))
+fn load(files: &Files, source: Option<&Source>, policy: &Policy) -> Result<Texts, String> {
+    source.map_or_else(|| Texts::read(files, policy), |source| source().map(Texts::in_memory))
 }
 
 impl fmt::Debug for Tls {

@@ -21,6 +21,7 @@ pub struct Stream {
     kind: Kind,
     /// Bytes that [`peek`](Self::peek) has received, and that no read has returned yet.
     peeked: Vec<u8>,
+    pub(crate) distrust: Option<Box<str>>,
 }
 
 #[derive(Debug)]
@@ -31,13 +32,13 @@ enum Kind {
 
 impl From<TcpStream> for Stream {
     fn from(socket: TcpStream) -> Self {
-        Self { kind: Kind::Plain(socket), peeked: Vec::new() }
+        Self { kind: Kind::Plain(socket), peeked: Vec::new(), distrust: None }
     }
 }
 
 impl Stream {
     pub(crate) fn secure(session: Session) -> Self {
-        Self { kind: Kind::Secure(Box::new(session)), peeked: Vec::new() }
+        Self { kind: Kind::Secure(Box::new(session)), peeked: Vec::new(), distrust: None }
     }
 
     /// Waits for `count` bytes, and returns at least that many without consuming them. Returns
@@ -104,6 +105,19 @@ impl Stream {
         match &self.kind {
             Kind::Plain(_) => None,
             Kind::Secure(session) => session.subject(),
+        }
+    }
+
+    /// The reason why the caller is a stranger, if [`Connector::screen`](crate::Connector::screen) has found one.
+    #[must_use]
+    pub fn distrust(&self) -> Option<&str> {
+        self.distrust.as_deref()
+    }
+
+    pub(crate) fn shown_chain(&self) -> Vec<Vec<u8>> {
+        match &self.kind {
+            Kind::Plain(_) => Vec::new(),
+            Kind::Secure(session) => session.shown_chain(),
         }
     }
 

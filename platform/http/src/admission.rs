@@ -138,6 +138,13 @@ pub(crate) async fn admit(
             return response;
         }
     };
+    // The node's own pages may name data in their findings. Its metrics have only numbers.
+    let is_own_page = service.is_none() && context.uri.path() != "/metrics";
+    let needs = match caller.distrust() {
+        Some(why) if is_own_page => return caller.deny(why.into()).into_response(),
+        Some(_) if service.is_none() => Needs::User,
+        Some(_) | None => needs,
+    };
     if let Needs::Right(kind) = needs
         && let Err(denial) = caller.may(kind.on(name, Names::All))
     {

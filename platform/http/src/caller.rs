@@ -52,6 +52,9 @@ enum Identity {
     /// Root or a node, identified by a certificate. This needs no log, so it works without a majority.
     Superuser(Arc<str>),
     User(User),
+    /// A caller without any right, with the reason. It may still ask for the status, as a node does
+    /// before it is admitted.
+    Stranger(Arc<str>),
 }
 
 #[derive(Clone)]
@@ -95,6 +98,15 @@ impl Caller {
 
     pub(crate) fn superuser(security: &Arc<Security>, origin: &Origin, name: &str) -> Self {
         Self::new(security, origin, Identity::Superuser(name.into()))
+    }
+
+    pub(crate) fn stranger(security: &Arc<Security>, origin: &Origin, why: Arc<str>) -> Self {
+        Self::new(security, origin, Identity::Stranger(why))
+    }
+
+    /// The reason why the caller is a stranger, if it is one.
+    pub(crate) fn distrust(&self) -> Option<&str> {
+        if let Identity::Stranger(why) = &self.identity { Some(why) } else { None }
     }
 
     /// Returns `None` unless the login is known to be disabled.
@@ -150,7 +162,7 @@ impl Caller {
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         match &self.identity {
-            Identity::Anonymous { .. } | Identity::Unchecked { .. } => None,
+            Identity::Anonymous { .. } | Identity::Unchecked { .. } | Identity::Stranger(_) => None,
             Identity::Superuser(name) | Identity::User(User { name, .. }) => Some(name),
         }
     }
@@ -170,7 +182,7 @@ impl Caller {
     /// Whether the caller may make the requests that are reserved for nodes.
     #[must_use]
     pub fn is_trusted_as_node(&self) -> bool {
-        self.name().is_none_or(|name| name == NODE)
+        self.distrust().is_none() && self.name().is_none_or(|name| name == NODE)
     }
 
     /// Whether the caller's requests need permission checks. Root by certificate, nodes, and
@@ -183,7 +195,7 @@ impl Caller {
             }
             Identity::Unchecked { is_valid, .. } => !is_valid,
             Identity::Superuser(_) => false,
-            Identity::User(_) => true,
+            Identity::User(_) | Identity::Stranger(_) => true,
         }
     }
 
@@ -201,7 +213,7 @@ impl Caller {
     #[must_use]
     pub fn permissions(&self) -> Vec<Permission> {
         match &self.identity {
-            Identity::Unchecked { is_valid: false, .. } => Vec::new(),
+            Identity::Unchecked { is_valid: false, .. } | Identity::Stranger(_) => Vec::new(),
             Identity::Anonymous { .. } | Identity::Unchecked { .. } | Identity::Superuser(_) => {
                 vec![Permission::everything()]
             }
@@ -260,7 +272,9 @@ impl Caller {
     pub(crate) fn can_change(&self) -> bool {
         !matches!(
             self.identity,
-            Identity::Superuser(_) | Identity::Anonymous { enforced: None, .. }
+            Identity::Superuser(_)
+                | Identity::Stranger(_)
+                | Identity::Anonymous { enforced: None, .. }
         )
     }
 
@@ -295,6 +309,7 @@ impl Caller {
             }
             Identity::Unchecked { is_valid, .. } => *is_valid,
             Identity::Superuser(_) => true,
+            Identity::Stranger(_) => false,
             Identity::User(user) => {
                 user.standing.as_ref().is_some_and(|standing| standing.allows(need))
             }
@@ -315,6 +330,9 @@ impl Caller {
                 lock(grants).record(need);
             }
             return Ok(());
+        }
+        if let Some(why) = self.distrust() {
+            return Err(self.deny(why.into()));
         }
         Err(self.deny(match self.name() {
             _ if !self.is_valid() => self.why_invalid(),

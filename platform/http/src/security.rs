@@ -10,6 +10,8 @@
 //! Anonymous callers lose all access to keys and backups while the etcd API's authentication is
 //! enabled, so that no other protocol bypasses it.
 //!
+//! A caller that fails [the connector's check](Security::screen_with) is a stranger, and has no right.
+//!
 //! Next: [`Caller`], which checks each request.
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -26,7 +28,7 @@ use serde_json::{Value, json};
 use synod_auth_core::{Digest, NODE, Proof, ROOT, Rights};
 use synod_io::clock;
 use synod_net::{Arrival, Port, SharedPorts};
-use synod_tls::{Credential, DENIED, Mode, Refused, Stream, Tls, send_and_close};
+use synod_tls::{Connector, Credential, DENIED, Mode, Refused, Stream, Tls, send_and_close};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{timeout, timeout_at};
@@ -67,6 +69,8 @@ pub trait Gate: Send + Sync + 'static {
 #[derive(Default)]
 pub struct Security {
     tls: OnceLock<Tls>,
+    /// Tells nodes from strangers at the shared ports.
+    screen: OnceLock<Connector>,
     pub(crate) gate: OnceLock<Arc<dyn Gate>>,
     /// The time at which the first anonymous caller arrived.
     first_anonymous: OnceLock<Instant>,
@@ -94,6 +98,8 @@ pub struct Origin {
     pub(crate) is_secure: bool,
     /// The name in its certificate.
     name: Option<String>,
+    /// The reason why the caller is a stranger, if it is one.
+    distrust: Option<Arc<str>>,
 }
 
 impl Origin {
@@ -118,14 +124,15 @@ impl Origin {
     /// The origin of a connection that another process has accepted.
     #[must_use]
     pub fn new(address: IpAddr, is_secure: bool, certificate_name: Option<String>) -> Self {
-        Self { address, is_secure, name: certificate_name.filter(|_| is_secure) }
+        Self { address, is_secure, name: certificate_name.filter(|_| is_secure), distrust: None }
     }
 
     /// Reads the origin of a stream.
     #[must_use]
     pub fn of(stream: &Stream) -> Self {
         let name = stream.certificate().map(|certificate| certificate.name.clone());
-        Self { address: address_of(stream.socket()), is_secure: stream.is_secure(), name }
+        let distrust = stream.distrust().map(Into::into);
+        Self { address: address_of(stream.socket()), is_secure: stream.is_secure(), name, distrust }
     }
 }
 
@@ -222,9 +229,15 @@ impl Security {
         self.is_administration_closed.store(true, Ordering::Relaxed);
     }
 
-    /// Admits an anonymous caller. A node that has just started first gets time to learn whether
-    /// authentication is enabled.
-    async fn anonymous(self: &Arc<Self>, origin: &Origin) -> Caller {
+    /// Applies [the check](Connector::checking) of `connector` to the callers at the shared ports.
+    /// Call it before the node serves.
+    pub fn screen_with(&self, connector: Connector) {
+        self.screen.get_or_init(|| connector);
+    }
+
+    /// Admits an anonymous caller, whatever the node's TLS requires. A node that has just started
+    /// first gets time to learn whether authentication is enabled.
+    pub async fn anonymous(self: &Arc<Self>, origin: &Origin) -> Caller {
         let Some((gate, accounts)) = self.gate().and_then(|gate| Some((gate, gate.accounts()?)))
         else {
             return Caller::anonymous(self, origin, None);
@@ -271,7 +284,11 @@ impl Security {
     /// Like [`accept`](Self::accept), at one of the node's [shared ports](Self::ports). Returns the
     /// connection if `port` is to answer it. The protocol that serves it calls [`count`](Self::count).
     pub async fn accept_at(&self, port: Port, socket: TcpStream) -> Option<Arrival> {
-        self.ports.route(port, Arrival::of(self.handshake(socket).await)?).await
+        let mut arrival = Arrival::of(self.handshake(socket).await)?;
+        if let Some(connector) = self.screen.get() {
+            connector.screen(arrival.stream()).await;
+        }
+        self.ports.route(port, arrival).await
     }
 
     /// The listeners of the node, which serve each other's clients.
@@ -306,6 +323,9 @@ impl Security {
         origin: &Origin,
         authorization: Option<&[u8]>,
     ) -> Result<Caller, Unidentified> {
+        if let Some(why) = &origin.distrust {
+            return Ok(Caller::stranger(self, origin, why.clone()));
+        }
         let deny = |user: &str, why: &str| {
             self.audit(user, origin.address, why);
             Unidentified::Denied(why.into())

@@ -4,6 +4,7 @@ use synod_engine::GroupId;
 use synod_hosted_logs::stored::StoredLog;
 use synod_http::{Hosted, Neutral, Setup};
 use synod_runtime::{AnyNode, AnySeed, Frozen, HostedState};
+use synod_tls::Connector;
 
 use crate::backup::{SaveStopped, StateBackup};
 use crate::{Base, Node, Offline, Profile, Startup};
@@ -29,6 +30,9 @@ pub struct Service {
     pub shown: fn(&AnyNode, GroupId) -> Option<Hosted>,
     /// Checks the values in the service's table. An error is a message for the operator.
     pub check_settings: fn(&Node) -> Result<(), String>,
+    /// Returns the connector for the other nodes, if the service's table decides on their TLS and on
+    /// who is a node. An error is a message for the operator.
+    pub connector: fn(&Node) -> Result<Option<Connector>, String>,
     /// Whether the service takes up to `max_connections` clients of its own at the client port.
     pub shares_client_port: bool,
     /// The part of the lifecycle that needs no running node.
@@ -71,6 +75,7 @@ impl Service {
             seed,
             shown: |_, _| None,
             check_settings: |_| Ok(()),
+            connector: |_| Ok(None),
             shares_client_port: false,
             offline: Offline::of::<Neutral>(),
             backup: StateBackup::STATELESS,

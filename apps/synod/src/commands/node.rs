@@ -117,7 +117,10 @@ fn prepare(config: &Node, connector: Option<Connector>) -> Result<Vec<Service>> 
     let sharing = named.filter(|service| service.declaration().shares_client_port);
     let protocols = 1 + sharing.count() as u32;
     allow_connections(limits.max_connections.saturating_mul(protocols).saturating_add(http_files));
-    let connector = connector.map_or_else(|| config.connector(), Ok)?;
+    let mut named = config.services.names().filter_map(Service::named);
+    let declared = named.find_map(|service| (service.declaration().connector)(config).transpose());
+    let declared = declared.transpose().map_err(|why| Failure::new(Exit::Data, why))?;
+    let connector = connector.or(declared).map_or_else(|| config.connector(), Ok)?;
     for (what, advice) in config.tls_warnings(&connector) {
         tracing::warn!("{what}; {advice}");
     }
@@ -251,6 +254,7 @@ fn with_backups(
 
 /// Serves clients with the TLS of the node's file, if it has any.
 fn secure(http: &HttpServer) -> Result<()> {
+    http.security().screen_with(Connector::current());
     let tls = Connector::current().tls().cloned();
     tls.map_or(Ok(()), |tls| http.secure(tls)).map_err(|error| cannot_start(&error))
 }

@@ -70,6 +70,7 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
                         | Failure::Broken(_)
                         | Failure::Garbage(_)
                         | Failure::Key { .. }
+                        | Failure::Stranger(_)
                         | Failure::Tls(_) => None,
                     };
                     warnings.log((Some(address.ip()), node), &failure.to_string());
@@ -82,24 +83,31 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
 /// Returns the stream after checking the node certificate, if TLS requires one. No peer data is
 /// decoded before that.
 async fn authenticated(net: &Net, socket: TcpStream) -> Result<Stream, Failure> {
-    let arrival = match synod_tls::accept(net.connector.tls(), socket).await {
+    let mut arrival = match synod_tls::accept(net.connector.tls(), socket).await {
         Err(Refused::Handshake(why)) => return Err(Failure::Tls(why)),
         accepted => Arrival::of(accepted).ok_or(Failure::Broken("closed by the peer".into()))?,
     };
+    net.connector.screen(arrival.stream()).await;
     let ports = net.shared_ports.get().cloned().unwrap_or_default();
     let mut stream = match ports.route(Port::Peer, arrival).await {
         Some(Arrival::Accepted(stream))
-            if !stream.is_secure() || stream.certificate().is_some_and(Certificate::is_node) =>
+            if stream.distrust().is_none()
+                && (!stream.is_secure()
+                    || stream.certificate().is_some_and(Certificate::is_node)) =>
         {
             return Ok(stream);
         }
         Some(Arrival::Accepted(stream) | Arrival::LacksTls(stream)) => stream,
         None => return Err(Failure::Broken("the caller is a client".into())),
     };
+    let (refusal, failure) = match stream.distrust() {
+        Some(why) => (Refusal::UnknownNode, Failure::Stranger(why.into())),
+        None => (Refusal::Unproven, Failure::Refuses(NodeId(0), Refusal::Unproven)),
+    };
     let mut words = Vec::new();
-    handshake::write(kind::REFUSED, net.newest_version, &Refusal::Unproven, &mut words);
+    handshake::write(kind::REFUSED, net.newest_version, &refusal, &mut words);
     send_and_close(&mut stream, &words).await;
-    Err(Failure::Refuses(NodeId(0), Refusal::Unproven))
+    Err(failure)
 }
 
 /// Runs the listener's side of the handshake. A refused peer is sent the reason.

@@ -6,7 +6,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
@@ -18,12 +18,13 @@ use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVeri
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{
-    CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, Error, InconsistentKeys,
-    RootCertStore, ServerConfig, SignatureScheme, SupportedProtocolVersion,
+    CipherSuite, ClientConfig, Error, InconsistentKeys, RootCertStore, ServerConfig,
+    SupportedProtocolVersion,
 };
 
+use super::any_node::AnyNode;
 use super::{Usage, der, explain, version_1};
-use crate::{Certificate, Files, NODE, Policy};
+use crate::{Certificate, Files, NODE, Pem, Policy};
 
 /// Maximum size of a file. A revocation list of this size names 100,000 certificates.
 const MAX_BYTES: u64 = 8 << 20;
@@ -44,9 +45,9 @@ pub(super) struct Texts {
 }
 
 impl Texts {
-    pub(super) fn in_memory(ca: String, certificate: String, key: String) -> Self {
-        let own = [certificate.into(), key.into()];
-        Self { ca: ca.into(), own, outgoing: Default::default(), revoked: Vec::new() }
+    pub(super) fn in_memory(Pem { authorities, chain, key }: Pem) -> Self {
+        let own = [chain.into(), key.into()];
+        Self { ca: authorities.into(), own, outgoing: Default::default(), revoked: Vec::new() }
     }
 
     pub(super) fn read(files: &Files, policy: &Policy) -> Result<Self, String> {
@@ -120,18 +121,24 @@ impl Configs {
     ) -> Result<Self, String> {
         let mut certificates = Vec::new();
         let mut roots = RootCertStore::empty();
-        for root in all::<CertificateDer<'_>>(&files.ca, &texts.ca, "certificate")? {
-            certificates.push(describe(&files.ca, &root)?);
-            roots.add(root).map_err(|error| about(&files.ca, error))?;
+        let listed: Vec<CertificateDer<'_>> = all(&files.ca, &texts.ca, "certificate")?;
+        for root in &listed {
+            certificates.push(describe(&files.ca, root)?);
+            roots.add(root.clone()).map_err(|error| about(&files.ca, error))?;
         }
-        let trust = Trust { provider: provider(policy), roots: Arc::new(roots), usage, policy };
+        let roots = Arc::new(roots);
+        let lenient = Policy { accepts_version_1: true, accepts_pinned: true, ..Policy::default() };
+        let mut trust = Trust { provider: provider(policy), roots, listed, usage, policy };
+        if usage == Usage::Client && texts.ca.starts_with(Pem::ANY_HOST.as_bytes()) {
+            (trust.usage, trust.policy) = (Usage::Peer, &lenient);
+        }
         let lists: Vec<CertificateRevocationListDer<'_>> = match &files.revoked {
             Some(path) => all(path, &texts.revoked, "revocation list")?,
             None => Vec::new(),
         };
         let revoked = lists.iter().filter_map(|list| der::revoked(list)).flatten().count();
         let (servers, clients) = trust
-            .verifiers(lists)
+            .verifiers(lists, policy.clone())
             .map_err(|error| about(files.revoked.as_ref().unwrap_or(&files.ca), error))?;
 
         let own = files.own.as_ref().map(|paths| trust.load(paths, &texts.own, &mut certificates));
@@ -148,25 +155,12 @@ impl Configs {
             Usage::Server { asks_for_certificates: false } => {
                 WebPkiClientVerifier::no_client_auth()
             }
-            // Revocation lists are not checked for these certificates.
-            Usage::Server { .. } if policy.accepts_version_1 && files.revoked.is_none() => {
-                let algorithms = trust.provider.signature_verification_algorithms;
-                Arc::new(version_1::Verifier {
-                    others: clients,
-                    roots: trust.roots.clone(),
-                    algorithms,
-                })
-            }
             _ => clients,
         };
         let server = match (usage, &own) {
             (Usage::Client, _) => None,
             (_, Some(own)) => Some((trust.server(clients.clone(), own)?, clients)),
             (_, None) => return Err("a node needs a certificate and a key".into()),
-        };
-        let servers: Arc<dyn ServerCertVerifier> = match usage {
-            Usage::Client | Usage::Server { .. } => servers,
-            Usage::Node | Usage::Peer => Arc::new(trust.any_node(servers)),
         };
         let client = trust.client(servers.clone(), outgoing.as_ref())?;
         let first_to_expire =
@@ -212,7 +206,7 @@ fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
 }
 
 /// Whether the other side's certificate has the names that `policy` demands.
-fn is_allowed(certificate: Option<&CertificateDer<'_>>, policy: &Policy) -> bool {
+pub(super) fn is_allowed(certificate: Option<&CertificateDer<'_>>, policy: &Policy) -> bool {
     let Policy { allowed_names: names, allowed_hosts: hosts, .. } = policy;
     let has_name = |own| der::certificate(own).is_some_and(|own| names.contains(&own.name));
     let has_host = |own| hosts.iter().any(|host| is_for(own, host));
@@ -229,12 +223,13 @@ fn check_server(nodes: &dyn ServerCertVerifier, chain: &[CertificateDer<'_>]) ->
 #[allow(deprecated, reason = "ring has no post-quantum key exchange: decision 23")]
 fn provider(policy: &Policy) -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
-    if let Some(allowed) = &policy.tls12_suites {
-        provider.cipher_suites.retain(|suite| {
-            suite.tls13().is_some()
-                || allowed.iter().any(|name| suite.suite().as_str() == Some(name))
-        });
-    }
+    provider.cipher_suites.retain(|suite| {
+        let allowed =
+            if suite.tls13().is_some() { &policy.tls13_suites } else { &policy.tls12_suites };
+        // rustls has names of its own for the suites of TLS 1.3.
+        let name = suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_");
+        allowed.as_ref().is_none_or(|allowed| allowed.contains(&name))
+    });
     // The cheapest of the three, on processors that know AES.
     provider
         .cipher_suites
@@ -259,11 +254,13 @@ impl Own<'_> {
 struct Trust<'a> {
     provider: Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
+    /// The certificates from which `roots` was built.
+    listed: Vec<CertificateDer<'static>>,
     usage: Usage,
     policy: &'a Policy,
 }
 
-type Verifiers = (Arc<WebPkiServerVerifier>, Arc<dyn ClientCertVerifier>);
+type Verifiers = (Arc<dyn ServerCertVerifier>, Arc<dyn ClientCertVerifier>);
 
 impl Trust<'_> {
     /// Parses a chain and its key, and adds the chain's first certificate to `described`.
@@ -302,11 +299,15 @@ impl Trust<'_> {
         Ok(Own { path, key: Arc::new(both) })
     }
 
-    /// An authority that has no list has revoked nothing.
+    /// An authority that has no list has revoked nothing. A node that is dialled must have the
+    /// names that `names` allows.
     fn verifiers(
         &self,
         lists: Vec<CertificateRevocationListDer<'static>>,
+        names: Policy,
     ) -> Result<Verifiers, String> {
+        // Revocation lists cannot be checked for the additional certificates.
+        let is_lenient = self.policy.accepts_version_1 && lists.is_empty();
         let servers =
             WebPkiServerVerifier::builder_with_provider(self.roots.clone(), self.provider.clone());
         let servers = servers.with_crls(lists.clone()).allow_unknown_revocation_status().build();
@@ -317,12 +318,30 @@ impl Trust<'_> {
             clients.with_crls(lists).allow_unknown_revocation_status().clear_root_hint_subjects();
         let is_required = self.usage == Usage::Peer || self.policy.requires_certificate;
         let clients = if is_required { clients } else { clients.allow_unauthenticated() }.build();
-        servers.and_then(|servers| Ok((servers, clients?))).map_err(|error| error.to_string())
-    }
+        let both = servers.and_then(|servers| Ok((servers, clients?)));
+        let (servers, mut clients) = both.map_err(|error| error.to_string())?;
 
-    fn any_node(&self, verifier: Arc<WebPkiServerVerifier>) -> AnyNode {
-        let policy = self.policy.clone();
-        AnyNode { verifier, accepts_any_name: self.usage == Usage::Peer, policy }
+        let lenient = is_lenient.then(|| {
+            Arc::new(version_1::Verifier {
+                others: clients.clone(),
+                servers: self.policy.accepts_server_usage.then(|| servers.clone()),
+                roots: self.roots.clone(),
+                pinned: if self.policy.accepts_pinned { self.listed.clone() } else { Vec::new() },
+                algorithms: self.provider.signature_verification_algorithms,
+            })
+        });
+        if let Some(lenient) = &lenient {
+            clients = lenient.clone();
+        }
+        let accepts_any_name = match self.usage {
+            Usage::Client | Usage::Server { .. } => return Ok((servers, clients)),
+            Usage::Node => false,
+            Usage::Peer => true,
+        };
+        Ok((
+            Arc::new(AnyNode { verifier: servers, lenient, accepts_any_name, policy: names }),
+            clients,
+        ))
     }
 
     /// Checks that other nodes would accept `own` from a server, and `outgoing` from a client.
@@ -334,9 +353,8 @@ impl Trust<'_> {
         }
 
         // The allowed names are those of the other nodes, and need not include this one.
-        let (servers, clients) = self.verifiers(Vec::new())?;
-        let nodes = AnyNode { policy: Policy::default(), ..self.any_node(servers) };
-        check_server(&nodes, &own.key.cert)
+        let (nodes, clients) = self.verifiers(Vec::new(), Policy::default())?;
+        check_server(&*nodes, &own.key.cert)
             .map_err(|error| about(own.path, explain::words(&error)))?;
         let chain = &outgoing.key.cert;
         let verified = clients.verify_client_cert(&chain[0], &chain[1..], UnixTime::now());
@@ -385,62 +403,5 @@ impl Trust<'_> {
         };
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
-    }
-}
-
-/// Accepts any node's certificate regardless of host name, because nodes move and learn addresses
-/// from each other.
-#[derive(Debug)]
-struct AnyNode {
-    verifier: Arc<WebPkiServerVerifier>,
-    accepts_any_name: bool,
-    policy: Policy,
-}
-
-impl ServerCertVerifier for AnyNode {
-    fn verify_server_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        above: &[CertificateDer<'_>],
-        host: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        // rustls checks the host name last, after the chain, the validity period and revocation.
-        match self.verifier.verify_server_cert(own, above, host, ocsp, now) {
-            Ok(_)
-            | Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => {}
-            Err(error) => return Err(error),
-        }
-        let is_node = self.accepts_any_name
-            || der::certificate(own).is_some_and(|certificate| certificate.is_node());
-        match is_node && is_allowed(Some(own), &self.policy) {
-            true => Ok(ServerCertVerified::assertion()),
-            false => Err(CertificateError::ApplicationVerificationFailure.into()),
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.verifier.supported_verify_schemes()
     }
 }

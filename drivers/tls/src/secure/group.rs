@@ -13,12 +13,8 @@ use rcgen::{
     date_time_ymd,
 };
 
-use super::config::Texts;
-use super::{Tls, Usage};
-use crate::{Files, Mode, NODE, Policy};
-
-/// Returns the secrets that are valid now. The first one is this member's own.
-pub(super) type Secrets = Box<dyn Fn() -> Vec<[u8; 32]> + Send + Sync>;
+use super::{Source, Tls, Usage};
+use crate::{Files, Mode, NODE, Pem, Policy};
 
 /// Interval at which the secrets are checked for changes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,9 +33,9 @@ impl Tls {
         // The paths are never opened. They only name the source in messages.
         let name = PathBuf::from("the group key");
         let files = Files { own: Some((name.clone(), name.clone())), ..Files::trusting(name) };
-        let secrets: Option<Secrets> = Some(Box::new(secrets));
+        let source: Option<Source> = Some(Box::new(move || Pem::of_group(&secrets())));
         let tls =
-            Self::open_with(files, secrets, Usage::Node, Some(Mode::Require), Policy::default())?;
+            Self::open_with(files, source, Usage::Node, Some(Mode::Require), Policy::default())?;
 
         let shared = Arc::downgrade(&tls.0);
         thread::Builder::new().name("synod-key".into()).spawn(move || {
@@ -54,20 +50,25 @@ impl Tls {
     }
 }
 
-/// The certificates for `secrets`. Ed25519 signatures are deterministic, so the same secrets give
-/// the same texts.
-pub(super) fn texts(secrets: &[[u8; 32]]) -> Result<Texts, String> {
-    let own = secrets.first().ok_or("the group has no secret")?;
-    let issue = || {
-        let mut authorities = String::new();
-        for secret in secrets {
-            authorities += &authority().self_signed(&key_pair(secret)?)?.pem();
-        }
-        let key = key_pair(own)?;
-        let certificate = params(NODE).signed_by(&key, &Issuer::new(authority(), &key))?;
-        Ok(Texts::in_memory(authorities, certificate.pem(), key.serialize_pem()))
-    };
-    issue().map_err(|error: rcgen::Error| format!("cannot create a certificate: {error}"))
+impl Pem {
+    /// The certificates of a member of a [group](Tls::group). Each secret is the seed of an Ed25519
+    /// key. Its signatures are deterministic, so the same secrets give the same texts.
+    ///
+    /// # Errors
+    /// If there is no secret.
+    pub fn of_group(secrets: &[[u8; 32]]) -> Result<Self, String> {
+        let own = secrets.first().ok_or("the group has no secret")?;
+        let issue = || {
+            let mut authorities = String::new();
+            for secret in secrets {
+                authorities += &authority().self_signed(&key_pair(secret)?)?.pem();
+            }
+            let key = key_pair(own)?;
+            let certificate = params(NODE).signed_by(&key, &Issuer::new(authority(), &key))?;
+            Ok(Self { authorities, chain: certificate.pem(), key: key.serialize_pem() })
+        };
+        issue().map_err(|error: rcgen::Error| format!("cannot create a certificate: {error}"))
+    }
 }
 
 fn key_pair(seed: &[u8; 32]) -> Result<KeyPair, rcgen::Error> {

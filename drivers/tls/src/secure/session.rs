@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use rustls::pki_types::{ServerName, UnixTime};
-use rustls::{ClientConnection, StreamOwned};
+use rustls::{ClientConnection, CommonState, StreamOwned};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
@@ -75,7 +75,7 @@ impl Tls {
     pub(crate) fn connect_blocking(
         &self,
         socket: std::net::TcpStream,
-    ) -> io::Result<Box<dyn Duplex>> {
+    ) -> io::Result<(Box<dyn Duplex>, Vec<Vec<u8>>)> {
         let host = socket.peer_addr()?.ip().into();
         let connection = ClientConnection::new(self.configs().client.clone(), host);
         let mut stream = StreamOwned::new(
@@ -83,7 +83,8 @@ impl Tls {
             Buffered::new(Vec::new(), socket),
         );
         stream.conn.complete_io(&mut stream.sock).map_err(explain::refusal)?;
-        Ok(Box::new(stream))
+        let chain = chain_of(&stream.conn);
+        Ok((Box::new(stream), chain))
     }
 
     fn session(&self, stream: TlsStream<ReadAhead>, checked: u64) -> Session {
@@ -101,6 +102,11 @@ impl Tls {
     }
 }
 
+fn chain_of(connection: &CommonState) -> Vec<Vec<u8>> {
+    let chain = connection.peer_certificates().unwrap_or_default();
+    chain.iter().map(|certificate| certificate.to_vec()).collect()
+}
+
 impl Session {
     pub(crate) fn socket(&self) -> &TcpStream {
         &self.stream.get_ref().0.socket
@@ -112,6 +118,10 @@ impl Session {
 
     pub(crate) fn certificate(&self) -> Option<&Certificate> {
         self.certificate.as_ref()
+    }
+
+    pub(crate) fn shown_chain(&self) -> Vec<Vec<u8>> {
+        chain_of(self.stream.get_ref().1)
     }
 
     pub(crate) fn subject(&self) -> Option<String> {

@@ -1,15 +1,17 @@
-//! Clients' certificates of X.509 version 1, which rustls refuses. `openssl x509 -req` has long made
+//! Certificates of X.509 version 1, which rustls refuses. `openssl x509 -req` has long made
 //! them unless it was given an extension, and servers in Java accept them.
 //!
 //! Such a certificate has no extensions, so only its dates and its signature can be checked. It must be
-//! signed by a trusted authority itself: chains are not followed.
+//! signed by a trusted authority itself: chains are not followed. The same verifier applies the other
+//! exceptions that a policy can make.
 
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use rustls::client::danger::HandshakeSignatureValid;
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
@@ -22,7 +24,11 @@ use super::der::{self, Version1};
 #[derive(Debug)]
 pub(super) struct Verifier {
     pub(super) others: Arc<dyn ClientCertVerifier>,
+    /// Verifies a caller again that `others` has refused.
+    pub(super) servers: Option<Arc<WebPkiServerVerifier>>,
     pub(super) roots: Arc<RootCertStore>,
+    /// Certificates that are valid until they expire.
+    pub(super) pinned: Vec<CertificateDer<'static>>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -39,6 +45,36 @@ fn is_signed<'a>(
                 && algorithm.verify_signature(key, message, signature).is_ok()
         })
     })
+}
+
+impl Verifier {
+    /// The verdict on a certificate that is pinned or of version 1. `None` for any other.
+    pub(super) fn decide(&self, own: &CertificateDer<'_>) -> Option<Result<(), Error>> {
+        if self.pinned.iter().any(|pinned| **pinned == **own) {
+            let is_valid = der::certificate(own)?.expires > SystemTime::now();
+            return Some(if is_valid { Ok(()) } else { Err(CertificateError::Expired.into()) });
+        }
+        let Version1 { signed, algorithm, signature, issuer, validity, .. } = der::version_1(own)?;
+
+        // An authority's constraints on names cannot be checked without extensions.
+        let roots = self.roots.roots.iter();
+        let is_trusted = roots
+            .filter(|root| *root.subject == *issuer && root.name_constraints.is_none())
+            .any(|root| {
+                let named = self
+                    .algorithms
+                    .all
+                    .iter()
+                    .filter(|known| *known.signature_alg_id() == *algorithm);
+                is_signed(named, &root.subject_public_key_info, signed, signature)
+            });
+        Some(match SystemTime::now() {
+            _ if !is_trusted => Err(CertificateError::UnknownIssuer.into()),
+            now if now < validity.start => Err(CertificateError::NotValidYet.into()),
+            now if now > validity.end => Err(CertificateError::Expired.into()),
+            _ => Ok(()),
+        })
+    }
 }
 
 impl ClientCertVerifier for Verifier {
@@ -60,30 +96,22 @@ impl ClientCertVerifier for Verifier {
         above: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let Some(Version1 { signed, algorithm, signature, issuer, validity, .. }) =
-            der::version_1(own)
-        else {
-            return self.others.verify_client_cert(own, above, now);
-        };
-
-        // An authority's constraints on names cannot be checked without extensions.
-        let roots = self.roots.roots.iter();
-        let is_trusted = roots
-            .filter(|root| *root.subject == *issuer && root.name_constraints.is_none())
-            .any(|root| {
-                let named = self
-                    .algorithms
-                    .all
-                    .iter()
-                    .filter(|known| *known.signature_alg_id() == *algorithm);
-                is_signed(named, &root.subject_public_key_info, signed, signature)
-            });
-        match SystemTime::now() {
-            _ if !is_trusted => Err(CertificateError::UnknownIssuer.into()),
-            now if now < validity.start => Err(CertificateError::NotValidYet.into()),
-            now if now > validity.end => Err(CertificateError::Expired.into()),
-            _ => Ok(ClientCertVerified::assertion()),
+        if let Some(verdict) = self.decide(own) {
+            return verdict.map(|()| ClientCertVerified::assertion());
         }
+        self.others.verify_client_cert(own, above, now).or_else(|error| {
+            let Some(servers) = &self.servers else { return Err(error) };
+            // rustls checks the host name last, so the chain is valid if only that is wrong.
+            let any = ServerName::try_from(crate::NODE).expect("it is a name");
+            match servers.verify_server_cert(own, above, &any, &[], now) {
+                Ok(_)
+                | Err(Error::InvalidCertificate(
+                    CertificateError::NotValidForName
+                    | CertificateError::NotValidForNameContext { .. },
+                )) => Ok(ClientCertVerified::assertion()),
+                Err(_) => Err(error),
+            }
+        })
     }
 
     fn verify_tls12_signature(

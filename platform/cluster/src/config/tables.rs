@@ -43,6 +43,12 @@ pub struct Setting {
 }
 
 impl Setting {
+    /// The key and the value, if the setting belongs to the table `[service]`.
+    #[must_use]
+    pub fn entry_of(&self, service: &str) -> Option<(&str, &Value)> {
+        (self.service == service).then_some((&self.key, &self.value))
+    }
+
     /// The setting `key = value` in the table `[service]`.
     pub fn new(service: &str, key: &str, value: impl Into<Value>) -> Self {
         Self { service: service.into(), key: key.into(), value: value.into() }
