@@ -52,9 +52,12 @@ impl<'a> Access<'a> {
             access.add(Identity::new("super", ""));
         }
 
-        // The names in certificates of the service's own authority are no users of the node.
+        // Without the node's `[tls]` there are no users, and only the ACLs apply. The names in
+        // certificates of the service's own authority must not count as users either.
         if !security.has_node_certificate() {
             access.origin = Origin::new(access.origin.address(), false, None);
+            access.set_caller(security.anonymous(&access.origin).await);
+            return Some(access);
         }
         // A password follows the handshake, so its absence is no denial yet.
         let awaits_login = security.tls_mode() == Some(synod_tls::Mode::Require)

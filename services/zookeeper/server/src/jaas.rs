@@ -13,42 +13,76 @@ enum Token {
     Sign(char),
 }
 
+type Options = BTreeMap<String, String>;
+
 /// Reads the secrets by their users' names. A file without the section `Server` has none.
-pub(crate) fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
+pub(crate) fn read(path: &Path) -> Result<Options, String> {
+    with_text(path, parse)
+}
+
+/// The users and passwords of the servers: first this server's own, then the others that it accepts.
+pub(crate) fn quorum_logins(
+    path: &Path,
+    [learner, server]: &[String; 2],
+) -> Result<Vec<(String, String)>, String> {
+    with_text(path, |text| {
+        let mut own = section(text, learner)?;
+        let own = own.remove("username").zip(own.remove("password"));
+        let own = own.ok_or(format!("there is no section {learner} with username and password"))?;
+        let accepted = users(section(text, server)?);
+        if accepted.is_empty() {
+            return Err(format!("there is no section {server} with user_NAME=\"PASSWORD\""));
+        }
+        let others = Vec::from_iter(accepted.into_iter().filter(|login| *login != own));
+        Ok([vec![own], others].concat())
+    })
+}
+
+fn with_text<T>(path: &Path, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<T, String> {
     let mut text = String::new();
     let read = std::fs::File::open(path)
         .and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
-    let secrets = read.map_err(|why| why.to_string()).and_then(|_| parse(&text));
-    secrets.map_err(|why| format!("{}: {why}", path.display()))
+    let parsed = read.map_err(|why| why.to_string()).and_then(|_| parse(&text));
+    parsed.map_err(|why| format!("{}: {why}", path.display()))
 }
 
-fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
+fn parse(text: &str) -> Result<Options, String> {
+    section(text, "Server").map(users)
+}
+
+fn users(options: Options) -> Options {
+    let user = |(key, value): (String, String)| Some((key.strip_prefix("user_")?.into(), value));
+    options.into_iter().filter_map(user).collect()
+}
+
+/// The options of all entries of a section. A missing section has none.
+fn section(text: &str, name: &str) -> Result<Options, String> {
     let tokens = tokens(text.trim_start_matches('\u{feff}'))?;
-    let start = [Token::Word("Server".into()), Token::Sign('{')];
+    let start = [Token::Word(name.into()), Token::Sign('{')];
     let Some(position) = tokens.windows(2).position(|pair| pair == start) else {
         return Ok(BTreeMap::new());
     };
     let section = &tokens[position + 2..];
     let end = section.iter().position(|token| *token == Token::Sign('}'));
-    let section = &section[..end.ok_or("the section Server has no closing brace")?];
+    let section = &section[..end.ok_or(format!("the section {name} has no closing brace"))?];
 
-    let mut secrets = BTreeMap::new();
+    let mut all = BTreeMap::new();
     for entry in section.split(|token| *token == Token::Sign(';')).filter(|entry| !entry.is_empty())
     {
         let [Token::Word(module), Token::Word(_flag), options @ ..] = entry else {
-            return Err("an entry of Server must start with a module and `required`".into());
+            return Err(format!("an entry of {name} must start with a module and `required`"));
         };
         if module.ends_with("Krb5LoginModule") {
             return Err("Kerberos (GSSAPI) is not supported; use DIGEST-MD5 or certificates".into());
         }
         for option in options.chunks(3) {
             let [Token::Word(key), Token::Sign('='), Token::Word(value)] = option else {
-                return Err("an option of Server must be NAME=\"VALUE\"".into());
+                return Err(format!("an option of {name} must be NAME=\"VALUE\""));
             };
-            secrets.extend(key.strip_prefix("user_").map(|user| (user.into(), value.clone())));
+            all.insert(key.clone(), value.clone());
         }
     }
-    Ok(secrets)
+    Ok(all)
 }
 
 fn tokens(mut text: &str) -> Result<Vec<Token>, String> {

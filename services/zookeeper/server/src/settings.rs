@@ -1,17 +1,19 @@
 //! The table `[zookeeper]` of a node's file, with its defaults and limits.
 
+mod tls;
+
 use std::path::PathBuf;
 
 use serde::Deserialize;
 use synod_cluster::config::{Node, is_host_and_port};
-use synod_tls::{Files, Policy, Tls};
-use synod_zookeeper_core::ensemble::{Ensemble, Member};
+use synod_zookeeper_core::ensemble::{Ensemble, Listing, Member};
 use synod_zookeeper_core::{Config, Identity};
 
+use crate::hosts::Network;
 use crate::{NAME, jaas, words};
 
-/// The highest `max_request_bytes`. A request must fit into a command, with the caller's identities.
-const MAX_REQUEST_BYTES: usize = 2_000_000;
+/// The highest `max_request_bytes`. A request must fit into one message between nodes.
+const MAX_REQUEST_BYTES: usize = 6 << 20;
 
 /// The settings of one node. `docs/reference/zookeeper.md` describes them.
 #[derive(Clone, Debug, Deserialize)]
@@ -42,9 +44,28 @@ pub(crate) struct Settings {
     tls_ca_file: Option<PathBuf>,
     tls_client_auth: ClientAuth,
     tls_versions: Vec<String>,
+    tls_suites: Option<Vec<String>>,
+    tls_key_password_file: Option<PathBuf>,
+    tls_ca_password_file: Option<PathBuf>,
+
+    pub(crate) quorum_tls: PortTls,
+    quorum_tls_key_file: Option<PathBuf>,
+    quorum_tls_key_password_file: Option<PathBuf>,
+    quorum_tls_ca_file: Option<PathBuf>,
+    quorum_tls_ca_password_file: Option<PathBuf>,
+    pub(crate) quorum_tls_client_auth: ClientAuth,
+    quorum_tls_versions: Vec<String>,
+    quorum_tls_suites: Option<Vec<String>>,
+    pub(crate) quorum_verifies_servers: bool,
+    pub(crate) quorum_verifies_callers: bool,
+    pub(crate) quorum_login: PortTls,
+    /// The sections of `sasl_file` with this server's login, and with those that it accepts.
+    pub(crate) quorum_login_sections: [String; 2],
+    pub(crate) server_networks: Vec<Network>,
 
     servers: Vec<String>,
     pub(crate) reconfig: bool,
+    standalone: bool,
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) data_log_dir: Option<PathBuf>,
 }
@@ -61,7 +82,7 @@ pub(crate) enum PortTls {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum ClientAuth {
+pub(crate) enum ClientAuth {
     None,
     Want,
     Need,
@@ -94,8 +115,25 @@ impl Default for Settings {
             tls_ca_file: None,
             tls_client_auth: ClientAuth::Need,
             tls_versions: vec!["1.2".into(), "1.3".into()],
+            tls_suites: None,
+            tls_key_password_file: None,
+            tls_ca_password_file: None,
+            quorum_tls: PortTls::Off,
+            quorum_tls_key_file: None,
+            quorum_tls_key_password_file: None,
+            quorum_tls_ca_file: None,
+            quorum_tls_ca_password_file: None,
+            quorum_tls_client_auth: ClientAuth::Need,
+            quorum_tls_versions: vec!["1.2".into(), "1.3".into()],
+            quorum_tls_suites: None,
+            quorum_verifies_servers: true,
+            quorum_verifies_callers: true,
+            quorum_login: PortTls::Off,
+            quorum_login_sections: ["QuorumLearner".into(), "QuorumServer".into()],
+            server_networks: Vec::new(),
             servers: Vec::new(),
             reconfig: false,
+            standalone: false,
             data_dir: None,
             data_log_dir: None,
         }
@@ -135,7 +173,8 @@ impl Settings {
         }
         let files =
             [&own.sasl_file, &own.tls_key_file, &own.tls_ca_file, &own.data_dir, &own.data_log_dir];
-        for path in files.into_iter().flatten() {
+        let passwords = [&own.tls_key_password_file, &own.tls_ca_password_file];
+        for path in files.into_iter().chain(passwords).flatten() {
             require(path.is_absolute(), format_args!("{} is no absolute path", path.display()))?;
         }
 
@@ -161,6 +200,12 @@ impl Settings {
             "reconfig and data_dir need servers",
         )?;
 
+        let protects_links = [own.quorum_tls, own.quorum_login] != [PortTls::Off; 2];
+        require(
+            is_listed && file.tls.is_none() || !protects_links && own.server_networks.is_empty(),
+            "quorum_tls, quorum_login and server_networks need servers, and exclude [tls]",
+        )?;
+
         // A restored backup brings the settings of the ensemble that it was taken from.
         let is_own = |server: &Member| server.election_address() == file.me().client;
         if own.ensemble().is_some_and(|listed| !listed.members.values().any(is_own)) {
@@ -173,13 +218,24 @@ impl Settings {
             file.tls.is_none() || !has_own_rules,
             "tls_key_file and admin_listen would bypass the node's [tls]",
         )?;
-        own.load_tls()?;
+        // `serve` checks the stores itself, before it writes their passwords.
+        if own.ensemble().is_none() {
+            own.load_tls()?;
+        }
         Ok(own)
     }
 
     /// The servers of `zoo.cfg`. `None` in a cluster whose members `synod members` changes.
     pub(crate) fn ensemble(&self) -> Option<Ensemble> {
         Ensemble::parse(&self.servers.join("\n")).filter(|ensemble| !ensemble.members.is_empty())
+    }
+
+    pub(crate) fn listing(&self) -> Listing {
+        match (self.servers.is_empty(), self.standalone) {
+            (true, _) => Listing::WithoutClients,
+            (false, true) => Listing::Standalone,
+            (false, false) => Listing::Full,
+        }
     }
 
     pub(crate) fn is_super(&self, Identity { scheme, id }: &Identity) -> bool {
@@ -197,32 +253,5 @@ impl Settings {
         config.reconfigures = self.reconfig;
         config.large_answer_bytes = crate::room::LARGE_ANSWER_BYTES;
         config
-    }
-
-    /// The service's own certificate, if a port uses it.
-    pub(crate) fn load_tls(&self) -> Result<Option<Tls>, String> {
-        let is_used = self.tls != PortTls::Off || self.tls_listen.is_some();
-        require(
-            is_used == self.tls_key_file.is_some(),
-            "tls_key_file goes with tls or tls_listen",
-        )?;
-        let Some(own) = &self.tls_key_file else { return Ok(None) };
-        let asks = self.tls_client_auth != ClientAuth::None;
-        require(
-            !asks || self.tls_ca_file.is_some(),
-            "the certificates of clients need tls_ca_file",
-        )?;
-
-        let mut policy = Policy::default();
-        let has = |version: &str| self.tls_versions.iter().any(|own| own == version);
-        (policy.refuses_tls12, policy.refuses_tls13) = (!has("1.2"), !has("1.3"));
-        policy.requires_certificate = self.tls_client_auth == ClientAuth::Need;
-        (policy.asks_for_certificate, policy.accepts_version_1) = (asks, true);
-        let count = usize::from(has("1.2")) + usize::from(has("1.3"));
-        require(count > 0 && count == self.tls_versions.len(), "tls_versions are 1.2 and 1.3")?;
-
-        let ca = self.tls_ca_file.as_ref().unwrap_or(own).clone();
-        let files = Files { ca, own: Some((own.clone(), own.clone())), revoked: None };
-        Tls::server_with(files, policy).map(Some).map_err(|why| format!("[{NAME}] {why}"))
     }
 }
