@@ -11,6 +11,7 @@ mod etcd_files;
 mod etcdctl;
 mod following;
 mod gateway;
+mod grpc;
 mod import;
 mod installers;
 mod monitoring;

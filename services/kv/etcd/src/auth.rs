@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use synod_auth_core::{AUTH, KV, Kind, Names, Need, Proof, Rights};
 use synod_http::{Accounts, Caller, Gate};
 use synod_kv_core::mvcc::{Configure, Write};
@@ -275,6 +276,15 @@ impl Permissions {
     /// Checks a write to a range in etcd's notation.
     pub(crate) fn check_write(&self, key: &[u8], range_end: &[u8]) -> Result<(), Status> {
         self.check(Kind::Write.on(KV, names(key, range_end)))
+    }
+
+    /// Checks a read or a write of a lease with these keys.
+    pub(crate) fn check_lease(&self, api: &Api, kind: Kind, keys: &[Bytes]) -> Result<(), Status> {
+        if api.options.guards_leases {
+            let decision = synod_kv_server::check_lease(&self.0, kind, keys);
+            return decision.map_err(|_| Status::PERMISSION_DENIED);
+        }
+        keys.iter().try_for_each(|key| self.check(kind.on(KV, Names::One(key))))
     }
 
     /// Checks a request that etcd reserves for the role `root`. `service` is the part of synod that

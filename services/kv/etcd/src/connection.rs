@@ -68,7 +68,9 @@ impl Connection {
         let buffers = self.peer.buffers.clone();
         let max_streams =
             (buffers.limit_bytes() / 2 / CALL_BYTES).min(self.api.options.max_streams as usize);
-        http2::serve(stream, self, buffers, max_streams as u32, self.stop.notified()).await;
+        let keepalive = self.api.options.keepalive;
+        http2::serve(stream, self, buffers, max_streams as u32, keepalive, self.stop.notified())
+            .await;
     }
 }
 

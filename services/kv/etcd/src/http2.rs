@@ -11,10 +11,12 @@ mod body;
 mod frame;
 mod hpack;
 mod huffman;
+mod keepalive;
 mod receive;
 mod send;
 #[cfg(test)]
 mod tests;
+mod validate;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -35,6 +37,8 @@ pub(crate) use body::RequestBody;
 use body::{Inbox, Signals};
 use frame::{ErrorCode, Setting, StreamId};
 pub(crate) use hpack::{Fields, put_field};
+pub(crate) use keepalive::Keepalive;
+use keepalive::Pinger;
 
 /// Maximum number of bytes that one turn reads, so that other connections get their turn.
 const READ_BYTES: usize = 64 << 10;
@@ -80,6 +84,8 @@ struct Stream<R> {
     waker: Waker,
     /// The number of bytes that the client may still send. `None` once it has ended its side.
     receive_window: Option<u32>,
+    /// The number of bytes that the body still lacks, if the client has announced its length.
+    missing_bytes: Option<u64>,
     /// The number of bytes that the client accepts. New settings can make it negative.
     send_window: i64,
     /// Data that waits for a window, or for room in the output.
@@ -106,6 +112,7 @@ struct Connection<S: Service> {
     /// Whether new streams are ignored.
     is_closing: bool,
     is_idle: bool,
+    pinger: Option<Pinger>,
     input: Vec<u8>,
     output: Vec<u8>,
     /// The number of bytes of `output` that the socket has taken.
@@ -120,9 +127,11 @@ pub(crate) async fn serve<S: Service>(
     service: S,
     buffers: Buffers,
     max_streams: u32,
+    keepalive: Option<Keepalive>,
     stop: impl Future<Output = ()>,
 ) {
     let mut connection = Connection::new(service, buffers, max_streams);
+    connection.pinger = keepalive.map(Pinger::new);
     let mut stop = pin!(stop);
     let turns = poll_fn(|context| {
         if !connection.is_closing && stop.as_mut().poll(context).is_ready() {
@@ -170,6 +179,7 @@ impl<S: Service> Connection<S> {
             must_resize_table: false,
             is_closing: false,
             is_idle: true,
+            pinger: None,
             input: Vec::new(),
             output,
             written_bytes: 0,
@@ -185,7 +195,16 @@ impl<S: Service> Connection<S> {
         self.signals.register(context.waker());
 
         // Reading continues while the socket is full. Otherwise both sides could wait.
+        let old_bytes = self.input.len();
         let has_more_input = self.read(socket, context)?;
+        if let Some(pinger) = &mut self.pinger {
+            if self.input.len() > old_bytes {
+                pinger.received();
+            }
+            if pinger.poll_dead(context, &mut self.output).is_ready() {
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
+        }
         if let Err(code) = self.receive() {
             self.go_away(code);
             return Poll::Ready(Ok(()));
@@ -257,7 +276,7 @@ impl<S: Service> Connection<S> {
         frame::put_go_away(self.receiving.last_started, code, &mut self.output);
     }
 
-    fn open(&mut self, id: StreamId, has_body: bool) {
+    fn open(&mut self, id: StreamId, has_body: bool, missing_bytes: Option<u64>) {
         if std::mem::take(&mut self.is_idle) {
             self.service.set_idle(false);
         }
@@ -269,6 +288,7 @@ impl<S: Service> Connection<S> {
             waker: inbox.clone().into(),
             inbox,
             receive_window: has_body.then_some(STREAM_WINDOW_BYTES),
+            missing_bytes,
             send_window: self.initial_send_window,
             unsent: Bytes::new(),
             is_blocked: false,

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
+use synod_auth_core::Kind;
 use synod_kv_core::mvcc::{Done, LeaseId, Output, Read, Write};
 use synod_kv_server::Consistency::Linearizable;
 
@@ -27,7 +28,7 @@ pub(crate) async fn grant(
     call: Call,
     request: LeaseGrantRequest,
 ) -> Result<LeaseGrantResponse, Status> {
-    auth::permissions(&call).await?;
+    auth::permissions(&call).await?.check_lease(&call.api, Kind::Write, &[])?;
     let grant = Write::Grant { lease: request.id, ttl_s: request.ttl.max(0) as u64 };
     let Done { revision, output } = call.api.write(&grant).await?;
     let Output::Granted { lease: id, ttl_s } = output else {
@@ -104,22 +105,22 @@ pub(crate) async fn time_to_live(
         Err(status) if status != Status::LEASE_NOT_FOUND => return Err(status),
         Ok(_) | Err(_) => (call.api.store.revision(), -1, 0, Vec::new()),
     };
-    keys.iter().try_for_each(|key| permissions.check_read(key, &[]))?;
+    permissions.check_lease(&call.api, Kind::Read, &keys)?;
     Ok(LeaseTimeToLiveResponse { header: call.api.header(revision), id, ttl, granted_ttl, keys })
 }
 
-/// Lists the leases, which needs the right to read all their keys.
+/// Lists the leases. By etcd's rule, that needs the right to read all their keys.
 pub(crate) async fn leases(
     call: Call,
     _: LeaseLeasesRequest,
 ) -> Result<LeaseLeasesResponse, Status> {
     let permissions = auth::permissions(&call).await?;
+    permissions.check_lease(&call.api, Kind::Read, &[])?;
     let Done { revision, output } = call.api.read(Read::Leases, Linearizable).await?;
     let Output::Leases(ids) = output else { unreachable!("the read returns the leases") };
-    if !permissions.is_root() {
+    if !permissions.is_root() && !call.api.options.guards_leases {
         for id in &ids {
-            let keys = keys_of(&call, *id).await?;
-            keys.iter().try_for_each(|key| permissions.check_read(key, &[]))?;
+            permissions.check_lease(&call.api, Kind::Read, &keys_of(&call, *id).await?)?;
         }
     }
     let leases = ids.into_iter().map(|id| LeaseStatus { id }).collect();

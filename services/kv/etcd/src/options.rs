@@ -10,6 +10,7 @@ use synod_kv_core::limits::MAX_TXN_ACTIONS;
 use tokio::sync::Notify;
 
 use crate::Listener;
+use crate::http2::Keepalive;
 use crate::limits::{MAX_REQUEST_BYTES, MAX_STREAMS, MESSAGE_ALLOWANCE_BYTES};
 
 /// The settings that describe the members, and those that only the `etcd` command line has.
@@ -46,6 +47,11 @@ pub struct Options {
     pub peers_trust_clients: bool,
     /// Notified when this member has been removed, so that the program can stop.
     pub on_removal: Option<Arc<Notify>>,
+    /// The pings with which the server checks silent connections, if any.
+    pub(crate) keepalive: Option<Keepalive>,
+    /// Whether leases need the permissions that they need at the store's own port. etcd lets every
+    /// user grant a lease, and use one that has no keys.
+    pub(crate) guards_leases: bool,
 }
 
 impl Default for Options {
@@ -65,11 +71,23 @@ impl Default for Options {
             times_calls: false,
             peers_trust_clients: false,
             on_removal: None,
+            keepalive: Some(Keepalive::DEFAULT),
+            guards_leases: false,
         }
     }
 }
 
 impl Options {
+    /// Pings a client that is silent for `interval`, and closes its connection after a further
+    /// `timeout` of silence. As in etcd, the defaults are 2 hours and 20 seconds, zero disables the
+    /// pings, and the shortest interval is a second.
+    pub fn set_keepalive(&mut self, interval: Option<Duration>, timeout: Option<Duration>) {
+        let interval = interval.unwrap_or(Keepalive::DEFAULT.interval);
+        let timeout = timeout.unwrap_or(Keepalive::DEFAULT.timeout);
+        self.keepalive = (!interval.is_zero() && !timeout.is_zero())
+            .then(|| Keepalive { interval: interval.max(Duration::from_secs(1)), timeout });
+    }
+
     /// Maximum size of any request message.
     pub(crate) fn max_message_bytes(&self) -> usize {
         self.max_request_bytes.saturating_add(MESSAGE_ALLOWANCE_BYTES)

@@ -90,5 +90,6 @@ fn options(file: &Node) -> Options {
             [client, peer].map(|address| vec![format!("{scheme}://{address}")]);
         (NodeId(*id), MemberInfo { name: format!("node{id}"), peer_urls, client_urls })
     };
-    Options { members: file.nodes.iter().map(describe).collect(), ..Options::default() }
+    let members = file.nodes.iter().map(describe).collect();
+    Options { members, guards_leases: true, ..Options::default() }
 }

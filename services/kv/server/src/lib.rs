@@ -56,6 +56,8 @@ pub use feed::{Batch, Compacted, Feed};
 pub use handle::{CallError, Consistency, StoreHandle};
 pub use limits::Limits;
 pub use outbox::ReplyTo;
+#[doc(hidden)]
+pub use permit::check_lease;
 pub use requests::FOUNDERS_PREFIX;
 pub use server::{Config, Server};
 pub use ticks::{ClockTimer, SessionClock};

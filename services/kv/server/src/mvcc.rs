@@ -23,7 +23,7 @@ use crate::feed::Feed;
 use crate::handle::{CallError, Consistency, StoreHandle};
 use crate::memory::max_history_bytes;
 use crate::outbox::ReplyTo;
-use crate::permit::check_lease_keys;
+use crate::permit::check_lease;
 use crate::queue::Ask;
 use crate::requests::Route;
 use crate::ticks::encoded;
@@ -241,7 +241,7 @@ async fn checked_lease(
         Err(error) => return Err(Failure::Refused(refusal(error))),
     };
     if let Done { output: Output::Lease(info), .. } = &done {
-        check_lease_keys(caller, kind, &info.keys).map_err(Failure::Denied)?;
+        check_lease(caller, kind, &info.keys).map_err(Failure::Denied)?;
     }
     Ok(Ok(done))
 }

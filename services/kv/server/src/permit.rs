@@ -147,11 +147,6 @@ impl Permit {
         self.caller.may(Kind::Admin.on(CLUSTER, Names::All))
     }
 
-    fn use_any_key(&self) -> Result<(), Denial> {
-        let may_write = self.caller.has(Kind::Write.on(KV, Names::Any));
-        if may_write { Ok(()) } else { self.may(Kind::Read, Names::Any) }
-    }
-
     /// The keys of a lease are checked [later](crate::mvcc::Task), because that needs the store.
     pub(crate) fn mvcc_write(&self, write: &Write) -> Result<(), Denial> {
         match write {
@@ -159,7 +154,7 @@ impl Permit {
             Write::Delete(delete) => self.write(names(&delete.keys), delete.prev),
             Write::Txn(txn) => self.nested(txn),
             Write::Grant { .. } | Write::KeepAlive { .. } | Write::Revoke { .. } => {
-                self.may(Kind::Write, Names::Any)
+                check_lease(&self.caller, Kind::Write, &[])
             }
             Write::Compact { .. } | Write::Import(_) => self.may(Kind::Admin, Names::All),
             // After etcd's `auth enable`, anonymous callers may still administer the cluster.
@@ -170,8 +165,9 @@ impl Permit {
     pub(crate) fn mvcc_read(&self, read: &Read) -> Result<(), Denial> {
         match read {
             Read::Range(range) => self.may(Kind::Read, names(&range.keys)),
-            Read::Txn(txn) => self.use_any_key().and_then(|()| self.nested(txn)),
-            Read::Lease { .. } | Read::Leases | Read::Stats => self.use_any_key(),
+            Read::Txn(txn) => use_any_key(&self.caller).and_then(|()| self.nested(txn)),
+            Read::Lease { .. } | Read::Leases => check_lease(&self.caller, Kind::Read, &[]),
+            Read::Stats => use_any_key(&self.caller),
             Read::Hash { .. } => self.may(Kind::Read, Names::All),
             _ => self.administer_cluster(),
         }
@@ -188,13 +184,25 @@ impl Permit {
     }
 }
 
+fn use_any_key(caller: &Caller) -> Result<(), Denial> {
+    let may_write = caller.has(Kind::Write.on(KV, Names::Any));
+    if may_write { Ok(()) } else { caller.may(Kind::Read.on(KV, Names::Any)) }
+}
+
 /// Whether `caller` has the permission `kind` on all keys of a lease.
 pub(crate) fn has_lease_keys(caller: &Caller, kind: Kind, keys: &[Bytes]) -> bool {
     keys.iter().all(|key| caller.has(kind.on(KV, Names::One(key))))
 }
 
-/// Like [`has_lease_keys`], with a denial.
-pub(crate) fn check_lease_keys(caller: &Caller, kind: Kind, keys: &[Bytes]) -> Result<(), Denial> {
+/// Decides a request that reads or writes a lease with these keys, for every protocol of the store.
+///
+/// # Errors
+/// The denial, which names no key.
+#[doc(hidden)]
+pub fn check_lease(caller: &Caller, kind: Kind, keys: &[Bytes]) -> Result<(), Denial> {
+    // A lease may have no key, and must still be closed to users without any right on the store.
+    if kind == Kind::Read { use_any_key(caller) } else { caller.may(kind.on(KV, Names::Any)) }?;
+
     // A denial of the key itself would reveal its name.
     if has_lease_keys(caller, kind, keys) { Ok(()) } else { caller.may(kind.on(KV, Names::All)) }
 }

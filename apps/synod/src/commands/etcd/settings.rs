@@ -140,6 +140,10 @@ fn options(flags: &mut Flags) -> Result<Options, String> {
     options.max_request_bytes = max_bytes.unwrap_or(options.max_request_bytes);
     let max_ops = capped(flags, "max-txn-ops", MAX_FLAT_TXN_ACTIONS)?;
     options.max_txn_ops = max_ops.unwrap_or(options.max_txn_ops);
+    options.set_keepalive(
+        flags.duration("grpc-keepalive-interval")?,
+        flags.duration("grpc-keepalive-timeout")?,
+    );
     if let Some(streams @ 1..) = flags.number("max-concurrent-streams")? {
         options.max_streams = streams.min(options.max_streams.into()) as u32;
     }

@@ -4,9 +4,10 @@ use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest,
     AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGrantRoleRequest,
-    AuthUserRevokeRoleRequest, AuthenticateRequest, LeaseGrantRequest, LeaseRevokeRequest,
-    LeaseTimeToLiveRequest, LockRequest, Permission, PermissionType, PutRequest, Request,
-    RequestOp, SnapshotRequest, TxnRequest, WatchAction, WatchCreateRequest, WatchRequest,
+    AuthUserRevokeRoleRequest, AuthenticateRequest, LeaseGrantRequest, LeaseLeasesRequest,
+    LeaseRevokeRequest, LeaseTimeToLiveRequest, LockRequest, Permission, PermissionType,
+    PutRequest, Request, RequestOp, SnapshotRequest, TxnRequest, WatchAction, WatchCreateRequest,
+    WatchRequest,
 };
 use synod_kv_etcd::{Code, Status};
 
@@ -109,6 +110,29 @@ async fn a_token_works_at_every_member_and_covers_only_the_granted_keys() {
     root.call(&change).await.unwrap();
     let outdated = second.with_metadata("token", &token).unwrap();
     assert_eq!(outdated.call(&range("a", "")).await.unwrap_err().code, Code::Unauthenticated);
+}
+
+#[tokio::test]
+async fn a_user_without_rights_has_leases_only_under_the_command_line_of_etcd() {
+    let members = Members::start(1).await;
+    let cluster = Cluster::start_with(1, "services = ['kv', 'etcd']").await;
+    let own = Client::connect(&cluster.clients[0]).await.unwrap();
+    for (client, expected) in
+        [(members.client(0).await, None), (own, Some(Status::PERMISSION_DENIED))]
+    {
+        enable(&client).await;
+        let (root, ann) = (log_in(&client, "root").await, log_in(&client, "ann").await);
+        let id = ann.call(&LeaseGrantRequest { ttl: 600, id: 0 }).await.unwrap().id;
+        root.call(&AuthUserRevokeRoleRequest { name: "ann".into(), role: "app".into() })
+            .await
+            .unwrap();
+        until("the role is gone", async || ann.call(&put("a", "")).await.err()).await;
+
+        assert_eq!(ann.call(&LeaseGrantRequest { ttl: 600, id: 0 }).await.err(), expected);
+        assert_eq!(ann.call(&LeaseTimeToLiveRequest { id, keys: false }).await.err(), expected);
+        assert_eq!(ann.call(&LeaseLeasesRequest {}).await.err(), expected);
+        assert_eq!(ann.call(&LeaseRevokeRequest { id }).await.err(), expected);
+    }
 }
 
 #[tokio::test]

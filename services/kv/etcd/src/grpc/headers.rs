@@ -28,7 +28,34 @@ pub(crate) fn trailers(outcome: Result<(), Status>) -> Bytes {
 
 /// The encoded headers of a call that fails before its first response.
 pub(crate) fn refusal(status: &Status) -> Bytes {
-    with_failure(HEAD.to_vec(), status)
+    // A client whose compression is refused learns which one to use.
+    let mut block = HEAD.to_vec();
+    put_field(b"grpc-accept-encoding", b"gzip", &mut block);
+    with_failure(block, status)
+}
+
+/// The encoded headers for a call whose HTTP method is not POST.
+pub(crate) fn wrong_method() -> Bytes {
+    let mut block = Vec::new();
+    for (name, value) in
+        [(":status", "405"), ("allow", "POST"), ("content-type", "application/grpc")]
+    {
+        put_field(name.as_bytes(), value.as_bytes(), &mut block);
+    }
+    with_failure(block, &Status::new(Code::Internal, "a call of gRPC needs the method POST"))
+}
+
+/// Whether the client may compress its messages with gzip.
+pub(crate) fn uses_gzip(head: &Fields) -> Result<bool, Status> {
+    match head.get("grpc-encoding") {
+        None | Some(b"" | b"identity") => Ok(false),
+        Some(b"gzip") => Ok(true),
+        Some(other) => {
+            let message =
+                format!("grpc-encoding {} is not supported; use gzip", other.escape_ascii());
+            Err(Status::new(Code::Unimplemented, message))
+        }
+    }
 }
 
 fn with_failure(mut block: Vec<u8>, Status { code, message }: &Status) -> Bytes {

@@ -37,10 +37,15 @@ enum State {
     /// No headers have been sent.
     Starting(BoxFuture<'static, Result<Outbound, Status>>),
     Sending(Outbound),
+    /// The request is no POST. Proxies repeat a GET at will, so it must have no effect.
+    WrongMethod,
 }
 
 impl Response {
     pub(crate) fn start(call: Call, head: &Fields, body: RequestBody) -> Self {
+        if head.get(":method") != Some(b"POST") {
+            return Self { state: State::WrongMethod, deadline: None };
+        }
         Self::try_start(call, head, body).unwrap_or_else(|status| Self {
             state: State::Starting(Box::pin(std::future::ready(Err(status)))),
             deadline: None,
@@ -54,10 +59,14 @@ impl Response {
             return Err(Status::new(Code::Unimplemented, message));
         };
         let timeout = headers::timeout(head)?;
+        let uses_gzip = headers::uses_gzip(head)?;
 
         let peer = call.peer.clone();
-        let answer =
-            method.call(call, body, |body, max_bytes| Requests::new(body, max_bytes, peer));
+        let answer = method.call(call, body, move |body, max_bytes| {
+            let mut deframer = Deframer::new(max_bytes);
+            deframer.takes_gzip = uses_gzip;
+            Requests { body, deframer, peer, reserved: None }
+        });
         let deadline = timeout.map(|timeout| Box::pin(sleep_until(Instant::now() + timeout)));
         Ok(Self { state: State::Starting(Box::pin(answer)), deadline })
     }
@@ -86,6 +95,7 @@ impl http2::Response for Response {
                 });
             }
             State::Sending(outbound) => outbound,
+            State::WrongMethod => return Poll::Ready(Part::End(Some(headers::wrong_method()))),
         };
 
         let is_produced = matches!(outbound, Outbound::Produced(..));
@@ -110,10 +120,6 @@ struct Requests {
 }
 
 impl Requests {
-    fn new(body: RequestBody, max_bytes: usize, peer: Arc<Peer>) -> Self {
-        Self { body, deframer: Deframer::new(max_bytes), peer, reserved: None }
-    }
-
     /// Counts the incomplete message. Waiting for room could deadlock,
     /// because a waiting stream holds part of its connection's window.
     fn reserve(&mut self) -> Result<(), Status> {

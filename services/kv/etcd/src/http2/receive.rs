@@ -1,11 +1,12 @@
-//! Handles the frames of a client. An error ends the whole connection.
+//! Handles the frames of a client. An error ends the whole connection; a fault of one stream
+//! resets only that.
 
 use super::frame::{
     self, ACK, END_HEADERS, END_STREAM, ErrorCode, Frame, Kind, MAX_PAYLOAD_BYTES, MAX_WINDOW,
     PREFACE, Setting, StreamId,
 };
 use super::hpack::{Decoder, Fields};
-use super::{Connection, MAX_HEAD_BYTES, Service};
+use super::{Connection, MAX_HEAD_BYTES, Service, validate};
 use crate::limits::CONNECTION_WINDOW_BYTES;
 
 /// Maximum size of encoded headers. Larger ones end the connection, whose table depends on them.
@@ -116,7 +117,12 @@ impl<S: Service> Connection<S> {
                     frame::put(Kind::PING, ACK, 0, &payload, &mut self.output);
                 }
             }
-            Kind::PRIORITY if !is_for_connection => drop(frame.fixed::<5>()?),
+            Kind::PRIORITY if !is_for_connection => match frame.fixed::<5>() {
+                // A stream that was never opened cannot be reset (section 6.4).
+                Err(code) if was_opened => self.reset(frame.stream, code),
+                checked => drop(checked?),
+            },
+            Kind::GOAWAY if frame.payload.len() < 8 => return Err(ErrorCode::FrameSize),
             // The client still awaits its responses, and then closes the connection.
             Kind::GOAWAY if is_for_connection => {}
             Kind::DATA
@@ -162,26 +168,32 @@ impl<S: Service> Connection<S> {
 
         if id <= *last_seen {
             // These are trailers, which no handler reads. Those of a reset stream are merely late.
-            match self.streams.get_mut(&id) {
-                Some(stream) if stream.receive_window.is_some() && ends_stream => {
-                    stream.receive_window = None;
-                    stream.inbox.push(&[], true);
-                }
-                Some(_) => self.reset(id, ErrorCode::Protocol),
-                None => {}
+            let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
+            let checked = match stream.receive_window.take() {
+                None => Err(ErrorCode::StreamClosed),
+                Some(_) if !ends_stream => Err(ErrorCode::Protocol),
+                Some(_) => validate::trailers(head)
+                    .and_then(|()| validate::body(&mut stream.missing_bytes, 0, true)),
+            };
+            match checked {
+                Ok(()) => stream.inbox.push(&[], true),
+                Err(code) => self.reset(id, code),
             }
             return Ok(());
         }
 
         *last_seen = id;
-        if self.is_closing || self.streams.len() >= self.max_streams {
-            self.reset(id, ErrorCode::RefusedStream);
-        } else if head.get(":method").is_none() || head.get(":path").is_none() {
-            // Headers beyond the announced limit were dropped, and end here too.
-            self.reset(id, ErrorCode::Protocol);
-        } else {
-            *last_started = id;
-            self.open(id, !ends_stream);
+        let checked = validate::request(head)
+            .and_then(|mut length| validate::body(&mut length, 0, ends_stream).map(|()| length));
+        match checked {
+            _ if self.is_closing || self.streams.len() >= self.max_streams => {
+                self.reset(id, ErrorCode::RefusedStream);
+            }
+            Err(code) => self.reset(id, code),
+            Ok(length) => {
+                *last_started = id;
+                self.open(id, !ends_stream, length);
+            }
         }
         Ok(())
     }
@@ -197,10 +209,11 @@ impl<S: Service> Connection<S> {
             self.signals.release(length);
             return Ok(());
         };
-        let window = stream.receive_window.ok_or(ErrorCode::StreamClosed);
-        match window
-            .and_then(|bytes| bytes.checked_sub(length as u32).ok_or(ErrorCode::FlowControl))
-        {
+        let window = stream.receive_window.ok_or(ErrorCode::StreamClosed).and_then(|bytes| {
+            validate::body(&mut stream.missing_bytes, content.len(), frame.has(END_STREAM))?;
+            bytes.checked_sub(length as u32).ok_or(ErrorCode::FlowControl)
+        });
+        match window {
             Ok(window) => {
                 stream.receive_window = (!frame.has(END_STREAM)).then_some(window);
                 stream.inbox.push(content, frame.has(END_STREAM));
@@ -218,16 +231,18 @@ impl<S: Service> Connection<S> {
 
     fn window_update(&mut self, frame: Frame<'_>) -> Result<(), ErrorCode> {
         let increment = i64::from(frame::without_reserved_bit(frame.fixed()?));
-        if increment == 0 {
-            return Err(ErrorCode::Protocol);
-        }
+        let update = |window: &mut i64| {
+            if increment == 0 { Err(ErrorCode::Protocol) } else { widen(window, increment) }
+        };
         if frame.stream == 0 {
-            return widen(&mut self.send_window, increment);
+            return update(&mut self.send_window);
         }
 
-        if let Some(stream) = self.streams.get_mut(&frame.stream) {
-            widen(&mut stream.send_window, increment)?;
-            self.receiving.runnable.push(frame.stream);
+        // Behind a proxy, the other streams belong to other clients (section 6.9).
+        match self.streams.get_mut(&frame.stream).map(|stream| update(&mut stream.send_window)) {
+            Some(Ok(())) => self.receiving.runnable.push(frame.stream),
+            Some(Err(code)) => self.reset(frame.stream, code),
+            None => {}
         }
         Ok(())
     }

@@ -47,7 +47,7 @@ impl Response for Echoing {
 
 fn connect(stop: impl Future<Output = ()> + Send + 'static) -> DuplexStream {
     let (client, server) = duplex(10_000);
-    tokio::spawn(serve(server, Echo, Buffers::alone(1 << 30), MAX_STREAMS, stop));
+    tokio::spawn(serve(server, Echo, Buffers::alone(1 << 30), MAX_STREAMS, None, stop));
     client
 }
 
@@ -141,18 +141,92 @@ async fn a_stream_beyond_the_limit_is_refused_until_another_is_cancelled() {
 }
 
 #[tokio::test]
-async fn a_stopping_server_finishes_open_streams_and_starts_no_others() {
-    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let mut client = connect(async { drop(stopped.await) });
-    client.write_all(&[PREFACE, &post(1)].concat()).await.unwrap();
+async fn a_fault_of_one_request_resets_only_its_stream() {
+    let headers = |flags, start: &[u8], fields: &[(&str, &str)]| {
+        let mut block = start.to_vec();
+        for (name, value) in fields {
+            put_field(name.as_bytes(), value.as_bytes(), &mut block);
+        }
+        encoded(Kind::HEADERS, END_HEADERS | flags, 1, &block)
+    };
+    let post_with = |fields: &[(&str, &str)]| headers(0, b"\x83\x86\x84", fields);
+    let then = |kind, payload: &[u8]| [post(1), encoded(kind, 0, 1, payload)].concat();
+    let sized = |length| {
+        let data = encoded(Kind::DATA, END_STREAM, 1, b"abc");
+        [post_with(&[("content-length", length)]), data].concat()
+    };
+    let malformed = [
+        post_with(&[("Token", "x")]),
+        post_with(&[("a b", "x")]),
+        post_with(&[("note", "x\r\ny")]),
+        post_with(&[("connection", "close")]),
+        post_with(&[("transfer-encoding", "chunked")]),
+        post_with(&[("te", "gzip")]),
+        post_with(&[(":path", "/again")]),
+        post_with(&[(":status", "200")]),
+        post_with(&[("note", "x"), (":authority", "late")]),
+        headers(0, b"\x83\x84", &[]),
+        headers(0, b"\x83\x86", &[(":path", "")]),
+        [post(1), headers(END_STREAM, b"\x83", &[])].concat(),
+        sized("2"),
+        sized("4"),
+        sized("three"),
+        then(Kind::WINDOW_UPDATE, &[0; 4]),
+    ];
+    let others = [
+        (then(Kind::WINDOW_UPDATE, b"\x7f\xff\xff\xff"), Some(ErrorCode::FlowControl)),
+        (then(Kind::PRIORITY, b"x"), Some(ErrorCode::FrameSize)),
+        (post_with(&[("te", "trailers")]), None),
+        (sized("3"), None),
+    ];
+    let malformed = malformed.map(|frames| (frames, Some(ErrorCode::Protocol)));
+    for (frames, code) in malformed.into_iter().chain(others) {
+        let mut connection = Connection::new(Echo, Buffers::alone(1 << 30), 4);
+        connection.output.clear();
+        connection.input = [PREFACE, &frames, &post(3)].concat();
+        assert_eq!(connection.receive(), Ok(()), "{frames:?}");
+        let reset = code.map(|code| encoded(Kind::RST_STREAM, 0, 1, &[0, 0, 0, code as u8]));
+        assert_eq!(connection.output, reset.unwrap_or_default(), "{frames:?}");
+        assert!(connection.streams.contains_key(&3));
+    }
+}
+
+#[tokio::test]
+async fn a_silent_client_is_pinged_and_dropped_unless_it_answers() {
+    let connect = |timeout| {
+        let (client, server) = duplex(10_000);
+        let keepalive = Some(Keepalive { interval: Duration::from_millis(10), timeout });
+        tokio::spawn(serve(server, Echo, Buffers::alone(1 << 30), 1, keepalive, pending()));
+        client
+    };
+    assert!(!frames_of(Kind::PING, connect(Duration::from_millis(10)), PREFACE).await.is_empty());
+
+    let mut client = connect(Duration::MAX);
+    client.write_all(PREFACE).await.unwrap();
+    for _ in 0..3 {
+        skip_until(Kind::PING, &mut client).await;
+        client.write_all(&encoded(Kind::PING, frame::ACK, 0, &[0; 8])).await.unwrap();
+    }
+}
+
+/// Reads frames, up to the first of this kind.
+async fn skip_until(kind: Kind, client: &mut DuplexStream) {
     loop {
         let mut header = [0; frame::HEADER_BYTES];
         client.read_exact(&mut header).await.unwrap();
         client.read_exact(&mut vec![0; header[2].into()]).await.unwrap();
-        if Kind(header[3]) == Kind::HEADERS {
-            break;
+        if Kind(header[3]) == kind {
+            return;
         }
     }
+}
+
+#[tokio::test]
+async fn a_stopping_server_finishes_open_streams_and_starts_no_others() {
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let mut client = connect(async { drop(stopped.await) });
+    client.write_all(&[PREFACE, &post(1)].concat()).await.unwrap();
+    skip_until(Kind::HEADERS, &mut client).await;
     drop(stop);
 
     let data = |stream| encoded(Kind::DATA, END_STREAM, stream, b"hello");

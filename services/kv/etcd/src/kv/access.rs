@@ -1,6 +1,7 @@
 //! The permissions that each request needs.
 
 use bytes::Bytes;
+use synod_auth_core::Kind;
 use synod_kv_core::mvcc::{Done, LeaseId, NO_LEASE, Output, Read};
 use synod_kv_server::Consistency;
 
@@ -22,7 +23,7 @@ pub(super) async fn check_put(
     if put.prev_kv {
         permissions.check_read(&put.key, &[])?;
     }
-    check_lease(call, permissions, put.lease).await
+    if put.lease == NO_LEASE { Ok(()) } else { check_lease(call, permissions, put.lease).await }
 }
 
 pub(super) fn check_delete(
@@ -63,12 +64,12 @@ pub(crate) async fn check_lease(
     permissions: &Permissions,
     lease: LeaseId,
 ) -> Result<(), Status> {
-    if permissions.is_root() || lease == NO_LEASE {
+    if permissions.is_root() {
         return Ok(());
     }
     // Boxed, so that its size does not add to the cost of every put.
     let keys = Box::pin(keys_of(call, lease)).await?;
-    keys.iter().try_for_each(|key| permissions.check_write(key, &[]))
+    permissions.check_lease(&call.api, Kind::Write, &keys)
 }
 
 /// The keys of a lease. A lease that does not exist has none.

@@ -19,7 +19,7 @@ use synod_kv_core::mvcc::{
 use super::Gateway;
 use super::range::with_snapshot;
 use super::response::{Refusal, bytes_json, json_response};
-use crate::permit::{KV, Permit, check_lease_keys, has_lease_keys, names};
+use crate::permit::{KV, Permit, check_lease, has_lease_keys, names};
 
 /// Maximum number of leases or locks in a list. Further ones are only counted.
 const MAX_LISTED: usize = 100;
@@ -62,7 +62,7 @@ pub(super) async fn revoke(
     // The clerk has the node's rights, so the caller's right to the keys is checked here.
     if permit.caller.is_restricted() {
         let info = clerk.lease_info(lease, true).await.map_err(refusal)?;
-        check_lease_keys(&permit.caller, Kind::Write, &info.keys)?;
+        check_lease(&permit.caller, Kind::Write, &info.keys)?;
     }
     let revision = clerk.revoke(lease).await.map_err(refusal)?;
     Ok(json_response(&json!({ "revision": revision })))

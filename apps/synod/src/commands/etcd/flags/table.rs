@@ -54,6 +54,7 @@ pub(super) const ROWS: &[(Support, Syntax, &str)] = &[
         max-concurrent-streams"),
     (Obeyed, Integer, "quota-backend-bytes"),
     (Obeyed, Duration, "experimental-watch-progress-notify-interval"),
+    (Obeyed, Duration, "grpc-keepalive-interval grpc-keepalive-timeout"),
     (Obeyed, Duration, "experimental-corrupt-check-time experimental-compact-hash-check-time"),
     (Obeyed, Switch, "experimental-initial-corrupt-check experimental-compact-hash-check-enabled"),
     (Obeyed, Gates, "feature-gates"),
@@ -74,7 +75,7 @@ pub(super) const ROWS: &[(Support, Syntax, &str)] = &[
         experimental-distributed-tracing-sampling-rate proxy-failure-wait proxy-refresh-interval \
         proxy-dial-timeout proxy-write-timeout proxy-read-timeout"),
     (INTERNAL, Duration, "backend-batch-interval raft-read-timeout raft-write-timeout \
-        grpc-keepalive-min-time experimental-compaction-sleep-interval experimental-downgrade-check-time \
+        experimental-compaction-sleep-interval experimental-downgrade-check-time \
         experimental-warning-apply-duration experimental-warning-unary-request-duration"),
     (INTERNAL, Switch, "initial-election-tick-advance socket-reuse-port socket-reuse-address \
         experimental-memory-mlock experimental-txn-mode-write-with-shared-buffer \
@@ -84,8 +85,8 @@ pub(super) const ROWS: &[(Support, Syntax, &str)] = &[
         log-package-levels log-rotation-config-json client-cert-file client-key-file \
         experimental-distributed-tracing-address experimental-distributed-tracing-service-name \
         experimental-distributed-tracing-instance-id"),
-    (Ignored("synod finds dead clients within 60 s by TCP's keepalives"),
-        Duration, "grpc-keepalive-interval grpc-keepalive-timeout"),
+    (Ignored("synod answers pings at any rate, and sends no client away for them"),
+        Duration, "grpc-keepalive-min-time"),
     (Ignored("synod only reads etcd's log there, and keeps its own in --data-dir"), Text, "wal-dir"),
     (Ignored("synod hashes passwords with Argon2"), Number, "bcrypt-cost"),
     (Ignored("synod refuses all requests from web pages"), Text, "cors"),
