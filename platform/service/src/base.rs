@@ -73,8 +73,19 @@ impl Base<'_> {
         R: Reply<S>,
         D: HostedDuties<S>,
     {
+        self.seed_with::<S, R, D>(service, empty, &self.log_settings(service))
+    }
+
+    /// As [`seed`](Self::seed), for a service that changes its [settings](Self::log_settings).
+    #[doc(hidden)]
+    pub fn seed_with<S, R, D>(&self, service: &Service, empty: S, settings: &LogSettings) -> AnySeed
+    where
+        S: HostedState,
+        R: Reply<S>,
+        D: HostedDuties<S>,
+    {
         let group = service.group;
-        let log = create_log(self.engine, self.part.clone(), &self.log_settings(service));
+        let log = create_log(self.engine, self.part.clone(), settings);
         let seed = AnySeed::on_log::<S, R, D>(group, log, empty);
         let seed = seed.named(service.profile.name, self.engine.name());
         let schedule = self.file.map(|file| file.limits.compare_schedule());
@@ -82,7 +93,10 @@ impl Base<'_> {
         if group == self.members_group { seed } else { seed.follows(self.members_group) }
     }
 
-    fn log_settings(&self, service: &Service) -> LogSettings {
+    /// The settings of a service's log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn log_settings(&self, service: &Service) -> LogSettings {
         let mut settings = self.settings.clone();
         if self.hosted.iter().any(|other| other.profile.forwards.contains(&service.profile.name)) {
             settings.forward_proposals.get_or_insert(true);

@@ -18,14 +18,25 @@ impl Core {
     /// Hands over what this node leads if its disk has stalled for too long.
     pub(super) fn watch_stall(&mut self, now: Instant) {
         if self.stall.update(now, self.shared.persisted, self.durable) {
-            self.hand_over_leadership(now, None, "the disk stalls");
+            let mut slots = self.led_groups();
+            slots.retain(|slot| !self.groups[slot.0].vitals.is_stuck);
+            self.hand_over_groups(now, slots, None, "the disk stalls");
         }
     }
 
     /// Transfers leadership of all groups that this node leads, because its disk is unusable.
-    /// Every transfer that the runtime starts by itself must go through here.
     pub(super) fn hand_over_leadership(&mut self, now: Instant, to: Option<NodeId>, why: &str) {
-        for slot in self.led_groups() {
+        self.hand_over_groups(now, self.led_groups(), to, why);
+    }
+
+    fn hand_over_groups(
+        &mut self,
+        now: Instant,
+        slots: Vec<GroupSlot>,
+        to: Option<NodeId>,
+        why: &str,
+    ) {
+        for slot in slots {
             warn!(group = %self.groups[slot.0].own.group, "{why}: transferring leadership");
             self.metrics.stall_handovers.inc();
             self.ask(now, slot, Request::Transfer(to));

@@ -29,6 +29,8 @@ const CHANGE_TIME: Duration = Duration::from_secs(3);
 const CONFIRM_TIME: Duration = Duration::from_secs(5);
 /// Time in which a state machine must apply at least one waiting entry.
 const APPLY_TIME: Duration = Duration::from_secs(10);
+/// Time without a commit, while entries wait, after which the disks of a majority count as stalled.
+const COMMIT_TIME: Duration = Duration::from_secs(1);
 
 /// The core's state for judging all groups.
 #[derive(Default)]
@@ -82,6 +84,11 @@ pub(crate) struct Vitals {
     /// Whether the node has had its role since it started.
     has_joined: bool,
     applied: Index,
+    commit: Index,
+    /// Whether the log commits none of its waiting entries. A leader with a stalled disk then keeps its
+    /// role, and still confirms reads. A successor would need the durable votes of a majority.
+    pub(super) is_stuck: bool,
+    not_committing: Since,
     leaderless: Since,
     voteless: Since,
     short_of_room: Since,
@@ -126,6 +133,10 @@ impl Vitals {
         let has_applied = std::mem::replace(&mut self.applied, log.applied) != log.applied;
         let is_waiting = log.commit > log.applied && !has_applied && !is_arbiter;
         let is_behind = self.not_applying.lasts(is_waiting, now, APPLY_TIME);
+
+        let has_committed = std::mem::replace(&mut self.commit, log.commit) != log.commit;
+        let is_pending = log.last > log.commit && !has_committed;
+        self.is_stuck = self.not_committing.lasts(is_pending, now, COMMIT_TIME);
 
         // Faults come first, because another reason would hide them from the ports.
         let reasons = [
@@ -208,7 +219,9 @@ impl Core {
     /// Hands over a group with a fault. Its ports refuse what other nodes pass on to the leader.
     fn give_up_leadership(&mut self, now: Instant, slot: GroupSlot, status: &NodeStatus) {
         let group = &mut self.groups[slot.0];
-        let may_hand_over = !group.own.keeps_leadership && !group.log.others().is_empty();
+        let is_futile = self.checks.is_disk_hung && group.vitals.is_stuck;
+        let may_hand_over =
+            !group.own.keeps_leadership && !group.log.others().is_empty() && !is_futile;
         let is_due =
             group.vitals.handed_over_at.is_none_or(|at| now.since(at) >= HANDOVER_INTERVAL);
         if status.log.role == Role::Leader && may_hand_over && is_due {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_engines::settings::apply_settings;
-use synod_kv_core::limits::MAX_COMMAND_BYTES;
 use synod_runtime::{CompareSchedule, PeerVersion};
 
 /// Bounds; see [`synod_runtime::Limits`] and [`synod_kv_server::Limits`].
@@ -47,8 +46,12 @@ impl LimitSettings {
 
     /// The limits of the runtime on a disk of this size.
     pub(super) fn runtime_on(&self, disk_bytes: u64) -> synod_runtime::Limits {
-        let mut limits =
-            synod_runtime::Limits { max_command_bytes: MAX_COMMAND_BYTES, ..Default::default() };
+        // Each group's log has its own limit on commands. This one is the highest that a service may
+        // choose: with other entries, it still fits into a message between nodes.
+        let mut limits = synod_runtime::Limits {
+            max_command_bytes: (6 << 20) + (128 << 10),
+            ..Default::default()
+        };
         super::budget::fit_limits(&mut limits, disk_bytes);
         super::memory::fit_queues(&mut limits, super::memory::usable_bytes());
         apply_settings!(
