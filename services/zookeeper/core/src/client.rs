@@ -10,7 +10,7 @@ use crate::jute::Reader;
 use crate::response::{EVENT_XID, result_of};
 use crate::{Error, Event, EventKind, Handshake, Op, Request, Response, WatchLists, Welcome};
 
-const PING_XID: i32 = -2;
+pub(crate) const PING_XID: i32 = -2;
 const AUTH_XID: i32 = -4;
 const SET_WATCHES_XID: i32 = -8;
 

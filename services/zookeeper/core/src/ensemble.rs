@@ -36,6 +36,34 @@ pub struct Ensemble {
     pub version: i64,
 }
 
+/// The part of the stored list that clients find in `/zookeeper/config`. Curator replaces its connect
+/// string by the addresses there, and loses its chroot, so they appear only where ZooKeeper has them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Listing {
+    /// The lines as the operator has written them.
+    Full,
+    /// The lines without addresses for clients, as in an ensemble with a plain `clientPort`.
+    WithoutClients,
+    /// Nothing while there is only one server, as on a standalone ZooKeeper.
+    Standalone,
+}
+
+impl Listing {
+    /// The data of the node for clients, unless it is the stored data.
+    pub(crate) fn text(self, tree: &Tree) -> Option<String> {
+        let mut ensemble = Ensemble::of(tree);
+        match self {
+            Self::Standalone if ensemble.members.len() == 1 => Some(String::new()),
+            Self::WithoutClients if !ensemble.members.is_empty() => {
+                ensemble.members.values_mut().for_each(|member| member.client = None);
+                Some(format!("{ensemble}"))
+            }
+            Self::Full | Self::Standalone | Self::WithoutClients => None,
+        }
+    }
+}
+
 /// The id of the node that runs a server. ZooKeeper allows the id 0, and synod does not.
 #[must_use]
 pub fn node_id(server: u64) -> NodeId {

@@ -1,9 +1,10 @@
 //! The leader's duty: ends the sessions that no node renews.
 //!
 //! Renewals go through the log, so a session is also silent while the log takes no writes. The leader
-//! therefore commits a probe first, and then leaves the nodes time for their pending renewals.
+//! therefore commits a probe after half the timeout, and counts the other half from then. That leaves
+//! the nodes time for their pending renewals, and a node that is cut off time to close its connections.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +14,8 @@ use synod_replica::{Duties, Orders};
 use crate::command::Entry;
 use crate::{Applied, Rules, Server};
 
-/// Time between an applied probe and the expiry. Nodes repeat a failed renewal twice as often.
+/// Time that is added to each timeout, for the ticks of nodes and the drift of their clocks. Nodes repeat
+/// a failed renewal twice as often.
 pub(crate) const GRACE_MS: u64 = 400;
 /// Time after which a proposal counts as lost.
 const RETRY: Duration = Duration::from_secs(1);
@@ -30,7 +32,7 @@ pub trait Replicated: StateMachine<Response = Applied> {
 /// The timers of [`Expiry`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Timer {
-    /// The timeout or the grace period of a session has ended.
+    /// Half the timeout of a session has ended, before or after a probe.
     Session(i64),
     /// A probe is due.
     Probe,
@@ -39,14 +41,14 @@ pub enum Timer {
 /// The timeouts of all sessions. They start again with each leader.
 #[derive(Debug, Default)]
 pub struct Expiry {
-    /// The sessions whose timeout has ended, and that wait for a probe.
-    silent: BTreeSet<i64>,
-    /// The sessions in their grace period.
+    /// The sessions that wait for a probe, with their timeouts.
+    silent: BTreeMap<i64, i32>,
+    /// The sessions in the second half of their timeout.
     probed: BTreeSet<i64>,
 }
 
-fn duration(timeout_ms: i32) -> Duration {
-    Duration::from_millis(timeout_ms.unsigned_abs().into())
+fn half(timeout_ms: i32) -> Duration {
+    Duration::from_millis(u64::from(timeout_ms.unsigned_abs()) + GRACE_MS) / 2
 }
 
 impl Expiry {
@@ -74,7 +76,7 @@ impl<S: Replicated> Duties<S> for Expiry {
         state.with_server(|server| {
             let sessions = server.state().sessions.iter();
             for (id, session) in sessions.filter(|_| server.rules.new_leader_times_sessions()) {
-                orders.set_timer(Timer::Session(*id), duration(session.timeout_ms));
+                orders.set_timer(Timer::Session(*id), half(session.timeout_ms));
             }
         });
         Self::default()
@@ -85,7 +87,7 @@ impl<S: Replicated> Duties<S> for Expiry {
             Applied::Renewed(sessions) => {
                 for (session, timeout_ms) in sessions {
                     self.forget(*session);
-                    orders.set_timer(Timer::Session(*session), duration(*timeout_ms));
+                    orders.set_timer(Timer::Session(*session), half(*timeout_ms));
                 }
             }
             Applied::Ended(session) => {
@@ -93,9 +95,9 @@ impl<S: Replicated> Duties<S> for Expiry {
                 orders.cancel_timer(Timer::Session(*session));
             }
             Applied::Probed => {
-                for session in core::mem::take(&mut self.silent) {
+                for (session, timeout_ms) in core::mem::take(&mut self.silent) {
                     self.probed.insert(session);
-                    orders.set_timer(Timer::Session(session), Duration::from_millis(GRACE_MS));
+                    orders.set_timer(Timer::Session(session), half(timeout_ms));
                 }
             }
             Applied::Replaced => orders.restart(),
@@ -104,6 +106,7 @@ impl<S: Replicated> Duties<S> for Expiry {
     }
 
     fn fired(&mut self, state: &S, timer: Timer, orders: &mut Orders<Timer>) {
+        let find = |id| state.with_server(|server| server.state().sessions.get(&id).copied());
         match timer {
             Timer::Probe if self.silent.is_empty() => {}
             Timer::Probe => {
@@ -111,9 +114,7 @@ impl<S: Replicated> Duties<S> for Expiry {
                 orders.set_timer(Timer::Probe, RETRY);
             }
             Timer::Session(session) if self.probed.remove(&session) => {
-                let stored =
-                    state.with_server(|server| server.state().sessions.get(&session).copied());
-                let Some(stored) = stored else { return };
+                let Some(stored) = find(session) else { return };
 
                 // A renewal may be in the log already, and must win. If the proposal is lost, the
                 // next attempt starts with another probe.
@@ -126,7 +127,7 @@ impl<S: Replicated> Duties<S> for Expiry {
                 if self.silent.is_empty() {
                     orders.set_timer(Timer::Probe, Duration::ZERO);
                 }
-                self.silent.insert(session);
+                self.silent.extend(find(session).map(|stored| (session, stored.timeout_ms)));
             }
         }
     }

@@ -1,13 +1,17 @@
 //! The requests that one node answers alone. A watch is set in the same step as its read, so no
 //! change can fall between the two.
 
+use alloc::borrow::Cow;
 use alloc::format;
 use alloc::vec::Vec;
 
+use crate::ensemble::Listing;
 use crate::jute::Writer;
 use crate::response::{begin_part, end_parts, write_failed_part};
 use crate::watches::{CHILDREN, DATA, PERSISTENT, RECURSIVE, Watches, kinds_of};
-use crate::{Acl, ConnectionId, Error, EventKind, Identity, Node, Request, Tree, WatchLists, acl};
+use crate::{
+    Acl, CONFIG, ConnectionId, Error, EventKind, Identity, Node, Request, Tree, WatchLists, acl,
+};
 
 /// Maximum size of the answer to a read-only `multi`, which could name one large node many times.
 const MAX_MULTI_BYTES: usize = 16 << 20;
@@ -24,6 +28,7 @@ pub(crate) struct Reading<'a> {
     pub(crate) restored_watches_catch_up: bool,
     /// A larger answer is discarded and its read repeated later, so it must set no watch.
     pub(crate) max_answer_bytes: usize,
+    pub(crate) listing: Listing,
 }
 
 impl<'a> Reading<'a> {
@@ -37,7 +42,7 @@ impl<'a> Reading<'a> {
                 if watch {
                     self.watches.add(connection, path, DATA);
                 }
-                tree.find(path)?.stat().write(out);
+                self.find(path)?.stat().write(out);
             }
             Request::GetData { path, watch } => {
                 let node = self.readable(path)?;
@@ -56,7 +61,7 @@ impl<'a> Reading<'a> {
                     self.watches.add(connection, path, CHILDREN);
                 }
             }
-            Request::GetAcl { path } => self.get_acl(tree.find(path)?, out)?,
+            Request::GetAcl { path } => self.get_acl(&*self.find(path)?, out)?,
             Request::GetAllChildrenNumber { path } => {
                 self.readable(path)?;
                 out.int(tree.descendants(path).count() as i32);
@@ -94,8 +99,19 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    fn readable(&self, path: &str) -> Result<&'a Node, Error> {
-        let node = self.tree.find(path)?;
+    /// A node as clients see it.
+    fn find(&self, path: &str) -> Result<Cow<'a, Node>, Error> {
+        let mut node = Cow::Borrowed(self.tree.find(path)?);
+        if path == CONFIG
+            && let Some(text) = self.listing.text(self.tree)
+        {
+            node.to_mut().data = Some(text.into_bytes().into());
+        }
+        Ok(node)
+    }
+
+    fn readable(&self, path: &str) -> Result<Cow<'a, Node>, Error> {
+        let node = self.find(path)?;
         acl::check(node.acl(), Acl::READ, self.identities).map(|()| node)
     }
 

@@ -3,9 +3,11 @@
 //! A driver passes in frames, the time and committed commands. After each call it takes the
 //! [`Effects`], proposes their commands, and [polls](Server::poll) the connections that they name.
 //!
-//! Next: `queue` orders a connection's requests, `apply` runs commands, and `sessions` has the timers.
+//! Next: `queue` orders a connection's requests, `apply` runs commands, `sessions` has the timers, and
+//! `lease` decides how long a connection stays open.
 
 mod apply;
+mod lease;
 mod queue;
 mod sessions;
 
@@ -15,6 +17,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use synod_engine::Sound;
 
+use crate::ensemble::Listing;
 use crate::watches::Watches;
 use crate::writes::Change;
 use crate::{Error, Identity, Rules, State};
@@ -205,8 +208,12 @@ pub struct Server<R = Sound> {
     pub counters: Counters,
     /// The servers that this one cannot reach, for `reconfig`. The driver keeps it up to date.
     pub unreachable: Vec<u64>,
+    listing: Listing,
     last_connection: u64,
+    /// The start of the last completed linearizable read.
+    confirmed_ms: Option<u64>,
     next_renewal_ms: u64,
+    next_idle_write_ms: u64,
     next_sweep_ms: u64,
     /// Buffers for the body of one answer, and for the changes of one transaction.
     body: Vec<u8>,
@@ -227,7 +234,10 @@ impl<R: Rules> Server<R> {
             counters: Counters::default(),
             unreachable: Vec::new(),
             last_connection: config.first_connection,
+            listing: Listing::Full,
+            confirmed_ms: None,
             next_renewal_ms: 0,
+            next_idle_write_ms: 0,
             next_sweep_ms: config.sweep_interval_ms,
             body: Vec::new(),
             changes: Vec::new(),
@@ -262,6 +272,19 @@ impl<R: Rules> Server<R> {
     /// Sets the clocks. Call it before frames are passed in, and before a tick.
     pub fn set_time(&mut self, time: Time) {
         self.time = time;
+    }
+
+    /// Reports that a linearizable read has completed, which began at `started_ms`. Start one several
+    /// times in the shortest session timeout. Otherwise a slow disk closes connections.
+    pub fn confirm(&mut self, started_ms: u64) {
+        if self.rules.reads_keep_connections() {
+            self.confirmed_ms = self.confirmed_ms.max(Some(started_ms));
+        }
+    }
+
+    /// Chooses what clients see of the list of servers.
+    pub fn set_listing(&mut self, listing: Listing) {
+        self.listing = listing;
     }
 
     /// Takes the work for the driver.

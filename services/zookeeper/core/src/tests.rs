@@ -201,3 +201,27 @@ fn damaged_requests_and_commands_are_survived() {
     }
     assert_eq!(State::restore(bench.server.state().chunks()).unwrap(), *bench.server.state());
 }
+
+#[test]
+fn reads_keep_a_connection_without_renewals_until_a_probe_may_concern_its_session() {
+    // The log takes no renewal. The last read begins at `cut_off_ms`, and the timeout is 10 s.
+    let closed_at = |probe_ms: u64, cut_off_ms: u64| {
+        let mut bench = Bench::new(1, State::default());
+        let link = bench.session();
+        (1..60).map(|second| second * 1_000).find(|now_ms| {
+            bench.server.set_time(Time { elapsed_ms: *now_ms, wall_ms: 0 });
+            if *now_ms == probe_ms {
+                bench.server.apply(9, &crate::command::Entry::Probe.encode());
+            }
+            bench.server.confirm(cut_off_ms.min(*now_ms));
+            let mut ping = Vec::new();
+            link.client.ping(&mut ping);
+            bench.server.receive(link.id, &ping[4..]);
+            !bench.server.poll(link.id, &mut Vec::new()).is_open
+        })
+    };
+    assert_eq!(closed_at(0, u64::MAX), None);
+    assert_eq!(closed_at(4_000, u64::MAX), None, "the probe is for another session");
+    assert_eq!(closed_at(20_000, u64::MAX), Some(25_000));
+    assert_eq!(closed_at(0, 30_000), Some(36_000));
+}

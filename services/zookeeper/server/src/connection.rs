@@ -71,6 +71,8 @@ impl Port {
     async fn open(&self, socket: TcpStream) -> Option<(Stream, Access<'_>, Handshake)> {
         let host = &*self.host;
         let mut stream = match self.tls {
+            // Under `serve`, the node's TLS is only for the servers' ports.
+            PortTls::Off if host.file.tls.is_none() => synod_tls::accept(None, socket).await.ok()?,
             PortTls::Off => host.http.security().accept(socket).await.ok()?,
             PortTls::Accept | PortTls::Require => {
                 let accepted = synod_tls::accept(host.tls.as_ref(), socket).await;
@@ -99,7 +101,9 @@ impl Port {
         timeout(MODE_TIMEOUT, host.mode.subscribe().wait_for(|mode| *mode != Mode::Closed))
             .await
             .ok();
-        Some((stream, access, handshake))
+        // While its disk hangs, the node keeps serving the sessions that exist.
+        let is_taken = handshake.session != 0 || *host.mode.borrow() != Mode::Closed;
+        is_taken.then_some((stream, access, handshake))
     }
 }
 

@@ -54,11 +54,15 @@ impl Shared {
         self.log.get().expect("the node runs")
     }
 
+    fn time(&self) -> Time {
+        let elapsed_ms = self.started.elapsed().as_millis() as u64;
+        Time { elapsed_ms, wall_ms: synod_io::clock::now_ms() as i64 }
+    }
+
     /// Runs `step` on the server, and then carries out its effects.
     pub(crate) fn drive<T>(self: &Arc<Self>, step: impl FnOnce(&mut Inner) -> T) -> T {
         let mut inner = self.lock();
-        let elapsed_ms = self.started.elapsed().as_millis() as u64;
-        inner.server.set_time(Time { elapsed_ms, wall_ms: synod_io::clock::now_ms() as i64 });
+        inner.server.set_time(self.time());
         let result = step(&mut inner);
         self.flush(inner);
         result
@@ -103,9 +107,14 @@ impl Shared {
 
     /// Whether a majority confirms that this node has applied every committed write.
     pub(crate) async fn is_current(&self) -> bool {
+        let started_ms = self.time().elapsed_ms;
         let (sender, receiver) = oneshot::channel();
         self.log().read((), Waiter::Task(sender));
-        matches!(receiver.await, Ok(Outcome::Done(_)))
+        let is_current = matches!(receiver.await, Ok(Outcome::Done(_)));
+        if is_current {
+            self.lock().server.confirm(started_ms);
+        }
+        is_current
     }
 }
 
@@ -173,7 +182,10 @@ impl StateMachine for Replica {
     type Frozen = State;
 
     fn apply(&mut self, index: Index, command: &[u8]) -> Applied {
-        self.shared.lock().server.apply(index.0, command)
+        // The time of a probe decides which connections it concerns.
+        let server = &mut self.shared.lock().server;
+        server.set_time(self.shared.time());
+        server.apply(index.0, command)
     }
 
     fn memory_bytes(&self) -> usize {

@@ -13,6 +13,12 @@ use crate::replica::{Replica, Shared, Waiter};
 use crate::settings::Settings;
 use crate::{NAME, http};
 
+/// The size of a command beside its request, with the caller's identities.
+const COMMAND_OVERHEAD_BYTES: usize = 96 << 10;
+/// A follower whose disk stalls acknowledges nothing, but needs new entries to serve its readers. The
+/// limit on their bytes still applies.
+const MAX_IN_FLIGHT_APPENDS: usize = 65_536;
+
 pub(crate) static PROFILE: Profile = Profile {
     table: Some(TableType::of::<Settings>()),
     ports: &[OwnPort { name: "client", address_key: "address", listen_key: "listen", offset: 600 }],
@@ -25,6 +31,7 @@ pub(crate) static PROFILE: Profile = Profile {
 /// ZooKeeper's protocol as a service of a node.
 pub static DECLARATION: Service = Service {
     check_settings: |file| Settings::of(file).map(drop),
+    connector: crate::links::connector,
     backup: StateBackup { facts, ..StateBackup::unchanged::<Replica>() },
     startup_text: Some(startup_text),
     hints: &["{synod} zookeeper tree /{cluster}"],
@@ -34,7 +41,16 @@ pub static DECLARATION: Service = Service {
 fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
     let settings = base.file.map(Settings::of).transpose()?.unwrap_or_default();
     let shared = Shared::new(settings.config(base.node.cluster.0));
-    let seed = base.seed::<Replica, Waiter, Expiry>(service, Replica::new(shared.clone()));
+    shared.lock().server.set_listing(settings.listing());
+
+    let mut log = base.log_settings(service);
+    let command_bytes = settings.max_request_bytes + COMMAND_OVERHEAD_BYTES;
+    for limit in [&mut log.max_command_bytes, &mut log.max_uncommitted_bytes] {
+        *limit = limit.map(|bytes| bytes.max(command_bytes));
+    }
+    log.max_in_flight_appends.get_or_insert(MAX_IN_FLIGHT_APPENDS);
+    let seed =
+        base.seed_with::<Replica, Waiter, Expiry>(service, Replica::new(shared.clone()), &log);
 
     let group = service.group;
     base.front(move |node, file| {

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use rustix::process::{Resource, getrlimit};
 use serde_json::{Value, json};
 use synod_auth_core::{CLUSTER, Kind, Names};
-use synod_consensus::{MemberRole, Role};
+use synod_consensus::Role;
 use synod_zookeeper_core::ensemble::Ensemble;
 use synod_zookeeper_core::{Counters, Mode};
 
@@ -23,12 +23,16 @@ const PRIVILEGED: [&str; 4] = ["dump", "wchc", "wchp", "srst"];
 const UNSUPPORTED: [&str; 5] = ["crst", "dirs", "gtmk", "hash", "stmk"];
 
 /// The release whose protocol is served. Parsers also demand a date.
-const VERSION: &str =
+pub(crate) const VERSION: &str =
     concat!("3.8.0-synod-", env!("CARGO_PKG_VERSION"), ", built on 01/01/1970 00:00 UTC");
 pub(crate) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
 pub(crate) fn is_served(word: &str) -> bool {
     HARMLESS.contains(&word) || PRIVILEGED.contains(&word)
+}
+
+pub(crate) fn is_listed(host: &Host, word: &str) -> bool {
+    host.settings.words.iter().any(|listed| listed == word || listed == "*")
 }
 
 /// The answer to a word. `None` if it is none.
@@ -37,10 +41,8 @@ pub(crate) fn answer(host: &Host, word: &str, access: &Access<'_>) -> Option<Str
         return UNSUPPORTED.contains(&word).then(|| format!("{word} is not supported by synod.\n"));
     }
     // `zkServer.sh status` needs the first, and clients in read-only mode the second.
-    let is_listed = word == "srvr"
-        || word == "isro" && host.settings.read_only_mode
-        || host.settings.words.iter().any(|listed| listed == word || listed == "*");
-    if !is_listed {
+    let is_needed = word == "srvr" || word == "isro" && host.settings.read_only_mode;
+    if !is_needed && !is_listed(host, word) {
         return Some(format!("{word} is not executed because it is not in the whitelist.\n"));
     }
     let need = match word {
@@ -89,13 +91,13 @@ fn run(host: &Host, word: &str) -> String {
 /// The node's role, in ZooKeeper's words.
 pub(crate) fn role(facts: &Facts) -> &'static str {
     let log = facts.shared.log().status().log;
-    let own = log.members.member(log.node).map(|member| member.seat);
     match *facts.mode.borrow() {
         Mode::Closed => "not serving",
         Mode::ReadOnly => "read-only",
         Mode::Serving if log.members.iter().len() == 1 => "standalone",
         Mode::Serving if log.role == Role::Leader => "leader",
-        Mode::Serving if own == Some(MemberRole::Learner) => "observer",
+        // Operators count on a follower's vote. A server that is being removed has none.
+        Mode::Serving if !log.members.quorum().contains(log.node) => "observer",
         Mode::Serving => "follower",
     }
 }
@@ -183,7 +185,7 @@ fn configuration(host: &Host, out: &mut String) -> std::fmt::Result {
         address.and_then(|address| address.rsplit(':').next()).unwrap_or("-1").to_owned()
     };
     let settings = &host.settings;
-    writeln!(out, "clientPort={}", port(host.address.get()))?;
+    writeln!(out, "clientPort={}", port(host.address().as_ref()))?;
     writeln!(out, "secureClientPort={}", port(settings.tls_listen.as_ref()))?;
     writeln!(out, "dataDir={0}\ndataLogDir={0}", host.file.dir.display())?;
     writeln!(out, "maxClientCnxns={}", settings.max_connections_per_address)?;

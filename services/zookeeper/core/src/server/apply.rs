@@ -30,7 +30,11 @@ impl<R: Rules> Server<R> {
                 let renew = |(session, connection)| self.apply_renewal(session, connection, index);
                 return Applied::Renewed(sessions.into_iter().filter_map(renew).collect());
             }
-            Ok(Entry::Probe) => return Applied::Probed,
+            Ok(Entry::Probe) => {
+                let (now_ms, confirmed_ms) = (self.time.elapsed_ms, self.current_as_of_ms());
+                self.connections.values_mut().for_each(|own| own.lease.probe(now_ms, confirmed_ms));
+                return Applied::Probed;
+            }
             Ok(Entry::Expire { epoch, session, renewed }) => {
                 // A deposed leader has not given the client the time that its successor grants.
                 let stored =
@@ -81,8 +85,10 @@ impl<R: Rules> Server<R> {
         match self.state.connect(id, cluster, handshake, index) {
             Admission::Granted(session, previous) => {
                 previous.into_iter().for_each(|previous| self.close(previous));
+                let confirmed_ms = self.current_as_of_ms();
                 if let Some(connection) = self.connections.get_mut(&id) {
                     connection.flight = None;
+                    connection.lease.renew(confirmed_ms);
                     self.welcome(id, session);
                 }
                 return Applied::Renewed(alloc::vec![(session, handshake.timeout_ms)]);
@@ -108,11 +114,13 @@ impl<R: Rules> Server<R> {
         connection: ConnectionId,
         index: u64,
     ) -> Option<(i64, i32)> {
+        let confirmed_ms = self.current_as_of_ms();
         let session =
             self.state.sessions.get_mut(&id).filter(|own| own.connection == connection)?;
         session.renewed = index;
         if let Some(connection) = self.connections.get_mut(&connection) {
             connection.unconfirmed_ms = None;
+            connection.lease.renew(confirmed_ms);
         }
         Some((id, session.timeout_ms))
     }

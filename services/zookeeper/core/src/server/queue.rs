@@ -6,7 +6,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::lease::Lease;
 use super::{ConnectionInfo, Effects, Progress, Proposal, Purpose, Server, Ticket};
+use crate::client::PING_XID;
 use crate::command::{Batch, Command, Entry, stores_data};
 use crate::reads::{Reading, answer_bytes};
 use crate::response::write_answer;
@@ -48,6 +50,7 @@ pub(super) struct Connection {
     pub(super) needs_renewal: bool,
     /// The time since which a renewal has been proposed, and not applied.
     pub(super) unconfirmed_ms: Option<u64>,
+    pub(super) lease: Lease,
     queue: VecDeque<Queued>,
     queued_bytes: usize,
     proposals: u64,
@@ -106,6 +109,7 @@ impl Connection {
             renewed_ms: now_ms,
             needs_renewal: false,
             unconfirmed_ms: None,
+            lease: Lease::new(handshake.timeout_ms, now_ms),
             queue: VecDeque::new(),
             queued_bytes: 0,
             proposals: 0,
@@ -140,6 +144,21 @@ impl Connection {
         let queued = self.queue.pop_front().expect("every answer has its request");
         self.queued_bytes -= QUEUED_BYTES + queued.bytes.len();
         queued
+    }
+
+    /// Answers a ping that waits behind a batch. Clients match pings by their xid, not by their order.
+    pub(super) fn answer_ping_early(&mut self, effects: &mut Effects) -> bool {
+        let is_behind = self.flight.as_ref().is_some_and(|flight| self.queue.len() > flight.span);
+        let is_ping = |last: &mut Queued| {
+            matches!((last.work, Op::split(&last.bytes)), (Work::Read, (PING_XID, Ok(Op::Ping), _)))
+        };
+        let Some(ping) = self.queue.pop_back_if(|last| is_behind && is_ping(last)) else {
+            return false;
+        };
+        self.queued_bytes -= QUEUED_BYTES + ping.bytes.len();
+        write_answer(PING_XID, 0, Ok(&[]), &mut self.output);
+        self.wake(effects);
+        true
     }
 
     pub(super) fn begin_flight(&mut self, entry: &Entry<'_>, effects: &mut Effects) {
@@ -207,6 +226,10 @@ impl<R: Rules> Server<R> {
     }
 
     fn enqueue(&mut self, id: ConnectionId, work: Work, bytes: &[u8]) {
+        // After a pause of the process, requests can arrive before the next tick.
+        if self.connections.get(&id).is_some_and(|own| self.is_overdue(own)) {
+            return self.close(id);
+        }
         let connection = self.connections.get_mut(&id);
         let Some(connection) = connection.filter(|own| own.phase != Phase::Closed) else { return };
         let now_ms = self.time.elapsed_ms;
@@ -328,6 +351,7 @@ impl<R: Rules> Server<R> {
                         events: &mut connection.output,
                         restored_watches_catch_up: self.rules.restored_watches_catch_up(),
                         max_answer_bytes,
+                        listing: self.listing,
                     };
                     let result = decode(&bytes).and_then(|read| reading.run(&read, &mut self.body));
                     // All connections share the buffer for the body, so a waiting read holds no memory.
@@ -365,7 +389,6 @@ impl<R: Rules> Server<R> {
     pub fn failed(&mut self, Ticket(purpose): Ticket, failure: Failure) {
         let (id, number) = match purpose {
             Purpose::Flight { connection, number } => (connection, number),
-            Purpose::Renewal if failure == Failure::DiskFull => return self.excuse_renewals(),
             Purpose::Renewal | Purpose::Sweep => return,
         };
         // The report is out of date if the command was applied meanwhile.

@@ -13,6 +13,8 @@ use crate::{ConnectionId, Handshake, Identity, Mode, Password, Rules, Welcome};
 const RENEWAL_INTERVAL_MS: u64 = GRACE_MS / 2;
 /// Maximum delay of a renewal. Short timeouts have a tenth of their length.
 const MAX_RENEWAL_DELAY_MS: u64 = 1_000;
+/// Interval between the leader's empty renewals. A stalled leader hands over after 10 s.
+const IDLE_WRITE_INTERVAL_MS: u64 = 5_000;
 /// Maximum number of sessions in one command.
 const MAX_RENEWALS: usize = 16_384;
 /// The bit that marks a session of a read-only server. No other server knows such a session.
@@ -78,25 +80,33 @@ impl<R: Rules> Server<R> {
     /// second otherwise.
     pub fn tick(&mut self, leads: bool) {
         let now_ms = self.time.elapsed_ms;
+        let must_close = |own: &&Connection| {
+            let is_silent =
+                now_ms > own.heard_ms + u64::from(own.handshake.timeout_ms.unsigned_abs());
+            own.phase != Phase::Closed && (is_silent || self.is_overdue(own))
+        };
+        let overdue =
+            Vec::from_iter(self.connections.values().filter(must_close).map(|own| own.id));
+        overdue.into_iter().for_each(|id| self.close(id));
+
         let may_renew = self.mode == Mode::Serving && now_ms >= self.next_renewal_ms;
         let mut renewals = Vec::new();
-        let mut overdue = Vec::new();
         for connection in self.connections.values_mut().filter(|own| own.phase != Phase::Closed) {
             if connection.flight.as_ref().is_some_and(|flight| flight.has_failed) {
                 connection.propose(&mut self.effects);
             }
 
-            // A client takes an open connection as a sign that its session is alive. It must notice
-            // that renewals fail while there is still time to find another server.
-            let timeout_ms = u64::from(connection.handshake.timeout_ms.unsigned_abs());
-            let is_unconfirmed = |since_ms: u64| now_ms > since_ms + timeout_ms / 3;
-            if connection.unconfirmed_ms.is_some_and(is_unconfirmed)
-                || now_ms > connection.heard_ms + timeout_ms
+            // A client leaves a server that answers nothing, and could not resume its session anywhere
+            // while the log takes no writes. If renewals pass and its write does not, it should leave.
+            let is_stalled = |since_ms: u64| now_ms > since_ms + RENEWAL_INTERVAL_MS;
+            if connection.phase == Phase::Open && connection.unconfirmed_ms.is_some_and(is_stalled)
             {
-                overdue.push(connection.id);
-                continue;
+                while connection.answer_ping_early(&mut self.effects) {
+                    self.counters.count_answer(0);
+                }
             }
 
+            let timeout_ms = u64::from(connection.handshake.timeout_ms.unsigned_abs());
             let due_ms = connection.renewed_ms + (timeout_ms / 10).min(MAX_RENEWAL_DELAY_MS);
             let is_due =
                 connection.needs_renewal && now_ms >= due_ms || connection.unconfirmed_ms.is_some();
@@ -106,10 +116,16 @@ impl<R: Rules> Server<R> {
                 renewals.push((connection.handshake.session, connection.id));
             }
         }
-        overdue.into_iter().for_each(|id| self.close(id));
         for sessions in renewals.chunks(MAX_RENEWALS) {
             self.next_renewal_ms = now_ms + RENEWAL_INTERVAL_MS;
             self.propose(&Entry::Renew(sessions.into()), Purpose::Renewal);
+        }
+
+        // A leader whose disk hangs must know whether the other disks work. If they do not, handing
+        // over would leave no leader to confirm reads. Only a waiting entry shows that.
+        if leads && now_ms >= self.next_idle_write_ms && !self.state.sessions.is_empty() {
+            self.next_idle_write_ms = now_ms + IDLE_WRITE_INTERVAL_MS;
+            self.propose(&Entry::Renew(Vec::new()), Purpose::Renewal);
         }
 
         if leads && now_ms >= self.next_sweep_ms {
@@ -130,12 +146,18 @@ impl<R: Rules> Server<R> {
         self.effects.proposals.push(proposal);
     }
 
-    /// Keeps the connections open although a used-up disk reserve refuses renewals. If it is the leader's,
-    /// no session expires. If it is this node's, the node falls behind, and its driver closes it.
-    pub(super) fn excuse_renewals(&mut self) {
-        for since_ms in self.connections.values_mut().filter_map(|own| own.unconfirmed_ms.as_mut())
-        {
-            *since_ms = self.time.elapsed_ms;
-        }
+    /// Whether the session of a connection could soon end without this node's knowledge. A client takes
+    /// an open connection as a sign that its session is alive.
+    pub(super) fn is_overdue(&self, connection: &Connection) -> bool {
+        self.mode == Mode::Serving
+            && connection.phase == Phase::Open
+            && connection.lease.is_over(self.time.elapsed_ms, self.confirmed_ms.unwrap_or(0))
+            && self.rules.connections_end_before_sessions()
+    }
+
+    /// A time before which all entries that are not applied yet were uncommitted. For a driver that
+    /// confirms nothing, entries count as committed when they are applied.
+    pub(super) fn current_as_of_ms(&self) -> u64 {
+        self.confirmed_ms.unwrap_or(self.time.elapsed_ms)
     }
 }
