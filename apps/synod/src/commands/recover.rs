@@ -63,6 +63,12 @@ fn show_next_steps(dir: &Path, cluster: &str) {
         outln!("   --data-dir and with --initial-cluster-state=existing.");
         return;
     }
+    if dir.canonicalize().is_ok_and(|dir| dir.with_file_name("synod-node.toml").exists()) {
+        outln!("1. On every other server: stop it, and move dataDir/synod away.");
+        outln!("2. Start this server with `synod zookeeper serve`. It serves at once.");
+        outln!("3. Start the others. They copy its data.");
+        return;
+    }
     outln!("1. In its configuration and in cluster.toml, set: cluster = \"{cluster}\"");
     outln!("2. Start it. It leads at once.");
     outln!(

@@ -4,10 +4,12 @@ mod bench;
 mod tenant;
 mod torture;
 
-use synod_harness::sim::Subject;
+use synod_engines::EngineName;
+use synod_harness::sim::{Subject, Trial};
 use synod_harness::trial;
 use synod_kit::command::Command;
 use synod_kit::{Kit, command};
+use synod_zookeeper_sim::run_on;
 
 /// The service's entries for the test tools.
 pub static KIT: Kit = Kit {
@@ -18,11 +20,29 @@ pub static KIT: Kit = Kit {
     ..Kit::EMPTY
 };
 
-static SIMULATIONS: &[Subject] = &[Subject::Alone(trial!(
+const ON_RAFT: Trial = trial!(
     "zookeeper",
     "ZooKeeper's protocol: the order of calls, watches and sessions",
     synod_zookeeper_sim
-))];
+);
+
+static SIMULATIONS: &[Subject] = &[
+    Subject::Alone(ON_RAFT),
+    Subject::Alone(Trial {
+        name: "zookeeper-paxos",
+        about: "ZooKeeper's protocol on Multi-Paxos",
+        sound: |plan, _| run_on(EngineName::Paxos, plan, Default::default()),
+        without: |plan, rules| run_on(EngineName::Paxos, plan, rules),
+        ..ON_RAFT
+    }),
+    Subject::Alone(Trial {
+        name: "zookeeper-zab",
+        about: "ZooKeeper's protocol on ZAB",
+        sound: |plan, _| run_on(EngineName::Zab, plan, Default::default()),
+        without: |plan, rules| run_on(EngineName::Zab, plan, rules),
+        ..ON_RAFT
+    }),
+];
 
 const BENCH: Command = command!(
     "zookeeper",

@@ -1,184 +1,188 @@
-//! Keeps the node `/zookeeper/config` and the cluster's members in line.
+//! Keeps the cluster's members in line with the list of servers, under `zoo.cfg`.
 //!
-//! Under `synod node` the members decide, and each node publishes its own line. Under `zoo.cfg` the
-//! list decides: the leader admits the listed servers once they run, and removes the others.
+//! The leader admits the listed servers once they run, and removes the others.
+//! [`placement`](crate::placement) brings a server into the leader's cluster first.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use synod_consensus::{Change, Contact, MemberRole, Role, Status};
-use synod_engine::NodeId;
-use synod_kv_client::{Joining, NotOperated, Operator, Options, status_of};
+use futures_util::future::join_all;
+use synod_consensus::{Change, Contact, MemberRole, Status};
+use synod_engine::{NodeId, Sound};
+use synod_kv_client::{Operator, Options, status_of};
 use synod_runtime::NodeStatus;
+use synod_zookeeper_core::Mode;
 use synod_zookeeper_core::ensemble::{Ensemble, Member, node_id};
-use synod_zookeeper_core::{Command, Mode};
-use tokio::time::{sleep, timeout};
+use synod_zookeeper_core::membership::{self, Disk, Role, may_serve, next_change};
+use tokio::time::sleep;
 
 use crate::host::Host;
+use crate::placement;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Time for one round of changes. A newcomer that stops halfway must not keep the others waiting.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time for one change. A newcomer that is slow to catch up must not keep the others waiting.
+const CHANGE_TIMEOUT_MS: u64 = 3_000;
+const ASK_TIMEOUT_MS: u64 = 1_000;
+/// Time after its start for which a server waits for the removal of voters that its file has dropped.
+/// The leader may still have the old file, so the wait must end.
+const REMOVAL_TIME: Duration = Duration::from_secs(3);
 
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-
-pub(crate) const SPLIT: &str =
-    "most servers in its file have founded another cluster, without its data";
-pub(crate) const SPLIT_ADVICE: &str =
-    "stop those, remove their dataDir/synod, and start them while this server runs";
-
-/// Never returns.
+/// Never returns under `zoo.cfg`.
 pub(crate) async fn follow(host: &Host) {
-    let listed = host.settings.ensemble();
-    host.mode.subscribe().wait_for(|mode| *mode == Mode::Serving).await.ok();
-    loop {
-        let status = host.shared.log().status();
-        let stored = Ensemble::of(&host.shared.lock().server.state().tree);
-        let unreachable = stored.members.keys().filter(|id| !is_connected(&status, node_id(**id)));
-        host.shared.lock().server.unreachable = unreachable.copied().collect();
-
-        if let Some(listed) = &listed {
-            notice_split(host, &status.log, listed).await;
-        }
-
-        let leads = status.log.role == Role::Leader;
-        let members = match &listed {
-            None => announced(host, &status.log, stored.clone()).members,
-            // With `reconfig`, a file lists only the first servers.
-            Some(listed) if leads && (!host.settings.reconfig || stored.members.is_empty()) => {
-                listed.members.clone()
-            }
-            Some(_) => stored.members.clone(),
-        };
-        if members != stored.members {
-            // If the list has changed meanwhile, or the proposal is lost, the next round repeats it.
-            let command = Command::Publish(Ensemble { members, ..stored }).encode();
-            timeout(CHANGE_TIMEOUT, host.shared.write(command)).await.ok();
-            sleep(CHECK_INTERVAL / 5).await;
-            continue;
-        }
-        if leads && listed.is_some() {
-            timeout(CHANGE_TIMEOUT, change_members(host, &status, &stored)).await.ok();
-        }
-        sleep(CHECK_INTERVAL).await;
+    if let Some(listed) = host.settings.ensemble() {
+        tokio::join!(placement::run(host, &listed), lead(host, &listed));
     }
 }
 
-/// Whether the service's logs have given this node the role that `zoo.cfg` lists. The verdict finds a
-/// learner fit, but operators stop the next server once this one serves.
-pub(crate) fn has_joined(host: &Host) -> bool {
-    let stored = Ensemble::of(&host.shared.lock().server.state().tree);
-    let must_vote = host.settings.ensemble().is_some()
-        && stored.voters().any(|id| node_id(id) == host.file.id());
-
-    // An unfinished change in an unrelated service must not keep this one closed.
-    let mut logs = host.http.services().filter(|(name, status)| {
-        ["kv", "auth", crate::NAME].contains(name) && !status.log.members.is_empty()
-    });
-    logs.all(|(_, status)| {
-        status.settled_role().is_some_and(|role| !(must_vote && role == MemberRole::Learner))
-    })
+/// The options of all calls to other servers.
+pub(crate) fn client_options(host: &Host) -> Options {
+    Options { cluster: Some(host.file.cluster()), timeout_ms: ASK_TIMEOUT_MS, ..Options::default() }
 }
 
-fn is_connected(status: &NodeStatus, node: NodeId) -> bool {
+pub(crate) fn is_connected(status: &NodeStatus, node: NodeId) -> bool {
     node == status.log.node
         || status.peers.iter().any(|peer| peer.node == node && peer.version.is_some())
 }
 
-/// Stops serving if a majority of the listed voters has founded another cluster, as new servers do that
-/// start while the old ones are down. Clients of one connect string would otherwise see two trees.
-async fn notice_split(host: &Host, log: &Status, listed: &Ensemble) {
-    let options = Options { cluster: Some(host.file.cluster()), ..Options::default() };
-    let mut foreign = 0;
-    for id in listed.voters().filter(|id| !log.members.contains(node_id(*id))) {
-        let answer =
-            timeout(ASK_TIMEOUT, status_of(&listed.members[&id].election_address(), &options))
-                .await;
-        foreign += usize::from(matches!(answer, Ok(Err(error)) if error.other_cluster().is_some()));
-    }
-    let is_split = 2 * foreign > listed.voters().count();
-    if !host.is_split.swap(is_split, Relaxed) && is_split {
-        tracing::error!("zookeeper: this server does not serve: {SPLIT}; {SPLIT_ADVICE}");
-    }
-}
-
-/// The list with this node's line. The leader also drops the lines of former members.
-fn announced(host: &Host, log: &Status, mut ensemble: Ensemble) -> Ensemble {
-    if log.role == Role::Leader {
-        ensemble.members.retain(|id, _| log.members.contains(NodeId(*id)));
-    }
-    let own = log
-        .members
-        .member(log.node)
-        .filter(|member| member.contact.as_ref().is_none_or(Contact::serves_clients));
-    let line = own.zip(host.address.get()).and_then(|(member, address)| {
-        let me = host.file.me();
-        let role = if member.seat == MemberRole::Learner { "observer" } else { "participant" };
-        Member::parse(&format!("{}:{}:{role};{address}", me.peer, me.client.rsplit(':').next()?))
+/// Whether this node may begin to serve. The verdict finds a learner fit, but operators stop the next
+/// server once this one serves.
+pub(crate) fn has_joined(host: &Host) -> bool {
+    // An unfinished change in an unrelated service must not keep this one closed.
+    let logs = host.http.services().filter(|(name, status)| {
+        ["kv", crate::NAME].contains(name) || *name == "auth" && !status.log.members.is_empty()
     });
-    ensemble.members.extend(line.map(|line| (log.node.0, line)));
-    ensemble
+    let logs = Vec::from_iter(logs.map(|(_, status)| status));
+    let roles = Vec::from_iter(logs.iter().map(|status| status.settled_role().map(role_in_log)));
+    let Some(file) = host.settings.ensemble() else { return may_serve(None, &roles, Sound) };
+
+    // The leader assigns the roles of the stored list. A stopped voter that is about to be removed
+    // still raises the majority above the one that the operator expects.
+    let stored = Ensemble::of(&host.shared.lock().server.state().tree);
+    let own = find(&stored, host.file.id()).or(find(&file, host.file.id()));
+    let awaits_removal = |status: &NodeStatus| {
+        let is_dropped = |node| find(&file, node).is_none() && !is_connected(status, node);
+        status.log.members.quorum().iter().any(is_dropped)
+    };
+    let may_wait = !host.settings.reconfig && host.shared.started.elapsed() < REMOVAL_TIME;
+    may_serve(own.map(role_in_list), &roles, Sound)
+        && host.placement.has_asked.load(Relaxed)
+        && !(may_wait && logs.iter().any(awaits_removal))
 }
 
-async fn change_members(host: &Host, status: &NodeStatus, wanted: &Ensemble) {
-    let options = Options { cluster: Some(host.file.cluster()), ..Options::default() };
+/// Adds this observer to the members. It gets no vote, so no majority changes.
+pub(crate) async fn enrol(host: &Host, listed: &Ensemble) {
+    // With `reconfig`, the leader removes every server that is not in the stored list.
+    if host.settings.reconfig {
+        return;
+    }
+    // The request fails if another disk is a member with this id, and changes nothing if this one is.
+    let contact = host.file.contact(host.shared.log().status().incarnation);
+    let add = Change::Add { node: host.file.id(), contact };
+    if let Err(why) = operator(host, listed).change(vec![add]).await {
+        tracing::warn!("zookeeper: this observer is not admitted yet: {why}");
+    }
+    sleep(CHECK_INTERVAL).await;
+}
+
+fn find(ensemble: &Ensemble, node: NodeId) -> Option<&Member> {
+    ensemble.members.iter().find(|(id, _)| node_id(**id) == node).map(|(_, server)| server)
+}
+
+fn role_in_list(server: &Member) -> Role {
+    if server.is_observer { Role::Observer } else { Role::Voter }
+}
+
+fn role_in_log(role: MemberRole) -> Role {
+    if role == MemberRole::Learner { Role::Observer } else { Role::Voter }
+}
+
+/// An operator whose time limit starts now.
+fn operator(host: &Host, ensemble: &Ensemble) -> Operator {
+    let others = ensemble.members.values().map(Member::election_address);
+    let options = Options { timeout_ms: CHANGE_TIMEOUT_MS, ..client_options(host) };
+    Operator::new([host.file.me().client.clone()].into_iter().chain(others), options)
+}
+
+async fn lead(host: &Host, listed: &Ensemble) {
+    host.mode.subscribe().wait_for(|mode| *mode == Mode::Serving).await.ok();
+    loop {
+        // Without `reconfig`, the leader's file counts once it is stored, where newcomers find their role.
+        let stored = Ensemble::of(&host.shared.lock().server.state().tree);
+        let is_stored = match host.settings.reconfig {
+            true => !stored.members.is_empty(),
+            false => stored.voters().eq(listed.voters()),
+        };
+        let leads = host.shared.log().status().log.role == synod_consensus::Role::Leader;
+        let has_changed = leads && is_stored && change_members(host, &stored).await;
+        sleep(if has_changed { CHECK_INTERVAL / 50 } else { CHECK_INTERVAL }).await;
+    }
+}
+
+/// Takes one step for each server. Returns whether any has succeeded.
+async fn change_members(host: &Host, wanted: &Ensemble) -> bool {
     // Changes go to the cluster's list. The service's own log follows that later, so it would have
     // them repeated.
-    let Ok(report) = status_of(&host.file.me().client, &options).await else { return };
-    let addresses = wanted.members.values().map(Member::election_address);
-    let addresses = Vec::from_iter([host.file.me().client.clone()].into_iter().chain(addresses));
-    let mut operator = Operator::new(addresses, options.clone()).patient();
+    let Some((_, cluster)) = host.http.services().find(|(name, _)| *name == "kv") else {
+        return false;
+    };
+    let members = cluster.log.members.iter().map(|member| member.node);
+    let nodes = BTreeSet::from_iter(members.chain(wanted.members.keys().copied().map(node_id)));
+    let steps =
+        nodes.into_iter().map(async |node| (node, plan(host, &cluster, wanted, node).await));
 
-    for (id, server) in &wanted.members {
-        if let Err(why) = admit(&mut operator, &options, &report.log, node_id(*id), server).await {
-            tracing::warn!("zookeeper: server {id} does not have its role yet: {why}");
-        }
-    }
-
-    // During a rolling restart, the leader may still have the old file. A server that runs is
-    // therefore removed only by `reconfig`.
-    let is_wanted = |node| wanted.members.keys().any(|id| node_id(*id) == node);
-    for node in report.log.members.iter().map(|member| member.node).filter(|node| !is_wanted(*node))
-    {
-        if host.settings.reconfig || !is_connected(status, node) {
-            match operator.change(vec![Change::Remove(node)]).await {
-                Ok(()) => {
-                    tracing::info!("zookeeper: removed server {}, which is not listed", node.0);
-                }
-                Err(why) => tracing::warn!("zookeeper: cannot remove server {} yet: {why}", node.0),
+    let mut has_changed = false;
+    for (node, change) in BTreeMap::from_iter(join_all(steps).await) {
+        let Some(change) = change else { continue };
+        let what = change.to_string();
+        match operator(host, wanted).change(vec![change]).await {
+            Ok(()) => {
+                tracing::info!(change = what, "zookeeper: the members have changed");
+                has_changed = true;
             }
+            Err(why) => tracing::warn!("zookeeper: server {} lacks its role yet: {why}", node.0),
         }
     }
+    has_changed
 }
 
-/// Gives a listed server its role, if it runs.
-async fn admit(
-    operator: &mut Operator,
-    options: &Options,
-    log: &Status,
+/// Asks one server for its disk, and returns the next change for it.
+async fn plan(
+    host: &Host,
+    cluster: &NodeStatus,
+    wanted: &Ensemble,
     node: NodeId,
-    server: &Member,
-) -> Result<(), NotOperated> {
-    let address = server.election_address();
-    let report = status_of(&address, options).await.ok();
-    let Some(report) = report.filter(|report| report.log.node == node) else { return Ok(()) };
-    let incarnation = report.contact.incarnation;
+) -> Option<Change> {
+    let (listed, member) = (find(wanted, node), cluster.log.members.member(node));
+    let admitted_at =
+        member.and_then(|member| Some(member.contact.as_ref()?.client_address.clone()));
+    let contact =
+        contact_of(host, node, listed.map(Member::election_address).or(admitted_at)).await;
+    let disk = match &contact {
+        // `reconfig` removes a server even while it runs.
+        _ if listed.is_none() && host.settings.reconfig => None,
+        Some(contact) => Some(disk_in(&cluster.log, node, contact)),
+        None => (listed.is_none() && is_connected(cluster, node)).then_some(Disk::Known),
+    };
 
-    if let Some(member) = log.members.member(node) {
-        let known = member.contact.as_ref().map(|contact| contact.incarnation);
-        if !incarnation.is_newcomer() || known == Some(incarnation) {
-            return match (member.seat, server.is_observer) {
-                (MemberRole::Learner, false) => operator.change(vec![Change::Promote(node)]).await,
-                (MemberRole::Voter, true) => operator.change(vec![Change::Demote(node)]).await,
-                _ => Ok(()),
-            };
-        }
-        // The server has an empty directory, and has forgotten its votes. It must catch up before it
-        // counts again.
-        operator.change(vec![Change::Remove(node)]).await?;
-    }
-    let role = if server.is_observer { Joining::Learner } else { Joining::Voter };
-    operator.add(&address, role, false).await?;
-    tracing::info!("zookeeper: server {} has joined", node.0);
-    Ok(())
+    let role = member.map(|member| role_in_log(member.seat));
+    Some(match next_change(listed.map(role_in_list), role, disk)? {
+        membership::Change::Add => Change::Add { node, contact: contact? },
+        membership::Change::Promote => Change::Promote(node),
+        membership::Change::Demote => Change::Demote(node),
+        membership::Change::Remove => Change::Remove(node),
+    })
+}
+
+/// The contact of `node`, if it runs in this cluster at `address`.
+async fn contact_of(host: &Host, node: NodeId, address: Option<String>) -> Option<Contact> {
+    let report = status_of(&address?, &client_options(host)).await.ok()?;
+    (report.log.node == node).then_some(report.contact)
+}
+
+fn disk_in(log: &Status, node: NodeId, contact: &Contact) -> Disk {
+    // The log names no disk for a founder, but the links refuse a second one.
+    let admitted = log.members.member(node).and_then(|member| member.contact.as_ref());
+    let is_admitted = admitted.is_some_and(|known| known.incarnation == contact.incarnation);
+    if is_admitted || !contact.incarnation.is_newcomer() { Disk::Known } else { Disk::New }
 }

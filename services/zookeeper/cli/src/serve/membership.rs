@@ -1,19 +1,52 @@
-//! The node of a server: its addresses, its cluster, and whether it founds that or joins it.
+//! The node of a server: its addresses, its cluster, and its directory.
 
+use std::io::ErrorKind;
 use std::net::{TcpListener, ToSocketAddrs, UdpSocket};
+use std::path::Path;
 
 use synod_cluster::config::{Listen, Member, Node, Services};
-use synod_engine::ClusterId;
-use synod_kv_client::{Options, status_of};
+use synod_engines::EngineName;
 use synod_zookeeper_core::ensemble::{self, Ensemble, node_id};
+use synod_zookeeper_core::membership::Step;
+use synod_zookeeper_server::{WAITING_CLUSTER, pending_step, stored_cluster};
 
 use super::NODE_DIR;
 use super::settings::{Translation, setting};
+use super::takeover::ORIGIN_FILE;
 
-const ASK_TIMEOUT_MS: u64 = 2_000;
+/// The directory of a node that belongs to no cluster yet. It never holds data.
+const WAITING_DIR: &str = "synod-waiting";
+/// The last directory that the server has given up because it held no data.
+const UNUSED_DIR: &str = "synod-unused";
+
+/// The cluster of the server's directory, unless it has none or has just given it up.
+pub(super) fn stored(data_dir: &Path) -> Result<Option<u64>, String> {
+    let (own, unused) = (data_dir.join(NODE_DIR), data_dir.join(UNUSED_DIR));
+    let remove = |dir: &Path| match std::fs::remove_dir_all(dir) {
+        Err(why) if why.kind() != ErrorKind::NotFound => {
+            Err(format!("cannot remove {}: {why}", dir.display()))
+        }
+        _ => Ok(()),
+    };
+
+    // Reading a directory fails while a server runs on it.
+    let stored = stored_cluster(&own)?;
+    stored_cluster(&data_dir.join(WAITING_DIR))?;
+    remove(&data_dir.join(WAITING_DIR))?;
+    if stored.is_none() || pending_step() != Some(Step::Leave) {
+        return Ok(stored);
+    }
+    remove(&unused)?;
+    std::fs::rename(&own, &unused)
+        .map_err(|why| format!("cannot move {}: {why}", own.display()))?;
+
+    // The next start is a first one again. If the file stays, its check names it.
+    std::fs::remove_file(data_dir.join(ORIGIN_FILE)).ok();
+    Ok(None)
+}
 
 /// Builds the node's file. `stored` is the cluster of a directory that has run, and `previous` its file.
-pub(super) async fn node(
+pub(super) fn node(
     translation: &Translation,
     stored: Option<u64>,
     previous: Option<&Node>,
@@ -37,29 +70,41 @@ pub(super) async fn node(
     } else {
         translation.listens_everywhere.then_some("0.0.0.0")
     };
-    let at = |port: u16| everywhere.map(|host| format!("{host}:{port}"));
+    let at = |port: u16| everywhere.map(|host| translation.bound(&format!("{host}:{port}")));
 
-    let (cluster, join) = match stored {
+    let (cluster, join) = match (stored, pending_step()) {
         // The node ignores `join` once it has a log.
-        Some(cluster) => (cluster, previous.is_some_and(|previous| previous.join)),
-        None => first_start(&ensemble, id).await,
+        (Some(cluster), _) => (cluster, previous.is_some_and(|previous| previous.join)),
+        (None, Some(Step::TakeSeat(cluster))) => (cluster, false),
+        (None, Some(Step::Join(cluster))) => (cluster, true),
+        // A server that lists no other has nobody to ask.
+        (None, step) if step == Some(Step::Found) || ensemble.members.len() == 1 => {
+            (synod_io::random::u64(), false)
+        }
+        (None, _) => (WAITING_CLUSTER, true),
     };
+    let is_waiting = cluster == WAITING_CLUSTER;
+
     // The nodes in a founder's file become the first voters. Observers join afterwards.
     let nodes = ensemble
         .members
         .iter()
-        .filter(|(other, server)| join || !server.is_observer || **other == id);
+        .filter(|(other, server)| **other == id || !is_waiting && (join || !server.is_observer));
     let nodes = nodes.map(|(id, server)| Member {
         id: node_id(*id).0,
         peer: format!("{}:{}", server.host, server.quorum_port),
         client: server.election_address(),
         http: Some(server.election_address()),
     });
+    // The cluster's file for `doctor` and `backup` must name the log too, so the setting is read here.
+    let named = translation.overrides.iter().find_map(|setting| setting.strip_prefix("engine="));
+    let engine = named.map_or(Some(EngineName::Raft), EngineName::named);
+    let engine = engine.ok_or("synod.engine must be raft, zab or paxos")?;
     let mut node = Node {
         id: node_id(id).0,
-        dir: NODE_DIR.into(),
+        dir: if is_waiting { WAITING_DIR } else { NODE_DIR }.into(),
         cluster,
-        engine: Default::default(),
+        engine,
         services: Services::default().with(&["zookeeper".into()]),
         join,
         listen: Listen {
@@ -114,31 +159,4 @@ fn outward_host(ensemble: &Ensemble, own: u64) -> String {
         None if ensemble.members.len() == 1 => "127.0.0.1".into(),
         None => rustix::system::uname().nodename().to_string_lossy().into_owned(),
     }
-}
-
-/// The cluster of a server with an empty directory, and whether it joins that.
-async fn first_start(ensemble: &Ensemble, own: u64) -> (u64, bool) {
-    // The servers may write each other's addresses differently, so only the ids of the voters count.
-    let voters = Vec::from_iter(ensemble.voters().flat_map(u64::to_le_bytes));
-    let founded = synod_codec::hash(&[b"zookeeper", &voters[..]].concat());
-
-    // If the cluster has committed, this server is new, or has lost its disk with the votes on it.
-    // Either way it must catch up before it counts.
-    for (_, server) in ensemble.members.iter().filter(|(id, _)| **id != own) {
-        let options = Options {
-            cluster: Some(ClusterId(founded)),
-            open_timeout_ms: ASK_TIMEOUT_MS,
-            ..Options::default()
-        };
-        match status_of(&server.election_address(), &options).await {
-            Ok(report) if report.log.commit.0 > 0 => return (founded, true),
-            Err(error) => {
-                if let Some(other) = error.other_cluster() {
-                    return (other.0, true);
-                }
-            }
-            Ok(_) => {}
-        }
-    }
-    (founded, ensemble.members[&own].is_observer)
 }

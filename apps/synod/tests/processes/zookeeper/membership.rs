@@ -1,0 +1,112 @@
+//! Servers under `synod zookeeper serve` find their places in any order of starts.
+
+use std::fs;
+
+use super::ensemble::{Ensemble, Program};
+use super::{client, create, read};
+use crate::cluster::{run, synod, until};
+
+const VOTER: &str = "leader follower";
+
+/// Starts these of three voters, and writes `/a`.
+async fn founded(running: &[usize], settings: &str) -> Ensemble {
+    let mut ensemble = Ensemble::new(4);
+    for server in 1..=3 {
+        ensemble.configure(server, &format!("{settings}\n{}", ensemble.lines(1..=3)));
+    }
+    running.iter().for_each(|server| ensemble.start(*server, Program::Synod));
+    for server in running {
+        ensemble.wait_for(*server, VOTER).await;
+    }
+    create(&client(&[ensemble.address(running[0])]), "/a", b"v", 0).await;
+    ensemble
+}
+
+async fn has_data(ensemble: &Ensemble, server: usize, modes: &str) {
+    ensemble.wait_for(server, modes).await;
+    assert_eq!(read(&client(&[ensemble.address(server)]), "/a").await.unwrap().0, b"v");
+}
+
+async fn is_logged(ensemble: &Ensemble, text: &str) {
+    let log = || fs::read_to_string(ensemble.path("log")).unwrap();
+    until(text, async || log().contains(text).then_some(())).await;
+}
+
+fn empty(ensemble: &mut Ensemble, server: usize) {
+    ensemble.kill(server);
+    fs::remove_dir_all(ensemble.data(server).join("synod")).unwrap();
+}
+
+#[tokio::test]
+async fn an_emptied_server_that_starts_first_is_taken_in() {
+    let mut ensemble = founded(&[1, 2, 3], "").await;
+    (2..=3).for_each(|server| ensemble.kill(server));
+    empty(&mut ensemble, 1);
+    ensemble.start(1, Program::Synod);
+    is_logged(&ensemble, "reaches neither a server with data").await;
+    (2..=3).for_each(|server| ensemble.start(server, Program::Synod));
+    has_data(&ensemble, 1, VOTER).await;
+}
+
+#[tokio::test]
+async fn a_server_that_has_never_run_makes_a_majority_with_one_founder() {
+    let mut ensemble = founded(&[1, 2], "").await;
+    ensemble.kill(1);
+    ensemble.start(3, Program::Synod);
+    has_data(&ensemble, 3, VOTER).await;
+}
+
+#[tokio::test]
+async fn an_emptied_server_makes_no_majority_with_one_that_missed_its_writes() {
+    let mut ensemble = founded(&[1, 2], "").await;
+    ensemble.kill(2);
+    ensemble.start(3, Program::Synod);
+    create(&client(&[ensemble.address(3)]), "/b", b"w", 0).await;
+    ensemble.kill(1);
+    empty(&mut ensemble, 3);
+    (2..=3).for_each(|server| ensemble.start(server, Program::Synod));
+    is_logged(&ensemble, "no majority of the ensemble's voters").await;
+
+    ensemble.start(1, Program::Synod);
+    ensemble.wait_for(3, VOTER).await;
+    assert_eq!(read(&client(&[ensemble.address(3)]), "/b").await.unwrap().0, b"w");
+}
+
+#[tokio::test]
+async fn the_steps_for_a_lost_majority_are_named_and_work() {
+    let mut ensemble = founded(&[1, 2, 3], "").await;
+    (2..=3).for_each(|server| empty(&mut ensemble, server));
+    (2..=3).for_each(|server| ensemble.start(server, Program::Synod));
+    let (data, advice) = (ensemble.data(1), "synod recover dataDir/synod --accept-data-loss");
+    is_logged(&ensemble, advice).await;
+    until("doctor names the steps", async || {
+        let mut doctor = synod(&data);
+        let ran = run(doctor.args(["doctor", "--cluster", "synod-cluster.toml"]));
+        ran.out.contains(advice).then_some(())
+    })
+    .await;
+
+    (1..=3).for_each(|server| ensemble.kill(server));
+    let ran = run(synod(&data).arg("recover").arg(data.join("synod")).arg("--accept-data-loss"));
+    assert!(ran.out.contains("synod zookeeper serve"), "{ran:?}");
+    (1..=3).for_each(|server| ensemble.start(server, Program::Synod));
+    for server in [2, 3, 1] {
+        has_data(&ensemble, server, VOTER).await;
+    }
+}
+
+#[tokio::test]
+async fn an_ensemble_on_zab_refuses_another_log_and_admits_an_unlisted_observer() {
+    let mut ensemble = founded(&[1, 2, 3], "synod.engine=zab").await;
+    let identity = fs::read_to_string(ensemble.data(1).join("synod/identity.toml")).unwrap();
+    assert!(identity.contains("\"zab\""), "{identity}");
+
+    let lines = ensemble.lines(1..=3) + &ensemble.line(4, "observer");
+    ensemble.configure(4, &lines);
+    ensemble.start(4, Program::Synod);
+    is_logged(&ensemble, "it is set to run raft, and server 1 runs another log").await;
+    ensemble.kill(4);
+    ensemble.configure(4, &format!("synod.engine=zab\n{lines}"));
+    ensemble.start(4, Program::Synod);
+    has_data(&ensemble, 4, "observer").await;
+}

@@ -1,0 +1,280 @@
+//! Finds this server's place under `zoo.cfg`: asks the other servers, and takes the step that
+//! [`membership`](synod_zookeeper_core::membership) decides.
+//!
+//! A node's cluster is fixed at its start. A step that changes the cluster therefore replaces this
+//! process by `synod zookeeper serve`, which reads the step from the environment.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use futures_util::future::join_all;
+use synod_consensus::Role;
+use synod_engine::{ClusterId, NodeId, Sound};
+use synod_io::sync::lock;
+use synod_kv_client::{Options, status_of};
+use synod_lifecycle::Problem;
+use synod_net::http::{Client, Request, Timeouts};
+use synod_tls::Connector;
+use synod_zookeeper_core::ensemble::{Ensemble, node_id};
+use synod_zookeeper_core::membership::{Answer, Obstacle, Seats, Standing, Step, View};
+use synod_zookeeper_core::{Mode, Origin};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::host::{Facts, Host};
+use crate::members;
+
+/// The cluster id of every server that belongs to no cluster yet.
+pub const WAITING_CLUSTER: u64 = u64::from_be_bytes(*b"waiting!");
+/// The environment variable with the path of `zoo.cfg`.
+pub const CONFIG_VARIABLE: &str = "SYNOD_ZOOKEEPER_CONFIG";
+/// The environment variable with the step for which the process has restarted, in JSON.
+const STEP_VARIABLE: &str = "SYNOD_ZOOKEEPER_STEP";
+
+pub(crate) const STANDING: &str = "/zookeeper/standing";
+pub(crate) const SEAT: &str = "/zookeeper/seat";
+
+/// Interval between rounds of questions, while the server serves and while it does not.
+const INTERVAL: Duration = Duration::from_millis(500);
+const FIRST_INTERVAL: Duration = Duration::from_millis(100);
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_ANSWER_BYTES: usize = 64 << 10;
+/// The longest log that holds no client's write. The offers of two servers and a handshake precede one.
+const MAX_BLANK_ENTRIES: u64 = 2;
+
+/// The state that other tasks read.
+#[derive(Default)]
+pub(crate) struct Placement {
+    seats: Mutex<Seats>,
+    obstacle: Mutex<Option<Obstacle>>,
+    /// Whether the others have been asked since the cluster has had its first data. By then this server
+    /// has noticed a second tree, and has become a witness of the free seats.
+    pub(crate) has_asked: AtomicBool,
+}
+
+impl Placement {
+    pub(crate) fn is_split(&self) -> bool {
+        matches!(*lock(&self.obstacle), Some(Obstacle::Split(_)))
+    }
+}
+
+/// The step for which this process has restarted, if any.
+#[must_use]
+pub fn pending_step() -> Option<Step> {
+    serde_json::from_str(&std::env::var(STEP_VARIABLE).ok()?).ok()
+}
+
+/// This server's id and standing. A `claimant` gets its seat, unless the result lists that as taken.
+pub(crate) fn standing(facts: &Facts, claimant: Option<u64>) -> (u64, Standing) {
+    let log = facts.shared.log().status().log;
+    let listed = facts.settings.ensemble().unwrap_or_default();
+    let mut seats = lock(&facts.placement.seats);
+
+    // A seat is gone once the log has removed it, or names a disk for it.
+    let is_gone =
+        |id: &u64| log.members.member(NodeId(*id)).is_none_or(|seat| seat.contact.is_some());
+    let gone = seats.founders.iter().copied().filter(|id| !log.members.is_empty() && is_gone(id));
+    let gone = Vec::from_iter(gone.chain([facts.file.id]));
+    seats.taken.extend(gone);
+    let standing = Standing {
+        cluster: Some(facts.file.cluster).filter(|cluster| *cluster != WAITING_CLUSTER),
+        log: Some(facts.file.engine.name().into()),
+        voters: listed.voters().map(|id| node_id(id).0).collect(),
+        has_data: log.commit.0 > 0 || log.last.0 > MAX_BLANK_ENTRIES,
+        leads: log.role == Role::Leader,
+        seats: seats.clone(),
+    };
+    seats.taken.extend(claimant.filter(|id| standing.voters.contains(id)));
+    (facts.file.id, standing)
+}
+
+/// Never returns.
+pub(crate) async fn run(host: &Host, listed: &Ensemble) {
+    // The variable outlasts a restart after damage, which makes the node a newcomer.
+    let (_, own) = standing(host, None);
+    let is_newcomer = host.shared.log().status().incarnation.is_newcomer();
+    if pending_step() == Some(Step::Found) && !own.has_data && !is_newcomer {
+        lock(&host.placement.seats).founders = own.voters;
+    }
+
+    let (mut previous, mut changed_at) = (None, Instant::now());
+    loop {
+        let is_serving = *host.mode.borrow() == Mode::Serving;
+        sleep(if is_serving { INTERVAL } else { FIRST_INTERVAL }).await;
+        let status = host.shared.log().status();
+        let is_connected = |id: &u64| members::is_connected(&status, node_id(*id));
+        if is_serving && listed.members.keys().all(is_connected) {
+            lock(&host.placement.obstacle).take();
+            continue;
+        }
+
+        let is_settled = matches!(host.shared.lock().server.state().origin(), Origin::Settled(_));
+        let view = look(host, listed, None).await;
+        if view.own.cluster.is_some() {
+            lock(&host.placement.seats).learn(&view);
+        }
+        if previous.as_ref() != Some(&view) {
+            changed_at = Instant::now();
+        }
+        let step = view.decide(changed_at.elapsed().as_millis() as u64, Sound);
+        previous = Some(view);
+
+        report(host, step);
+        host.placement.has_asked.fetch_or(is_settled, Relaxed);
+        match step {
+            Step::Stay | Step::Refuse(_) => {}
+            Step::Enrol => members::enrol(host, listed).await,
+            Step::TakeSeat(cluster) if !claim(host, listed, cluster).await => {}
+            Step::Found | Step::TakeSeat(_) | Step::Join(_) | Step::Leave => restart(step).await,
+        }
+    }
+}
+
+/// Asks all other servers at once.
+async fn look(host: &Host, listed: &Ensemble, claimed: Option<u64>) -> View {
+    let request = match claimed {
+        Some(cluster) => Request::post_json(SEAT, format!("[{cluster},{}]", host.file.id)),
+        None => Request::get(STANDING),
+    };
+    let others = listed.members.iter().filter(|(id, _)| node_id(**id) != host.file.id());
+    let answers = others.map(async |(id, server)| {
+        let id = node_id(*id).0;
+        let answer =
+            timeout(ASK_TIMEOUT, ask(host, id, &server.election_address(), &request)).await;
+        (id, answer.ok().flatten().unwrap_or(Answer::Silent))
+    });
+    let others = BTreeMap::from_iter(join_all(answers).await);
+
+    // The own state is read last, so that a step rests on the newest one.
+    let status = host.shared.log().status();
+    View {
+        id: host.file.id,
+        own: standing(host, None).1,
+        is_newcomer: status.incarnation.is_newcomer(),
+        has_leader: status.log.leader.is_some() && status.log.members.contains(status.log.node),
+        others,
+    }
+}
+
+async fn ask(host: &Host, id: u64, address: &str, request: &Request) -> Option<Answer> {
+    let client = Client::new(Connector::current(), Timeouts::new(ASK_TIMEOUT, ASK_TIMEOUT));
+    let Ok(response) = client.send(address, request).await else {
+        let error = TcpStream::connect(address).await.err()?;
+        return (error.kind() == ErrorKind::ConnectionRefused).then_some(Answer::Down);
+    };
+    if response.status().is_success() {
+        let body = response.bytes(MAX_ANSWER_BYTES).await.ok()?;
+        let (answering, standing): (u64, Standing) = serde_json::from_slice(&body).ok()?;
+        return (answering == id).then_some(Answer::Runs(standing));
+    }
+    if response.status() != StatusCode::NOT_FOUND {
+        return None;
+    }
+
+    // An earlier release lacks the route. It names its cluster when it is asked for another one.
+    let options =
+        |cluster| Options { cluster: Some(ClusterId(cluster)), ..members::client_options(host) };
+    let cluster = status_of(address, &options(WAITING_CLUSTER)).await.err()?.other_cluster()?.0;
+    let log = status_of(address, &options(cluster)).await.ok()?.log;
+    Some(Answer::Runs(Standing {
+        cluster: Some(cluster),
+        has_data: log.last.0 > 0,
+        leads: log.role == Role::Leader,
+        ..Standing::default()
+    }))
+}
+
+/// Claims this server's seat in `cluster`. Returns whether the answers grant it.
+async fn claim(host: &Host, listed: &Ensemble, cluster: u64) -> bool {
+    let view = look(host, listed, Some(cluster)).await;
+
+    // A server that became a witness during the first round may have missed the claim.
+    look(host, listed, Some(cluster)).await;
+    view.decide(0, Sound) == Step::TakeSeat(cluster)
+}
+
+/// Returns only if the program cannot be started.
+async fn restart(step: Step) {
+    let what = match step {
+        Step::Found => "founds a new ensemble, since a majority of the servers is empty",
+        Step::TakeSeat(_) => "starts as one of the ensemble's first servers",
+        Step::Join(_) => "joins the ensemble, and copies its data",
+        _ => "has no data and no leader, and looks for its ensemble again",
+    };
+    tracing::info!("zookeeper: this server {what}");
+    let Some(config) = std::env::var_os(CONFIG_VARIABLE) else {
+        tracing::error!("zookeeper: start this server with `synod zookeeper serve`");
+        return sleep(Duration::MAX).await;
+    };
+    synod_logging::finish();
+    synod_runtime::private::restore_umask();
+
+    // After an upgrade of the package, the program's file is gone, and only Linux can still run it.
+    let program = std::env::current_exe().ok().filter(|program| program.exists());
+    let mut command = Command::new(program.unwrap_or("/proc/self/exe".into()));
+    command.args(["zookeeper", "serve", "--"]).arg(config);
+    let step = serde_json::to_string(&step).expect("a step has a form in JSON");
+    let error = command.env(STEP_VARIABLE, step).exec();
+    synod_runtime::private::restrict_umask();
+    tracing::error!("zookeeper: cannot restart, and tries again: {error}");
+    sleep(10 * INTERVAL).await;
+}
+
+/// Keeps the obstacle for `doctor`, and logs it once.
+fn report(facts: &Facts, step: Step) {
+    let obstacle = if let Step::Refuse(obstacle) = step { Some(obstacle) } else { None };
+    let before = std::mem::replace(&mut *lock(&facts.placement.obstacle), obstacle);
+    if let Some(obstacle) = obstacle.filter(|_| obstacle != before) {
+        let (_, why, advice) = explain(facts, obstacle);
+        tracing::warn!("zookeeper: this server does not serve: {why}; {advice}");
+    }
+}
+
+/// The reason why this server cannot take its place, if there is one.
+pub(crate) fn problem(facts: &Facts) -> Option<Problem> {
+    let obstacle = (*lock(&facts.placement.obstacle))?;
+    let (kind, why, advice) = explain(facts, obstacle);
+    Some(Problem::error(kind, format!("node {} does not serve: {why}", facts.file.id), advice))
+}
+
+/// The kind of a problem, its description, and the advice.
+fn explain(facts: &Facts, obstacle: Obstacle) -> (&'static str, String, &'static str) {
+    match obstacle {
+        Obstacle::TooFew => (
+            "awaits_servers",
+            "it is empty, and reaches neither a server with data nor a majority of empty ones"
+                .into(),
+            "start the other servers, and open their election ports to this one",
+        ),
+        Obstacle::NoMajority => (
+            "no_majority",
+            "no majority of the ensemble's voters runs with its data".into(),
+            "start the voters that have their data. If those are lost for good: stop all servers, run \
+             `synod recover dataDir/synod --accept-data-loss` on one with data, remove dataDir/synod on \
+             the others, and start all, that one first",
+        ),
+        Obstacle::OtherLog(id) => (
+            "other_log",
+            format!("it is set to run {}, and server {id} runs another log", facts.file.engine),
+            "give all servers the same synod.engine; an ensemble keeps the log that it was founded with",
+        ),
+        Obstacle::OtherVoters(id) => (
+            "other_voters",
+            format!("server {id} lists other voters"),
+            "give all servers of a new ensemble the same lines server.N, and restart them",
+        ),
+        Obstacle::Split(id) => (
+            "split",
+            format!("server {id} has founded another cluster, or joined one, with another tree"),
+            "choose the tree to keep; stop the servers of the other one, move their dataDir/synod away, \
+             and start them while this tree's servers run",
+        ),
+    }
+}
