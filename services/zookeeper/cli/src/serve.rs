@@ -1,26 +1,31 @@
 //! `serve`: translates ZooKeeper's configuration into a node's file, and becomes `synod node`.
 //!
 //! A server's quorum port becomes the node's peer port. Its election port serves synod's own commands
-//! and HTTP. `properties` reads the configuration, `settings` translates it, and `membership` decides
-//! whether the server founds a cluster or joins one.
+//! and HTTP. `properties` reads the configuration, `settings` translates it, `takeover` checks the
+//! directories, and `membership` chooses the cluster and the directory of the node.
 
+mod checks;
 mod membership;
 mod properties;
+mod quorum;
+mod rest;
 mod settings;
+mod syntax;
+mod takeover;
 #[cfg(test)]
 mod tests;
+mod tls;
 
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 
+use synod_cli::LogFormat;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::cannot_start;
-use synod_cli::{LogFormat, block_on};
 use synod_cluster::config::{Cluster, Node, Setting};
 use synod_io::file::{PRIVATE_MODE, Replacement, create_dir_durably};
-use synod_zookeeper_files::Directory;
-use synod_zookeeper_server::{DECLARATION, stored_cluster};
+use synod_zookeeper_server::{CONFIG_VARIABLE, DECLARATION, WAITING_CLUSTER, pending_step};
 
 use properties::Properties;
 use settings::Translation;
@@ -29,8 +34,6 @@ use settings::Translation;
 const NODE_DIR: &str = "synod";
 const NODE_FILE: &str = "synod-node.toml";
 const CLUSTER_FILE: &str = "synod-cluster.toml";
-/// Holds the zxid in the name of ZooKeeper's newest file, as it was at the first start.
-const ORIGIN_FILE: &str = "synod-origin";
 /// ZooKeeper often has a small volume of its own.
 const DISK_RESERVE_BYTES: i64 = 64 << 20;
 
@@ -41,40 +44,44 @@ fn unusable(why: impl std::fmt::Display) -> Failure {
 pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     let refused =
         |why: String| Failure::usage(format!("{}: {why}; nothing was changed", config.display()));
-    let flags = ["JAVA_OPTS", "KAFKA_OPTS", "JVMFLAGS", "SERVER_JVMFLAGS"]
-        .map(|name| std::env::var(name).unwrap_or_default())
-        .join(" ");
+    let flags = properties::jvm_flags(|name| {
+        std::env::var_os(name).unwrap_or_default().to_string_lossy().into()
+    });
     let mut properties = Properties::read(config, &flags).map_err(refused)?;
     let translation = Translation::of(&mut properties).map_err(refused)?;
+    let tls = translation.secure().map_err(refused)?;
 
     let data_dir = &translation.data_dir;
-    let stored = stored_cluster(&data_dir.join(NODE_DIR)).map_err(unusable)?;
-    let newest = check_files(&translation, stored.is_some())?;
+    let stored = membership::stored(data_dir).map_err(unusable)?;
+    if stored.is_none() && !properties.objections.is_empty() {
+        return Err(refused(properties.objections.join("; ")));
+    }
+    let objections =
+        properties.objections.iter().map(|why| format!("ZooKeeper would not start: {why}"));
+    properties.warnings.extend(objections);
+    let directory = takeover::check(&translation, stored.is_some())?;
     let file = data_dir.join(NODE_FILE);
     let previous = Node::read(&file).ok().filter(|_| stored.is_some());
-    let mut node =
-        block_on(async { Ok(membership::node(&translation, stored, previous.as_ref()).await) })?
-            .map_err(refused)?;
+    let mut node = membership::node(&translation, stored, previous.as_ref()).map_err(refused)?;
     node.set(&Setting::new("limits", "disk_reserve_bytes", DISK_RESERVE_BYTES));
     translation.settings.iter().for_each(|setting| node.set(setting));
     DECLARATION.check(&Node::of(&file, &node.to_toml())?).map_err(refused)?;
 
-    let cluster = Cluster {
-        cluster: node.cluster,
-        engine: node.engine,
-        tls: None,
-        nodes: node.nodes.clone(),
-    };
+    let cluster =
+        Cluster { cluster: node.cluster, engine: node.engine, tls, nodes: node.nodes.clone() };
     create_dir_durably(data_dir)
         .map_err(|why| unusable(format!("{}: {why}", data_dir.display())))?;
+    translation.passwords.iter().try_for_each(|(file, password)| write(file, password))?;
     write(&file, &node.to_toml())?;
     write(&data_dir.join(CLUSTER_FILE), &cluster.to_toml())?;
-    if stored.is_none() {
-        write(&data_dir.join(ORIGIN_FILE), &newest)?;
+    // A server that waits for its cluster comes here again, so this is not its first start yet.
+    if stored.is_none() && node.cluster != WAITING_CLUSTER {
+        takeover::record(&translation, &directory)?;
     }
 
     let mut stderr = std::io::stderr();
-    for warning in &properties.warnings {
+    // A restart for the next step of joining has shown them already.
+    for warning in properties.warnings.iter().filter(|_| pending_step().is_none()) {
         match log_format {
             LogFormat::Text => writeln!(stderr, "warning: {warning}"),
             LogFormat::Json => {
@@ -87,28 +94,9 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
         std::process::Command::new(std::env::current_exe().map_err(|why| cannot_start(&why))?);
     command.args(["node", "--log-format", log_format.name(), "--config"]).arg(file);
     command.args(translation.overrides.iter().flat_map(|setting| ["--set", setting]));
+    // The node runs this command again if it has to change its cluster.
+    command.env(CONFIG_VARIABLE, config).env("SYNOD_LOG_FORMAT", log_format.name());
     Err(cannot_start(&command.exec()))
-}
-
-/// Checks the files that ZooKeeper has left. Returns the contents of [`ORIGIN_FILE`].
-fn check_files(translation: &Translation, has_run: bool) -> Result<String> {
-    let Translation { data_dir, log_dir, .. } = translation;
-    let directory = Directory::list(data_dir, log_dir.as_deref()).map_err(unusable)?;
-    let newest = format!("{:x}\n", directory.newest_name());
-    if directory.is_empty() {
-        return Ok(newest);
-    }
-    if !has_run {
-        // The node reads them again if it needs them. Damage should stop its start, not its cluster.
-        directory.read().map_err(unusable)?;
-    } else if std::fs::read_to_string(data_dir.join(ORIGIN_FILE)).ok().as_ref() != Some(&newest) {
-        return Err(unusable(format!(
-            "ZooKeeper's files in {0} have changed since synod first ran there, so the two have different data. \
-             To go on with ZooKeeper's, remove {0}/{NODE_DIR} on every server; with synod's, move version-2 away",
-            data_dir.display()
-        )));
-    }
-    Ok(newest)
 }
 
 /// A restart changes no file as a rule, so that it works on a full disk.

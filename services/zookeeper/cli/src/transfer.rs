@@ -77,16 +77,22 @@ fn report(target: &TargetArgs, done: &str, state: &State, file: Option<&Path>) -
     Exit::Done
 }
 
+/// The kinds of files that the operator accepts to be absent.
+pub(crate) struct Optional {
+    pub(crate) log: bool,
+    pub(crate) snapshot: bool,
+}
+
 pub(crate) async fn import(
     target: &TargetArgs,
     data_dir: &Path,
     log_dir: Option<&Path>,
-    is_log_optional: bool,
+    optional: Optional,
 ) -> Result<Exit> {
     let mut nodes = Nodes::of(target).await?;
     let directory = Directory::list(data_dir, log_dir).map_err(unusable)?;
     // Without its log, a snapshot lacks up to 100,000 acknowledged writes.
-    if !directory.has_log() && (!is_log_optional || directory.is_empty()) {
+    if !directory.has_log() && (!optional.log || directory.is_empty()) {
         return Err(unusable(format!(
             "{} has no transaction log of ZooKeeper; name its dataLogDir with --log-dir, or accept a snapshot alone \
              with --without-log",
@@ -94,6 +100,12 @@ pub(crate) async fn import(
         )));
     }
     let (state, damaged) = directory.read().map_err(unusable)?;
+    if !directory.has_snapshot() && !optional.snapshot {
+        return Err(unusable(format!(
+            "{} has no snapshot; accept transaction logs alone with --without-snapshot",
+            data_dir.display()
+        )));
+    }
     damaged
         .iter()
         .for_each(|why| note!("warning: {why}; an older snapshot and the logs were used"));

@@ -12,6 +12,11 @@ const FIRST: i64 = (1 << 32) + 1;
 
 /// A log whose transactions have these numbers. Each creates the node `/nNUMBER`.
 fn log(numbers: &[i64]) -> Vec<u8> {
+    log_from(FIRST, numbers, &[])
+}
+
+/// A log in which the number 0 has the zxid `first`. `digest` follows each transaction.
+fn log_from(first: i64, numbers: &[i64], digest: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     out.raw(b"ZKLG").int(2).long(0);
     for number in numbers {
@@ -19,13 +24,13 @@ fn log(numbers: &[i64]) -> Vec<u8> {
         record
             .long(7)
             .int(1)
-            .long(FIRST + number)
+            .long(first + number)
             .long(1_000)
             .int(1)
             .text(&format!("/n{number}"))
             .bytes(b"v");
         Acl::write_list(&Acl::for_anyone(Acl::ALL), &mut record);
-        record.boolean(false).int(*number as i32 + 1);
+        record.boolean(false).int(*number as i32 + 1).raw(digest);
         out.long(adler2::adler32_slice(&record).into()).bytes(&record).raw(b"B");
     }
     out
@@ -76,4 +81,60 @@ fn a_snapshot_is_checked_and_never_overwritten() {
     bytes[9] ^= 1;
     fs::write(file, bytes).unwrap();
     assert!(read(dir.path()).unwrap_err().contains("damaged"));
+}
+
+#[test]
+fn files_that_do_not_fit_together_are_refused() {
+    const SECOND: i64 = (2 << 32) + 1;
+    let text = |text: &str| text.as_bytes().to_vec();
+    let wrong_digest = Vec::new().int(2).long(1).clone();
+    let first = || ("log/log.100000001", log(&[0, 1]));
+    // The log goes on with the node `number`.
+    let second =
+        |number, digest| ("log/log.200000001", log_from(SECOND - number, &[number], digest));
+
+    for (has_snapshot, files, words) in [
+        (true, vec![first(), second(2, &[])], ""),
+        (false, vec![first(), second(2, &[])], ""),
+        (true, vec![("data/log.100000001", log(&[0]))], "wrong folder"),
+        (false, vec![("log/snapshot.5", vec![])], "wrong folder"),
+        (false, vec![second(2, &[])], "no log with the first transaction"),
+        (true, vec![second(2, &[])], "earlier ones that are missing"),
+        (true, vec![first(), second(3, &[])], "earlier ones that are missing"),
+        (true, vec![first(), second(2, &wrong_digest)], "does not match the log's digest"),
+        (true, vec![first(), ("data/snapshot.100000009", vec![])], "the logs end earlier"),
+        (true, vec![first(), ("data/snapshot.100000002", vec![])], ""),
+        (true, vec![("log/log.100000001", vec![1; 64])], "no transaction log"),
+        (true, vec![first(), ("data/currentEpoch", text("0"))], "currentEpoch: it is older"),
+        (true, vec![first(), ("data/currentEpoch", text(""))], "no number"),
+        (
+            true,
+            vec![first(), ("data/currentEpoch", text("0")), ("data/currentEpoch.tmp", text("1"))],
+            "",
+        ),
+        (true, vec![first(), ("data/acceptedEpoch", text("0"))], "acceptedEpoch: it is older"),
+        (true, vec![("data/../synod-origin-files", text("log.1\n"))], "log.1 is gone"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let [data_dir, log_dir] = ["data", "log"].map(|name| dir.path().join(name));
+        for dir in [&data_dir, &log_dir] {
+            fs::create_dir_all(dir.join("version-2")).unwrap();
+        }
+        if has_snapshot {
+            let mut empty = State::default();
+            empty.zxid = 0;
+            write_snapshot(&empty, &data_dir).unwrap();
+        }
+        for (name, bytes) in files {
+            fs::write(dir.path().join(name.replacen('/', "/version-2/", 1)), bytes).unwrap();
+        }
+
+        let directory = Directory::list(&data_dir, Some(&log_dir)).unwrap();
+        let read = directory.check_listing().and_then(|()| directory.read());
+        let refusal = read.err().map(|why| why.to_string()).unwrap_or_default();
+        assert!(
+            refusal.contains(words) && refusal.is_empty() == words.is_empty(),
+            "{words}: {refusal}"
+        );
+    }
 }

@@ -6,7 +6,7 @@ use adler2::adler32_slice;
 use synod_zookeeper_core::jute::Reader;
 use synod_zookeeper_core::{Acl, Error, Node, Owner, State, Tree, parent};
 
-use crate::session;
+use crate::{digest, session};
 
 const MAGIC: &[u8] = b"ZKLG";
 const HEADER_BYTES: usize = 16;
@@ -37,7 +37,14 @@ struct Header {
 }
 
 /// Applies the transactions of a log that follow the state's zxid.
-pub(crate) fn replay(path: &Path, state: &mut State) -> Result<(), String> {
+///
+/// Zxids do not show whether the end of an epoch, or a whole one, is missing. `unverified` holds the
+/// zxid before such a jump, until a digest has confirmed the tree.
+pub(crate) fn replay(
+    path: &Path,
+    state: &mut State,
+    unverified: &mut Option<i64>,
+) -> Result<(), String> {
     let bytes = std::fs::read(path).map_err(|why| why.to_string())?;
     // A crash or a full disk can leave a log without its header. A later gap would still be found.
     let Some((header, records)) = bytes.split_at_checked(HEADER_BYTES) else { return Ok(()) };
@@ -66,18 +73,34 @@ pub(crate) fn replay(path: &Path, state: &mut State) -> Result<(), String> {
         if header.zxid <= state.zxid {
             continue;
         }
-        // The transactions of an epoch count from 1, without gaps.
-        if header.zxid != state.zxid + 1 && header.zxid & 0xffff_ffff != 1 {
-            let (last, next) = (state.zxid, header.zxid);
-            return Err(format!("the transactions between 0x{last:x} and 0x{next:x} are missing"));
+        let missing = |last: i64| {
+            format!("transactions between 0x{last:x} and 0x{:x} are missing", header.zxid)
+        };
+        if header.zxid != state.zxid + 1 {
+            // The transactions of an epoch count from 1, without gaps.
+            if header.zxid & 0xffff_ffff != 1 {
+                return Err(missing(state.zxid));
+            }
+            unverified.get_or_insert(state.zxid);
         }
         apply(state, &header, kind, input).map_err(|error| match error {
             Error::Unimplemented => {
                 format!("the transaction 0x{:x} is of an unknown kind", header.zxid)
             }
+            Error::BadVersion => format!(
+                "the transaction 0x{:x} builds on earlier ones that are missing",
+                header.zxid
+            ),
             _ => damaged(state.zxid),
         })?;
         state.zxid = header.zxid;
+
+        if let Some(stored) = digest::stored(input.0)
+            && let Some(last) = unverified.take()
+            && digest::of(&state.tree, header.zxid).is_some_and(|own| own != stored)
+        {
+            return Err(missing(last) + ": the tree does not match the log's digest");
+        }
     }
 }
 
@@ -103,6 +126,9 @@ fn apply(
         DELETE | DELETE_CONTAINER => delete(tree, input.text()?, header.zxid),
         SET_DATA | RECONFIG => {
             let (path, data, version) = (input.text()?, input.buffer()?, input.int()?);
+            if kind == SET_DATA {
+                check_next(tree.get(path), header, |node| node.version, version)?;
+            }
             tree.update(path, |node| {
                 node.data = data.map(Into::into);
                 (node.version, node.mzxid, node.mtime) = (version, header.zxid, header.time_ms);
@@ -152,14 +178,31 @@ fn create(
         _ => Owner::NONE,
     };
 
+    let parent = parent(path).ok_or(Error::Marshalling)?;
+    check_next(tree.get(parent), header, |parent| parent.created, created)?;
+
     // A node that exists already is newer than this transaction. Later ones rebuild it.
     remove_all(tree, path);
     tree.insert(path, Node::new(data, owner, header.zxid, header.time_ms), &acl);
-    tree.update(parent(path).ok_or(Error::Marshalling)?, |parent| {
+    tree.update(parent, |parent| {
         parent.created = parent.created.max(created);
         parent.pzxid = parent.pzxid.max(header.zxid);
     });
     Ok(())
+}
+
+/// Fails if a transaction raises a node's counter by more than 1. This also finds gaps in logs without digests.
+fn check_next(
+    node: Option<&Node>,
+    header: &Header,
+    counter: fn(&Node) -> i32,
+    next: i32,
+) -> Result<(), Error> {
+    // The snapshot may have a later node of the same path, whose counters have started again.
+    match node.filter(|node| node.czxid < header.zxid) {
+        Some(node) if next.wrapping_sub(counter(node)) > 1 => Err(Error::BadVersion),
+        _ => Ok(()),
+    }
 }
 
 fn delete(tree: &mut Tree, path: &str, zxid: i64) {

@@ -113,6 +113,7 @@ async fn load<'a>(host: &Host, own: &'a mut Option<State>) -> Result<&'a State, 
     }
     let directory = directory(&host.settings).expect("the settings name a directory")?;
     let read = spawn_blocking(move || {
+        directory.check_listing().map_err(|why| why.to_string())?;
         if !directory.is_empty() {
             return directory.read().map(|(state, _)| state).map_err(|why| why.to_string());
         }

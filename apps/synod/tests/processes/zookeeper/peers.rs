@@ -74,6 +74,50 @@ async fn the_tree_and_the_sessions_move_in_and_out() {
 }
 
 #[tokio::test]
+async fn the_digests_of_zookeeper_show_a_missing_epoch() {
+    if !has_zookeeper() {
+        return;
+    }
+    // Each start of an ensemble begins an epoch and a log. The second one touches only its own subtree.
+    let mut old = Ensemble::new(1);
+    old.flags = FLAGS.into();
+    old.configure(1, &format!("standaloneEnabled=false\n{}", old.lines([1])));
+    for paths in [&["/a", "/b"][..], &["/a/lost"], &["/b/last"]] {
+        old.start(1, Program::ZooKeeper);
+        old.wait_for(1, "leader").await;
+        if paths[0] == "/a" {
+            let (mut side, mut requests) = (Side::open(old.address(1)).await, Requests::new(3));
+            for (session, request) in (0..300).map(|_| requests.next()) {
+                drop(side.send(session, &request).await);
+            }
+        }
+        for path in paths {
+            create(&client(&[old.address(1)]), path, b"v", 0).await;
+        }
+        old.kill(1);
+    }
+
+    // Without the later snapshots, all logs are replayed.
+    let folder = old.data(1).join("version-2");
+    let files = |prefix: &str| {
+        let names = fs::read_dir(&folder).unwrap().map(|file| file.unwrap().file_name());
+        let names = names.map(|name| name.into_string().unwrap());
+        let mut names = Vec::from_iter(names.filter(|name| name.starts_with(prefix)));
+        names.sort();
+        Vec::from_iter(names.iter().map(|name| folder.join(name)))
+    };
+    files("snapshot.")[1..].iter().for_each(|file| fs::remove_file(file).unwrap());
+    let second = &files("log.")[1];
+    fs::rename(second, old.path("aside")).unwrap();
+    let ran = run(&mut old.command(1, Program::Synod));
+    assert!(ran.err.contains("does not match the log's digest"), "{ran:?}");
+
+    fs::rename(old.path("aside"), second).unwrap();
+    old.start(1, Program::Synod);
+    read(&client(&[old.address(1)]), "/a/lost").await.unwrap();
+}
+
+#[tokio::test]
 async fn the_shell_of_zookeeper_works_with_sasl() {
     if !has_zookeeper() {
         return;

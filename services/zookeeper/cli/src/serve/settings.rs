@@ -1,99 +1,18 @@
 //! Translates ZooKeeper's settings. Each is used, passes with a warning, or is refused by name.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use synod_cluster::config::Setting;
 use synod_zookeeper_core::ensemble::{Ensemble, Member};
 
+use super::checks;
 use super::properties::Properties;
+use super::rest::judge_rest;
+use super::takeover::Guards;
 
 /// The most that `max_request_bytes` allows.
-const MAX_REQUEST_BYTES: i64 = 2_000_000;
-
-/// The starts of keys that tune ZooKeeper's own threads, files and logging.
-const TUNING: &[&str] = &[
-    "initLimit",
-    "syncLimit",
-    "connectToLearnerMasterLimit",
-    "cnxTimeout",
-    "electionAlg",
-    "electionPortBindRetry",
-    "fastleader.",
-    "leaderServes",
-    "standaloneEnabled",
-    "syncEnabled",
-    "observerMasterPort",
-    "observer.",
-    "learner.",
-    "leader.",
-    "follower.",
-    "tcpKeepAlive",
-    "quorumCnxnTimeoutMs",
-    "quorum.cnxn.threads.size",
-    "snapCount",
-    "snapSizeLimitInKb",
-    "snapshot.",
-    "snapshotSizeFactor",
-    "preAllocSize",
-    "txnLogSizeLimitInKb",
-    "commitLogCount",
-    "autopurge.",
-    "forceSync",
-    "fsync.warningthresholdms",
-    "flushDelay",
-    "maxBatchSize",
-    "maxWriteQueuePollTime",
-    "globalOutstandingLimit",
-    "maxResponseCacheSize",
-    "maxGetChildrenResponseCacheSize",
-    "serverCnxnFactory",
-    "clientCnxnSocket",
-    "netty.",
-    "nio.",
-    "commitProcessor.",
-    "clientPortListenBacklog",
-    "localSessions",
-    "watchManagerName",
-    "digest.enabled",
-    "closeSessionTxn.",
-    "request_",
-    "connection_throttle_",
-    "largeRequest",
-    "jvm.pause.",
-    "datadir.autocreate",
-    "db.autocreate",
-    "log.",
-    "log4j.",
-    "root.logger",
-    "jmx.",
-    "jaasLoginRenew",
-    "admin.idleTimeout",
-    "metricsProvider.exportJvmInfo",
-    "ssl.handshakeDetectionTimeoutMillis",
-    "ssl.hostnameVerification",
-    "client.certReload",
-    "reconfigDeleteOld",
-];
-
-/// Features that are refused when they are on, with the advice, and the starts of the keys that belong to them.
-const UNSUPPORTED: &[(&str, &str, &[&str])] = &[
-    (
-        "sslQuorum",
-        "run `synod node` with [tls] for encrypted links between servers",
-        &["ssl.quorum.", "portUnification"],
-    ),
-    (
-        "quorum.auth.enableSasl",
-        "run `synod node` with [tls] for authenticated servers",
-        &["quorum.auth."],
-    ),
-    ("multiAddress.enabled", "give each server one address", &["multiAddress."]),
-    ("audit.enable", "synod logs denied requests, and no others", &[]),
-    ("emulate353TTLNodes", "first run a later ZooKeeper without it", &[]),
-    ("allowSaslFailedClients", "a failed login always closes the connection", &[]),
-    ("ssl.crl", "run `synod node` with [tls] for revocation lists", &[]),
-    ("ssl.ocsp", "run `synod node` with [tls] for revocation lists", &[]),
-];
+const MAX_REQUEST_BYTES: i64 = 6 << 20;
 
 pub(super) struct Translation {
     pub(super) data_dir: PathBuf,
@@ -102,11 +21,16 @@ pub(super) struct Translation {
     pub(super) id: u64,
     pub(super) ensemble: Ensemble,
     pub(super) listens_everywhere: bool,
+    /// The host that stands for all addresses of this machine.
+    pub(super) wildcard: &'static str,
+    pub(super) guards: Guards,
     /// The address of the first port for clients, as `host:port`.
     pub(super) client: String,
     pub(super) settings: Vec<Setting>,
     /// The values of the keys `synod.…`, as `synod node --set` takes them.
     pub(super) overrides: Vec<String>,
+    /// The passwords of stores, by the private files that they are written to.
+    pub(super) passwords: BTreeMap<PathBuf, String>,
 }
 
 pub(super) fn setting(key: &str, value: impl Into<serde_json::Value>) -> Setting {
@@ -121,12 +45,21 @@ pub(super) fn setting(key: &str, value: impl Into<serde_json::Value>) -> Setting
     }
 }
 
-fn absolute(path: &str) -> PathBuf {
+pub(super) fn absolute(path: &str) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.into())
 }
 
 fn bracketed(host: String) -> String {
     if host.contains(':') && !host.starts_with('[') { format!("[{host}]") } else { host }
+}
+
+/// Java's wildcard covers both families, also if it is written as `0.0.0.0`.
+fn wildcard(properties: &mut Properties) -> &'static str {
+    // Where the system keeps the families apart, `[::]` would shut out the clients of IPv4.
+    let is_apart =
+        std::fs::read_to_string("/proc/sys/net/ipv6/bindv6only").is_ok_and(|on| on.trim() == "1");
+    let has_both = !is_apart && std::net::UdpSocket::bind("[::]:0").is_ok();
+    if !properties.is_on("java.net.preferIPv4Stack") && has_both { "[::]" } else { "0.0.0.0" }
 }
 
 /// The address that a pair of keys gives, if the port is set.
@@ -148,12 +81,16 @@ impl Translation {
         let log_dir = properties.take("dataLogDir").map(|dir| absolute(&dir));
         let ensemble = servers(properties);
         let id = own_id(&data_dir, &ensemble)?;
+        checks::run(properties, &ensemble, &data_dir.join("myid"));
         let overrides =
             properties.take_all("synod.").into_iter().map(|(key, value)| format!("{key}={value}"));
         let mut translation = Self {
             id,
             listens_everywhere: properties.is_on("quorumListenOnAllIPs"),
+            wildcard: wildcard(properties),
+            guards: Guards::take(properties),
             client: String::new(),
+            passwords: BTreeMap::new(),
             settings: vec![setting("data_dir", data_dir.to_string_lossy())],
             overrides: overrides.collect(),
             data_dir,
@@ -169,6 +106,7 @@ impl Translation {
         // The role in the server's own line counts, as in ZooKeeper.
         properties.take("peerType");
         translation.ports(properties);
+        translation.quorum(properties);
         translation.limits(properties);
         translation.logins(properties);
         translation.monitoring(properties);
@@ -184,66 +122,41 @@ impl Translation {
         self.settings.push(setting(key, value));
     }
 
+    /// The address to bind for one that the file gives.
+    pub(super) fn bound(&self, address: &str) -> String {
+        let port = address.strip_prefix("0.0.0.0:");
+        port.map_or(address.into(), |port| format!("{}:{port}", self.wildcard))
+    }
+
     fn ports(&mut self, properties: &mut Properties) {
         let listed = self.ensemble.members.get(&self.id).and_then(|own| own.client.clone());
-        let plain = address(properties, "clientPortAddress", "clientPort", None).or(listed);
+        let given = address(properties, "clientPortAddress", "clientPort", None);
+        if let (Some(given), Some(listed)) = (&given, &listed)
+            && !checks::is_same_client(given, listed)
+        {
+            let id = self.id;
+            properties
+                .refusals
+                .push(format!("clientPort gives {given}, but server.{id} has {listed}"));
+        }
+        // The server's line may narrow the wildcard of `clientPort` to one address.
+        let plain = listed.or(given);
         let secure = address(properties, "secureClientPortAddress", "secureClientPort", None);
         let is_unified = properties.is_on("client.portUnification");
         if is_unified {
             self.set("tls", "accept");
         }
         match (&plain, &secure) {
-            (Some(_), Some(secure)) => self.set("tls_listen", secure.clone()),
+            (Some(_), Some(secure)) => self.set("tls_listen", self.bound(secure)),
             (None, Some(_)) => self.set("tls", "require"),
             (None, None) => {
                 properties.refusals.push("neither clientPort nor secureClientPort is set".into());
             }
             (Some(_), None) => {}
         }
-        if secure.is_some() || is_unified {
-            self.certificates(properties);
-        } else {
-            // ZooKeeper does not read these without such a port either.
-            properties
-                .values
-                .retain(|key, _| !key.starts_with("ssl.") || key.starts_with("ssl.quorum."));
-        }
+        self.client_tls(properties, secure.is_some() || is_unified);
         self.client = plain.or(secure).unwrap_or_default();
-        self.set("listen", self.client.clone());
-    }
-
-    fn certificates(&mut self, properties: &mut Properties) {
-        for (store, key) in [("ssl.keyStore", "tls_key_file"), ("ssl.trustStore", "tls_ca_file")] {
-            // A file in PEM needs no password, and shows its type.
-            for unused in ["password", "passwordPath", "type"] {
-                properties.take(&format!("{store}.{unused}"));
-            }
-            let Some(path) =
-                properties.take(&format!("{store}.location")).map(|path| absolute(&path))
-            else {
-                continue;
-            };
-            if std::fs::read(&path)
-                .is_ok_and(|bytes| !String::from_utf8_lossy(&bytes).contains("-----BEGIN"))
-            {
-                properties.refusals.push(format!(
-                    "{store}.location must be in PEM, not JKS or PKCS12: convert it with `keytool -importkeystore \
-                     -srckeystore FILE -destkeystore new.p12` and `openssl pkcs12 -in new.p12 -nodes -out new.pem`"
-                ));
-            }
-            self.set(key, path.to_string_lossy());
-        }
-        if let Some(mode) = properties.take("ssl.clientAuth") {
-            self.set("tls_client_auth", mode.to_ascii_lowercase());
-        }
-        // The second key only names the highest version, which a client may choose anyway.
-        properties.take("ssl.protocol");
-        if let Some(versions) = properties.list("ssl.enabledProtocols") {
-            self.set(
-                "tls_versions",
-                Vec::from_iter(versions.iter().map(|name| name.trim_start_matches("TLSv"))),
-            );
-        }
+        self.set("listen", self.bound(&self.client));
     }
 
     fn limits(&mut self, properties: &mut Properties) {
@@ -266,6 +179,11 @@ impl Translation {
             "reconfig",
             properties.is_on("reconfigEnabled") && !self.ensemble.members.is_empty(),
         );
+
+        // ZooKeeper ignores the line of a single server, unless this is switched off.
+        let may_be_standalone = properties.switch("standaloneEnabled") != Some(false);
+        let count = self.ensemble.members.len();
+        self.set("standalone", count == 0 || count == 1 && may_be_standalone);
 
         if let Some(count @ 1..) = properties.number::<u32>("maxCnxns") {
             self.set("max_connections", count);
@@ -304,14 +222,21 @@ impl Translation {
         for (key, scheme) in [
             ("DigestAuthenticationProvider.superDigest", "digest"),
             ("X509AuthenticationProvider.superUser", "x509"),
-            ("superUser", "sasl"),
         ] {
-            supers.extend(
-                properties.take_all(key).into_iter().map(|(_, id)| format!("{scheme}:{id}")),
-            );
+            supers.extend(properties.take(key).map(|id| format!("{scheme}:{id}")));
         }
+        // Only SASL has several super users.
+        let numbered = properties.take_all("superUser.").into_iter().map(|(_, id)| id);
+        let users = numbered.chain(properties.take("superUser")).filter(|id| !id.is_empty());
+        supers.extend(users.map(|id| format!("sasl:{id}")));
         self.set("super_users", supers);
-        self.set("skip_acl", properties.is_on("skipACL"));
+        let skips_acls = properties.is_yes("skipACL");
+        if skips_acls {
+            properties
+                .warnings
+                .push("skipACL=yes: no ACL is checked, so every client may do everything".into());
+        }
+        self.set("skip_acl", skips_acls);
 
         // Many guides have this key, which ZooKeeper does not know.
         if properties.take("requireClientAuthScheme").is_some() {
@@ -371,7 +296,10 @@ impl Translation {
         }
         let listeners =
             [admin.filter(|_| is_enabled != Some(false)), metrics.filter(|_| is_prometheus)];
-        self.set("admin_listen", Vec::from_iter(listeners.into_iter().flatten()));
+        self.set(
+            "admin_listen",
+            Vec::from_iter(listeners.iter().flatten().map(|at| self.bound(at))),
+        );
     }
 }
 
@@ -410,31 +338,4 @@ fn own_id(data_dir: &Path, ensemble: &Ensemble) -> Result<u64, String> {
         (None, Ok(_)) => Err(format!("{} must hold this server's number", file.display())),
         (None, Err(why)) => Err(format!("cannot read {}: {why}", file.display())),
     }
-}
-
-pub(super) fn is_tuning(key: &str) -> bool {
-    TUNING.iter().any(|start| key.starts_with(start))
-}
-
-/// Warns of the remaining keys, or refuses them.
-fn judge_rest(properties: &mut Properties) {
-    for (feature, advice, belonging) in UNSUPPORTED {
-        if properties.is_on(feature) {
-            properties.refusals.push(format!("{feature} is not supported: {advice}"));
-        }
-        properties.values.retain(|key, _| !belonging.iter().any(|start| key.starts_with(start)));
-    }
-    let keys = std::mem::take(&mut properties.values).into_keys();
-    let (tuning, unknown): (Vec<_>, Vec<_>) = keys.partition(|key| is_tuning(key));
-    if !tuning.is_empty() {
-        properties.warnings.push(format!(
-            "these settings tune ZooKeeper itself, and have no effect: {}",
-            tuning.join(" ")
-        ));
-    }
-    properties.refusals.extend(unknown.iter().map(|key| match key.split('.').next() {
-        Some("kerberos") => format!("{key}: Kerberos is not supported"),
-        Some("group" | "weight") => format!("{key}: hierarchical quorums are not supported"),
-        _ => format!("{key} is not supported"),
-    }));
 }

@@ -3,6 +3,8 @@
 use super::properties::Properties;
 use super::settings::Translation;
 
+mod guards;
+
 fn parsed(text: &str) -> Properties {
     let mut properties = Properties::default();
     properties.parse(text);
@@ -20,7 +22,7 @@ fn a_file_is_read_as_java_reads_it() {
     for text in [
         "\u{feff}dataDir=/data\r\n\r\nclientPort=2181 \r\nserver.1=a:2888:3888;2181",
         "# a\r! b\rdataDir /data\rclientPort : 2181\rserver.1 = a\\:2888\\:3888;2181\r",
-        "clientPort=1\ndataDir=/da\\\n   ta\nzookeeper.clientPort=2181\nserver.1=a:2888:3888;2181\n",
+        "clientPort=1\ndataDir=/da\\\n   ta\nclient\\u0050ort\x0c2181\nserver.1=a:2888:3888;2181\n",
     ] {
         assert_eq!(parsed(text).values, clean, "{text:?}");
     }
@@ -60,7 +62,7 @@ fn everything_else_is_refused_by_name() {
         ("server.1=a:1:2\nserver.2=b:1:2", "myid"),
         ("group.1=1:2", "hierarchical"),
         ("authProvider.1=com.example.Own", "com.example.Own"),
-        ("quorum.auth.enableSasl=true", "quorum.auth.enableSasl"),
+        ("quorum.auth.serverRequireSasl=true", "quorum.auth.learnerRequireSasl"),
     ] {
         assert!(refusal(lines).contains(named), "{lines}: {}", refusal(lines));
     }
