@@ -16,6 +16,9 @@ use crate::saved::{self, Reader};
 /// If the backup is damaged, or holds another service.
 pub fn read_for_member(args: &RestoreArgs) -> Result<(Store, Rights)> {
     let path = if args.file().is_dir() { saved::choose(args.file())? } else { args.file().into() };
+    if !args.skip_hash_check {
+        saved::require_checksum(&path)?;
+    }
     let mut reader = Reader::open(&path)?;
     let states = read(&mut reader);
     // Damage explains why a service could not be read, so it is reported first.

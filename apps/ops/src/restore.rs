@@ -40,6 +40,9 @@ pub(crate) fn backup_id(cluster: &str, taken_ms: u64) -> String {
 
 pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
     is_empty(dir).map_err(|error| unusable(dir, &error))?;
+    if !args.skip_hash_check {
+        saved::require_checksum(args.file())?;
+    }
     let mut loaded = Vec::new();
     let saved = saved::read(args.file(), |service| loaded.push(service))?;
     let options = cluster_options(args, &saved.manifest, &loaded)?;

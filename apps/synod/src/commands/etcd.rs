@@ -3,8 +3,8 @@
 //! etcd's flags name only the peer addresses of the other members. Each member therefore serves
 //! synod's own protocols at its peer address, and publishes its client URLs through the log.
 //!
-//! `flags` parses, `settings` has the limits, `members` founds or reopens the cluster, and `network`
-//! and `tls` have the listeners.
+//! `flags` parses, `checks` refuses what etcd refuses, `settings` has the limits, `members` founds or
+//! reopens the cluster, and `network` and `tls` have the listeners.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -24,6 +24,7 @@ use members::Members;
 use network::Network;
 use settings::Settings;
 
+mod checks;
 mod declaration;
 mod flags;
 mod load;
@@ -66,6 +67,8 @@ fn run() -> Result<Exit> {
     let mut flags = Flags::parse(&args, variables);
     let settings = Settings::of(&mut flags);
     flags.check(tls::check);
+    let data_dir = data_dir(&flags);
+    checks::run(&mut flags, &data_dir);
     flags.verdict().map_err(refused)?;
 
     logging::start(&flags).map_err(refused)?;
@@ -77,9 +80,17 @@ fn refused(why: impl std::fmt::Display) -> Failure {
     Failure::usage(format!("{why}; nothing was changed"))
 }
 
+fn name(flags: &Flags) -> &str {
+    flags.text("name").unwrap_or("default")
+}
+
+fn data_dir(flags: &Flags) -> PathBuf {
+    flags.text("data-dir").map_or(format!("{}.etcd", name(flags)).into(), PathBuf::from)
+}
+
 fn configure(flags: &Flags, settings: Settings) -> std::result::Result<(Node, Overrides), String> {
-    let name = flags.text("name").unwrap_or("default");
-    let data_dir = flags.text("data-dir").map_or(format!("{name}.etcd").into(), PathBuf::from);
+    let name = name(flags);
+    let data_dir = data_dir(flags);
     let Settings { log, limits, mut options } = settings;
     let members = Members::find(flags, name, &data_dir)?;
     let network = Network::open(flags, &members.own().peer_url)?;

@@ -116,6 +116,15 @@ pub struct Directory {
     pub is_restored: bool,
     /// The state after the last entry of the log.
     pub contents: Contents,
+    has_v2_keys: bool,
+}
+
+impl Directory {
+    /// Whether etcd's last snapshot has keys of the v2 API. They are left out.
+    #[must_use]
+    pub fn has_v2_keys(&self) -> bool {
+        self.has_v2_keys
+    }
 }
 
 /// Reads a file of `etcdctl snapshot save`, or a copy of `member/snap/db`.
@@ -150,6 +159,12 @@ pub fn read_directory(dir: &Path, wal_dir: Option<&Path>) -> Result<Directory, E
     if database.applied.index < snapshot.index && received.exists() {
         database = Database::read(&Bolt::open(&received)?)?;
     }
+    // etcd commits the database before it takes a snapshot, so this one is from another time or member.
+    if database.applied.index < snapshot.index {
+        let (own, needed) = (database.applied.index, snapshot.index);
+        let why = format!("its consistent index is {own}, but the log has a snapshot at {needed}");
+        return Err(Error::damaged(&path, why));
+    }
 
     for entry in log.entries_after(snapshot.index, snapshot)? {
         membership.apply(entry).map_err(|why| Error::damaged(&wal_dir, why))?;
@@ -168,11 +183,12 @@ pub fn read_directory(dir: &Path, wal_dir: Option<&Path>) -> Result<Directory, E
         return Err(Error::unsupported(dir, why));
     }
     let mut contents = database.into_contents(&path)?;
-    if membership.has_v2_keys {
+    let Membership { members, has_v2_keys, .. } = membership;
+    if has_v2_keys {
         contents.notes.push("the keys of etcd's v2 API are left out".into());
     }
     let (cluster, own_id) = (log.metadata.cluster, log.metadata.member);
-    Ok(Directory { cluster, own_id, members: membership.members, position, is_restored, contents })
+    Ok(Directory { cluster, own_id, members, position, is_restored, contents, has_v2_keys })
 }
 
 /// A number that changes whenever etcd runs on the data directory `dir`, or its files are

@@ -19,6 +19,15 @@ const URLS: &str = "a list of http://HOST:PORT or https://HOST:PORT";
 const NUMBER: &str = "a whole number";
 const DURATION: &str = "a duration such as 30m";
 
+/// The flags that are not obeyed, but that a first start checks or reads etcd's files by.
+const CHECKED: [&str; 5] = [
+    "wal-dir",
+    "v2-deprecation",
+    "enable-lease-checkpoint",
+    "enable-lease-checkpoint-persist",
+    "peer-skip-client-san-verification",
+];
+
 /// The given flags, with their warnings and refusals.
 #[derive(Debug, Default)]
 pub(super) struct Flags {
@@ -26,6 +35,8 @@ pub(super) struct Flags {
     values: BTreeMap<String, (String, String)>,
     refusals: Vec<String>,
     warnings: Vec<String>,
+    /// Mistakes for which etcd refuses to start, and which endanger nothing here.
+    objections: Vec<String>,
 }
 
 /// A URL of a listener or a member.
@@ -126,6 +137,15 @@ impl Flags {
                 self.refuse(format!("--{name} needs a value"));
                 continue;
             };
+            // An unset shell variable must not turn a switch such as `--client-cert-auth=$AUTH` off.
+            match flag.syntax {
+                _ if !value.is_empty() => {}
+                Syntax::Switch => self.refuse(format!("--{name}= needs true or false")),
+                Syntax::Number | Syntax::Integer | Syntax::Duration => {
+                    self.object(format!("--{name} needs a value"));
+                }
+                _ => {}
+            }
             // The last of a repeated flag counts.
             given.retain(|earlier| earlier.flag.name != flag.name);
             given.push(Given { flag, source: format!("--{name}"), value: value.into() });
@@ -142,6 +162,12 @@ impl Flags {
                 continue;
             };
             match table::find(&name.to_lowercase().replace('_', "-")) {
+                Some(_) if name.contains(|letter: char| letter.is_lowercase() || letter == '-') => {
+                    let spelling = source.to_uppercase().replace('-', "_");
+                    self.refuse(format!(
+                        "{source} has no effect in etcd: remove it, or write {spelling}"
+                    ));
+                }
                 Some(flag) => given.push(Given { flag, source, value: value.into() }),
                 // Containers have such variables for other purposes, such as ETCD_CLIENT_PORT.
                 None => self.warn(format!("{source} is ignored: etcd has no such flag")),
@@ -159,15 +185,19 @@ impl Flags {
             Ok(value) => value,
             Err(expected) => return self.refuse(invalid(&source, value, &expected)),
         };
+        let is_duration =
+            flag.syntax == Syntax::Duration || flag.name == "auto-compaction-retention";
+        if is_duration && !has_units_of_go(value) {
+            self.object(invalid(&source, value, "a duration in h, m, s, ms, us or ns"));
+        }
+        if CHECKED.contains(&flag.name) {
+            self.store(flag.name, source.clone(), value.into());
+        }
         match flag.support {
             Support::Obeyed => self.store(flag.name, source, value.into()),
             Support::IgnoredUnless(usual, _) | Support::Only(usual, _) if value == usual => {}
             Support::Ignored(why) | Support::IgnoredUnless(_, why) => {
                 self.warn(format!("{source} is ignored: {why}"));
-                // A first start on etcd's data reads its log there.
-                if flag.name == "wal-dir" {
-                    self.store(flag.name, source, value.into());
-                }
             }
             Support::Only(_, why) => {
                 self.refuse(format!("{source}={value} is not supported: {why}"));
@@ -182,6 +212,18 @@ impl Flags {
 
     fn refuse(&mut self, why: String) {
         self.refusals.push(why);
+    }
+
+    /// Notes a harmless mistake for which etcd refuses to start.
+    pub(super) fn object(&mut self, why: String) {
+        self.objections.push(why);
+    }
+
+    /// Refuses a first start for the objections. A member that has run only warns of them, so that an
+    /// upgrade of synod does not stop it.
+    pub(super) fn settle_objections(&mut self, has_run: bool) {
+        let findings = if has_run { &mut self.warnings } else { &mut self.refusals };
+        findings.append(&mut self.objections);
     }
 
     /// Adds a warning, which is logged once the log has started.
@@ -279,6 +321,11 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
 
 fn urls(list: &str) -> Option<Vec<Url>> {
     list.split(',').map(Url::parse_listener).collect()
+}
+
+fn has_units_of_go(duration: &str) -> bool {
+    let mut units = duration.split(|letter: char| letter.is_ascii_digit() || letter == '.');
+    units.all(|unit| ["", "h", "m", "s", "ms", "us", "µs", "ns"].contains(&unit))
 }
 
 /// The spellings of booleans that Go accepts, reduced to two.

@@ -96,12 +96,36 @@ fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 
+/// The reason why a server with this reply to `INFO` may not have all keys.
+fn lacks_keys(info: &str) -> Option<&'static str> {
+    let has = |name, value| field(info, name) == Some(value);
+    if has("redis_mode", "sentinel") || has("server_mode", "sentinel") {
+        Some("is a sentinel, which has no keys: name its primary")
+    } else if has("loading", "1") || has("master_link_status", "down") {
+        Some("is loading, or is a replica that has lost its primary")
+    } else if has("cluster_state", "fail") {
+        Some("belongs to a cluster that does not serve all slots")
+    } else {
+        None
+    }
+}
+
+/// Whether a server may have taken writes between two replies to `INFO`.
+fn may_have_changed(before: &str, after: &str) -> bool {
+    // A save resets the count, and may hide writes. That counts as a change too.
+    let names = ["rdb_changes_since_last_save", "rdb_last_save_time"];
+    names.iter().any(|name| field(before, name) != field(after, name))
+}
+
 impl Source {
     /// Connects to the server, or to all primaries if it belongs to a cluster.
     pub(super) async fn connect_all(address: &Address) -> Result<Vec<Self>, String> {
         let mut first = Self::connect(address, &address.server).await?;
         if field(&first.info, "cluster_enabled") != Some("1") {
             return Ok(vec![first]);
+        }
+        if let Some(why) = lacks_keys(&first.text(&["CLUSTER", "INFO"]).await?) {
+            return Err(format!("the source {} {why}", address.server));
         }
         let mut primaries = Vec::new();
         for line in first.text(&["CLUSTER", "NODES"]).await?.lines() {
@@ -136,16 +160,8 @@ impl Source {
         }
         source.info = source.text(&["INFO"]).await?;
         source.databases = databases(&source.info);
-        if field(&source.info, "redis_mode").or(field(&source.info, "server_mode"))
-            == Some("sentinel")
-        {
-            return Err(format!("{server} is a sentinel, which has no keys: name its primary"));
-        } else if field(&source.info, "loading") == Some("1")
-            || field(&source.info, "master_link_status") == Some("down")
-        {
-            return Err(format!(
-                "the source {server} is loading, or is a replica that has lost its primary"
-            ));
+        if let Some(why) = lacks_keys(&source.info) {
+            return Err(format!("the source {server} {why}"));
         }
         if field(&source.info, "number_of_libraries").is_some_and(|count| count != "0") {
             note!("warning: the source {server} has functions, which are not copied");
@@ -199,15 +215,41 @@ impl Source {
     /// Whether the source has taken writes since the connection was made.
     pub(super) async fn has_changed(&mut self) -> Result<bool, String> {
         let after = self.text(&["INFO"]).await?;
-        let [before, after] =
-            [&self.info, &after].map(|info| field(info, "rdb_changes_since_last_save"));
-        if before.is_none() {
+        if field(&after, "rdb_changes_since_last_save").is_none() {
             note!(
                 "warning: the source {} does not report whether it was written during the import",
                 self.server
             );
         }
-        // A save resets the count, and may hide writes. That counts as a change too.
-        Ok(before != after)
+        Ok(may_have_changed(&self.info, &after))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_that_may_lack_keys_is_refused() {
+        for (info, is_refused) in [
+            ("redis_mode:standalone\r\nloading:0\r\nmaster_link_status:up\r\n", false),
+            ("redis_mode:sentinel\r\n", true),
+            ("server_mode:sentinel\r\n", true),
+            ("loading:1\r\n", true),
+            ("master_link_status:down\r\n", true),
+            ("cluster_state:fail\r\n", true),
+        ] {
+            assert_eq!(lacks_keys(info).is_some(), is_refused, "{info}");
+        }
+    }
+
+    #[test]
+    fn a_save_does_not_hide_writes() {
+        let info = |count, time| {
+            format!("rdb_changes_since_last_save:{count}\r\nrdb_last_save_time:{time}\r\n")
+        };
+        for (after, has_changed) in [(info(0, 1), false), (info(1, 1), true), (info(0, 2), true)] {
+            assert_eq!(may_have_changed(&info(0, 1), &after), has_changed, "{after}");
+        }
     }
 }

@@ -30,6 +30,8 @@ use crate::messages::{AlarmMember, AlarmType, KeyValue};
 
 /// The bucket with synod's own users.
 pub(crate) const USERS_BUCKET: &str = "synod";
+/// The newest release whose files are known, as its major and minor number.
+const NEWEST_RELEASE: [u64; 2] = [3, 6];
 /// The size of a key in the bucket `key`, without the mark of a deletion.
 const REVISION_BYTES: usize = 17;
 
@@ -54,6 +56,7 @@ pub(super) struct Database {
 
 impl Database {
     pub(super) fn read(bolt: &Bolt) -> Result<Self, Error> {
+        check_version(bolt)?;
         let users = Users::read(bolt)?;
         // etcd ignores synod's users. Once it has run on the file, its own ones count.
         let own_rights = if users.has_served() { None } else { read_own_rights(bolt)? };
@@ -207,6 +210,26 @@ impl From<KeyValue> for mvcc::KeyValue {
         };
         Self::new(key.key, entry, key.lease)
     }
+}
+
+/// A later release may have buckets and requests that would be skipped here.
+fn check_version(bolt: &Bolt) -> Result<(), Error> {
+    let mut newer = None;
+    for (bucket, key) in [("cluster", "clusterVersion"), ("meta", "storageVersion")] {
+        bolt.each(bucket, &mut |name, value| {
+            let version = String::from_utf8_lossy(value);
+            let numbers = version.split('.').take(2).map(|number| number.parse().unwrap_or(0));
+            if name == key.as_bytes() && numbers.gt(NEWEST_RELEASE) {
+                newer = Some(version.into_owned());
+            }
+            Ok(())
+        })?;
+    }
+    let [major, minor] = NEWEST_RELEASE;
+    newer.map_or(Ok(()), |version| {
+        let why = format!("it is of etcd {version:?}, and synod reads those up to {major}.{minor}");
+        Err(Error::unsupported(&bolt.path, why))
+    })
 }
 
 fn pair_bytes(key: &mvcc::KeyValue) -> usize {

@@ -27,7 +27,7 @@ pub(super) struct Record {
     pub(super) data: Vec<u8>,
 }
 
-#[derive(Message)]
+#[derive(Message, PartialEq)]
 pub(super) struct Metadata {
     #[prost(uint64, tag = 1)]
     pub(super) member: u64,

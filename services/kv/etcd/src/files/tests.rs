@@ -8,8 +8,11 @@ use synod_engine::Random;
 use tempfile::TempDir;
 
 use super::keys::Listing;
-use super::records::{Action, ConfChange, Entry, HardState, Metadata, Record, Request};
-use super::wal::{CRC, ENTRY, METADATA, STATE};
+use super::records::{
+    Action, ConfChange, Entry, HardState, Metadata, RaftSnapshot, Record, Request, SnapFile,
+    SnapshotMark,
+};
+use super::wal::{CRC, ENTRY, METADATA, SNAPSHOT, STATE};
 use super::*;
 use crate::maintenance::bolt::Writer;
 use crate::messages::{
@@ -24,6 +27,10 @@ const KEYS: usize = 200;
 
 /// A database that includes the log's first entry.
 fn database() -> Vec<u8> {
+    database_of("3.6.0")
+}
+
+fn database_of(version: &str) -> Vec<u8> {
     let key = |revision: i64| {
         let key = format!("old/{revision}").into();
         let (create_revision, mod_revision) = (revision, revision);
@@ -37,6 +44,8 @@ fn database() -> Vec<u8> {
         Some(())
     };
     let mut writer = Writer::new(&mut sink);
+    let version = (b"clusterVersion".to_vec(), version.as_bytes().to_vec());
+    writer.bucket("cluster", [version].into_iter()).unwrap();
     writer.bucket("key", (2..).take(KEYS).map(key)).unwrap();
     let index = (b"consistent_index".to_vec(), 1_u64.to_be_bytes().to_vec());
     writer.bucket("meta", [index].into_iter()).unwrap();
@@ -45,6 +54,10 @@ fn database() -> Vec<u8> {
 
 /// A log that adds member 7, and then has these requests at the given terms and indexes.
 fn log(requests: Vec<(u64, u64, Action)>) -> Vec<u8> {
+    log_with(requests, Vec::new())
+}
+
+fn log_with(requests: Vec<(u64, u64, Action)>, last: Vec<(i64, Vec<u8>)>) -> Vec<u8> {
     let context = br#"{"peerURLs": ["http://a:2380"]}"#.to_vec();
     let data = ConfChange { kind: 0, member: 7, context }.encode_to_vec();
     let mut records = vec![
@@ -58,7 +71,7 @@ fn log(requests: Vec<(u64, u64, Action)>) -> Vec<u8> {
         records.push((ENTRY, Entry { kind: 0, term, index, data }.encode_to_vec()));
     }
     let (mut bytes, mut crc) = (Vec::new(), 0);
-    for (kind, data) in records {
+    for (kind, data) in records.into_iter().chain(last) {
         crc = crc32c::crc32c_append(crc, &data);
         let record = Record { kind, crc, data }.encode_to_vec();
         let padding = record.len().next_multiple_of(8) - record.len();
@@ -180,4 +193,34 @@ fn a_hash_of_a_password_can_be_read_back_unless_it_is_too_slow() {
     assert!(text.len() == 60 && password::parse(text.as_bytes()).is_ok());
     assert!(password::parse(text.replace("$10$", "$31$").as_bytes()).is_err());
     assert!(password::parse(&text.as_bytes()[..59]).is_err());
+}
+
+#[test]
+fn a_directory_on_which_etcd_does_not_start_is_refused() {
+    let log = |last| log_with(vec![(2, 2, put("a"))], last);
+    let other_member = vec![(METADATA, Metadata { member: 8, cluster: 9 }.encode_to_vec())];
+    let commit = |commit| (STATE, HardState { commit }.encode_to_vec());
+    let snapshot = vec![(SNAPSHOT, SnapshotMark { index: 2, term: 2 }.encode_to_vec()), commit(2)];
+    let data = RaftSnapshot { data: b"{}".to_vec() }.encode_to_vec();
+    let snap_file = SnapFile { crc: crc32c::crc32c(&data), data }.encode_to_vec();
+    let snap_name = "member/snap/0000000000000002-0000000000000002.snap";
+    let third_file = "member/wal/0000000000000002-0000000000000009.wal";
+
+    // Each case writes one file of an intact directory, or removes it.
+    for (last, name, bytes, words) in [
+        (vec![], DB, Some(database_of("3.7.0")), "is of etcd \"3.7.0\""),
+        (vec![], DB, None, "cannot read"),
+        (vec![], WAL, None, "a file of the log is missing"),
+        (vec![], third_file, Some(vec![]), "a file of the log is missing"),
+        (vec![], WAL, Some(log(other_member)), "from different members"),
+        (vec![], WAL, Some(log(vec![commit(3)])), "breaks off"),
+        (snapshot.clone(), snap_name, Some(snap_file), "its consistent index is 1"),
+        (snapshot, snap_name, Some(vec![8, 1]), "does not match its checksum"),
+    ] {
+        let dir = directory(&database(), &log(last));
+        let path = dir.path().join(name);
+        bytes.map_or_else(|| fs::remove_file(&path), |bytes| fs::write(&path, bytes)).unwrap();
+        let refusal = read_directory(dir.path(), None).err().map(|error| error.to_string());
+        assert!(refusal.as_ref().is_some_and(|why| why.contains(words)), "{words}: {refusal:?}");
+    }
 }

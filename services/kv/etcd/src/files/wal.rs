@@ -19,7 +19,7 @@ pub(super) const METADATA: i64 = 1;
 pub(super) const ENTRY: i64 = 2;
 pub(super) const STATE: i64 = 3;
 pub(super) const CRC: i64 = 4;
-const SNAPSHOT: i64 = 5;
+pub(super) const SNAPSHOT: i64 = 5;
 
 /// The size that etcd allocates for a file. The last write to a file may go beyond it.
 const SEGMENT_BYTES: u64 = 64_000_000;
@@ -123,7 +123,13 @@ impl Log {
 
     fn take(&mut self, record: &Record, applied: u64) -> Result<(), String> {
         match record.kind {
-            METADATA => self.metadata = decode(&record.data, "the member's id")?,
+            METADATA => {
+                let metadata: Metadata = decode(&record.data, "the member's id")?;
+                if self.metadata.member != 0 && self.metadata != metadata {
+                    return Err("the files of the log are from different members".into());
+                }
+                self.metadata = metadata;
+            }
             STATE => self.commit = decode::<HardState>(&record.data, "a state")?.commit,
             SNAPSHOT => {
                 let SnapshotMark { index, term } = decode(&record.data, "a snapshot")?;

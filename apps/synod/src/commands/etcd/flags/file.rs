@@ -11,6 +11,10 @@ use super::table::{self, Syntax};
 /// Maximum size of the file.
 const MAX_BYTES: u64 = 1 << 20;
 
+/// YAML's key that includes another map. Skipping it could drop the demand for certificates.
+const MERGE_KEY: &str = "<<";
+const NO_MERGE: &str = "is not supported: write the merged keys in its place";
+
 /// Each key of the two sections for TLS, with its flag for clients and its flag for peers.
 const TLS_KEYS: [(&str, &str, &str); 10] = [
     ("cert-file", "cert-file", "peer-cert-file"),
@@ -53,11 +57,15 @@ impl Flags {
         let is_section = key.ends_with("-transport-security") || key == "socket-options";
         let is_misplaced = TLS_KEYS.iter().any(|(_, client, peer)| [*client, *peer].contains(&key));
         match value {
+            _ if key == MERGE_KEY => self.refuse(format!("{key} in {path} {NO_MERGE}")),
             Yaml::Hash(section) if is_section || key == "discovery-config" => {
                 for (inner, value) in section {
                     let inner = key_of(inner);
                     let source = format!("{key}.{inner} in {path}");
-                    self.add_value(&flag_in(key, &inner), source, value);
+                    match inner == MERGE_KEY {
+                        true => self.refuse(format!("{source} {NO_MERGE}")),
+                        false => self.add_value(&flag_in(key, &inner), source, value),
+                    }
                 }
             }
             Yaml::Null => {}
@@ -76,6 +84,12 @@ impl Flags {
         let Some(text) = text_of(value, flag.map(|flag| flag.syntax)) else {
             return self.refuse(format!("{source} must be a value or a list of values"));
         };
+        // The flags' other spellings of booleans, such as 1, are a number or a text in YAML.
+        let is_switch = flag.is_some_and(|flag| flag.syntax == Syntax::Switch);
+        let is_boolean = value.as_str().and_then(boolean).or(value.as_bool()).is_some();
+        if is_switch && !is_boolean && !value.is_null() {
+            self.object(format!("{source} must be true or false, without quotes"));
+        }
         match flag {
             Some(flag) => self.set(flag, source, &text),
             None if text.is_empty() => {}
@@ -100,8 +114,18 @@ fn decode(bytes: &[u8]) -> Option<String> {
     }
 }
 
+/// etcd matches the keys of its file in any case.
 fn key_of(key: &Yaml) -> String {
-    text_of(key, None).unwrap_or_default()
+    text_of(key, None).unwrap_or_default().to_lowercase()
+}
+
+/// etcd reads YAML 1.1, which has more words for booleans.
+fn boolean(word: &str) -> Option<bool> {
+    match word {
+        "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" | "True" | "TRUE" => Some(true),
+        "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF" | "False" | "FALSE" => Some(false),
+        _ => None,
+    }
 }
 
 /// The flag for `key` within `section`; empty if there is none.
@@ -124,18 +148,16 @@ fn text_of(value: &Yaml, syntax: Option<Syntax>) -> Option<String> {
         (Yaml::Integer(number), Some(Syntax::Duration)) => format!("{number}ns"),
         (Yaml::Integer(number), _) => number.to_string(),
         (Yaml::Boolean(is_on), _) => is_on.to_string(),
-        // etcd reads YAML 1.1, which has more words for booleans.
-        (Yaml::String(word), Some(Syntax::Switch)) => match &*word.to_lowercase() {
-            "y" | "yes" | "on" => "true".into(),
-            "n" | "no" | "off" => "false".into(),
-            _ => word.clone(),
-        },
+        (Yaml::String(word), Some(Syntax::Switch)) => {
+            boolean(&word.to_lowercase()).map_or(word.clone(), |is_on| is_on.to_string())
+        }
         (Yaml::String(text) | Yaml::Real(text), _) => text.clone(),
         (Yaml::Array(items), _) => {
             items.iter().map(|item| text_of(item, None)).collect::<Option<Vec<_>>>()?.join(",")
         }
         (Yaml::Hash(pairs), _) => {
-            let pair = |(key, value)| Some(format!("{}={}", key_of(key), text_of(value, None)?));
+            let pair =
+                |(key, value)| Some(format!("{}={}", text_of(key, None)?, text_of(value, None)?));
             pairs.iter().map(pair).collect::<Option<Vec<_>>>()?.join(",")
         }
         (Yaml::Alias(_) | Yaml::BadValue, _) => return None,

@@ -53,6 +53,12 @@ impl Members {
         let origin = files::fingerprint(data_dir).map_err(|error| error.to_string())?;
         let directory = files::read_directory(data_dir, wal_dir.as_deref());
         let mut directory = directory.map_err(|error| error.to_string())?;
+        let forbids_v2 = flags.text("v2-deprecation").is_some_and(|stage| stage == "write-only");
+        if forbids_v2 && directory.has_v2_keys() {
+            return Err(
+                "etcd's files have keys of the v2 API, which --v2-deprecation forbids".into()
+            );
+        }
         directory.contents.notes.iter().for_each(|note| tracing::warn!("{note}"));
         let (keys, revision) =
             (directory.contents.store.keys(), directory.contents.store.revision());
