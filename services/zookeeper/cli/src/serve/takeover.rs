@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use synod_cli::exit::Result;
+use synod_cli::exit::Failure;
 use synod_zookeeper_files::{Directory, FOLDER, LISTING_FILE};
 
 use super::properties::Properties;
@@ -37,7 +37,7 @@ fn log_dir(translation: &Translation) -> &Path {
 }
 
 /// Lists and checks the files that ZooKeeper has left. Changes nothing.
-pub(super) fn check(translation: &Translation, has_run: bool) -> Result<Directory> {
+pub(super) fn check(translation: &Translation, has_run: bool) -> Result<Directory, Failure> {
     let Translation { data_dir, log_dir, .. } = translation;
     let directory = Directory::list(data_dir, log_dir.as_deref()).map_err(unusable)?;
     match has_run {
@@ -50,7 +50,7 @@ pub(super) fn check(translation: &Translation, has_run: bool) -> Result<Director
 }
 
 /// Records the files of a first start.
-pub(super) fn record(translation: &Translation, directory: &Directory) -> Result<()> {
+pub(super) fn record(translation: &Translation, directory: &Directory) -> Result<(), Failure> {
     write(&translation.data_dir.join(LISTING_FILE), &directory.listing())?;
     write(&translation.data_dir.join(ORIGIN_FILE), &format!("{:x}\n", directory.newest_name()))?;
 
