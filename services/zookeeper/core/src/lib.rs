@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A [`Server`] is one node's copy of the [`State`], with that node's connections and watches. It
-//! answers reads itself, and proposes writes. Its guarantees rest on five rules:
+//! answers reads itself, and proposes writes. Its guarantees rest on six rules:
 //!
 //! 1. A handshake is a command in the log. Once it is applied, the node has every write that the
 //!    client has seen elsewhere, and the session belongs to the new connection alone.
@@ -17,6 +17,8 @@
 //! 4. Watches fire while their write is applied, into the same stream as the answers.
 //! 5. A session ends only by a command in the log. Nodes renew the sessions whose clients they
 //!    receive from, and the leader's [`Expiry`] ends the others.
+//! 6. A node serves a session only while no other node can end it. Linearizable reads
+//!    [confirm](Server::confirm) that while the disks delay its renewals.
 //!
 //! The formats and the order of all checks follow ZooKeeper 3.8. The paper is Hunt and others,
 //! *ZooKeeper: wait-free coordination for Internet-scale systems* (2010).
@@ -34,6 +36,7 @@ mod expiry;
 mod handshake;
 mod import;
 pub mod jute;
+pub mod membership;
 mod path;
 mod quota;
 mod reads;
@@ -73,5 +76,9 @@ synod_engine::rules! {
         fn restored_watches_catch_up;
         /// A node serves a session only after it has applied the session's handshake.
         fn handshake_waits_for_log;
+        /// A node that is cut off closes its connections before their sessions can expire.
+        fn connections_end_before_sessions;
+        /// A linearizable read keeps the connections open while their renewals wait for a disk.
+        fn reads_keep_connections;
     }
 }

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, TcpListener};
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use synod_cluster::config::Node;
@@ -12,17 +10,18 @@ use synod_consensus::Role;
 use synod_http::{ConnectionSlots, HttpServer, SlotLimits};
 use synod_io::sync::lock;
 use synod_io::task::spawn;
-use synod_runtime::{Reserved, Resolver};
+use synod_runtime::{Reserved, Resolver, Unfit};
 use synod_tls::Tls;
 use synod_zookeeper_core::Mode;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::connection::Port;
+use crate::placement::Placement;
 use crate::replica::Shared;
 use crate::service::PROFILE;
 use crate::settings::{PortTls, Settings};
-use crate::{admin, adoption, members};
+use crate::{admin, adoption, members, port, publish};
 
 /// Interval of the server's ticks while it has clients. A failed batch waits for the next one.
 const TICK: Duration = Duration::from_millis(50);
@@ -42,13 +41,14 @@ pub(crate) struct Facts {
     pub(crate) settings: Settings,
     pub(crate) file: Node,
     /// The address for clients, once the port is open.
-    pub(crate) address: OnceLock<String>,
+    pub(crate) announced: Mutex<Option<String>>,
+    /// The reason why the port is not where `reconfig` has put it, if any.
+    pub(crate) unmoved: Mutex<Option<String>>,
     /// The reason why the service cannot start on this node, if any.
     pub(crate) failure: Mutex<Option<String>>,
     /// Whether ZooKeeper has left data on this server.
     pub(crate) has_old_data: bool,
-    /// Whether most of the listed servers belong to another cluster.
-    pub(crate) is_split: AtomicBool,
+    pub(crate) placement: Placement,
     pub(crate) mode: watch::Sender<Mode>,
     pub(crate) slots: Arc<ConnectionSlots>,
     pub(crate) tls: Option<Tls>,
@@ -96,10 +96,11 @@ impl Dormant {
         let facts = Arc::new(Facts {
             shared,
             file: file.clone(),
-            address: OnceLock::new(),
+            announced: Mutex::default(),
+            unmoved: Mutex::default(),
             failure: Mutex::default(),
             has_old_data: adoption::has_old_data(&settings),
-            is_split: AtomicBool::new(false),
+            placement: Placement::default(),
             mode: watch::Sender::default(),
             slots: ConnectionSlots::with_reserve(
                 limits(settings.max_connections),
@@ -149,15 +150,21 @@ impl Dormant {
     }
 }
 
+/// Opens a port beside the declared one.
+pub(crate) fn open(address: &str) -> Result<TcpListener, String> {
+    let found = Resolver::default().find(address);
+    let listener = found.and_then(|found| Reserved::take(found[0])?.listen());
+    listener.map_err(|why| format!("cannot listen on {address} for ZooKeeper's clients: {why}"))
+}
+
 impl Facts {
+    /// The address for clients, once the port is open.
+    pub(crate) fn address(&self) -> Option<String> {
+        lock(&self.announced).clone()
+    }
+
     fn listen(&self) -> Result<Listeners, String> {
         let Self { file, settings, .. } = self;
-        let open = |address: &String| {
-            let found = Resolver::default().find(address);
-            let listener = found.and_then(|found| Reserved::take(found[0])?.listen());
-            listener
-                .map_err(|why| format!("cannot listen on {address} for ZooKeeper's clients: {why}"))
-        };
         let mut clients = Vec::new();
         for reserved in
             PROFILE.reserve(file, &Resolver::default()).map_err(|error| error.what)?.remove(0)
@@ -170,13 +177,15 @@ impl Facts {
         if let Some(address) = &settings.tls_listen {
             clients.push((open(address)?, PortTls::Require));
         }
-        let admin = settings.admin_listen.iter().map(open).collect::<Result<_, _>>()?;
+        let admin =
+            settings.admin_listen.iter().map(|address| open(address)).collect::<Result<_, _>>()?;
 
         let announced = PROFILE.addresses(file)?.remove(0).announced;
         let bound = clients[0].0.local_addr().map_err(|why| why.to_string())?;
         let with_port = announced.strip_suffix(":0").map(|host| format!("{host}:{}", bound.port()));
-        let address = self.address.get_or_init(|| with_port.unwrap_or(announced));
+        let address = with_port.unwrap_or(announced);
         tracing::info!(address, "zookeeper: listening");
+        *lock(&self.announced) = Some(address);
         Ok(Listeners { clients, admin })
     }
 }
@@ -196,7 +205,10 @@ fn start(facts: &Arc<Facts>, http: &HttpServer, listeners: Listeners) -> Result<
             listener.set_nonblocking(true)?;
             tokio::net::TcpListener::from_std(listener)
         };
-        for (listener, tls) in listeners.clients {
+        let mut clients = listeners.clients.into_iter();
+        let (main, _) = clients.next().expect("the service declares a port");
+        runtime.spawn(port::serve(host.clone(), register(main)?));
+        for (listener, tls) in clients {
             let (listener, host) = (register(listener)?, host.clone());
             runtime.spawn(async move {
                 synod_http::accept(listener, &host.slots, Port { host: host.clone(), tls }).await;
@@ -211,6 +223,8 @@ fn start(facts: &Arc<Facts>, http: &HttpServer, listeners: Listeners) -> Result<
                     tick(&host),
                     choose_mode(&host),
                     members::follow(&host),
+                    publish::run(&host),
+                    crate::links::follow(&host),
                     adoption::run(&host)
                 )
             };
@@ -247,14 +261,20 @@ async fn choose_mode(host: &Host) {
     let election = Duration::from_millis(host.file.log.election_timeout_max_ms.unwrap_or(0));
     let max_outage = MIN_OUTAGE.max(2 * election);
     let health = host.shared.log().health();
+    // The reads also keep connections open while their renewals wait, for half a session's timeout each.
+    let shortest =
+        Duration::from_millis(host.settings.min_session_timeout_ms.unsigned_abs().into());
+    let interval = (shortest / 8).clamp(FIRST_CHECK_INTERVAL, CHECK_INTERVAL);
     let mut confirmed = Instant::now();
     loop {
+        let before = host.shared.lock().server.mode();
+        // Reads need no disk. If all disks hang, a client that is sent away could not come back.
+        let is_hung = || before == Mode::Serving && health.fault() == Some(Unfit::DiskHung);
         let is_current = tokio::select! {
             biased;
-            _ = health.failed() => false,
+            Some(()) = async { (health.failed().await != Unfit::DiskHung).then_some(()) } => false,
             read = timeout(max_outage, host.shared.is_current()) => read == Ok(true),
         };
-        let before = *host.mode.borrow();
         let lacks_data =
             adoption::problem(host, host.shared.lock().server.state().origin()).is_some();
         if is_current {
@@ -262,7 +282,8 @@ async fn choose_mode(host: &Host) {
         }
         let mode = match is_current {
             // An empty tree must not pass for the data that ZooKeeper has left.
-            _ if lacks_data || host.is_split.load(Relaxed) => Mode::Closed,
+            _ if lacks_data || host.placement.is_split() => Mode::Closed,
+            _ if is_hung() && confirmed.elapsed() < max_outage => before,
             _ if health.fault().is_some() => Mode::Closed,
             true if health.verdict().is_some() => Mode::Closed,
             true if before != Mode::Serving && !members::has_joined(host) => before,
@@ -276,8 +297,10 @@ async fn choose_mode(host: &Host) {
         if mode != before {
             tracing::info!(?mode, "zookeeper: the mode has changed");
             host.shared.drive(|inner| inner.server.set_mode(mode));
-            host.mode.send_replace(mode);
         }
+        // A node with a hung disk fails its health checks, and opens no new sessions.
+        let shown = if is_hung() { Mode::Closed } else { mode };
+        host.mode.send_if_modified(|old| std::mem::replace(old, shown) != shown);
 
         match host.tls.as_ref().filter(|_| is_current).and_then(Tls::refresh) {
             Some(Ok(())) => tracing::info!("zookeeper: the new certificates are in use"),
@@ -285,6 +308,6 @@ async fn choose_mode(host: &Host) {
             None => {}
         }
         let is_serving = is_current && mode == Mode::Serving;
-        sleep(if is_serving { CHECK_INTERVAL } else { FIRST_CHECK_INTERVAL }).await;
+        sleep(if is_serving { interval } else { FIRST_CHECK_INTERVAL }).await;
     }
 }

@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -28,7 +27,7 @@ use synod_zookeeper_core::{Error, Import, Mode};
 
 use crate::adoption::{self, NotImported};
 use crate::host::Facts;
-use crate::members::{SPLIT, SPLIT_ADVICE};
+use crate::placement::{self, SEAT, STANDING};
 use crate::{NAME, words};
 
 const STATUS: &str = "/zookeeper/status";
@@ -36,9 +35,8 @@ const STATUS: &str = "/zookeeper/status";
 pub(crate) fn shown(facts: Arc<Facts>) -> Hosted {
     let hosted = Hosted::new(Routes(facts.clone())).with_lifecycle(Operations(facts.clone()));
     hosted.with_ports(move || {
-        let port =
-            |address: &String| AnnouncedPort::for_clients("zookeeper client", address.clone());
-        facts.address.get().map(port).into_iter().collect()
+        let port = |address| AnnouncedPort::for_clients("zookeeper client", address);
+        facts.address().map(port).into_iter().collect()
     })
 }
 
@@ -66,7 +64,7 @@ impl Service for Routes {
     }
 
     fn ignores_faults(&self, path: &str) -> bool {
-        path == STATUS
+        [STATUS, STANDING, SEAT].contains(&path)
     }
 
     fn memory(&self) -> Option<MemoryQuota> {
@@ -93,6 +91,8 @@ impl Service for Routes {
     fn routes(&self) -> Router {
         Router::new()
             .route("/status", get(status))
+            .route("/standing", get(standing))
+            .route("/seat", post(claim_seat))
             .route("/import", post(import))
             .with_state(self.0.clone())
     }
@@ -103,7 +103,7 @@ impl Service for Routes {
 
     /// Import and export pass by all ACLs.
     fn needs(&self, path: &str) -> Option<Needs> {
-        Some(if path == STATUS { Needs::User } else { Needs::Right(Kind::Admin) })
+        Some(if [STATUS, STANDING].contains(&path) { Needs::User } else { Needs::Right(Kind::Admin) })
     }
 }
 
@@ -113,7 +113,7 @@ async fn status(State(facts): State<Arc<Facts>>) -> impl IntoResponse {
         (inner.server.state().zxid, Ensemble::of(&inner.server.state().tree))
     };
     let leader = facts.shared.log().status().log.leader;
-    let own = |id| facts.address.get().filter(|_| id == facts.file.id()).cloned();
+    let own = |id| facts.address().filter(|_| id == facts.file.id());
     let describe = |id: NodeId, address: Option<String>, is_observer| json!({ "id": id.0, "address": address, "observer": is_observer, "leader": Some(id) == leader });
     let mut servers = Vec::from_iter(ensemble.members.iter().map(|(id, member)| {
         describe(node_id(*id), own(node_id(*id)).or(member.reachable_client()), member.is_observer)
@@ -127,6 +127,19 @@ async fn status(State(facts): State<Arc<Facts>>) -> impl IntoResponse {
     (status["id"], status["zxid"], status["servers"]) =
         (json!(facts.file.id), json!(zxid), json!(servers));
     ([(CONTENT_TYPE, "application/json")], format!("{status}\n"))
+}
+
+async fn standing(State(facts): State<Arc<Facts>>) -> String {
+    json!(placement::standing(&facts, None)).to_string()
+}
+
+/// The body has a cluster and the id of a server that claims its seat there.
+async fn claim_seat(State(facts): State<Arc<Facts>>, body: Bytes) -> Response {
+    let Ok((cluster, server)) = serde_json::from_slice::<(u64, u64)>(&body) else {
+        return refuse(StatusCode::BAD_REQUEST, "this is no claim of a seat");
+    };
+    let claimant = (cluster == facts.file.cluster).then_some(server);
+    json!(placement::standing(&facts, claimant)).to_string().into_response()
 }
 
 /// The body has the number of the upload. A piece adds its own number and its bytes.
@@ -213,14 +226,15 @@ impl Lifecycle for Operations {
                 "remove the cause; the node tries again",
             ));
         }
-        if facts.is_split.load(Relaxed) {
-            health.problems.push(Problem::error(
-                "split",
-                format!("node {node} does not serve: {SPLIT}"),
-                SPLIT_ADVICE,
-            ));
+        if let Some(why) = lock(&facts.unmoved).as_ref() {
+            let what =
+                format!("node {node} does not have the port that `reconfig` has listed: {why}");
+            let advice = "free the port, or list another one; the node tries again";
+            health.problems.push(Problem::error("port_not_moved", what, advice));
         }
-        health.problems.extend(adoption::problem(facts, state.origin()));
+        // A server without a majority cannot have the first data either, so its obstacle is the cause.
+        let obstacle = placement::problem(facts);
+        health.problems.extend(obstacle.or_else(|| adoption::problem(facts, state.origin())));
         if let Some(warning) = facts.tls.as_ref().and_then(|tls| tls.first_to_expire().warning()) {
             health.problems.push(Problem::warning(
                 "certificate",

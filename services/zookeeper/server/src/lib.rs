@@ -5,26 +5,37 @@
 //! |---|---|
 //! | `service`, `settings` | the declaration, and the table `[zookeeper]` |
 //! | `replica` | shares the server between the log's apply thread and the connections |
-//! | `host`, `connection` | the thread that serves clients, and one client |
+//! | `host`, `port`, `connection` | the thread that serves clients, their port, and one client |
 //! | `access`, `sasl`, `jaas` | logins and permissions |
+//! | `links`, `hosts`, `stores` | who may use the servers' ports; Java's key stores |
 //! | `words`, `admin`, `http` | four-letter words; the same over HTTP; the node's routes and lifecycle |
-//! | `members`, `adoption` | the list of servers; the data that ZooKeeper has left |
+//! | `placement` | whether a server founds a cluster, joins one or waits |
+//! | `members`, `publish`, `adoption` | the cluster's members; the list of servers; the data that ZooKeeper has left |
 
 mod access;
 mod admin;
 mod adoption;
 mod connection;
 mod host;
+mod hosts;
 mod http;
 mod jaas;
+mod links;
 mod members;
+mod placement;
+mod port;
+mod publish;
 mod replica;
 mod room;
 mod sasl;
 mod service;
 mod settings;
+mod stores;
 mod words;
 
+pub use links::check_links;
+#[doc(hidden)]
+pub use placement::{CONFIG_VARIABLE, WAITING_CLUSTER, pending_step};
 pub use service::{DECLARATION, stored_cluster};
 
 /// The service's name in files, routes and permissions.

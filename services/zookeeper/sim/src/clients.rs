@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use synod_check::{Operation, Return};
+use synod_consensus::ReplicatedLog;
 use synod_engine::Violation;
-use synod_raft::Raft;
 use synod_sim::{ClientId, Rng, Verdict, Workload};
 use synod_zookeeper_core::Event;
 
@@ -24,6 +24,8 @@ pub(crate) enum Stage {
     Faults,
     /// Clients only write, until each has succeeded.
     Recovery,
+    /// Disks stall, and nothing else fails. Half the clients write, and the others only ping.
+    Stall,
     /// All clients have vanished.
     Gone,
 }
@@ -65,12 +67,28 @@ impl Clients {
         self.clients.iter().position(|client| !client.has_recovered)
     }
 
-    fn send_calls(&mut self, world: &mut World<'_>, id: ClientId) {
+    /// The number of each client's connection, if it is open.
+    pub(crate) fn connections(&self) -> Vec<Option<u64>> {
+        self.clients
+            .iter()
+            .map(|Client { link, .. }| link.is_open().then_some(link.connection))
+            .collect()
+    }
+
+    /// Starts the stage [`Stall`](Stage::Stall).
+    pub(crate) fn settle(&mut self) {
+        self.stage = Stage::Stall;
+        // A client that pings late would lose its connection by itself.
+        self.think = Duration::from_millis(50);
+        self.clients.iter_mut().for_each(|client| client.paused_until = Duration::ZERO);
+    }
+
+    fn send_calls(&mut self, world: &mut World<'_, impl ReplicatedLog>, id: ClientId) {
         let first = self.calls.len();
         for value in (first as u64 + 1..).take(world.rng().between(1, 4) as usize) {
             let call = match self.stage {
                 Stage::Faults => Call::draw(world.rng(), KEYS, value),
-                Stage::Recovery | Stage::Gone => Call::Set { key: 0, value },
+                Stage::Recovery | Stage::Stall | Stage::Gone => Call::Set { key: 0, value },
             };
             self.calls.push(Operation::unknown(id.0.into(), world.now().as_nanos() as u64, call));
         }
@@ -85,12 +103,12 @@ impl Clients {
     }
 }
 
-impl Workload<Raft, Node> for Clients {
-    fn begin(&mut self, world: &mut World<'_>) {
+impl<L: ReplicatedLog> Workload<L, Node> for Clients {
+    fn begin(&mut self, world: &mut World<'_, L>) {
         (0..self.clients.len() as u32).for_each(|id| world.wake(ClientId(id), Duration::ZERO));
     }
 
-    fn woken(&mut self, world: &mut World<'_>, id: ClientId) {
+    fn woken(&mut self, world: &mut World<'_, L>, id: ClientId) {
         if self.stage == Stage::Gone {
             return;
         }
@@ -118,12 +136,17 @@ impl Workload<Raft, Node> for Clients {
         client.link.keep_alive(world, world.nodes()[position]);
         if !client.link.is_open() {
             client.in_flight = 0;
+        } else if self.stage == Stage::Stall {
+            // As in ZooKeeper, a client pings only while it sends nothing else.
+            if id.0.is_multiple_of(2) && client.in_flight == 0 && world.rng().below(8) == 0 {
+                self.send_calls(world, id);
+            }
         } else if client.in_flight < WINDOW {
             self.send_calls(world, id);
         }
     }
 
-    fn answered(&mut self, world: &mut World<'_>, id: ClientId, _: u64, packet: Packet) {
+    fn answered(&mut self, world: &mut World<'_, L>, id: ClientId, _: u64, packet: Packet) {
         let client = &mut self.clients[id.0 as usize];
         let at = world.now().as_nanos() as u64;
         for news in client.link.receive(world, packet) {

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_engine::{NodeId, Unchecked};
+use synod_engines::Raft;
+use synod_engines::settings::LogSettings;
 use synod_lab::{Action, Setup, SimOf, Spec, System, Textbook};
-use synod_raft::Raft;
 use synod_sim::{App, ClientId, Sim, Transport, Workload};
 use synod_zookeeper_core::{Error, Request, Response};
 
@@ -78,7 +79,7 @@ struct Contenders {
 }
 
 impl Contender {
-    fn send(&mut self, world: &mut World<'_>, step: Step) {
+    fn send(&mut self, world: &mut World<'_, Raft>, step: Step) {
         let (name, place) = (self.name.as_bytes(), self.place.clone().unwrap_or_default());
         let request = match step {
             Step::Enqueue => Request::create("/lock/", name, 3),
@@ -125,11 +126,11 @@ impl Contender {
 }
 
 impl Workload<Raft, Node> for Contenders {
-    fn begin(&mut self, world: &mut World<'_>) {
+    fn begin(&mut self, world: &mut World<'_, Raft>) {
         (0..2).for_each(|id| world.wake(ClientId(id), STEP));
     }
 
-    fn woken(&mut self, world: &mut World<'_>, id: ClientId) {
+    fn woken(&mut self, world: &mut World<'_, Raft>, id: ClientId) {
         world.wake(id, STEP);
         let client = &mut self.all[id.0 as usize];
         if client.is_paused {
@@ -147,14 +148,14 @@ impl Workload<Raft, Node> for Contenders {
         client.link.keep_alive(world, next);
     }
 
-    fn answered(&mut self, world: &mut World<'_>, id: ClientId, _: u64, packet: Packet) {
+    fn answered(&mut self, world: &mut World<'_, Raft>, id: ClientId, _: u64, packet: Packet) {
         self.all[id.0 as usize].unread.push(packet);
         self.read(world, id);
     }
 }
 
 impl Contenders {
-    fn read(&mut self, world: &mut World<'_>, id: ClientId) {
+    fn read(&mut self, world: &mut World<'_, Raft>, id: ClientId) {
         let client = &mut self.all[id.0 as usize];
         if client.is_paused {
             return;
@@ -188,8 +189,18 @@ impl System for Locks {
             unread: Vec::new(),
         };
         let clients = Contenders { all: [0, 1].map(contender), notes: Vec::new() };
-        let config = (state_with([QUEUE.into(), RESOURCE.into()]), setup.rules());
-        Ok((Self, Sim::new(setup.plan(Transport::Sessions), logs(3), config, Unchecked, clients)))
+        let config =
+            (state_with([QUEUE.into(), RESOURCE.into()]), setup.rules(), Default::default());
+        Ok((
+            Self,
+            Sim::new(
+                setup.plan(Transport::Sessions),
+                logs::<Raft>(3, LogSettings::default()),
+                config,
+                Unchecked,
+                clients,
+            ),
+        ))
     }
 
     fn start(&mut self, sim: &mut SimOf<Self>) {
@@ -205,7 +216,7 @@ impl System for Locks {
         let clients = sim.workload().all.iter();
         let sessions = clients.filter(|client| state.sessions.contains_key(&client.link.session()));
         json!({
-            "role": if app.leads() { "leader" } else { "follower" },
+            "role": if App::<Raft>::leads(app) { "leader" } else { "follower" },
             "queue": Vec::from_iter(state.tree.children(QUEUE).map(|(_, node)| text(node.bytes()))),
             "sessions": Vec::from_iter(sessions.map(|client| client.name)),
             "value": state.tree.get(RESOURCE).map(|node| text(node.bytes())),

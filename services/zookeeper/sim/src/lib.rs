@@ -1,4 +1,4 @@
-//! Simulation of ZooKeeper's guarantees: the production server and its expiry on Raft, with clients
+//! Simulation of ZooKeeper's guarantees: the production server and its expiry on any log, with clients
 //! that pipeline requests, move between nodes and vanish.
 //!
 //! | part | role |
@@ -20,4 +20,4 @@ mod trial;
 
 pub use lab::LAB;
 pub use synod_zookeeper_core::{MEANINGS, RULES};
-pub use trial::{MIXES, POINTS, TRANSPORTS, run};
+pub use trial::{MIXES, POINTS, TRANSPORTS, run, run_on};

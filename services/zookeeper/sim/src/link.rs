@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use synod_consensus::ReplicatedLog;
 use synod_engine::NodeId;
-use synod_raft::Raft;
 use synod_sim::{ClientId, Outside};
 use synod_zookeeper_core::client::{Client, Received};
 use synod_zookeeper_core::jute::Reader;
@@ -13,7 +13,7 @@ use synod_zookeeper_core::{Error, Event, Request, Response};
 
 use crate::node::Node;
 
-pub(crate) type World<'a> = Outside<'a, Raft, Node>;
+pub(crate) type World<'a, L> = Outside<'a, L, Node>;
 
 /// Whole frames of one connection, in either direction.
 #[derive(Debug)]
@@ -36,6 +36,10 @@ impl Socket {
     pub(crate) fn send(&mut self, connection: u64, bytes: Option<Vec<u8>>) -> Packet {
         self.sent += 1;
         Packet { connection, number: self.sent - 1, bytes }
+    }
+
+    pub(crate) fn has_sent(&self) -> bool {
+        self.sent > 0
     }
 
     /// Returns the frames that are now in order. `None` is the end of the connection.
@@ -73,7 +77,7 @@ pub(crate) struct Link<T> {
     pub(crate) client: Client<T>,
     pub(crate) server: NodeId,
     /// The number of the connection, which is unique among those of the client.
-    connection: u64,
+    pub(crate) connection: u64,
     socket: Option<Socket>,
     is_open: bool,
     heard: Duration,
@@ -114,7 +118,7 @@ impl<T> Link<T> {
         self.client = Client::new(self.client.handshake().timeout_ms, Vec::new());
     }
 
-    fn transmit(&mut self, world: &mut World<'_>, bytes: Vec<u8>) {
+    fn transmit(&mut self, world: &mut World<'_, impl ReplicatedLog>, bytes: Vec<u8>) {
         if let Some(socket) = self.socket.as_mut().filter(|_| !bytes.is_empty()) {
             world.call(self.id, self.server, socket.send(self.connection, Some(bytes)));
             self.spoke = world.now();
@@ -123,7 +127,7 @@ impl<T> Link<T> {
 
     pub(crate) fn send<'a>(
         &mut self,
-        world: &mut World<'_>,
+        world: &mut World<'_, impl ReplicatedLog>,
         requests: impl IntoIterator<Item = (Request<'a>, T)>,
     ) {
         let mut bytes = Vec::new();
@@ -132,7 +136,7 @@ impl<T> Link<T> {
     }
 
     /// Connects to `next` if there is no connection, and pings. Call it several times a second.
-    pub(crate) fn keep_alive(&mut self, world: &mut World<'_>, next: NodeId) {
+    pub(crate) fn keep_alive(&mut self, world: &mut World<'_, impl ReplicatedLog>, next: NodeId) {
         let third =
             Duration::from_millis(self.client.handshake().timeout_ms.unsigned_abs().into()) / 3;
         let max_silence = if self.is_open { 2 * third } else { third };
@@ -151,7 +155,11 @@ impl<T> Link<T> {
         self.transmit(world, bytes);
     }
 
-    pub(crate) fn receive(&mut self, world: &mut World<'_>, packet: Packet) -> Vec<News<T>> {
+    pub(crate) fn receive(
+        &mut self,
+        world: &mut World<'_, impl ReplicatedLog>,
+        packet: Packet,
+    ) -> Vec<News<T>> {
         let socket = self.socket.as_mut().filter(|_| packet.connection == self.connection);
         let mut news = Vec::new();
         for frame in socket.map(|socket| socket.receive(packet)).unwrap_or_default() {

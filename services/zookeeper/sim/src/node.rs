@@ -1,14 +1,15 @@
 //! A simulated node's driver: it connects the server to the log and to the clients' sockets.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_consensus::{Event, Index, Outcome, Output, RestoreError, Role, StateMachine, Task};
+use synod_consensus::{
+    Event, Index, Outcome, Output, ReplicatedLog, RestoreError, Role, StateMachine, Task,
+};
 use synod_engine::{Blob, Instant, TaskId, Violation, Without};
-use synod_raft::Raft;
 use synod_replica::{Action, Answer, Asked, Callers, Replica, Work};
 use synod_sim::{App, AppContext, Caller, ClientId};
 use synod_zookeeper_core::{
@@ -19,12 +20,32 @@ use synod_zookeeper_core::{
 use crate::link::{Packet, Socket};
 
 const TICK: Duration = Duration::from_millis(100);
+/// Interval between the reads that confirm a node's copy: an eighth of the shortest timeout.
+const READ_INTERVAL: Duration = Duration::from_millis(190);
 
-type Context<'a> = AppContext<'a, Raft, Node>;
+/// Invariant: a client that is connected may rely on its session.
+pub(crate) const CONNECTION_ENDS_FIRST: &str = "A Connection Ends Before Its Session Expires";
+
+/// The facts that the checks of all nodes share.
+#[derive(Default)]
+pub(crate) struct Witness {
+    /// The commands that leaders have proposed as their duty.
+    duties: BTreeSet<Bytes>,
+    /// The sessions that one of these has ended on any node.
+    expired: BTreeSet<i64>,
+}
+
+/// The reason for a request to the log.
+enum Purpose {
+    Proposal(Ticket),
+    Confirmation { started_ms: u64 },
+}
+
+type Context<'a, L> = AppContext<'a, L, Node>;
 
 /// The server, which the replica and the driver both use.
 #[derive(Clone)]
-pub(crate) struct Shared(Rc<RefCell<Server<Without>>>);
+pub(crate) struct Shared(Rc<RefCell<Server<Without>>>, Rc<RefCell<Witness>>);
 
 impl StateMachine for Shared {
     type Response = Applied;
@@ -33,7 +54,14 @@ impl StateMachine for Shared {
     type Frozen = State;
 
     fn apply(&mut self, index: Index, command: &[u8]) -> Applied {
-        self.0.borrow_mut().apply(index.0, command)
+        let applied = self.0.borrow_mut().apply(index.0, command);
+        let witness = &mut *self.1.borrow_mut();
+        if let Applied::Ended(session) = applied
+            && witness.duties.contains(command)
+        {
+            witness.expired.insert(session);
+        }
+        applied
     }
 
     fn read(&self, (): &()) {}
@@ -73,8 +101,9 @@ struct Accepted {
 pub(crate) struct Node {
     server: Shared,
     replica: Replica<Shared, Expiry>,
-    callers: Callers<Shared, Ticket>,
+    callers: Callers<Shared, Purpose>,
     role: Role,
+    next_read: Duration,
     sockets: BTreeMap<(ClientId, u64), Accepted>,
     /// The snapshot that is being written.
     writing: Option<(TaskId, Index, Blob)>,
@@ -89,7 +118,7 @@ impl Node {
         self.replica.applied()
     }
 
-    fn set_time(&mut self, context: &Context<'_>) {
+    fn set_time(&mut self, context: &Context<'_, impl ReplicatedLog>) {
         let elapsed_ms = context.now().as_millis() as u64;
         self.server.0.borrow_mut().set_time(Time { elapsed_ms, wall_ms: elapsed_ms as i64 });
         self.replica.set_time(Instant::START + context.now());
@@ -97,8 +126,8 @@ impl Node {
 
     fn perform(
         &mut self,
-        context: &mut Context<'_>,
-        work: Work<Shared, Ticket>,
+        context: &mut Context<'_, impl ReplicatedLog>,
+        work: Work<Shared, Purpose>,
     ) -> Result<(), Violation> {
         match work {
             Work::Commit { batch, own } => self.replica.commit(&batch, own, |_, _| ())?,
@@ -109,16 +138,27 @@ impl Node {
                 self.replica.install(snapshot, restored)?;
                 context.reached("snapshot installed");
             }
-            Work::Read { .. } | Work::Lead(_) => unreachable!("the log reports neither on its own"),
+            Work::Read { index, reads } => {
+                self.replica.reaches(index)?;
+                for ((), purpose) in reads {
+                    let Purpose::Confirmation { started_ms } = purpose else { continue };
+                    self.server.0.borrow_mut().confirm(started_ms);
+                }
+            }
+            Work::Lead(_) => unreachable!("the log does not report this on its own"),
         }
         context.submit(synod_engine::Input::Applied(self.replica.applied().0));
         Ok(())
     }
 
-    fn handle(&mut self, context: &mut Context<'_>, event: Event) -> Result<(), Violation> {
+    fn handle(
+        &mut self,
+        context: &mut Context<'_, impl ReplicatedLog>,
+        event: Event,
+    ) -> Result<(), Violation> {
         match self.callers.handle_event(event)? {
             Action::Work(work) => self.perform(context, work)?,
-            Action::Answer(ticket, answer) => {
+            Action::Answer(Purpose::Proposal(ticket), answer) => {
                 let is_unknown = matches!(answer, Answer::Written(Outcome::Unknown));
                 context.reached(if is_unknown {
                     "proposal of unknown fate"
@@ -132,13 +172,24 @@ impl Node {
                 self.role = leadership.role;
                 self.replica.lead(leadership.leading_epoch());
             }
-            Action::Members(_) | Action::Nothing => {}
+            Action::Answer(Purpose::Confirmation { .. }, _)
+            | Action::Members(_)
+            | Action::Nothing => {}
         }
         Ok(())
     }
 
+    fn check_connections(&self, context: &mut Context<'_, impl ReplicatedLog>) {
+        let (server, witness) = (self.server.0.borrow(), self.server.1.borrow());
+        let welcomed = self.sockets.values().filter(|accepted| accepted.socket.has_sent());
+        let mut sessions = welcomed.filter_map(|own| Some(server.describe(own.id?)?.session));
+        if let Some(session) = sessions.find(|session| witness.expired.contains(session)) {
+            context.violated(CONNECTION_ENDS_FIRST, format!("session {session} is still served"));
+        }
+    }
+
     /// Carries out the server's effects, and polls the socket that has just received, if any.
-    fn flush(&mut self, context: &mut Context<'_>, mut due: Vec<ConnectionId>) {
+    fn flush(&mut self, context: &mut Context<'_, impl ReplicatedLog>, mut due: Vec<ConnectionId>) {
         let server = &mut *self.server.0.borrow_mut();
         loop {
             let Effects { proposals, woken } = server.take_effects();
@@ -151,8 +202,9 @@ impl Node {
                     server.failed(proposal.ticket, Failure::DiskFull);
                     continue;
                 }
-                let (token, request) =
-                    self.callers.ask(Asked::Write(proposal.command), proposal.ticket);
+                let (token, request) = self
+                    .callers
+                    .ask(Asked::Write(proposal.command), Purpose::Proposal(proposal.ticket));
                 context.request(token, request);
             }
             self.sockets.retain(|(_, connection), Accepted { caller, socket, id }| {
@@ -173,13 +225,13 @@ impl Node {
     }
 }
 
-impl App<Raft> for Node {
-    /// The initial state, and the disabled rules.
-    type Config = (State, Without);
+impl<L: ReplicatedLog> App<L> for Node {
+    /// The initial state, the disabled rules, and an empty witness.
+    type Config = (State, Without, Rc<RefCell<Witness>>);
     type Call = Packet;
     type Answer = Packet;
 
-    fn start((initial, rules): &Self::Config, context: &mut Context<'_>) -> Self {
+    fn start((initial, rules, witness): &Self::Config, context: &mut Context<'_, L>) -> Self {
         let mut config = Config::default();
         config.first_connection = context.node().0 << 48 | u64::from(context.start_count()) << 32;
         config.min_timeout_ms = 1;
@@ -188,19 +240,21 @@ impl App<Raft> for Node {
         let mut server = Server::new(config, *rules);
         server.install(initial.clone());
         server.set_mode(Mode::Serving);
-        let server = Shared(Rc::new(RefCell::new(server)));
+        server.confirm(context.now().as_millis() as u64);
+        let server = Shared(Rc::new(RefCell::new(server)), witness.clone());
         context.alarm(TICK, 0);
         Self {
             replica: Replica::new(server.clone(), Index::ZERO),
             server,
             callers: Callers::default(),
             role: Role::Follower,
+            next_read: Duration::ZERO,
             sockets: BTreeMap::new(),
             writing: None,
         }
     }
 
-    fn event(&mut self, context: &mut Context<'_>, event: Event) {
+    fn event(&mut self, context: &mut Context<'_, L>, event: Event) {
         self.set_time(context);
         if let Err(Violation { invariant, detail }) = self.handle(context, event) {
             context.violated(invariant, detail);
@@ -208,7 +262,7 @@ impl App<Raft> for Node {
         self.flush(context, Vec::new());
     }
 
-    fn task(&mut self, context: &mut Context<'_>, id: TaskId, task: Task) {
+    fn task(&mut self, context: &mut Context<'_, L>, id: TaskId, task: Task) {
         let output = match task {
             Task::Snapshot if self.applied() == Index::ZERO => Output::SnapshotFailed,
             Task::Snapshot => {
@@ -222,11 +276,11 @@ impl App<Raft> for Node {
         context.submit(synod_engine::Input::TaskDone { id, output });
     }
 
-    fn abort(&mut self, _: &mut Context<'_>, id: TaskId) {
+    fn abort(&mut self, _: &mut Context<'_, L>, id: TaskId) {
         self.writing.take_if(|(writing, ..)| *writing == id);
     }
 
-    fn written(&mut self, context: &mut Context<'_>, blob: Blob) {
+    fn written(&mut self, context: &mut Context<'_, L>, blob: Blob) {
         if let Some((id, index, blob)) = self.writing.take_if(|(.., writing)| *writing == blob) {
             context.submit(synod_engine::Input::TaskDone {
                 id,
@@ -235,7 +289,7 @@ impl App<Raft> for Node {
         }
     }
 
-    fn call(&mut self, context: &mut Context<'_>, caller: Caller, packet: Packet) {
+    fn call(&mut self, context: &mut Context<'_, L>, caller: Caller, packet: Packet) {
         self.set_time(context);
         let accept = || Accepted { caller, socket: Socket::default(), id: None };
         let accepted =
@@ -256,17 +310,26 @@ impl App<Raft> for Node {
         self.flush(context, due);
     }
 
-    fn alarm(&mut self, context: &mut Context<'_>, _: u64) {
+    fn alarm(&mut self, context: &mut Context<'_, L>, _: u64) {
         self.set_time(context);
         context.alarm(TICK, 0);
         self.server.0.borrow_mut().tick(self.role == Role::Leader);
         self.replica.attend(Instant::START + context.now(), |command| {
             if !context.disk_is_full() || Command::uses_disk_reserve(&command) {
+                self.server.1.borrow_mut().duties.insert(command.clone());
                 let (token, request) = self.callers.propose(command);
                 context.request(token, request);
             }
         });
+        if !self.sockets.is_empty() && context.now() >= self.next_read {
+            self.next_read = context.now() + READ_INTERVAL;
+            let started_ms = context.now().as_millis() as u64;
+            let (token, request) =
+                self.callers.ask(Asked::Read(()), Purpose::Confirmation { started_ms });
+            context.request(token, request);
+        }
         self.flush(context, Vec::new());
+        self.check_connections(context);
     }
 
     fn leads(&self) -> bool {

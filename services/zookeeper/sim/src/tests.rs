@@ -1,10 +1,13 @@
 //! Seeded runs, injected bugs, and the lab's scenario.
 
 use synod_engine::{Sometimes, Without};
+use synod_engines::EngineName;
 use synod_sim::{Plan, Report, Verdict};
 
 use crate::history::EPHEMERALS_END;
-use crate::{LAB, MIXES, POINTS, RULES, TRANSPORTS, run};
+use crate::node::CONNECTION_ENDS_FIRST;
+use crate::trial::STALL_KEEPS_CONNECTIONS;
+use crate::{LAB, MIXES, POINTS, RULES, TRANSPORTS, run, run_on};
 
 fn report(seed: u64, disabled: &[&str]) -> Report {
     let mix = MIXES[seed as usize % MIXES.len()].clone();
@@ -27,6 +30,18 @@ fn runs_are_sound_and_reach_every_point() {
 }
 
 #[test]
+fn runs_on_the_other_logs_are_sound_and_differ() {
+    for seed in 0..4 {
+        let plan = Plan { seed, mix: MIXES[seed as usize].clone(), ..Plan::default() };
+        let engines = [EngineName::Raft, EngineName::Zab, EngineName::Paxos];
+        let [raft, zab, paxos] =
+            engines.map(|engine| run_on(engine, plan.clone(), Without::default()).report);
+        assert!(zab.verdict.is_sound() && paxos.verdict.is_sound(), "{zab} {paxos}");
+        assert!(raft != zab && raft != paxos && zab != paxos);
+    }
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     assert_eq!(report(1, &[]), report(1, &[]));
 }
@@ -37,6 +52,8 @@ fn each_injected_bug_breaks_its_guarantee() {
         ("new_leader_times_sessions", EPHEMERALS_END),
         ("restored_watches_catch_up", "An Event Precedes Its Data"),
         ("handshake_waits_for_log", "A Session Never Goes Back"),
+        ("connections_end_before_sessions", CONNECTION_ENDS_FIRST),
+        ("reads_keep_connections", STALL_KEEPS_CONNECTIONS),
     ] {
         let is_found = |seed| matches!(report(seed, &[rule]).verdict, Verdict::Violated(violation) if violation.invariant == broken);
         assert!((0..100).any(is_found), "{rule}");

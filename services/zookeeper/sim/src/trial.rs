@@ -1,9 +1,11 @@
-//! The run of one seed: faults, recovery, and then the expiry of every session.
+//! The run of one seed: faults, recovery, stalled disks, and then the expiry of every session.
 
 use std::time::Duration;
 
-use synod_engine::{NodeId, Unchecked, Without};
-use synod_raft::{Config, Raft};
+use synod_engine::{NodeId, Sound, Unchecked, Without};
+use synod_engines::settings::LogSettings;
+use synod_engines::{EngineName, Wired, with_engine};
+use synod_log::Part;
 use synod_sim::{Chance, Mix, Plan, Rng, Run, Sim, Transport};
 use synod_zookeeper_core::{Acl, Node as Znode, Owner, State};
 
@@ -29,10 +31,13 @@ pub const POINTS: &[&str] = &[
     "snapshot installed",
 ];
 
+/// Invariant: only a lost majority ends the connection of a live client.
+pub(crate) const STALL_KEEPS_CONNECTIONS: &str = "A Stalled Disk Ends No Connection";
+
 /// Time in which every client must write again after the faults have stopped.
 const RECOVERY: Duration = Duration::from_secs(120);
 
-type Cluster = Sim<Raft, Node, Unchecked, Clients>;
+type Cluster<L> = Sim<L, Node, Unchecked, Clients>;
 
 /// A state with these nodes, each with the value 0.
 pub(crate) fn state_with(paths: impl IntoIterator<Item = String>) -> State {
@@ -48,34 +53,55 @@ pub(crate) fn state_with(paths: impl IntoIterator<Item = String>) -> State {
 }
 
 /// The configurations of nodes whose followers forward proposals.
-pub(crate) fn logs(count: u64) -> impl Iterator<Item = (NodeId, Config)> {
-    (1..=count).map(NodeId).map(move |node| {
-        (node, Config { forward_proposals: true, ..Config::new(node, (1..=count).map(NodeId)) })
-    })
+pub(crate) fn logs<L: Wired<Rules = Sound>>(
+    count: u64,
+    mut settings: LogSettings,
+) -> impl Iterator<Item = (NodeId, L::Config)> {
+    settings.forward_proposals = Some(true);
+    let nodes = (1..=count).map(NodeId);
+    let part = move |node| Part::founder(node, (1..=count).map(NodeId));
+    nodes.map(move |node| (node, L::config(part(node), &settings, Sound)))
 }
 
-/// Runs the plan's seed without the given rules.
+/// Runs the plan's seed on Raft, without the given rules.
 #[must_use]
 pub fn run(plan: Plan, rules: Without) -> Run {
+    run_on(EngineName::Raft, plan, rules)
+}
+
+/// Like [`run`], on any replicated log.
+#[must_use]
+pub fn run_on(engine: EngineName, plan: Plan, rules: Without) -> Run {
+    with_engine!(engine, Log => simulate::<Log>(plan, rules))
+}
+
+fn simulate<L: Wired<Rules = Sound>>(plan: Plan, rules: Without) -> Run {
     let mut random = Rng::new(match &plan.chance {
         Chance::Replayed(decisions) => decisions.seed,
         Chance::Drawn | Chance::Recorded => plan.seed,
     });
-    let snapshot_every = random.between(20, 400);
-    let logs = logs([3, 3, 3, 5][random.below(4) as usize]).map(|(node, mut config)| {
-        (config.bounds.snapshot_every, config.bounds.keep_log_bytes) = (snapshot_every, 2_000);
-        (node, config)
-    });
+    let mut settings = LogSettings::default();
+    settings.snapshot_every = Some(random.between(20, 400));
+    settings.keep_log_bytes = Some(2_000);
+    let logs = logs::<L>([3, 3, 3, 5][random.below(4) as usize], settings);
     let keys = (0..KEYS).map(|key| format!("{ROOT}/{key}"));
     let state = state_with([ROOT.into(), format!("{ROOT}/owners")].into_iter().chain(keys));
-    let mut sim: Cluster =
-        Sim::new(plan, logs, (state, rules), Unchecked, Clients::new(&mut random));
+    let mut sim: Cluster<L> = Sim::new(
+        plan,
+        logs,
+        (state, rules, Default::default()),
+        Unchecked,
+        Clients::new(&mut random),
+    );
 
     sim.run_events();
     sim.workload_mut().stage = Stage::Recovery;
     sim.recover(RECOVERY, |sim| {
         sim.workload().unrecovered().map(|client| format!("client {client} cannot write"))
     });
+    if sim.verdict().is_sound() {
+        stall_disks(&mut sim, &mut random);
+    }
     sim.check_history();
 
     // The faults are over, so all sessions must expire, and all copies must agree.
@@ -100,7 +126,31 @@ pub fn run(plan: Plan, rules: Without) -> Run {
     sim.made()
 }
 
-fn leftover(sim: &Cluster) -> Option<(&'static str, String)> {
+/// Stalls some or all disks for longer than any timeout. No client may lose its connection.
+fn stall_disks(sim: &mut Cluster<impl Wired>, random: &mut Rng) {
+    sim.workload_mut().settle();
+    sim.run_for(MAX_TIMEOUT);
+    let before = sim.workload().connections();
+
+    let length = random.duration(MAX_TIMEOUT, 2 * MAX_TIMEOUT);
+    let mut nodes = sim.nodes().to_vec();
+    for _ in 0..random.below(nodes.len() as u64) {
+        nodes.remove(random.below(nodes.len() as u64) as usize);
+    }
+    nodes.iter().for_each(|node| sim.stall_disk(*node, length));
+    sim.run_for(length + MAX_TIMEOUT);
+
+    let after = sim.workload().connections();
+    if before.iter().zip(&after).any(|(before, after)| before.is_some() && before != after) {
+        let detail =
+            format!("{nodes:?} stalled for {length:?}; connections {before:?} became {after:?}");
+        sim.with_app(NodeId(1), |_, context| context.violated(STALL_KEEPS_CONNECTIONS, detail));
+        // The violation becomes the verdict at the next event.
+        sim.run_for(MAX_TIMEOUT);
+    }
+}
+
+fn leftover(sim: &Cluster<impl Wired>) -> Option<(&'static str, String)> {
     let states =
         Vec::from_iter(sim.nodes().iter().filter_map(|node| sim.app(*node)).map(Node::state));
     if let Some(state) = states.iter().find(|state| state.tree.ephemeral_count() > 0) {
