@@ -16,7 +16,7 @@ mod firewall;
 mod jobs;
 mod limits;
 mod machines;
-mod namespace;
+pub(crate) mod namespace;
 mod node;
 mod omissions;
 mod outside;

@@ -5,8 +5,14 @@
 
 mod differential;
 mod ensemble;
+mod machines;
+mod membership;
 mod peers;
+mod ports;
+mod secured;
 mod serve;
+mod stalls;
+mod stores;
 
 use std::time::Duration;
 

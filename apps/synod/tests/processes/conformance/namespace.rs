@@ -9,7 +9,7 @@ const IS_ISOLATED: &str = "SYNOD_TEST_IS_ISOLATED";
 
 /// Runs the calling test again in a new network namespace, after the shell commands `setup`.
 /// Returns true only there. If the setup fails, the test is skipped with the reason `needs`.
-pub(super) fn is_isolated(setup: &str, needs: &str) -> bool {
+pub(crate) fn is_isolated(setup: &str, needs: &str) -> bool {
     if std::env::var_os(IS_ISOLATED).is_some() {
         return true;
     }

@@ -151,13 +151,26 @@ async fn a_server_without_a_majority_is_read_only_if_asked_to() {
     ensemble.wait_for(1, VOTER).await;
 }
 
+#[tokio::test]
+async fn the_wildcard_serves_clients_of_both_families() {
+    if std::net::TcpListener::bind("[::1]:0").is_err() {
+        return synod_skip::skipped("this machine has no IPv6");
+    }
+    let server = Ensemble::standalone(Program::Synod, "", "clientPortAddress=0.0.0.0").await;
+    for (host, ip) in [("127.0.0.1", "127.0.0.1"), ("[::1]", "::1")] {
+        let client = client(&[server.address(1).replace("127.0.0.1", host)]);
+        let identities = ask(&client, &Request::WhoAmI).await;
+        assert_eq!(identities, Ok(Response::Identities(vec![Identity::new("ip", ip)])));
+    }
+}
+
 #[test]
 fn unsupported_settings_are_refused_together_and_nothing_is_written() {
     let ensemble = Ensemble::new(1);
-    ensemble.configure(1, "sslQuorum=true\nkerberos.removeHostFromPrincipal=true\nclientPortt=1");
+    ensemble.configure(1, "audit.enable=true\nkerberos.removeHostFromPrincipal=true\nclientPortt=1");
     let ran = run(&mut ensemble.command(1, Program::Synod));
     let names_all =
-        ["sslQuorum", "Kerberos", "clientPortt"].iter().all(|name| ran.err.contains(name));
+        ["audit.enable", "Kerberos", "clientPortt"].iter().all(|name| ran.err.contains(name));
     assert!(ran.code == Some(2) && names_all, "{ran:?}");
     assert_eq!(fs::read_dir(ensemble.data(1)).unwrap().count(), 1);
 }
