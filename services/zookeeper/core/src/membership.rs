@@ -216,7 +216,13 @@ impl View {
             return Step::TakeSeat(*cluster);
         }
         if let [cluster] = led[..] {
-            return Step::Join(cluster);
+            // Between two trees, an empty server must not tip the majority: it may have held the other.
+            let mut with_data = self.running().filter(|(_, other)| other.has_data);
+            if with_data.all(|(_, other)| other.cluster == Some(cluster))
+                || self.is_majority(self.members_of(Some(cluster)).map(|(id, _)| id))
+            {
+                return Step::Join(cluster);
+            }
         }
         if self.running().any(|(_, other)| other.has_data) && rules.data_prevents_founding() {
             let is_stalled = steady_ms >= STALL_TIMEOUT_MS;

@@ -157,7 +157,8 @@ async fn plan(
     let admitted_at =
         member.and_then(|member| Some(member.contact.as_ref()?.client_address.clone()));
     let contact =
-        contact_of(host, node, listed.map(Member::election_address).or(admitted_at)).await;
+        contact_of(host, &cluster.log, node, listed.map(Member::election_address).or(admitted_at))
+            .await;
     let disk = match &contact {
         // `reconfig` removes a server even while it runs.
         _ if listed.is_none() && host.settings.reconfig => None,
@@ -175,9 +176,16 @@ async fn plan(
 }
 
 /// The contact of `node`, if it runs in this cluster at `address`.
-async fn contact_of(host: &Host, node: NodeId, address: Option<String>) -> Option<Contact> {
+async fn contact_of(
+    host: &Host,
+    own: &Status,
+    node: NodeId,
+    address: Option<String>,
+) -> Option<Contact> {
     let report = status_of(&address?, &client_options(host)).await.ok()?;
-    (report.log.node == node).then_some(report.contact)
+
+    // If this node's list of members is behind, the server may have been admitted already.
+    (report.log.node == node && report.log.commit <= own.last).then_some(report.contact)
 }
 
 fn disk_in(log: &Status, node: NodeId, contact: &Contact) -> Disk {

@@ -33,10 +33,10 @@ use crate::members;
 
 /// The cluster id of every server that belongs to no cluster yet.
 pub const WAITING_CLUSTER: u64 = u64::from_be_bytes(*b"waiting!");
-/// The environment variable with the path of `zoo.cfg`.
-pub const CONFIG_VARIABLE: &str = "SYNOD_ZOOKEEPER_CONFIG";
+/// The environment variable with the path of `zoo.cfg`. A node warns of unknown names that start with `SYNOD_`.
+pub const CONFIG_VARIABLE: &str = "_SYNOD_ZOOKEEPER_CONFIG";
 /// The environment variable with the step for which the process has restarted, in JSON.
-const STEP_VARIABLE: &str = "SYNOD_ZOOKEEPER_STEP";
+const STEP_VARIABLE: &str = "_SYNOD_ZOOKEEPER_STEP";
 
 pub(crate) const STANDING: &str = "/zookeeper/standing";
 pub(crate) const SEAT: &str = "/zookeeper/seat";

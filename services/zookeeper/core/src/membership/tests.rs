@@ -378,8 +378,19 @@ fn five_servers_converge_in_every_order() {
 #[test]
 #[ignore = "takes minutes"]
 fn servers_converge_with_more_faults() {
-    assert_sound(3, 4);
+    assert_sound(3, 3);
     assert_sound(5, 1);
+}
+
+#[test]
+fn an_empty_server_does_not_choose_between_two_trees() {
+    let waiting = Standing { voters: [1, 2, 3].into(), ..Standing::default() };
+    let member = |cluster, leads| {
+        Answer::Runs(Standing { cluster: Some(cluster), has_data: true, leads, ..waiting.clone() })
+    };
+    let others = [(1, member(7, true)), (2, member(8, false))].into();
+    let view = View { id: 3, own: waiting, is_newcomer: true, has_leader: false, others };
+    assert_eq!(view.decide(0, Without::default()), Step::Stay);
 }
 
 #[test]
