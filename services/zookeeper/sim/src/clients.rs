@@ -24,7 +24,7 @@ pub(crate) enum Stage {
     Faults,
     /// Clients only write, until each has succeeded.
     Recovery,
-    /// Disks stall, and nothing else fails. Half the clients write, and the others only ping.
+    /// Disks stall, and then one node is cut off. Half the clients write, and the others only ping.
     Stall,
     /// All clients have vanished.
     Gone,
@@ -73,6 +73,11 @@ impl Clients {
             .iter()
             .map(|Client { link, .. }| link.is_open().then_some(link.connection))
             .collect()
+    }
+
+    /// The node of a client that only pings in the stage [`Stall`](Stage::Stall).
+    pub(crate) fn server_of_reader(&self) -> synod_engine::NodeId {
+        self.clients[1].link.server
     }
 
     /// Starts the stage [`Stall`](Stage::Stall).

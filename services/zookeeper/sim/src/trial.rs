@@ -1,4 +1,4 @@
-//! The run of one seed: faults, recovery, stalled disks, and then the expiry of every session.
+//! The run of one seed: faults, recovery, stalled disks, a partition, and then the expiry of every session.
 
 use std::time::Duration;
 
@@ -83,6 +83,9 @@ fn simulate<L: Wired<Rules = Sound>>(plan: Plan, rules: Without) -> Run {
     let mut settings = LogSettings::default();
     settings.snapshot_every = Some(random.between(20, 400));
     settings.keep_log_bytes = Some(2_000);
+    // As on a real node, a follower gets entries while its disk stalls.
+    settings.max_in_flight_appends = Some(65_536);
+    let is_ordered = plan.transport == Transport::Sessions;
     let logs = logs::<L>([3, 3, 3, 5][random.below(4) as usize], settings);
     let keys = (0..KEYS).map(|key| format!("{ROOT}/{key}"));
     let state = state_with([ROOT.into(), format!("{ROOT}/owners")].into_iter().chain(keys));
@@ -99,8 +102,14 @@ fn simulate<L: Wired<Rules = Sound>>(plan: Plan, rules: Without) -> Run {
     sim.recover(RECOVERY, |sim| {
         sim.workload().unrecovered().map(|client| format!("client {client} cannot write"))
     });
-    if sim.verdict().is_sound() {
+    // After a reordered message, a follower needs its disk to ask for the entries that it lacks.
+    if sim.verdict().is_sound() && is_ordered {
         stall_disks(&mut sim, &mut random);
+
+        // A client that only pings would stay with a node that is cut off, unless the node closes.
+        sim.isolate(&[sim.workload().server_of_reader()]);
+        sim.run_for(MAX_TIMEOUT + MAX_TIMEOUT / 2);
+        sim.heal();
     }
     sim.check_history();
 
