@@ -44,7 +44,7 @@ async fn a_single_server_is_listed_only_if_it_may_not_be_standalone() {
         ensemble.start(1, Program::Synod);
         let client = client(&[ensemble.address(1)]);
         let is_published = async || {
-            read(&client, "/zookeeper/config").await.ok().filter(|(_, stat)| stat.version > 0)
+            read(&client, "/zookeeper/config").await.ok().filter(|(_, stat)| stat.mzxid > 0)
         };
         until("the list is published", is_published).await;
         let expected = Some(ensemble.line(1, "participant")).filter(|_| !is_standalone);
@@ -73,6 +73,14 @@ async fn reconfig_moves_the_port_and_a_restart_keeps_it() {
     ensemble.kill(1);
     ensemble.start(1, Program::Synod);
     until("the port has moved again", has_moved).await;
+
+    let joining = format!("server.1=127.0.0.1:1:2;{new}");
+    let change = Request::Reconfig { joining: &joining, leaving: "", members: "", version: -1 };
+    let operator = client(std::slice::from_ref(&new));
+    until("the other ports are changed", async || operator.call(&change).await.ok()).await;
+    let log = || std::fs::read_to_string(ensemble.path("log")).unwrap();
+    until("the server asks for a restart", async || log().contains("move only when").then_some(()))
+        .await;
 }
 
 #[tokio::test]
