@@ -24,9 +24,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for one change. A newcomer that is slow to catch up must not keep the others waiting.
 const CHANGE_TIMEOUT_MS: u64 = 3_000;
 const ASK_TIMEOUT_MS: u64 = 1_000;
-/// Time after its start for which a server waits for the removal of voters that its file has dropped.
-/// The leader may still have the old file, so the wait must end.
-const REMOVAL_TIME: Duration = Duration::from_secs(3);
 
 /// Never returns under `zoo.cfg`.
 pub(crate) async fn follow(host: &Host) {
@@ -56,18 +53,20 @@ pub(crate) fn has_joined(host: &Host) -> bool {
     let roles = Vec::from_iter(logs.iter().map(|status| status.settled_role().map(role_in_log)));
     let Some(file) = host.settings.ensemble() else { return may_serve(None, &roles, Sound) };
 
-    // The leader assigns the roles of the stored list. A stopped voter that is about to be removed
-    // still raises the majority above the one that the operator expects.
+    // The leader assigns the roles of the stored list.
     let stored = Ensemble::of(&host.shared.lock().server.state().tree);
     let own = find(&stored, host.file.id()).or(find(&file, host.file.id()));
-    let awaits_removal = |status: &NodeStatus| {
-        let is_dropped = |node| find(&file, node).is_none() && !is_connected(status, node);
-        status.log.members.quorum().iter().any(is_dropped)
-    };
-    let may_wait = !host.settings.reconfig && host.shared.started.elapsed() < REMOVAL_TIME;
     may_serve(own.map(role_in_list), &roles, Sound)
         && host.placement.has_asked.load(Relaxed)
-        && !(may_wait && logs.iter().any(awaits_removal))
+        && logs.iter().all(|status| dropped_voters(host, &file, status).is_empty())
+}
+
+/// The stopped voters that this server's file no longer lists. They raise the majority above the one that
+/// the operator expects, so the server has them removed before it reports a role.
+fn dropped_voters(host: &Host, file: &Ensemble, status: &NodeStatus) -> BTreeSet<NodeId> {
+    let is_dropped = |node: &NodeId| find(file, *node).is_none() && !is_connected(status, *node);
+    let voters = status.log.members.quorum();
+    voters.iter().filter(|node| !host.settings.reconfig && is_dropped(node)).collect()
 }
 
 /// Adds this observer to the members. It gets no vote, so no majority changes.
@@ -105,29 +104,37 @@ fn operator(host: &Host, ensemble: &Ensemble) -> Operator {
 }
 
 async fn lead(host: &Host, listed: &Ensemble) {
-    host.mode.subscribe().wait_for(|mode| *mode == Mode::Serving).await.ok();
     loop {
-        // Without `reconfig`, the leader's file counts once it is stored, where newcomers find their role.
-        let stored = Ensemble::of(&host.shared.lock().server.state().tree);
-        let is_stored = match host.settings.reconfig {
-            true => !stored.members.is_empty(),
-            false => stored.voters().eq(listed.voters()),
-        };
-        let leads = host.shared.log().status().log.role == synod_consensus::Role::Leader;
-        let has_changed = leads && is_stored && change_members(host, &stored).await;
+        let has_changed = change_members(host, listed).await;
         sleep(if has_changed { CHECK_INTERVAL / 50 } else { CHECK_INTERVAL }).await;
     }
 }
 
-/// Takes one step for each server. Returns whether any has succeeded.
-async fn change_members(host: &Host, wanted: &Ensemble) -> bool {
+/// Takes one step for each server in this one's charge. Returns whether any has succeeded.
+async fn change_members(host: &Host, listed: &Ensemble) -> bool {
     // Changes go to the cluster's list. The service's own log follows that later, so it would have
     // them repeated.
-    let Some((_, cluster)) = host.http.services().find(|(name, _)| *name == "kv") else {
+    let cluster = host.http.services().find(|(name, _)| *name == "kv");
+    let Some((_, cluster)) = cluster.filter(|(_, status)| status.log.leader.is_some()) else {
         return false;
     };
-    let members = cluster.log.members.iter().map(|member| member.node);
-    let nodes = BTreeSet::from_iter(members.chain(wanted.members.keys().copied().map(node_id)));
+
+    // Without `reconfig`, the leader's file counts once it is stored, where newcomers find their role.
+    let stored = Ensemble::of(&host.shared.lock().server.state().tree);
+    let is_stored = match host.settings.reconfig {
+        true => !stored.members.is_empty(),
+        false => stored.voters().eq(listed.voters()),
+    };
+    let leads = host.shared.log().status().log.role == synod_consensus::Role::Leader;
+    let is_serving = *host.mode.borrow() == Mode::Serving;
+    let (wanted, nodes) = if is_serving && leads && is_stored {
+        let members = cluster.log.members.iter().map(|member| member.node);
+        (&stored, members.chain(stored.members.keys().copied().map(node_id)).collect())
+    } else if is_serving {
+        return false;
+    } else {
+        (listed, dropped_voters(host, listed, &cluster))
+    };
     let steps =
         nodes.into_iter().map(async |node| (node, plan(host, &cluster, wanted, node).await));
 
