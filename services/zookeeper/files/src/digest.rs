@@ -13,23 +13,33 @@ pub(crate) fn stored(rest: &[u8]) -> Option<u64> {
     (version == VERSION && input.0.is_empty()).then_some(digest.cast_unsigned())
 }
 
-/// The sum of the nodes' checksums. `None` if it cannot be compared with that of the transaction `zxid`.
-pub(crate) fn of(tree: &Tree, zxid: i64) -> Option<u64> {
+/// Whether the tree contradicts the digest that is stored with the transaction `zxid`.
+pub(crate) fn differs(tree: &Tree, zxid: i64, stored: u64) -> bool {
+    // The snapshot may show later transactions.
+    if tree.nodes(None).any(|(_, node)| node.mzxid.max(node.pzxid) > zxid) {
+        return false;
+    }
+    // ZooKeeper encodes paths as its locale does: in UTF-8, ASCII or ISO 8859-1.
+    let narrow = |path: &str, max: u8| {
+        let byte = |letter| u8::try_from(letter).ok().filter(|byte| *byte <= max).unwrap_or(b'?');
+        path.chars().map(byte).collect()
+    };
+    sum(tree, |path| path.into()) != stored
+        && [0x7f, 0xff].into_iter().all(|max| sum(tree, |path| narrow(path, max)) != stored)
+}
+
+fn sum(tree: &Tree, encode: impl Fn(&str) -> Vec<u8>) -> u64 {
     let mut sum = 0_u64;
     for (path, node) in tree.nodes(None).filter(|(path, _)| !path.starts_with("/zookeeper/")) {
-        // The snapshot may show later transactions. The bytes of other paths depend on the server's locale.
-        if node.mzxid.max(node.pzxid) > zxid || !path.is_ascii() {
-            return None;
-        }
         let mut stat = Vec::new();
         stat.long(node.czxid).long(node.mzxid).long(node.pzxid).long(node.ctime).long(node.mtime);
         stat.int(node.version).int(node.created).int(node.aversion).long(node.owner().0);
 
         let mut checksum = Crc::new();
-        for part in [path.trim_end_matches('/').as_bytes(), node.bytes(), &stat] {
-            checksum.update(part);
-        }
+        checksum.update(&encode(path.trim_end_matches('/')));
+        checksum.update(node.bytes());
+        checksum.update(&stat);
         sum = sum.wrapping_add(checksum.sum().into());
     }
-    Some(sum)
+    sum
 }

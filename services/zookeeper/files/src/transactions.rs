@@ -97,7 +97,7 @@ pub(crate) fn replay(
 
         if let Some(stored) = digest::stored(input.0)
             && let Some(last) = unverified.take()
-            && digest::of(&state.tree, header.zxid).is_some_and(|own| own != stored)
+            && digest::differs(&state.tree, header.zxid, stored)
         {
             return Err(missing(last) + ": the tree does not match the log's digest");
         }

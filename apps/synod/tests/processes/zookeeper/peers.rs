@@ -9,7 +9,7 @@ use synod_zookeeper_client::{Client, Error, Options, Request, Response};
 use super::differential::{FLAGS, Requests, Side};
 use super::ensemble::{Ensemble, JAR, Program, has_zookeeper, java};
 use super::{EPHEMERAL, SEQUENTIAL, ask, children, client, create, options, read};
-use crate::cluster::run;
+use crate::cluster::{run, until};
 
 /// The data, metadata and ACL of every node below `/t`.
 async fn dump(address: String) -> Vec<(String, [Result<Response, Error>; 2])> {
@@ -109,8 +109,13 @@ async fn the_digests_of_zookeeper_show_a_missing_epoch() {
     files("snapshot.")[1..].iter().for_each(|file| fs::remove_file(file).unwrap());
     let second = &files("log.")[1];
     fs::rename(second, old.path("aside")).unwrap();
-    let ran = run(&mut old.command(1, Program::Synod));
-    assert!(ran.err.contains("does not match the log's digest"), "{ran:?}");
+    old.start(1, Program::Synod);
+    until("the start is refused", async || {
+        let log = fs::read_to_string(old.path("log")).unwrap();
+        log.contains("does not match the log's digest").then_some(())
+    })
+    .await;
+    old.kill(1);
 
     fs::rename(old.path("aside"), second).unwrap();
     old.start(1, Program::Synod);
