@@ -10,7 +10,7 @@ use synod_cli::outln;
 use synod_cli::output::{print_json, table};
 use synod_cli::target::{ClusterArgs, address};
 use synod_net::{Error, Outcome};
-use synod_tls::Connector;
+use synod_tls::{Connector, Pem};
 use synod_zookeeper_client::{Options, servers_in, status};
 
 /// The default of `--timeout-ms`, and its upper limit.
@@ -40,6 +40,13 @@ pub(crate) fn http_failure(error: Error) -> Failure {
         Outcome::NotSent | Outcome::Unknown => Failure::unreachable(error),
         _ => Failure::new(Exit::NotDone, format!("{error}; nothing was changed")),
     }
+}
+
+/// Whether the connector has the authorities that `serve` has written for a server's machine.
+fn is_between_servers(connector: &Connector) -> bool {
+    let authorities = connector.environment().into_iter().find(|(name, _)| *name == "SYNOD_CA");
+    let text = authorities.and_then(|(_, path)| std::fs::read_to_string(path).ok());
+    text.is_some_and(|text| text.starts_with(Pem::ANY_HOST))
 }
 
 /// A value for people. A dash means unknown.
@@ -80,7 +87,14 @@ impl TargetArgs {
                     .install();
                 typed.split(',').map(address).collect::<Result<_>>()?
             }
-            None => servers_in(&self.status(|server| server["address"].is_null()).await?),
+            None => {
+                let status = self.status(|server| server["address"].is_null()).await?;
+                // Under `serve`, the cluster's TLS is that of the election ports, not of those for clients.
+                if is_between_servers(&Connector::current()) {
+                    Connector::default().install();
+                }
+                servers_in(&status)
+            }
         };
         if servers.is_empty() {
             return Err(Failure::unreachable(

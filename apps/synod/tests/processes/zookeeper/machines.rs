@@ -139,7 +139,8 @@ impl Machines {
     /// Checks that commands from outside get nothing at either port of the first server.
     pub(super) fn is_closed(&self) {
         for port in [2888, 3888] {
-            for words in ["backup stolen", "zookeeper export stolen", "put a b", "members remove 2"]
+            for words in
+                ["backup stolen", "zookeeper export stolen", "kv put a b", "members remove 2"]
             {
                 let target = format!("--timeout-ms 300 --cluster 10.9.0.1:{port}");
                 let ran = self.synod(OUTSIDE, &format!("{words} {target}"));

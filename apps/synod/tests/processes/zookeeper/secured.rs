@@ -33,7 +33,9 @@ fn secure_client(machines: &Machines, port: u16, name: Option<&str>) -> Client {
 /// Runs ZooKeeper's shell over TLS, with `ann.STORE` and `trust.STORE`. Returns its output.
 fn shell(machines: &Machines, port: u16, store: &str, script: &str) -> String {
     fs::write(machines.path("script"), format!("{script}\nquit\n")).unwrap();
-    let mut shell = java(&format!("{JAR}:/usr/share/java/netty-all.jar"));
+    let netty = ["resolver", "buffer", "codec", "transport-native-unix-common"];
+    let netty = netty.map(|name| format!(":/usr/share/java/netty-{name}.jar")).concat();
+    let mut shell = java(&format!("{JAR}{netty}"));
     for setting in [
         "client.secure=true",
         "clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
@@ -196,6 +198,8 @@ async fn bitnami(machines: &mut Machines, lines: &str, refusal: &str) {
     write_jaas(machines, 3, "right");
     assert_eq!(read(&client(&["10.9.0.3:2181".into()]), "/a").await.unwrap().0, b"v");
     machines.is_operable(3).await;
+    let ran = machines.synod(3, "zookeeper get /a --cluster data3/synod-cluster.toml");
+    assert_eq!(ran.code, Some(0), "{ran:?}");
 }
 
 #[tokio::test]
