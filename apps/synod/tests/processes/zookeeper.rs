@@ -11,6 +11,7 @@ mod peers;
 mod ports;
 mod secured;
 mod serve;
+mod sources;
 mod stalls;
 mod stores;
 

@@ -27,7 +27,7 @@ use synod_cluster::config::{Cluster, Node, Setting};
 use synod_io::file::{PRIVATE_MODE, Replacement, create_dir_durably};
 use synod_zookeeper_server::{CONFIG_VARIABLE, DECLARATION, WAITING_CLUSTER, pending_step};
 
-use properties::Properties;
+use properties::{Properties, Reading};
 use settings::Translation;
 
 /// The node's directory and files within `dataDir`.
@@ -47,8 +47,7 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     let flags = properties::jvm_flags(|name| {
         std::env::var_os(name).unwrap_or_default().to_string_lossy().into()
     });
-    let mut properties = Properties::read(config, &flags).map_err(refused)?;
-    let translation = Translation::of(&mut properties).map_err(refused)?;
+    let (translation, mut properties) = translate(config, &flags).map_err(refused)?;
     let tls = translation.secure().map_err(refused)?;
 
     let data_dir = &translation.data_dir;
@@ -97,6 +96,18 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     // The node runs this command again if it has to change its cluster.
     command.env(CONFIG_VARIABLE, config).env("SYNOD_LOG_FORMAT", log_format.name());
     Err(cannot_start(&command.exec()))
+}
+
+fn translate(config: &Path, flags: &str) -> std::result::Result<(Translation, Properties), String> {
+    let read = |reading| {
+        let mut properties = Properties::read(config, flags, reading)?;
+        Translation::of(&mut properties).map(|translation| (translation, properties))
+    };
+    // An upgrade of synod must not stop a server whose settings have not changed.
+    read(Reading::Strict).or_else(|why| match read(Reading::AsBefore) {
+        Ok(both) if takeover::is_from_earlier_release(&both.0.data_dir) => Ok(both),
+        _ => Err(why),
+    })
 }
 
 /// A restart changes no file as a rule, so that it works on a full disk.

@@ -72,7 +72,9 @@ impl Port {
         let host = &*self.host;
         let mut stream = match self.tls {
             // Under `serve`, the node's TLS is only for the servers' ports.
-            PortTls::Off if host.file.tls.is_none() => synod_tls::accept(None, socket).await.ok()?,
+            PortTls::Off if host.file.tls.is_none() => {
+                synod_tls::accept(None, socket).await.ok()?
+            }
             PortTls::Off => host.http.security().accept(socket).await.ok()?,
             PortTls::Accept | PortTls::Require => {
                 let accepted = synod_tls::accept(host.tls.as_ref(), socket).await;

@@ -225,6 +225,7 @@ fn start(facts: &Arc<Facts>, http: &HttpServer, listeners: Listeners) -> Result<
                     members::follow(&host),
                     publish::run(&host),
                     crate::links::follow(&host),
+                    crate::sources::follow(&host),
                     adoption::run(&host)
                 )
             };

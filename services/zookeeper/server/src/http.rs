@@ -4,19 +4,19 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use axum::{Extension, Router};
 use serde_json::{Map, Value, json};
 use synod_auth_core::Kind;
 use synod_engine::{ClusterId, NodeId};
 use synod_http::backup::external::ExternalData;
 use synod_http::{
-    AnnouncedPort, Hosted, Lifecycle, Needs, Page, ReadinessProbe, Service, Setup, refuse,
+    AnnouncedPort, Caller, Hosted, Lifecycle, Needs, Page, ReadinessProbe, Service, Setup, refuse,
 };
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
@@ -28,7 +28,7 @@ use synod_zookeeper_core::{Error, Import, Mode};
 use crate::adoption::{self, NotImported};
 use crate::host::Facts;
 use crate::placement::{self, SEAT, STANDING};
-use crate::{NAME, words};
+use crate::{NAME, sources, words};
 
 const STATUS: &str = "/zookeeper/status";
 
@@ -64,7 +64,7 @@ impl Service for Routes {
     }
 
     fn ignores_faults(&self, path: &str) -> bool {
-        [STATUS, STANDING, SEAT].contains(&path)
+        [STATUS, STANDING, SEAT, sources::ROUTE].contains(&path)
     }
 
     fn memory(&self) -> Option<MemoryQuota> {
@@ -92,6 +92,7 @@ impl Service for Routes {
         Router::new()
             .route("/status", get(status))
             .route("/standing", get(standing))
+            .route("/sources", get(own_sources))
             .route("/seat", post(claim_seat))
             .route("/import", post(import))
             .with_state(self.0.clone())
@@ -103,7 +104,11 @@ impl Service for Routes {
 
     /// Import and export pass by all ACLs.
     fn needs(&self, path: &str) -> Option<Needs> {
-        Some(if [STATUS, STANDING].contains(&path) { Needs::User } else { Needs::Right(Kind::Admin) })
+        Some(if [STATUS, STANDING, sources::ROUTE].contains(&path) {
+            Needs::User
+        } else {
+            Needs::Right(Kind::Admin)
+        })
     }
 }
 
@@ -131,6 +136,10 @@ async fn status(State(facts): State<Arc<Facts>>) -> impl IntoResponse {
 
 async fn standing(State(facts): State<Arc<Facts>>) -> String {
     json!(placement::standing(&facts, None)).to_string()
+}
+
+async fn own_sources(Extension(caller): Extension<Caller>) -> String {
+    json!(sources::answer(caller.address())).to_string()
 }
 
 /// The body has a cluster and the id of a server that claims its seat there.
@@ -229,7 +238,7 @@ impl Lifecycle for Operations {
         if let Some(why) = lock(&facts.unmoved).as_ref() {
             let what =
                 format!("node {node} does not have the port that `reconfig` has listed: {why}");
-            let advice = "free the port, or list another one; the node tries again";
+            let advice = "free the port, change the file, or list another port";
             health.problems.push(Problem::error("port_not_moved", what, advice));
         }
         // A server without a majority cannot have the first data either, so its obstacle is the cause.

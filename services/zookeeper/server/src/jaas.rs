@@ -79,6 +79,12 @@ fn section(text: &str, name: &str) -> Result<Options, String> {
             let [Token::Word(key), Token::Sign('='), Token::Word(value)] = option else {
                 return Err(format!("an option of {name} must be NAME=\"VALUE\""));
             };
+            // Java inserts a system property here. The placeholder itself is a password that anybody can guess.
+            if value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
+                return Err(format!(
+                    "{key} in {name} has ${{…}}, which is not supported: write the value"
+                ));
+            }
             all.insert(key.clone(), value.clone());
         }
     }
@@ -143,6 +149,7 @@ mod tests {
             ("Server { com.sun.security.auth.module.Krb5LoginModule required a=b; };", "Kerberos"),
             ("Server { a.B required user_ann=\"x; };", "quotation"),
             ("Server { a.B required user_ann; };", "NAME="),
+            ("Server { a.B required user_ann=\"${password}\"; };", "write the value"),
             ("Server { a.B required", "closing brace"),
         ] {
             assert!(parse(text).unwrap_err().contains(why), "{text}");

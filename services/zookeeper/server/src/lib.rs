@@ -30,6 +30,7 @@ mod room;
 mod sasl;
 mod service;
 mod settings;
+mod sources;
 mod stores;
 mod words;
 

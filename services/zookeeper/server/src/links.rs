@@ -2,7 +2,7 @@
 //!
 //! | settings | a server is whoever |
 //! |---|---|
-//! | none | calls from this machine, or from the address of a listed server |
+//! | none | calls from this machine, or from [an address](crate::sources) of a listed server |
 //! | `sslQuorum` | has a trusted certificate that is valid for its address |
 //! | `quorum.auth.*` | has a key that is derived from a password of `QuorumServer` |
 //! | both | has such a certificate, and a proof of such a password in its chain |
@@ -27,14 +27,14 @@ use synod_zookeeper_core::ensemble::Ensemble;
 use crate::host::Host;
 use crate::settings::{ClientAuth, PortTls, Settings};
 use crate::stores::{self, Cached, Contents, Passwords};
-use crate::{NAME, hosts, jaas};
+use crate::{NAME, hosts, jaas, sources};
 
 /// The files in `dataDir` for the commands on this machine.
 const CA_FILE: &str = "synod-ca.pem";
 const KEY_FILE: &str = "synod-key.pem";
 
 /// Every caller sees a value that is derived from the password, so each guess must be costly.
-const ITERATIONS: NonZeroU32 = NonZeroU32::new(200_000).unwrap();
+const ROUNDS: NonZeroU32 = NonZeroU32::new(100_000).unwrap();
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The hosts of the servers that the replicated state lists. The list is global because the
@@ -111,6 +111,7 @@ pub(crate) async fn follow(host: &Host) {
         let status = host.shared.log().status();
         let contacts = status.log.members.iter().filter_map(|member| member.contact.as_ref());
         hosts.extend(contacts.map(|contact| address::host(&contact.address).to_owned()));
+        hosts.extend(host.placement.hosts());
         *lock(&REPLICATED_HOSTS) = hosts;
         tokio::time::sleep(FOLLOW_INTERVAL).await;
     }
@@ -168,8 +169,10 @@ impl Links {
             (_, Some(file)) => jaas::quorum_logins(file, &settings.quorum_login_sections)?,
             (_, None) => return Err("the login between servers needs a JAAS file".into()),
         };
+        // A check before the start sends nothing, and can save the time.
+        let rounds = if self.election_port.is_some() { ROUNDS } else { NonZeroU32::MIN };
         let credentials = self.decoded.get((stores, logins), |inputs| {
-            let credentials = Arc::new(Credentials::of(inputs)?);
+            let credentials = Arc::new(Credentials::of(inputs, rounds)?);
             self.share(&credentials.pem);
             Ok(credentials)
         })?;
@@ -204,6 +207,7 @@ impl Links {
         let Some((certificate, others)) = remote.chain.split_first() else {
             let is_server = remote.is_local
                 || settings.server_networks.iter().any(|network| network.contains(address))
+                || sources::includes(address)
                 || hosts::includes(&self.listed_hosts(), address);
             return is_server.then_some(()).ok_or_else(|| {
                 format!(
@@ -252,17 +256,11 @@ impl Links {
 }
 
 impl Credentials {
-    fn of((stores, logins): &Inputs) -> Result<Self, String> {
+    fn of((stores, logins): &Inputs, rounds: NonZeroU32) -> Result<Self, String> {
         let derive = |(user, password): &(String, String)| {
             let (salt, mut secret) = (format!("synod zookeeper quorum {user}"), Secret::default());
             let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
-            pbkdf2::derive(
-                algorithm,
-                ITERATIONS,
-                salt.as_bytes(),
-                password.as_bytes(),
-                &mut secret,
-            );
+            pbkdf2::derive(algorithm, rounds, salt.as_bytes(), password.as_bytes(), &mut secret);
             secret
         };
         let secrets = Vec::from_iter(logins.iter().map(derive));

@@ -47,6 +47,17 @@ pub(super) struct Properties {
     /// Mistakes for which ZooKeeper refuses to start, and which endanger nothing here. They refuse a
     /// first start, and are warnings afterwards, so that an upgrade of synod does not stop a server.
     pub(super) objections: Vec<String>,
+    pub(super) reading: Reading,
+}
+
+/// The treatment of spellings that earlier releases of synod have obeyed, and that ZooKeeper does not.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Reading {
+    /// They are refused.
+    #[default]
+    Strict,
+    /// They keep their effect, with a warning, unless they bypass ACLs.
+    AsBefore,
 }
 
 /// The flags that ZooKeeper's JVM would get, given the values of the environment's variables.
@@ -68,6 +79,10 @@ fn is_super_user(key: &str) -> bool {
     key.contains("superUser") || key.contains("superDigest")
 }
 
+fn bypasses_acls(key: &str) -> bool {
+    key == "skipACL" || is_super_user(key)
+}
+
 fn is_member_key(key: &str) -> bool {
     ["server.", "group", "weight"].iter().any(|start| key.starts_with(start))
 }
@@ -82,8 +97,8 @@ fn read_text(path: &Path) -> Result<String, String> {
 }
 
 impl Properties {
-    pub(super) fn read(path: &Path, jvm_flags: &str) -> Result<Self, String> {
-        let mut properties = Self::default();
+    pub(super) fn read(path: &Path, jvm_flags: &str, reading: Reading) -> Result<Self, String> {
+        let mut properties = Self { reading, ..Self::default() };
         let others = jvm_flags.split_whitespace().filter(|flag| !properties.take_flag(flag));
         let others = Vec::from_iter(others.map(|flag| flag.split('=').next().unwrap_or(flag)));
         if !others.is_empty() {
@@ -169,18 +184,24 @@ impl Properties {
     fn take_flag(&mut self, flag: &str) -> bool {
         let bare = flag.trim_start_matches(['"', '\'']);
         if bare.starts_with('@') || bare.starts_with("-XX:VMOptionsFile") {
-            self.refusals.push(format!("{bare} is not read: export its flags as JVMFLAGS"));
+            self.disapprove(format!("{bare} is not read: export its flags as JVMFLAGS"));
             return true;
         }
         let Some(property) = bare.strip_prefix("-D") else { return false };
         let (name, value) = property.split_once('=').unwrap_or((property, ""));
         let key = match name.strip_prefix("zookeeper.") {
-            Some(key) if is_file_key(key) => {
-                self.misplaced(&format!("-D{name}"), key, &format!("{key} in the file"));
-                return true;
-            }
-            Some(key) if is_unprefixed(key) => {
-                self.misplaced(&format!("-D{name}"), key, &format!("-D{key}"));
+            Some(key) if is_file_key(key) || is_unprefixed(key) => {
+                let spelling = if is_file_key(key) {
+                    format!("{key} in the file")
+                } else {
+                    format!("-D{key}")
+                };
+                self.misplaced(
+                    &format!("-D{name}"),
+                    key,
+                    &spelling,
+                    value.trim_matches(['"', '\'']),
+                );
                 return true;
             }
             Some(key) => key,
@@ -188,17 +209,36 @@ impl Properties {
             None => return false,
         };
         // A shell passes the quotes within a variable on to Java, and systemd removes them.
-        if flag.contains(['"', '\'']) && (key == "skipACL" || is_super_user(key)) {
+        if flag.contains(['"', '\'']) && bypasses_acls(key) {
             self.refusals.push(format!("-D{name} must have no quotes"));
         }
         self.values.insert(key.into(), value.trim_matches(['"', '\'']).into());
         true
     }
 
-    fn misplaced(&mut self, written: &str, key: &str, spelling: &str) {
-        let findings = if is_tuning(key) { &mut self.warnings } else { &mut self.refusals };
-        findings
-            .push(format!("{written} has no effect in ZooKeeper: remove it, or write {spelling}"));
+    fn misplaced(&mut self, written: &str, key: &str, spelling: &str, value: &str) {
+        let why = format!("{written} has no effect in ZooKeeper: remove it, or write {spelling}");
+        if is_tuning(key) {
+            self.warnings.push(why);
+        } else if self.reading == Reading::Strict || bypasses_acls(key) {
+            self.refusals.push(why);
+        } else {
+            // To drop the setting could end a protection that the server has had so far.
+            self.values.insert(key.into(), value.into());
+            self.disapprove(why);
+        }
+    }
+
+    /// Refuses a spelling that earlier releases have accepted, or warns of it.
+    pub(super) fn disapprove(&mut self, why: String) {
+        match self.reading {
+            Reading::Strict => self.refusals.push(why),
+            Reading::AsBefore => {
+                self.warnings.push(format!(
+                    "read as before the upgrade, but refused for an empty server: {why}"
+                ));
+            }
+        }
     }
 
     pub(super) fn parse(&mut self, text: &str) {
@@ -210,7 +250,7 @@ impl Properties {
             };
             // Java takes a byte order mark for a part of the first key.
             let is_marked = position == 0 && unmarked != text && unmarked.starts_with(&written);
-            if is_marked && (key == "skipACL" || is_super_user(&key)) {
+            if is_marked && bypasses_acls(&key) {
                 self.refusals.push(format!("ZooKeeper ignores {key} after a byte order mark"));
             }
             // Java does not decode UTF-8, so it has used another name or another directory.
@@ -226,17 +266,17 @@ impl Properties {
 
     fn insert(&mut self, key: String, value: String) {
         if let Some(bare) = key.strip_prefix("zookeeper.") {
-            return self.misplaced(&key, bare, bare);
+            return self.misplaced(&key, bare, bare, &value);
         }
         // These limits decide neither access nor durability, and many files have them.
         if key == "jute.maxbuffer" || key.starts_with("znode.container.") {
             self.warnings.push(format!("{key} is obeyed, but ZooKeeper reads it only as -D{key}"));
         } else if is_unprefixed(&key) {
-            return self.misplaced(&key, &key, &format!("-D{key} in JVMFLAGS"));
+            return self.misplaced(&key, &key, &format!("-D{key} in JVMFLAGS"), &value);
         }
         // ZooKeeper does not take the default then. An empty address is the loopback address.
         if value.is_empty() && is_file_key(&key) {
-            self.refusals.push(format!("{key} has no value"));
+            self.disapprove(format!("{key} has no value"));
         }
         self.values.insert(key, value);
     }
@@ -266,6 +306,10 @@ impl Properties {
         match &*self.take(key)?.to_ascii_lowercase() {
             "true" => Some(true),
             "false" => Some(false),
+            word @ ("yes" | "no") => {
+                self.disapprove(format!("{key} is {word:?}, and must be true or false"));
+                Some(word == "yes")
+            }
             other => {
                 self.refusals.push(format!("{key} is {other:?}, and must be true or false"));
                 None

@@ -58,6 +58,13 @@ const TUNING: &[&str] = &[
     "client.certReload",
     "reconfigDeleteOld",
     "znode.container.maxPerMinute",
+    // Confluent's image writes these, and ZooKeeper does not know them.
+    "traceFile",
+    "serverCnxnSocket",
+    // The start scripts give the same flags to servers and to clients, and only clients read these.
+    "sasl.client",
+    "request.timeout",
+    "disableAutoWatchReset",
 ];
 
 /// Features that are refused when they are on, with the advice, and the starts of the keys that belong to them.
@@ -89,7 +96,7 @@ pub(super) fn judge_rest(properties: &mut Properties) {
             .any(|kind| *class == format!("org.apache.zookeeper.server.{kind}ServerCnxnFactory"))
     };
     if let Some(class) = properties.take("serverCnxnFactory").filter(|class| !is_shipped(class)) {
-        properties.refusals.push(format!("serverCnxnFactory: {class} is not supported"));
+        properties.disapprove(format!("serverCnxnFactory: {class} is not supported"));
     }
 
     for (feature, advice, belonging) in UNSUPPORTED {

@@ -129,15 +129,13 @@ impl Translation {
     }
 
     fn ports(&mut self, properties: &mut Properties) {
-        let listed = self.ensemble.members.get(&self.id).and_then(|own| own.client.clone());
+        let mut listed = self.ensemble.members.get(&self.id).and_then(|own| own.client.clone());
         let given = address(properties, "clientPortAddress", "clientPort", None);
-        if let (Some(given), Some(listed)) = (&given, &listed)
-            && !checks::is_same_client(given, listed)
+        if let Some(given) = &given
+            && let Some(other) = listed.take_if(|listed| !checks::is_same_client(given, listed))
         {
             let id = self.id;
-            properties
-                .refusals
-                .push(format!("clientPort gives {given}, but server.{id} has {listed}"));
+            properties.disapprove(format!("clientPort gives {given}, but server.{id} has {other}"));
         }
         // The server's line may narrow the wildcard of `clientPort` to one address.
         let plain = listed.or(given);

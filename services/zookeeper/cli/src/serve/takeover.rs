@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use synod_cli::exit::Failure;
 use synod_zookeeper_files::{Directory, FOLDER, LISTING_FILE};
+use synod_zookeeper_server::pending_step;
 
 use super::properties::Properties;
 use super::settings::Translation;
@@ -34,6 +35,13 @@ impl Guards {
 
 fn log_dir(translation: &Translation) -> &Path {
     translation.log_dir.as_deref().unwrap_or(&translation.data_dir)
+}
+
+/// Whether a release has first run on the directory that did not check the settings as ZooKeeper does.
+pub(super) fn is_from_earlier_release(data_dir: &Path) -> bool {
+    data_dir.join(ORIGIN_FILE).exists()
+        && data_dir.join(NODE_DIR).exists()
+        && !data_dir.join(LISTING_FILE).exists()
 }
 
 /// Lists and checks the files that ZooKeeper has left. Changes nothing.
@@ -99,7 +107,9 @@ fn check_contents(translation: &Translation, directory: &Directory) -> Result<()
     let Translation { data_dir, guards, .. } = translation;
     let initialize = log_dir(translation).join(INITIALIZE_FILE);
     if directory.is_empty() {
-        if guards.creates_database || directory.has_snapshot() || initialize.exists() {
+        // A server that starts again for its next step may have used up the file.
+        let is_allowed = initialize.exists() || pending_step().is_some();
+        if guards.creates_database || directory.has_snapshot() || is_allowed {
             return Ok(());
         }
         return Err(format!(
@@ -111,7 +121,10 @@ fn check_contents(translation: &Translation, directory: &Directory) -> Result<()
     }
 
     // The node reads the files again if it needs them. Damage should stop its start, not its cluster.
-    directory.read().map_err(|why| why.to_string())?;
+    // A restart for the next step must be quick, or the other servers found an ensemble without this one.
+    if pending_step().is_none() {
+        directory.read().map_err(|why| why.to_string())?;
+    }
     if guards.needs_snapshot && !directory.has_snapshot() {
         return Err(format!(
             "{} has no snapshot for the transaction logs: put the snapshots back, or set \

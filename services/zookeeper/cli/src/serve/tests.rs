@@ -1,6 +1,6 @@
 //! Configurations as people write them.
 
-use super::properties::Properties;
+use super::properties::{Properties, Reading};
 use super::settings::Translation;
 
 mod guards;
@@ -46,8 +46,12 @@ fn the_flags_of_a_start_script_are_not_dropped() {
         format!("JVMFLAGS=\"{flag} -Dzookeeper.log.dir=a\""),
     )
     .unwrap();
-    let refusals =
-        |flags| Properties::read(&dir.path().join("zoo.cfg"), flags).unwrap().refusals.concat();
+    let refusals = |flags| {
+        Properties::read(&dir.path().join("zoo.cfg"), flags, Reading::Strict)
+            .unwrap()
+            .refusals
+            .concat()
+    };
     assert!(refusals("").contains("sets sessionRequireClientSASLAuth, but"));
     assert_eq!(refusals(flag), "");
 }

@@ -6,7 +6,7 @@ use synod_zookeeper_core::State;
 use synod_zookeeper_files::write_snapshot;
 use tempfile::TempDir;
 
-use super::super::properties::{Properties, jvm_flags};
+use super::super::properties::{Properties, Reading, jvm_flags};
 use super::super::settings::{Translation, setting};
 use super::super::takeover;
 
@@ -41,7 +41,7 @@ fn translate(dir: &TempDir, input: &str) -> (Result<Translation, String>, Proper
     let (flags, lines): (Vec<_>, Vec<_>) =
         input.lines().partition(|line| line.starts_with(['-', '@']));
     fs::write(dir.path().join("zoo.cfg"), lines.join("\n")).unwrap();
-    match Properties::read(&dir.path().join("zoo.cfg"), &flags.join(" ")) {
+    match Properties::read(&dir.path().join("zoo.cfg"), &flags.join(" "), Reading::Strict) {
         Ok(mut properties) => (Translation::of(&mut properties), properties),
         Err(why) => (Err(why), Properties::default()),
     }
@@ -80,6 +80,7 @@ fn a_setting_that_zookeeper_reads_otherwise_is_refused() {
         ("zookeeper.skipACL=yes", "or write skipACL"),
         ("zookeeper.superUser=ann", "or write superUser"),
         ("zookeeper.snapCount=9", ""),
+        ("traceFile=a\nserverCnxnSocket=b\n-Dzookeeper.sasl.client=false", ""),
         ("superUsers=ann", "superUsers is not supported"),
         ("superUser=j\u{f6}rg", "ISO 8859-1"),
         ("superUser=\\u00", "malformed"),
@@ -110,6 +111,31 @@ fn a_setting_that_zookeeper_reads_otherwise_is_refused() {
     ] {
         assert_names(&translate(&dir, input).0.err().unwrap_or_default(), words, input);
     }
+}
+
+#[test]
+fn an_upgrade_keeps_the_settings_of_a_server_unless_they_bypass_acls() {
+    let dir = directory("data/myid=1 data/synod/ data/synod-origin=0");
+    let restart = |lines: &str| {
+        let (file, data) = (dir.path().join("zoo.cfg"), dir.path().join("data"));
+        fs::write(&file, format!("dataDir={}\nclientPort=2181\n{lines}", data.display())).unwrap();
+        let translated = super::super::translate(&file, "-Dzookeeper.maxClientCnxns=7");
+        translated.map(|(translation, _)| format!("{:?}", translation.settings))
+    };
+    for (input, expected) in [
+        ("dataLogDir=", setting("max_connections_per_address", 7)),
+        ("zookeeper.sessionRequireClientSASLAuth=yes", setting("required_schemes", vec!["sasl"])),
+        ("readonlymode.enabled=true", setting("read_only_mode", true)),
+        ("clientPortAddress=127.0.0.1\nserver.1=a:1:2;2182", setting("listen", "127.0.0.1:2181")),
+    ] {
+        assert!(restart(input).unwrap().contains(&format!("{expected:?}")), "{input}");
+    }
+    for input in ["skipACL=true", "zookeeper.skipACL=yes", "zookeeper.superUser=ann"] {
+        assert!(restart(input).is_err(), "{input}");
+    }
+
+    add(&dir, "data/synod-origin-files");
+    assert!(restart("").is_err());
 }
 
 #[test]

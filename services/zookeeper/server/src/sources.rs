@@ -1,0 +1,113 @@
+//! Learns the addresses from which the listed servers call. They differ from the listed ones on a
+//! machine with several addresses, and behind a service of Kubernetes.
+//!
+//! Each server asks all servers at their listed addresses. An answer shows from where the question has
+//! come, and the asker publishes that address if it is one of its own. A gateway's address is never
+//! published, because clients may share it.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use synod_io::sync::lock;
+use synod_kv_client::status_of;
+use synod_net::http::{Client, Request, Timeouts};
+use synod_tls::Connector;
+use synod_zookeeper_core::ensemble::{Ensemble, Member};
+use tokio::time::{sleep, timeout};
+
+use crate::host::Host;
+use crate::members;
+use crate::settings::PortTls;
+
+pub(crate) const ROUTE: &str = "/zookeeper/sources";
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_ANSWER_BYTES: usize = 64 << 10;
+
+/// The answers of the last round. They are global because the process's connector is.
+static ANSWERS: Mutex<Vec<Answer>> = Mutex::new(Vec::new());
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Sources {
+    /// The address from which the question has come.
+    caller: IpAddr,
+    /// The addresses from which the answering server calls.
+    own: BTreeSet<IpAddr>,
+}
+
+enum Answer {
+    Sources(Sources),
+    /// A server of an earlier release, whose ports give all data to everybody.
+    Unprotected,
+}
+
+/// This server's answer to a question from `caller`.
+pub(crate) fn answer(caller: IpAddr) -> Sources {
+    let seen = |answer: &Answer| match answer {
+        Answer::Sources(sources) => Some(sources.caller),
+        Answer::Unprotected => None,
+    };
+    let mut own = BTreeSet::from_iter(lock(&ANSWERS).iter().filter_map(seen));
+    own.retain(|address| is_own(*address));
+    Sources { caller: caller.to_canonical(), own }
+}
+
+/// Whether a listed server may call from `address`.
+pub(crate) fn includes(address: IpAddr) -> bool {
+    lock(&ANSWERS).iter().any(|answer| match answer {
+        Answer::Sources(sources) => sources.own.contains(&address),
+        // Such a server cannot name its addresses, and refusing it would stop a rolling upgrade.
+        Answer::Unprotected => true,
+    })
+}
+
+/// Asks the routing table, because a system may let programs bind foreign addresses. No packet is sent.
+fn is_own(address: IpAddr) -> bool {
+    let any: IpAddr =
+        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let source = UdpSocket::bind((any, 0))
+        .and_then(|socket| socket.connect((address, 1)).and_then(|()| socket.local_addr()));
+    source.is_ok_and(|source| source.ip() == address)
+}
+
+/// Never returns.
+pub(crate) async fn follow(host: &Host) {
+    // Addresses do not count where a credential is required.
+    let is_plain =
+        ![host.settings.quorum_tls, host.settings.quorum_login].contains(&PortTls::Require);
+    let Some(in_file) = host.settings.ensemble().filter(|_| is_plain) else {
+        return std::future::pending().await;
+    };
+    let client = Client::new(Connector::current(), Timeouts::new(ASK_TIMEOUT, ASK_TIMEOUT));
+    loop {
+        // The server asks itself too: its own commands may also come from another address.
+        let stored = Ensemble::of(&host.shared.lock().server.state().tree);
+        let servers = in_file.members.values().chain(stored.members.values());
+        let addresses = BTreeSet::from_iter(servers.map(Member::election_address));
+        let questions = addresses.iter().map(async |address| {
+            timeout(ASK_TIMEOUT, ask(host, &client, address)).await.ok().flatten()
+        });
+
+        // The addresses of a silent server are dropped, because a client may get them next.
+        let answers = join_all(questions).await;
+        *lock(&ANSWERS) = answers.into_iter().flatten().collect();
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn ask(host: &Host, client: &Client, address: &str) -> Option<Answer> {
+    let response = client.send(address, &Request::get(ROUTE)).await.ok()?;
+    if response.status() == StatusCode::NOT_FOUND {
+        // Any web server could answer so. Only a server of this ensemble gives its status.
+        status_of(address, &members::client_options(host)).await.ok()?;
+        return Some(Answer::Unprotected);
+    }
+    let body = response.bytes(MAX_ANSWER_BYTES).await.ok()?;
+    serde_json::from_slice(&body).ok().map(Answer::Sources)
+}
