@@ -15,6 +15,7 @@
 //! 2. Each founder's vote, its seat, goes to one disk only. [`Seats`] has the proof.
 //! 3. Any other disk gets its vote from the leader, once it has caught up ([`next_change`]).
 //! 4. A server reports a role only once its vote counts ([`may_serve`]).
+//! 5. Running servers with ZooKeeper's files go first, so that empty ones cannot outvote them.
 //!
 //! The tests explore all orders of these steps, with crashes, lost disks and partitions.
 
@@ -74,8 +75,12 @@ pub struct Standing {
     pub voters: BTreeSet<u64>,
     /// Whether its log may hold a client's write.
     pub has_data: bool,
-    /// Whether it is the leader.
-    pub leads: bool,
+    /// Whether it has files of ZooKeeper, and may still offer them as a founder.
+    pub has_files: bool,
+    /// The leader that it knows.
+    pub leader: Option<u64>,
+    /// The hosts of the servers that its tree lists.
+    pub hosts: BTreeSet<String>,
     /// Its knowledge of the founders.
     pub seats: Seats,
 }
@@ -193,7 +198,7 @@ impl View {
         if !self.own.has_data && rules.keeps_deciding() && self.is_misplaced(is_stalled) {
             return Step::Leave;
         }
-        match self.members_of(self.own.cluster).any(|(_, other)| other.leads) {
+        match self.leaders().any(|cluster| Some(cluster) == self.own.cluster) {
             true if !self.own.voters.contains(&self.id) => Step::Enrol,
             false if is_stalled => Step::Refuse(Obstacle::NoMajority),
             true | false => Step::Stay,
@@ -207,10 +212,18 @@ impl View {
             return Step::Refuse(Obstacle::OtherLog(id));
         }
 
+        // The first majority of founders decides which files are taken over.
+        let has_no_data = self.running().all(|(_, other)| !other.has_data);
+        let has_files = |(id, other): (u64, &Standing)| {
+            other.has_files && self.own.voters.contains(&id) && other.voters == self.own.voters
+        };
+        if has_no_data && !self.own.has_files && self.members_of(None).any(has_files) {
+            return Step::Stay;
+        }
+
         // A seat comes first: a newcomer leaves the cluster with one voter less until it has caught up.
         let clusters = BTreeSet::from_iter(self.running().filter_map(|(_, other)| other.cluster));
-        let led = self.running().filter(|(_, other)| other.leads);
-        let led = Vec::from_iter(BTreeSet::from_iter(led.filter_map(|(_, other)| other.cluster)));
+        let led = Vec::from_iter(BTreeSet::from_iter(self.leaders()));
         let mut candidates = clusters.iter().filter(|cluster| led.is_empty() || led == [**cluster]);
         if let Some(cluster) = candidates.find(|cluster| self.has_seat_in(**cluster, rules)) {
             return Step::TakeSeat(*cluster);
@@ -224,7 +237,7 @@ impl View {
                 return Step::Join(cluster);
             }
         }
-        if self.running().any(|(_, other)| other.has_data) && rules.data_prevents_founding() {
+        if !has_no_data && rules.data_prevents_founding() {
             let is_stalled = steady_ms >= STALL_TIMEOUT_MS;
             return if is_stalled { Step::Refuse(Obstacle::NoMajority) } else { Step::Stay };
         }
@@ -235,13 +248,21 @@ impl View {
         let agrees = |other: &Standing| other.voters == self.own.voters && !has_other_log(other);
         let ready = self.members_of(None).filter(|(_, other)| agrees(other)).map(|(id, _)| id);
         let ready = &BTreeSet::from_iter(ready.chain([self.id])) & &self.own.voters;
-        let is_complete = ready == self.own.voters;
-        if steady_ms < FOUNDING_DELAY_MS && !is_complete {
+        let peers =
+            self.members_of(None).filter(|(_, other)| other.has_files == self.own.has_files);
+        let peers = &BTreeSet::from_iter(peers.map(|(id, _)| id).chain([self.id])) & &ready;
+
+        // A silent server may have data, and only be slow. Servers without files need time to notice
+        // this one's, before it restarts.
+        let delay_ms = if self.has_silent() { STALL_TIMEOUT_MS } else { FOUNDING_DELAY_MS };
+        if steady_ms < delay_ms && peers != self.own.voters {
             return Step::Stay;
         }
         if self.is_majority(ready.iter().copied()) {
-            // One server begins, and the others take their seats from it.
-            return if ready.first() == Some(&self.id) { Step::Found } else { Step::Stay };
+            // One server begins, and the others take their seats from it. The founders of a failed
+            // attempt leave first, or several attempts could divide the servers again and again.
+            let begins = peers.first() == Some(&self.id) && clusters.is_empty();
+            return if begins { Step::Found } else { Step::Stay };
         }
         Step::Refuse(match self.members_of(None).find(|(_, other)| !agrees(other)) {
             Some((id, other)) if has_other_log(other) => Obstacle::OtherLog(id),
@@ -253,9 +274,8 @@ impl View {
     fn has_seat_in(&self, cluster: u64, rules: impl Rules) -> bool {
         let mut with_data = self.running().filter(|(_, other)| other.has_data).peekable();
         // A silent witness would miss the claim, and could grant the seat again.
-        let may_miss_witness = with_data.peek().is_some()
-            && self.others.values().any(|answer| *answer == Answer::Silent)
-            && rules.claim_reaches_all();
+        let may_miss_witness =
+            with_data.peek().is_some() && self.has_silent() && rules.claim_reaches_all();
         let seats = self.members_of(Some(cluster)).map(|(_, other)| &other.seats);
         !may_miss_witness
             && with_data.all(|(_, other)| other.cluster == Some(cluster))
@@ -265,11 +285,11 @@ impl View {
     /// Whether a server without data and without a leader gains by starting again.
     fn is_misplaced(&self, is_stalled: bool) -> bool {
         let members = || self.members_of(self.own.cluster);
-        if members().any(|(_, other)| other.leads) {
+        if self.leaders().any(|cluster| Some(cluster) == self.own.cluster) {
             // A leader admits newcomers only. It refuses a second disk in a founder's seat.
             return is_stalled && !self.is_newcomer;
         }
-        if self.running().any(|(_, other)| other.leads) {
+        if self.leaders().next().is_some() {
             return true;
         }
         // A founder's vote may be needed as soon as another server returns.
@@ -279,6 +299,20 @@ impl View {
         self.is_newcomer || self.is_majority(self.running().map(|(id, _)| id).chain([self.id]))
     }
 
+    /// The clusters that have a leader. After `reconfig`, the file may lack that server, and the word of
+    /// its followers must do.
+    fn leaders(&self) -> impl Iterator<Item = u64> {
+        let is_unlisted = |id: u64| id != self.id && !self.others.contains_key(&id);
+        let led = self.running().filter(move |(id, other)| {
+            other.leader.is_some_and(|leader| leader == *id || is_unlisted(leader))
+        });
+        led.filter_map(|(_, other)| other.cluster)
+    }
+
+    fn has_silent(&self) -> bool {
+        self.others.values().any(|answer| *answer == Answer::Silent)
+    }
+
     fn running(&self) -> impl Iterator<Item = (u64, &Standing)> + Clone {
         self.others.iter().filter_map(|(id, answer)| match answer {
             Answer::Runs(standing) => Some((*id, standing)),
@@ -286,7 +320,11 @@ impl View {
         })
     }
 
-    fn members_of(&self, cluster: Option<u64>) -> impl Iterator<Item = (u64, &Standing)> + Clone {
+    /// The running servers of `cluster`, or the waiting ones.
+    pub fn members_of(
+        &self,
+        cluster: Option<u64>,
+    ) -> impl Iterator<Item = (u64, &Standing)> + Clone {
         self.running().filter(move |(_, other)| other.cluster == cluster)
     }
 

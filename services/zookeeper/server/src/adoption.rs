@@ -90,6 +90,14 @@ pub(crate) async fn run(host: &Host) {
                 break;
             }
             Origin::Settled(_) => break,
+            // A majority of empty servers must not be faster than a running one with files.
+            Origin::Offered(offers)
+                if !host.has_old_data
+                    && host.settings.ensemble().is_some()
+                    && host.placement.awaits_files(|id| offers.contains_key(&id)) =>
+            {
+                Ok(())
+            }
             Origin::Offered(offers) if !offers.contains_key(&host.file.id) => {
                 offer(host, &mut own).await
             }

@@ -4,7 +4,7 @@
 //! A node's cluster is fixed at its start. A step that changes the cluster therefore replaces this
 //! process by `synod zookeeper serve`, which reads the step from the environment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -15,13 +15,12 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use futures_util::future::join_all;
-use synod_consensus::Role;
 use synod_engine::{ClusterId, NodeId, Sound};
 use synod_io::sync::lock;
 use synod_kv_client::{Options, status_of};
 use synod_lifecycle::Problem;
 use synod_net::http::{Client, Request, Timeouts};
-use synod_tls::Connector;
+use synod_tls::{Connector, address};
 use synod_zookeeper_core::ensemble::{Ensemble, node_id};
 use synod_zookeeper_core::membership::{Answer, Obstacle, Seats, Standing, Step, View};
 use synod_zookeeper_core::{Mode, Origin};
@@ -45,6 +44,8 @@ pub(crate) const SEAT: &str = "/zookeeper/seat";
 const INTERVAL: Duration = Duration::from_millis(500);
 const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which a waiting server with ZooKeeper's files still counts after its last answer.
+const RESTART_TIME: Duration = Duration::from_secs(10);
 const MAX_ANSWER_BYTES: usize = 64 << 10;
 /// The longest log that holds no client's write. The offers of two servers and a handshake precede one.
 const MAX_BLANK_ENTRIES: u64 = 2;
@@ -54,6 +55,8 @@ const MAX_BLANK_ENTRIES: u64 = 2;
 pub(crate) struct Placement {
     seats: Mutex<Seats>,
     obstacle: Mutex<Option<Obstacle>>,
+    /// The other members that answered the last round. `None` before the first one.
+    members: Mutex<Option<BTreeMap<u64, Standing>>>,
     /// Whether the others have been asked since the cluster has had its first data. By then this server
     /// has noticed a second tree, and has become a witness of the free seats.
     pub(crate) has_asked: AtomicBool,
@@ -62,6 +65,19 @@ pub(crate) struct Placement {
 impl Placement {
     pub(crate) fn is_split(&self) -> bool {
         matches!(*lock(&self.obstacle), Some(Obstacle::Split(_)))
+    }
+
+    /// Whether a running founder may have files of ZooKeeper that it has not offered yet.
+    pub(crate) fn awaits_files(&self, has_offered: impl Fn(u64) -> bool) -> bool {
+        lock(&self.members).as_ref().is_none_or(|members| {
+            members.iter().any(|(id, other)| other.has_files && !has_offered(*id))
+        })
+    }
+
+    /// The hosts that the other members list. A newcomer's file may lack the leader's.
+    pub(crate) fn hosts(&self) -> Vec<String> {
+        let members = lock(&self.members);
+        members.iter().flatten().flat_map(|(_, other)| other.hosts.iter().cloned()).collect()
     }
 }
 
@@ -73,8 +89,12 @@ pub fn pending_step() -> Option<Step> {
 
 /// This server's id and standing. A `claimant` gets its seat, unless the result lists that as taken.
 pub(crate) fn standing(facts: &Facts, claimant: Option<u64>) -> (u64, Standing) {
-    let log = facts.shared.log().status().log;
+    let status = facts.shared.log().status();
+    let is_founder = !status.incarnation.is_newcomer();
+    let log = status.log;
     let listed = facts.settings.ensemble().unwrap_or_default();
+    let stored = Ensemble::of(&facts.shared.lock().server.state().tree);
+    let cluster = Some(facts.file.cluster).filter(|cluster| *cluster != WAITING_CLUSTER);
     let mut seats = lock(&facts.placement.seats);
 
     // A seat is gone once the log has removed it, or names a disk for it.
@@ -84,11 +104,13 @@ pub(crate) fn standing(facts: &Facts, claimant: Option<u64>) -> (u64, Standing) 
     let gone = Vec::from_iter(gone.chain([facts.file.id]));
     seats.taken.extend(gone);
     let standing = Standing {
-        cluster: Some(facts.file.cluster).filter(|cluster| *cluster != WAITING_CLUSTER),
+        cluster,
         log: Some(facts.file.engine.name().into()),
         voters: listed.voters().map(|id| node_id(id).0).collect(),
         has_data: log.commit.0 > 0 || log.last.0 > MAX_BLANK_ENTRIES,
-        leads: log.role == Role::Leader,
+        has_files: facts.has_old_data && (cluster.is_none() || is_founder),
+        leader: log.leader.map(|leader| leader.0),
+        hosts: stored.members.into_values().map(|server| server.host).collect(),
         seats: seats.clone(),
     };
     seats.taken.extend(claimant.filter(|id| standing.voters.contains(id)));
@@ -105,6 +127,7 @@ pub(crate) async fn run(host: &Host, listed: &Ensemble) {
     }
 
     let (mut previous, mut changed_at) = (None, Instant::now());
+    let mut with_files = BTreeMap::new();
     loop {
         let is_serving = *host.mode.borrow() == Mode::Serving;
         sleep(if is_serving { INTERVAL } else { FIRST_INTERVAL }).await;
@@ -112,13 +135,18 @@ pub(crate) async fn run(host: &Host, listed: &Ensemble) {
         let is_connected = |id: &u64| members::is_connected(&status, node_id(*id));
         if is_serving && listed.members.keys().all(is_connected) {
             lock(&host.placement.obstacle).take();
+            lock(&host.placement.members).take();
             continue;
         }
 
         let is_settled = matches!(host.shared.lock().server.state().origin(), Origin::Settled(_));
-        let view = look(host, listed, None).await;
+        let mut view = look(host, listed, None).await;
         if view.own.cluster.is_some() {
             lock(&host.placement.seats).learn(&view);
+            let members = view.members_of(view.own.cluster).map(|(id, other)| (id, other.clone()));
+            *lock(&host.placement.members) = Some(members.collect());
+        } else if !view.own.has_files {
+            bridge_restarts(&mut view, &mut with_files);
         }
         if previous.as_ref() != Some(&view) {
             changed_at = Instant::now();
@@ -133,6 +161,23 @@ pub(crate) async fn run(host: &Host, listed: &Ensemble) {
             Step::Enrol => members::enrol(host, listed).await,
             Step::TakeSeat(cluster) if !claim(host, listed, cluster).await => {}
             Step::Found | Step::TakeSeat(_) | Step::Join(_) | Step::Leave => restart(step).await,
+        }
+    }
+}
+
+/// Repeats the last answer of a waiting server with ZooKeeper's files, while that restarts as a founder.
+fn bridge_restarts(view: &mut View, with_files: &mut BTreeMap<u64, (Instant, Standing)>) {
+    with_files.retain(|_, (seen_at, _)| seen_at.elapsed() < RESTART_TIME);
+    for (id, answer) in &mut view.others {
+        match (&*answer, with_files.get(id)) {
+            (Answer::Runs(other), _) if other.has_files && other.cluster.is_none() => {
+                with_files.insert(*id, (Instant::now(), other.clone()));
+            }
+            (Answer::Runs(_), _) => drop(with_files.remove(id)),
+            (Answer::Down | Answer::Silent, Some((_, last))) => {
+                *answer = Answer::Runs(last.clone())
+            }
+            (Answer::Down | Answer::Silent, None) => {}
         }
     }
 }
@@ -183,10 +228,12 @@ async fn ask(host: &Host, id: u64, address: &str, request: &Request) -> Option<A
         |cluster| Options { cluster: Some(ClusterId(cluster)), ..members::client_options(host) };
     let cluster = status_of(address, &options(WAITING_CLUSTER)).await.err()?.other_cluster()?.0;
     let log = status_of(address, &options(cluster)).await.ok()?.log;
+    let contacts = log.members.iter().filter_map(|member| member.contact.as_ref());
     Some(Answer::Runs(Standing {
         cluster: Some(cluster),
         has_data: log.last.0 > 0,
-        leads: log.role == Role::Leader,
+        leader: log.leader.map(|leader| leader.0),
+        hosts: BTreeSet::from_iter(contacts.map(|contact| address::host(&contact.address).into())),
         ..Standing::default()
     }))
 }

@@ -22,7 +22,8 @@ pub(crate) async fn serve(host: Arc<Host>, listener: TcpListener) {
     let listed = host.settings.ensemble().filter(|_| host.settings.reconfig);
     let (Some(listed), Ok(mut bound)) = (listed, bound) else { return };
 
-    let mut current = own_line(&host, listed).and_then(|own| own.client);
+    let Some(in_file) = own_line(&host, listed) else { return };
+    let mut current = in_file.client.clone();
     loop {
         sleep(CHECK_INTERVAL).await;
         // A server that replays its log passes through earlier lists.
@@ -30,7 +31,7 @@ pub(crate) async fn serve(host: Arc<Host>, listener: TcpListener) {
         let stored = Ensemble::of(&host.shared.lock().server.state().tree);
         let Some(own) = own_line(&host, stored).filter(|_| is_serving) else { continue };
         let Some(wanted) = own.client.as_ref().filter(|_| own.client != current) else {
-            *lock(&host.unmoved) = None;
+            report_servers_ports(&host, &in_file, &own);
             continue;
         };
 
@@ -70,6 +71,20 @@ pub(crate) async fn serve(host: Arc<Host>, listener: TcpListener) {
                 sleep(8 * CHECK_INTERVAL).await;
             }
         }
+    }
+}
+
+/// The node opens the ports between servers only at its start.
+fn report_servers_ports(host: &Host, in_file: &Member, stored: &Member) {
+    let ports = |line: &Member| (line.quorum_port, line.election_port);
+    let why = (ports(in_file) != ports(stored)).then(|| {
+        format!(
+            "its quorum and election ports move only when it restarts with {stored} in its file"
+        )
+    });
+    let before = std::mem::replace(&mut *lock(&host.unmoved), why.clone());
+    if let Some(why) = why.filter(|why| before.as_ref() != Some(why)) {
+        tracing::error!("zookeeper: this server differs from the list of `reconfig`: {why}");
     }
 }
 

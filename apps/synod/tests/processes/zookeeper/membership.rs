@@ -110,3 +110,32 @@ async fn an_ensemble_on_zab_refuses_another_log_and_admits_an_unlisted_observer(
     ensemble.start(4, Program::Synod);
     has_data(&ensemble, 4, "observer").await;
 }
+
+#[tokio::test]
+async fn empty_servers_do_not_outvote_one_with_the_files_of_zookeeper() {
+    let mut ensemble = founded(&[1, 2, 3], "").await;
+    ensemble.synod(1, &["export", "exported"]);
+    (1..=3).for_each(|server| empty(&mut ensemble, server));
+    fs::rename(ensemble.path("exported/version-2"), ensemble.data(3).join("version-2")).unwrap();
+    ensemble.start(3, Program::Synod);
+    is_logged(&ensemble, "reaches neither a server with data").await;
+    (1..=2).for_each(|server| ensemble.start(server, Program::Synod));
+    has_data(&ensemble, 1, VOTER).await;
+}
+
+#[tokio::test]
+async fn a_directory_of_no_cluster_is_given_up_and_stays_on_its_disk() {
+    let mut ensemble = Ensemble::new(2);
+    (1..=2).for_each(|server| ensemble.configure(server, &ensemble.lines(1..=2)));
+    ensemble.start(1, Program::Synod);
+    is_logged(&ensemble, "reaches neither a server with data").await;
+    ensemble.kill(1);
+
+    // An earlier release joins the waiting servers as if they were a cluster, with such a directory.
+    let own = ensemble.data(1).join("synod");
+    fs::rename(ensemble.data(1).join("synod-waiting"), ensemble.path("disk")).unwrap();
+    std::os::unix::fs::symlink(ensemble.path("disk"), &own).unwrap();
+    (1..=2).for_each(|server| ensemble.start(server, Program::Synod));
+    ensemble.wait_for(1, VOTER).await;
+    assert!(own.is_symlink());
+}

@@ -33,16 +33,34 @@ pub(super) fn stored(data_dir: &Path) -> Result<Option<u64>, String> {
     let stored = stored_cluster(&own)?;
     stored_cluster(&data_dir.join(WAITING_DIR))?;
     remove(&data_dir.join(WAITING_DIR))?;
-    if stored.is_none() || pending_step() != Some(Step::Leave) {
+
+    // An empty server of an earlier release takes the id of the waiting servers for that of a cluster.
+    let is_given_up = stored == Some(WAITING_CLUSTER) || pending_step() == Some(Step::Leave);
+    if stored.is_none() || !is_given_up {
         return Ok(stored);
     }
     remove(&unused)?;
-    std::fs::rename(&own, &unused)
-        .map_err(|why| format!("cannot move {}: {why}", own.display()))?;
+
+    // A link or a mount point must stay, or the next directory would be on another disk.
+    if own.is_symlink() || std::fs::rename(&own, &unused).is_err() {
+        empty(&own).map_err(|why| format!("cannot empty {}: {why}", own.display()))?;
+    }
 
     // The next start is a first one again. If the file stays, its check names it.
     std::fs::remove_file(data_dir.join(ORIGIN_FILE)).ok();
     Ok(None)
+}
+
+fn empty(dir: &Path) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(dir)? {
+        let path = entry?.path();
+        if !path.is_dir() {
+            std::fs::remove_file(path)?;
+        } else if !path.ends_with("lost+found") {
+            std::fs::remove_dir_all(path)?;
+        }
+    }
+    Ok(())
 }
 
 /// Builds the node's file. `stored` is the cluster of a directory that has run, and `previous` its file.

@@ -106,8 +106,9 @@ impl World {
             log: None,
             voters: self.ids().map(|id| id as u64).collect(),
             has_data: directory.is_some_and(|directory| directory.writes > Writes::None),
-            leads: directory.is_some_and(|directory| self.leader(directory.cluster) == Some(id)),
+            leader: directory.and_then(|own| self.leader(own.cluster)).map(|leader| leader as u64),
             seats: self.servers[id].seats.clone(),
+            ..Standing::default()
         }
     }
 
@@ -385,12 +386,49 @@ fn servers_converge_with_more_faults() {
 #[test]
 fn an_empty_server_does_not_choose_between_two_trees() {
     let waiting = Standing { voters: [1, 2, 3].into(), ..Standing::default() };
-    let member = |cluster, leads| {
-        Answer::Runs(Standing { cluster: Some(cluster), has_data: true, leads, ..waiting.clone() })
+    let member = |cluster, leader| {
+        Answer::Runs(Standing { cluster: Some(cluster), has_data: true, leader, ..waiting.clone() })
     };
-    let others = [(1, member(7, true)), (2, member(8, false))].into();
+    let others = [(1, member(7, Some(1))), (2, member(8, None))].into();
     let view = View { id: 3, own: waiting, is_newcomer: true, has_leader: false, others };
     assert_eq!(view.decide(0, Without::default()), Step::Stay);
+}
+
+fn empty() -> Standing {
+    Standing { voters: [1, 2, 3].into(), ..Standing::default() }
+}
+
+/// The step of a waiting server, given the answers of the other two in the order of their ids.
+fn step(id: u64, own: Standing, answers: [Answer; 2], steady_ms: u64) -> Step {
+    let others = (1..=3).filter(|other| *other != id).zip(answers).collect();
+    let view = View { id, own, is_newcomer: true, has_leader: false, others };
+    view.decide(steady_ms, Without::default())
+}
+
+#[test]
+fn a_leader_that_the_file_lacks_is_joined() {
+    let member = |leader| {
+        Answer::Runs(Standing { cluster: Some(7), has_data: true, leader: Some(leader), ..empty() })
+    };
+    assert_eq!(step(3, empty(), [member(4), Answer::Down], 0), Step::Join(7));
+    assert_eq!(step(3, empty(), [member(2), Answer::Down], 0), Step::Stay);
+}
+
+#[test]
+fn a_silent_server_delays_a_founding() {
+    let answers = || [Answer::Runs(empty()), Answer::Silent];
+    assert_eq!(step(1, empty(), answers(), FOUNDING_DELAY_MS), Step::Stay);
+    assert_eq!(step(1, empty(), answers(), STALL_TIMEOUT_MS), Step::Found);
+}
+
+#[test]
+fn the_server_with_files_founds() {
+    let with_files = || Standing { has_files: true, ..empty() };
+    let answers = [empty(), with_files()].map(Answer::Runs);
+    assert_eq!(step(1, empty(), answers, STALL_TIMEOUT_MS), Step::Stay);
+    let answers = || [empty(), empty()].map(Answer::Runs);
+    assert_eq!(step(3, with_files(), answers(), 0), Step::Stay);
+    assert_eq!(step(3, with_files(), answers(), FOUNDING_DELAY_MS), Step::Found);
 }
 
 #[test]
