@@ -232,7 +232,9 @@ async fn ask(host: &Host, id: u64, address: &str, request: &Request) -> Option<A
     Some(Answer::Runs(Standing {
         cluster: Some(cluster),
         has_data: log.last.0 > 0,
-        leader: log.leader.map(|leader| leader.0),
+        // This is the status of the cluster's log, and later releases report the service's. The two may
+        // have different leaders, so that no server would name itself.
+        leader: log.leader.map(|_| id),
         hosts: BTreeSet::from_iter(contacts.map(|contact| address::host(&contact.address).into())),
         ..Standing::default()
     }))
