@@ -53,6 +53,8 @@ struct Credentials {
     own: Vec<u8>,
     /// One secret for each accepted login. The first is this server's.
     secrets: Vec<Secret>,
+    /// The certificates of servers that have only their login so far, in DER.
+    derived: Vec<Vec<u8>>,
 }
 
 struct Links {
@@ -172,7 +174,7 @@ impl Links {
         // A check before the start sends nothing, and can save the time.
         let rounds = if self.election_port.is_some() { ROUNDS } else { NonZeroU32::MIN };
         let credentials = self.decoded.get((stores, logins), |inputs| {
-            let credentials = Arc::new(Credentials::of(inputs, rounds)?);
+            let credentials = Arc::new(Credentials::of(inputs, rounds, settings)?);
             self.share(&credentials.pem);
             Ok(credentials)
         })?;
@@ -223,6 +225,9 @@ impl Links {
         }
 
         let credentials = lock(&self.current).clone().expect("TLS has loaded the credentials");
+        if credentials.derived.contains(certificate) {
+            return Ok(());
+        }
         let is_proven = |secret| {
             let key = Ed25519KeyPair::from_seed_unchecked(&proof_seed(secret, certificate));
             let key = key.expect("every seed is valid");
@@ -256,7 +261,11 @@ impl Links {
 }
 
 impl Credentials {
-    fn of((stores, logins): &Inputs, rounds: NonZeroU32) -> Result<Self, String> {
+    fn of(
+        (stores, logins): &Inputs,
+        rounds: NonZeroU32,
+        settings: &Settings,
+    ) -> Result<Self, String> {
         let derive = |(user, password): &(String, String)| {
             let (salt, mut secret) = (format!("synod zookeeper quorum {user}"), Secret::default());
             let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
@@ -265,14 +274,12 @@ impl Credentials {
         };
         let secrets = Vec::from_iter(logins.iter().map(derive));
         let Some((keys, trust)) = stores else {
-            return Ok(Self { pem: Pem::of_group(&secrets)?, own: Vec::new(), secrets });
+            let pem = Pem::of_group(&secrets)?;
+            return Ok(Self { pem, own: Vec::new(), secrets, derived: Vec::new() });
         };
 
         let mut pem = stores::decode(keys, trust.as_ref())?;
-        let objects = x509_parser::pem::Pem::iter_from_buffer(pem.chain.as_bytes());
-        let own = objects.map_while(Result::ok).find(|object| object.label == "CERTIFICATE");
-        // TLS reports a missing certificate, with the name of its file.
-        let own = own.map(|object| object.contents).unwrap_or_default();
+        let own = first_certificate(&pem);
 
         // The proof travels as an unused certificate of the chain. It is derived from the first one,
         // whose key the handshake verifies, so a copy of it is useless to anybody else.
@@ -280,8 +287,29 @@ impl Credentials {
             pem.chain += "\n";
             pem.chain += &Pem::of_group(&[proof_seed(secret, &own)])?.chain;
         }
-        Ok(Self { pem, own, secrets })
+
+        // `portUnification` admits servers that have no `sslQuorum` yet. With a login they do speak
+        // TLS, and trust only its certificates, so this server shows one until it has `sslQuorum`.
+        let mut derived = Vec::new();
+        if settings.quorum_tls == PortTls::Accept && !secrets.is_empty() {
+            for secret in &secrets {
+                derived.push(first_certificate(&Pem::of_group(&[*secret])?));
+            }
+            let group = Pem::of_group(&secrets)?;
+            pem.authorities = format!("{}\n{}", pem.authorities, group.authorities);
+            if !settings.quorum_shows_store {
+                (pem.chain, pem.key) = (group.chain, group.key);
+            }
+        }
+        Ok(Self { pem, own, secrets, derived })
     }
+}
+
+/// Empty if the chain has no certificate. TLS reports that, with the name of its file.
+fn first_certificate(pem: &Pem) -> Vec<u8> {
+    let objects = x509_parser::pem::Pem::iter_from_buffer(pem.chain.as_bytes());
+    let first = objects.map_while(Result::ok).find(|object| object.label == "CERTIFICATE");
+    first.map(|object| object.contents).unwrap_or_default()
 }
 
 fn proof_seed(secret: &Secret, certificate: &[u8]) -> Secret {

@@ -56,6 +56,8 @@ pub(crate) struct Settings {
     pub(crate) quorum_tls_client_auth: ClientAuth,
     quorum_tls_versions: Vec<String>,
     quorum_tls_suites: Option<Vec<String>>,
+    /// Whether a server with a login shows its key store's certificate, and not the login's.
+    pub(crate) quorum_shows_store: bool,
     pub(crate) quorum_verifies_servers: bool,
     pub(crate) quorum_verifies_callers: bool,
     pub(crate) quorum_login: PortTls,
@@ -126,6 +128,7 @@ impl Default for Settings {
             quorum_tls_client_auth: ClientAuth::Need,
             quorum_tls_versions: vec!["1.2".into(), "1.3".into()],
             quorum_tls_suites: None,
+            quorum_shows_store: true,
             quorum_verifies_servers: true,
             quorum_verifies_callers: true,
             quorum_login: PortTls::Off,

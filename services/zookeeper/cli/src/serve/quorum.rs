@@ -37,6 +37,7 @@ impl Translation {
             return false;
         }
         self.settings.push(setting("quorum_tls", if is_unified { "accept" } else { "require" }));
+        self.settings.push(setting("quorum_shows_store", is_on));
 
         let client_auth = self.stores(properties, SERVERS);
         if !self.has_trust_store(SERVERS) {
