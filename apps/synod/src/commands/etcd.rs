@@ -4,7 +4,7 @@
 //! synod's own protocols at its peer address, and publishes its client URLs through the log.
 //!
 //! `flags` parses, `checks` refuses what etcd refuses, `settings` has the limits, `members` founds or
-//! reopens the cluster, and `network` and `tls` have the listeners.
+//! reopens the cluster, `network` and `tls` have the listeners, and `peer_address` checks their callers.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -31,6 +31,7 @@ mod load;
 mod logging;
 mod members;
 mod network;
+mod peer_address;
 #[cfg(feature = "ops")]
 pub(super) mod restore;
 mod settings;
@@ -93,7 +94,7 @@ fn configure(flags: &Flags, settings: Settings) -> std::result::Result<(Node, Ov
     let data_dir = data_dir(flags);
     let Settings { log, limits, mut options } = settings;
     let members = Members::find(flags, name, &data_dir)?;
-    let network = Network::open(flags, &members.own().peer_url)?;
+    let network = Network::open(flags, &members)?;
     let members = members.save(&data_dir)?;
 
     let describe = |member: &members::Member| MemberInfo {

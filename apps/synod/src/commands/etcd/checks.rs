@@ -32,13 +32,6 @@ fn combinations(flags: &mut Flags) -> Result<(), String> {
         }
     }
 
-    // etcd compares a peer's address with its certificate by default. Only the allowed names replace that here.
-    let compares_peers = flags.text("peer-skip-client-san-verification") == Some("false")
-        && flags.text("peer-cert-file").is_some()
-        && flags
-            .text("peer-cert-allowed-cn")
-            .or(flags.text("peer-cert-allowed-hostname"))
-            .is_none();
     let rules = [
         (
             flags.is_on("enable-lease-checkpoint-persist")
@@ -53,11 +46,6 @@ fn combinations(flags: &mut Flags) -> Result<(), String> {
             flags.text("tls-min-version") == Some("TLS1.3")
                 && flags.text("cipher-suites").is_some(),
             "--cipher-suites has no effect with --tls-min-version TLS1.3",
-        ),
-        (
-            compares_peers,
-            "--peer-skip-client-san-verification=false is not supported: name the peers with \
-             --peer-cert-allowed-cn or --peer-cert-allowed-hostname",
         ),
     ];
     for (_, rule) in rules.into_iter().filter(|(is_broken, _)| *is_broken) {
@@ -121,13 +109,11 @@ mod tests {
             ("--tls-min-version=TLS1.3 --cipher-suites=TLS_AES_128_GCM_SHA256", "no effect", true),
             ("--auto-compaction-retention=1d", "a duration in h", true),
             ("--quota-backend-bytes=", "needs a value", true),
-            (
-                "--peer-cert-file=a --peer-skip-client-san-verification=false",
-                "name the peers",
-                true,
-            ),
             ("force-new-cluster: 1", "without quotes", true),
             ("force-new-cluster: 'true'", "without quotes", true),
+            ("force-new-cluster: \"yes\"", "without quotes", true),
+            ("peer-transport-security: {Client-Cert-Auth: 'Off'}", "without quotes", true),
+            ("{name: &word 'on', enable-pprof: *word}", "without quotes", true),
             ("--client-cert-auth=", "true or false", false),
             ("--client-cert-auth=yes", "true or false", false),
             ("--client-cert-auth false", "is not a flag", false),
@@ -156,6 +142,13 @@ mod tests {
     fn the_keys_of_the_file_count_in_any_case() {
         let flags = read("Client-Transport-Security: {Client-Cert-Auth: Yes}", "");
         assert!(flags.verdict().is_ok() && flags.is_on("client-cert-auth"));
+    }
+
+    #[test]
+    fn a_quoted_yes_is_a_text_and_keeps_its_effect_at_a_restart() {
+        assert!(read("{name: 'yes', enable-pprof: no}", "").verdict().is_ok());
+        let restart = read("enable-grpc-gateway: 'yes'", "data/synod-members.json");
+        assert!(restart.is_on("enable-grpc-gateway"));
     }
 
     #[test]

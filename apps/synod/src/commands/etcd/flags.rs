@@ -20,13 +20,8 @@ const NUMBER: &str = "a whole number";
 const DURATION: &str = "a duration such as 30m";
 
 /// The flags that are not obeyed, but that a first start checks or reads etcd's files by.
-const CHECKED: [&str; 5] = [
-    "wal-dir",
-    "v2-deprecation",
-    "enable-lease-checkpoint",
-    "enable-lease-checkpoint-persist",
-    "peer-skip-client-san-verification",
-];
+const CHECKED: [&str; 4] =
+    ["wal-dir", "v2-deprecation", "enable-lease-checkpoint", "enable-lease-checkpoint-persist"];
 
 /// The given flags, with their warnings and refusals.
 #[derive(Debug, Default)]

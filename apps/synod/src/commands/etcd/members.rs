@@ -45,6 +45,10 @@ pub(super) struct Members {
     /// The value of `--initial-advertise-peer-urls` at the last start.
     #[serde(default)]
     advertised: Option<Url>,
+    /// Whether a peer is refused if its certificate is not for its address. The files of earlier
+    /// releases lack the key: their clusters may depend on such peers, and only warn.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) compares_peer_addresses: bool,
     #[serde(skip)]
     work: Work,
 }
@@ -74,6 +78,11 @@ pub(super) struct Founders<'a> {
 }
 
 impl Members {
+    /// The defaults for a directory that this release creates.
+    fn new() -> Self {
+        Self { compares_peer_addresses: true, ..Self::default() }
+    }
+
     /// Reads the members from the data directory, or else from the flags. Changes nothing.
     pub(super) fn find(flags: &Flags, name: &str, data_dir: &Path) -> Result<Self, String> {
         let advertised = flags.text("initial-advertise-peer-urls").and_then(Url::parse);
@@ -158,7 +167,7 @@ impl Members {
                 own.peer_url
             ));
         }
-        Ok(Self { cluster: cluster.finish(), own_id: own.id, all, ..Self::default() })
+        Ok(Self { cluster: cluster.finish(), own_id: own.id, all, ..Self::new() })
     }
 
     /// Replaces the computed ids by those of the running cluster. Leaves out members that are down.
@@ -186,7 +195,7 @@ impl Members {
         let taken = Vec::from_iter(all.iter().map(|member| member.id));
         let own_id = unused_member_id(&own.peer_url.to_string(), &taken).0;
         all.push(Member { id: own_id, ..own });
-        Ok(Self { cluster: cluster.0, own_id, joins: true, all, ..Self::default() })
+        Ok(Self { cluster: cluster.0, own_id, joins: true, all, ..Self::new() })
     }
 
     pub(super) fn own(&self) -> &Member {

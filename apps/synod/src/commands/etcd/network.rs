@@ -17,6 +17,8 @@ use synod_tls::{Connector, Tls};
 use tokio::sync::Notify;
 
 use super::flags::{Flags, Url};
+use super::members::Members;
+use super::peer_address::AddressCheck;
 use super::tls;
 pub(super) use super::tls::for_peers as peer_tls;
 use crate::commands::node::Overrides;
@@ -32,12 +34,14 @@ pub(super) struct Network {
     peers: Vec<Reserved>,
     client_tls: Option<Tls>,
     peer_tls: Option<Tls>,
+    address_check: Option<AddressCheck>,
     peers_trust_clients: bool,
 }
 
 impl Network {
     /// Loads the certificates, and takes the addresses.
-    pub(super) fn open(flags: &Flags, peer_url: &Url) -> Result<Self, String> {
+    pub(super) fn open(flags: &Flags, members: &Members) -> Result<Self, String> {
+        let peer_url = &members.own().peer_url;
         let local = |port| vec![Url { is_https: false, address: format!("localhost:{port}") }];
         let clients = flags.urls("listen-client-urls")?;
         let advertised = flags.urls("advertise-client-urls")?;
@@ -78,6 +82,7 @@ impl Network {
             peers: peers.into_iter().map(|(reserved, _)| reserved).collect(),
             client_tls,
             peer_tls,
+            address_check: AddressCheck::of(flags, members),
             peers_trust_clients: tls::peers_trust_clients(flags),
         })
     }
@@ -89,7 +94,12 @@ impl Network {
         options.peers_trust_clients = self.peers_trust_clients;
         options.on_removal = Some(removed.clone());
 
+        // Only the peer port applies the connector's check. As in etcd, clients may call from anywhere.
         let connector = peer_tls.clone().map(Connector::new);
+        let connector = match self.address_check {
+            Some(check) => connector.map(|connector| check.add_to(connector)),
+            None => connector,
+        };
         let secure = move |http: &HttpServer| {
             let security = http.security();
             security.ports().open_peer_port();

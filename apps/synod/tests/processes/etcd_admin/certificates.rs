@@ -90,6 +90,52 @@ async fn a_client_of_a_shared_authority_is_no_peer_and_names_restrict_both_ports
 }
 
 #[tokio::test]
+async fn a_peer_must_call_from_a_host_of_its_certificate_unless_its_cluster_is_older() {
+    let Some(members) = Members::with_certificates(1) else { return };
+    for (name, hosts) in [
+        ("far", "IP:127.0.0.9"),
+        ("own", "IP:127.0.0.9"),
+        ("named", "IP:127.0.0.9,DNS:localhost"),
+        ("hostless", "email:ann@db.example"),
+    ] {
+        members.issue_for(name, "ca", BOTH, hosts);
+    }
+    let flags = format!("{FLAGS} --peer-client-cert-file own.crt --peer-client-key-file own.key");
+    let is_peer = async |members: &Members, name: &str| {
+        let timeouts = Timeouts::new(TIMEOUT, TIMEOUT);
+        let client = synod_net::http::Client::new(members.connector(name), timeouts);
+        let address = format!("127.0.0.1:{}", members.ports[0] + 1);
+        client.send(&address, &Request::get("/members")).await.unwrap().status() == 200
+    };
+
+    let mut members = members.run(&flags).await;
+    for name in ["peer", "own", "named", "hostless"] {
+        assert!(is_peer(&members, name).await, "{name}");
+    }
+    assert!(!is_peer(&members, "far").await);
+    assert!(members.serves(0, &members.connector("far")).await, "clients are not compared");
+
+    for (more, expected) in
+        [("", false), ("--experimental-peer-skip-client-san-verification", true)]
+    {
+        members.kill();
+        members = members.run(&format!("{flags} {more}")).await;
+        assert_eq!(is_peer(&members, "far").await, expected, "{more}");
+    }
+
+    // Earlier releases wrote the file without this key. Their templates often spell out the default.
+    members.kill();
+    let file = "m0.etcd/synod-members.json";
+    let old = members.read(file).replace(",\n  \"compares_peer_addresses\": true", "");
+    members.write(file, &old);
+    let members = members.run(&format!("{flags} --peer-skip-client-san-verification=false")).await;
+    assert!(is_peer(&members, "far").await);
+    let has_warned = || members.read("m0.log").contains("is for other hosts (127.0.0.9)");
+    until("the member warns", async || has_warned().then_some(())).await;
+    assert_eq!(members.read(file), old);
+}
+
+#[tokio::test]
 async fn an_http_url_beside_an_https_one_has_its_own_rules() {
     let Some(members) = Members::with_certificates(1) else { return };
     let (port, plain) = (members.ports[0], crate::cluster::three_ports());

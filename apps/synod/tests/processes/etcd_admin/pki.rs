@@ -39,9 +39,14 @@ impl Members {
 
     /// Writes `NAME.crt` and `NAME.key`, for 127.0.0.1 and for the host `NAME.example`.
     pub(super) fn issue(&self, name: &str, authority: &str, usage: &str) {
+        self.issue_for(name, authority, usage, &format!("IP:127.0.0.1,DNS:{name}.example"));
+    }
+
+    /// Like `issue`, for these alternative names in the syntax of `openssl`.
+    pub(super) fn issue_for(&self, name: &str, authority: &str, usage: &str, hosts: &str) {
         let extensions = format!(
             "-CA {authority}.crt -CAkey {authority}.key -addext basicConstraints=CA:FALSE \
-             -addext extendedKeyUsage={usage} -addext subjectAltName=IP:127.0.0.1,DNS:{name}.example"
+             -addext extendedKeyUsage={usage} -addext subjectAltName={hosts}"
         );
         self.openssl(name, &extensions);
     }

@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::io::Read;
 
+use yaml_rust2::parser::{Event, Parser};
+use yaml_rust2::scanner::TScalarStyle;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::Flags;
@@ -14,6 +16,7 @@ const MAX_BYTES: u64 = 1 << 20;
 /// YAML's key that includes another map. Skipping it could drop the demand for certificates.
 const MERGE_KEY: &str = "<<";
 const NO_MERGE: &str = "is not supported: write the merged keys in its place";
+const NO_QUOTES: &str = "must be true or false, without quotes";
 
 /// Each key of the two sections for TLS, with its flag for clients and its flag for peers.
 const TLS_KEYS: [(&str, &str, &str); 10] = [
@@ -50,12 +53,52 @@ impl Flags {
             }
             _ => return Err(about(&"it must be one YAML document of keys and values")),
         }
+        self.object_to_quoted_switches(&text, path);
         Ok(())
+    }
+
+    /// etcd takes `yes` for a boolean, and refuses `"yes"`. Only the parser's events show the quotes.
+    fn object_to_quoted_switches(&mut self, text: &str, path: &str) {
+        let mut parser = Parser::new_from_str(text);
+        let mut sections = Vec::new();
+        let mut quoted_anchors = Vec::new();
+        // A scalar that directly precedes a value is its key.
+        let mut previous = String::new();
+        while let Ok((event, _)) = parser.next_token() {
+            let key = std::mem::take(&mut previous);
+            let is_quoted = match event {
+                Event::StreamEnd => break,
+                Event::MappingStart(..) => {
+                    sections.push(key);
+                    continue;
+                }
+                Event::MappingEnd => {
+                    sections.pop();
+                    continue;
+                }
+                Event::Scalar(word, style, anchor, _) => {
+                    let is_quoted = style != TScalarStyle::Plain && boolean(&word).is_some();
+                    quoted_anchors.extend(is_quoted.then_some(anchor));
+                    previous = word.to_lowercase();
+                    is_quoted
+                }
+                Event::Alias(anchor) => quoted_anchors.contains(&anchor),
+                _ => false,
+            };
+
+            let (name, source) = match &sections[..] {
+                [_] if !is_misplaced(&key) => (key.clone(), key),
+                [_, section] => (flag_in(section, &key), format!("{section}.{key}")),
+                _ => continue,
+            };
+            if is_quoted && table::find(&name).is_some_and(|flag| flag.syntax == Syntax::Switch) {
+                self.object(format!("{source} in {path} {NO_QUOTES}"));
+            }
+        }
     }
 
     fn add_setting(&mut self, key: &str, value: &Yaml, path: &str) {
         let is_section = key.ends_with("-transport-security") || key == "socket-options";
-        let is_misplaced = TLS_KEYS.iter().any(|(_, client, peer)| [*client, *peer].contains(&key));
         match value {
             _ if key == MERGE_KEY => self.refuse(format!("{key} in {path} {NO_MERGE}")),
             Yaml::Hash(section) if is_section || key == "discovery-config" => {
@@ -71,7 +114,7 @@ impl Flags {
             Yaml::Null => {}
             // Ignoring these would leave a port open that its operator believes to be closed.
             _ if is_section => self.refuse(format!("{key} in {path} must have keys and values")),
-            _ if is_misplaced => self.warn(format!(
+            _ if is_misplaced(key) => self.warn(format!(
                 "{key} in {path} is ignored, as by etcd: TLS is set in client-transport-security and \
                  peer-transport-security"
             )),
@@ -88,7 +131,7 @@ impl Flags {
         let is_switch = flag.is_some_and(|flag| flag.syntax == Syntax::Switch);
         let is_boolean = value.as_str().and_then(boolean).or(value.as_bool()).is_some();
         if is_switch && !is_boolean && !value.is_null() {
-            self.object(format!("{source} must be true or false, without quotes"));
+            self.object(format!("{source} {NO_QUOTES}"));
         }
         match flag {
             Some(flag) => self.set(flag, source, &text),
@@ -126,6 +169,11 @@ fn boolean(word: &str) -> Option<bool> {
         "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF" | "False" | "FALSE" => Some(false),
         _ => None,
     }
+}
+
+/// Whether a key of the top level is a flag that the file has only in a section for TLS.
+fn is_misplaced(key: &str) -> bool {
+    TLS_KEYS.iter().any(|(_, client, peer)| [*client, *peer].contains(&key))
 }
 
 /// The flag for `key` within `section`; empty if there is none.

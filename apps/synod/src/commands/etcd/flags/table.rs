@@ -65,6 +65,7 @@ pub(super) const ROWS: &[(Support, Syntax, &str)] = &[
     (Obeyed, Text, "cert-file key-file trusted-ca-file client-crl-file client-cert-allowed-hostname \
         peer-cert-file peer-key-file peer-client-cert-file peer-client-key-file peer-trusted-ca-file \
         peer-crl-file peer-cert-allowed-cn peer-cert-allowed-hostname cipher-suites"),
+    (Obeyed, Switch, "experimental-peer-skip-client-san-verification"),
     (Obeyed, OneOf(TLS_VERSIONS), "tls-min-version tls-max-version"),
 
     (Ignored("synod takes snapshots by the size of its log, and each one copies the whole store"),
@@ -97,8 +98,6 @@ pub(super) const ROWS: &[(Support, Syntax, &str)] = &[
     (IgnoredUnless("true", "synod always asks for votes before it starts an election"), Switch, "pre-vote"),
     (IgnoredUnless("true", "synod always refuses a change of members that would lose the majority"),
         Switch, "strict-reconfig-check"),
-    (IgnoredUnless("true", "synod never compares a peer's address with its certificate"),
-        Switch, "experimental-peer-skip-client-san-verification"),
     (IgnoredUnless("zap", "see --log-format"), Text, "logger"),
 
     (Only("false", "make a certificate, and name its files"), Switch, "auto-tls peer-auto-tls"),
