@@ -353,8 +353,14 @@ impl Lock {
 
     /// A directory without an identity has no data either.
     fn is_blank(&self) -> Result<(), IdentityError> {
-        let data = ["log", "blobs"].into_iter().find(|name| self.dir.join(name).exists());
-        if let Some(name) = data {
+        // A new disk that is mounted here is empty, or has only `lost+found`.
+        let has_data = |name: &&str| match std::fs::read_dir(self.dir.join(name)) {
+            Ok(mut files) => {
+                files.any(|file| !file.is_ok_and(|file| file.file_name() == "lost+found"))
+            }
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        };
+        if let Some(name) = ["log", "blobs"].into_iter().find(has_data) {
             let mut why = format!("it is missing, though {name}/ is there");
             if SealedFile::of_log(&self.dir, FILE).read_copy().is_some() {
                 why += ", and log/identity.toml.copy is an intact copy";

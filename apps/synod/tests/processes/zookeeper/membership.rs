@@ -139,3 +139,18 @@ async fn a_directory_of_no_cluster_is_given_up_and_stays_on_its_disk() {
     ensemble.wait_for(1, VOTER).await;
     assert!(own.is_symlink());
 }
+
+#[tokio::test]
+async fn a_new_server_keeps_its_log_on_an_empty_disk_of_its_own() {
+    let mut ensemble = Ensemble::new(1);
+    ensemble.configure(1, &ensemble.lines(1..=1));
+    let disk = ensemble.path("disk");
+    fs::create_dir_all(disk.join("lost+found")).unwrap();
+    fs::create_dir_all(ensemble.data(1).join("synod")).unwrap();
+    std::os::unix::fs::symlink(&disk, ensemble.data(1).join("synod/log")).unwrap();
+
+    ensemble.start(1, Program::Synod);
+    ensemble.wait_for(1, "standalone leader").await;
+    let mut files = fs::read_dir(disk).unwrap().map(|file| file.unwrap().path());
+    assert!(files.any(|file| file.extension().is_some_and(|end| end == "wal")));
+}

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::net::{TcpListener, ToSocketAddrs, UdpSocket};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use synod_cluster::config::{Listen, Member, Node, Services};
@@ -42,7 +43,8 @@ pub(super) fn stored(data_dir: &Path) -> Result<Option<u64>, String> {
     remove(&unused)?;
 
     // A link or a mount point must stay, or the next directory would be on another disk.
-    if own.is_symlink() || std::fs::rename(&own, &unused).is_err() {
+    if is_own_disk(&own) || is_own_disk(&own.join("log")) || std::fs::rename(&own, &unused).is_err()
+    {
         empty(&own).map_err(|why| format!("cannot empty {}: {why}", own.display()))?;
     }
 
@@ -51,11 +53,19 @@ pub(super) fn stored(data_dir: &Path) -> Result<Option<u64>, String> {
     Ok(None)
 }
 
+/// Whether the directory is a link or a mount point.
+fn is_own_disk(dir: &Path) -> bool {
+    let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
+    dir.is_symlink() || dir.exists() && device(dir) != dir.parent().and_then(device)
+}
+
 fn empty(dir: &Path) -> std::io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
         if !path.is_dir() {
             std::fs::remove_file(path)?;
+        } else if is_own_disk(&path) {
+            empty(&path)?;
         } else if !path.ends_with("lost+found") {
             std::fs::remove_dir_all(path)?;
         }
