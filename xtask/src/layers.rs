@@ -59,12 +59,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("testkit/kit", &["drivers/wal", "platform/*"]),
     ("apps/*", LIBRARIES),
     ("apps/lab", &["apps/lab-systems"]),
+    ("apps/lab-cli", &["apps/course", "apps/lab", "apps/lab-systems"]),
     ("apps/ops", &["apps/host"]),
     ("apps/console", &["apps/ops"]),
-    ("apps/synod", &["apps/console", "apps/lab", "apps/lab-systems", "apps/host", "apps/ops"]),
+    ("apps/synod", &["apps/console", "apps/lab-cli", "apps/lab-systems", "apps/host", "apps/ops"]),
     ("sdk", LIBRARIES),
     ("sdk/shapes", &[]),
-    ("apps/synod", &["apps/course", "apps/simulations"]),
+    ("apps/synod", &["apps/simulations"]),
     ("xtask", &[]),
 ];
 

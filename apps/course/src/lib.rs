@@ -27,6 +27,7 @@ mod arguments;
 mod exercises;
 mod figures;
 mod history;
+mod invocation;
 mod message;
 mod nemesis;
 mod options;

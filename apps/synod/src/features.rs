@@ -65,6 +65,14 @@ fn explain_with<'a>(
             || feature.arguments.contains(&(command, typed))
     })?;
     let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
+    if is_command && typed == "lab" {
+        let from_lab = words.iter().skip_while(|word| *word != "lab");
+        return Some(format!(
+            "this synod was built without 'lab'. In the clone, this builds only the lab, which takes \
+             about 3 minutes on two cores, and runs your command:\n\n  cargo {}",
+            from_lab.map(String::as_str).collect::<Vec<_>>().join(" ")
+        ));
+    }
     let engine = if typed == "vm" { " --features vm" } else { "" };
     let mut message = format!(
         "this synod was built without '{typed}'. This builds a full one, which takes about 30 \
@@ -122,6 +130,8 @@ mod tests {
         let sim = lean("synod", "sim", &["sim", "raft"]).unwrap();
         assert!(sim.contains("built without 'sim'") && sim.ends_with("-- sim raft"), "{sim}");
         assert!(lean("synod", "vm", &["vm"]).unwrap().contains("--features vm"));
+        let lab = lean("synod", "lab", &["lab", "--link", "open raft"]).unwrap();
+        assert!(lab.ends_with("  cargo lab --link 'open raft'"), "{lab}");
         assert_eq!(lean("kv", "check", &["kv", "check"]), None);
     }
 

@@ -1,8 +1,7 @@
 //! `synod ui`: prints the address of the web console, and opens it in a browser.
 
-use std::env;
-use std::ffi::OsString;
-use std::process::{Command, Stdio};
+mod browser;
+
 use std::time::Duration;
 
 use clap::Args;
@@ -41,7 +40,7 @@ pub(crate) async fn run(args: UiArgs) -> Result<Exit> {
         }
     }
     if !args.no_open
-        && let Err(why) = open(&url)
+        && let Err(why) = browser::open(&url)
     {
         note!("no browser was opened: {why}");
     }
@@ -76,18 +75,4 @@ async fn find_console(target: &Target) -> Result<String> {
         }
     }
     Err(Failure::unreachable(format!("no node serves a console: {}", reasons.join("; "))))
-}
-
-/// Starts a browser, without waiting for it.
-pub(crate) fn open(url: &str) -> std::result::Result<(), String> {
-    let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
-    let opener: OsString = match variable("BROWSER") {
-        Some(browser) => browser,
-        None if cfg!(target_os = "macos") => "open".into(),
-        None if variable("DISPLAY").or(variable("WAYLAND_DISPLAY")).is_some() => "xdg-open".into(),
-        None => return Err("this session has no display".into()),
-    };
-    let mut command = Command::new(&opener);
-    command.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    command.spawn().map(drop).map_err(|error| format!("{}: {error}", opener.display()))
 }

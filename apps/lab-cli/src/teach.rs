@@ -3,11 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::note;
-use synod_cli::output::{print_json, write_raw};
 use synod_lab::{Course, Spec};
 use synod_lab_server::teach::{self, Error};
+
+use crate::{Exit, Failure, Host, Result, note, site};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum TeachCommand {
@@ -35,25 +34,39 @@ pub(crate) enum TeachCommand {
     },
 }
 
-pub(crate) fn run(command: TeachCommand, systems: &[Spec]) -> Result<Exit> {
+pub(crate) fn run(command: TeachCommand, host: Host) -> Result<Exit> {
+    let systems = &(host.systems)();
     let read = |path: Option<PathBuf>| path.map(|path| read_course(&path, systems)).transpose();
     match command {
         TeachCommand::Export { dir, course } => {
-            teach::export(&dir, read(course)?.as_ref()).map_err(failure)?;
-            note!("The site is in {}. Copy it to any static web host.", dir.display());
+            let course = read(course)?;
+            match (teach::export(&dir, course.as_ref()), site::sources()) {
+                (Err(Error::NoSite), Some(sources)) => site::build(sources, &dir, course.as_ref())?,
+                (exported, _) => exported.map_err(failure)?,
+            }
+            note(format_args!("The site is in {}. Copy it to any static web host.", dir.display()));
             Ok(Exit::Done)
         }
         TeachCommand::Grade { answers, course, exercise, json } => {
             let course = read(course)?.unwrap_or_default();
             let grades = teach::grade(&answers, systems, &course, &exercise).map_err(failure)?;
             if json {
-                print_json(&serde_json::json!(grades));
+                (host.print)(&escape_controls(&serde_json::json!(grades).to_string()));
             } else {
-                write_raw(grades.to_string().as_bytes());
+                grades.to_string().lines().for_each(host.print);
             }
             Ok(if grades.all_are_solved() { Exit::Done } else { Exit::No })
         }
     }
+}
+
+/// Escapes the control characters that JSON allows, because a terminal would obey a student's.
+fn escape_controls(json: &str) -> String {
+    let escape = |character: char| match character.is_control() {
+        true => format!("\\u{:04x}", u32::from(character)),
+        false => character.into(),
+    };
+    json.chars().map(escape).collect()
 }
 
 /// Reads the course that the argument of `synod lab` names. `None` if it names a system instead.
@@ -68,7 +81,9 @@ pub(crate) fn course(argument: &str, systems: &[Spec]) -> Result<Option<Course>>
 fn read_course(path: &Path, systems: &[Spec]) -> Result<Course> {
     let course = teach::read_course(path, systems).map_err(failure)?;
     for name in course.unchecked() {
-        note!("The exercise {name} has no line `answer`, so it may be impossible to solve.");
+        note(format_args!(
+            "The exercise {name} has no line `answer`, so it may be impossible to solve."
+        ));
     }
     Ok(course)
 }

@@ -1,0 +1,1 @@
+../../../../lab-cli/src/browser.rs
