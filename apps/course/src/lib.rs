@@ -19,11 +19,12 @@
 //! | `search`, `shrink` | many seeds, and a short failure |
 //! | `tester`, `figures`, `problem` | the verdict |
 //! | `trace`, `recording` | the steps of a run, and their file |
-//! | `exercises` | the course's files, and the check of each exercise |
+//! | `exercises`, `course_files` | the check of each exercise; the files of the course |
 //!
 //! `docs/reference/lab-protocol.md` specifies the protocol, and decision 44 gives the reasons.
 
 mod arguments;
+mod course_files;
 mod exercises;
 mod figures;
 mod history;
@@ -52,7 +53,8 @@ use std::sync::atomic::AtomicBool;
 use clap::{Args, Subcommand};
 
 use arguments::{OutputArgs, TestArgs};
-use exercises::{CheckArgs, CourseArgs};
+use course_files::CourseArgs;
+use exercises::CheckArgs;
 pub use recording::read_recording;
 use tester::{RealTime, Tester};
 
@@ -146,7 +148,7 @@ impl Command {
         let mut tester = Tester { print, interrupted };
         match self {
             Self::Test(args) => tester.test(args, RealTime::RefuseSeeds),
-            Self::Course(args) => exercises::write_course(args, tester.print),
+            Self::Course(args) => course_files::write_course(args, tester.print),
             Self::Check(args) => exercises::check(args, &mut tester),
             Self::Replay(args) => tester.replay(args),
         }
