@@ -30,7 +30,7 @@ pub(crate) fn build(sources: &Path, site: &Path, course: Option<&Course>) -> Res
     };
     // Without a new course, that of an earlier export stays. A teacher may have edited it.
     let course_file = site.join("course.txt");
-    let handout = course.map(|course| course.handout().into_bytes());
+    let handout = course.map(|course| course.handout().as_bytes().to_vec());
     let handout = handout.or_else(|| fs::read(&course_file).ok());
 
     // The page comes from the sources too, so that it matches the module even after a `git pull`.
