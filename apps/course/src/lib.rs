@@ -18,12 +18,16 @@
 //! | `workloads`, `history`, `raft` | requests and their checks; invariants of reported states |
 //! | `search`, `shrink` | many seeds, and a short failure |
 //! | `tester`, `figures`, `problem` | the verdict |
-//! | `trace`, `recording` | the steps of a run, and their file |
+//! | `trace`, `transcript`, `recording` | the steps of a run, its output, and its file |
 //! | `exercises`, `course_files` | the check of each exercise; the files of the course |
+//! | `skeleton`, `cargo` | skeletons from solutions; the build of a program in Rust |
+//! | `submissions` | the checks of a whole class, as one table |
+//! | `invocation` | the command that hints name |
 //!
 //! `docs/reference/lab-protocol.md` specifies the protocol, and decision 44 gives the reasons.
 
 mod arguments;
+mod cargo;
 mod course_files;
 mod exercises;
 mod figures;
@@ -41,8 +45,11 @@ mod run;
 mod search;
 mod services;
 mod shrink;
+mod skeleton;
+mod submissions;
 mod tester;
 mod trace;
+mod transcript;
 mod workloads;
 
 use std::ffi::OsString;
@@ -56,6 +63,7 @@ use arguments::{OutputArgs, TestArgs};
 use course_files::CourseArgs;
 use exercises::CheckArgs;
 pub use recording::read_recording;
+use submissions::CheckAllArgs;
 use tester::{RealTime, Tester};
 
 /// The subcommands of `synod lab` that test programs.
@@ -64,10 +72,12 @@ use tester::{RealTime, Tester};
 pub enum Command {
     /// Test your own program, in any language, with Maelstrom's protocol and workloads
     Test(Box<TestArgs>),
-    /// Write the course into a folder: ten exercises, from echo to Raft
+    /// Write the course into a folder: exercises in Rust and Python, from echo to Raft
     Course(CourseArgs),
     /// Check your solution of an exercise of the course
     Check(CheckArgs),
+    /// Check a folder of students' solutions, and print one CSV table; exit with 1 unless all pass
+    CheckAll(CheckAllArgs),
     /// Run the requests and faults of a recorded run again, for example after a fix
     Replay(ReplayArgs),
 }
@@ -77,7 +87,7 @@ pub enum Command {
 pub struct ReplayArgs {
     /// A run in virtual time that `lab test` or `lab check` has recorded
     file: PathBuf,
-    /// The program to test
+    /// The program to test. A `.rs` file is built first
     #[arg(long, value_name = "PROGRAM")]
     bin: PathBuf,
     #[command(flatten)]
@@ -150,6 +160,7 @@ impl Command {
             Self::Test(args) => tester.test(args, RealTime::RefuseSeeds),
             Self::Course(args) => course_files::write_course(args, tester.print),
             Self::Check(args) => exercises::check(args, &mut tester),
+            Self::CheckAll(args) => submissions::check_all(args, &mut tester),
             Self::Replay(args) => tester.replay(args),
         }
     }

@@ -1,0 +1,172 @@
+//! The program of `cargo lab`, as a student and a teacher use it.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::Path;
+use std::process::Command;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_synod-lab");
+const ECHO: &str = "ex01_echo.py";
+
+/// Returns the exit code, standard output and standard error.
+fn run(command: &mut Command) -> (i32, String, String) {
+    let ran = command.output().unwrap();
+    let [output, errors] = [ran.stdout, ran.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    (ran.status.code().unwrap(), output, errors)
+}
+
+fn lab(folder: &Path, arguments: &str) -> Command {
+    let mut command = Command::new(PROGRAM);
+    command.args(arguments.split(' ')).current_dir(folder);
+    command
+}
+
+fn write(path: &Path, text: &str) {
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(path, text).unwrap();
+}
+
+/// A file of the course's solutions. The skeletons are then in `folder/skeletons`.
+fn solution(folder: &Path, name: &str) -> String {
+    assert_eq!(run(&mut lab(folder, "course skeletons")).0, 0);
+    assert_eq!(run(&mut lab(folder, "course solutions --solutions")).0, 0);
+    fs::read_to_string(folder.join("solutions").join(name)).unwrap()
+}
+
+fn has_python() -> bool {
+    let is_found = synod_io::process::is_executable("python3".as_ref());
+    if !is_found {
+        synod_skip::skipped("python3 is not installed");
+    }
+    is_found
+}
+
+#[test]
+fn a_hint_runs_as_printed_outside_the_checkout() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, output, _) = run(&mut lab(dir.path(), "course mine"));
+    let line = output.lines().find(|line| line.contains(" check 1")).unwrap();
+    let hint = line.rsplit_once("run: ").unwrap().1;
+    let help = format!("{hint} --help");
+    let (code, output, errors) = run(Command::new("sh").args(["-c", &help]).current_dir(&dir));
+    assert!(code == 0 && output.contains("synod-lab check"), "{hint}: {errors}");
+
+    let folder = Path::new(PROGRAM).parent().unwrap();
+    let (_, output, _) = run(lab(dir.path(), "course other").env("PATH", folder));
+    assert!(output.contains(": synod-lab check 1"), "{output}");
+}
+
+#[test]
+fn a_bad_submission_costs_only_its_own_row() {
+    if !has_python() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let echo = solution(dir.path(), ECHO);
+    let class = dir.path().join("class");
+    write(&class.join("a exits.py"), "#!/bin/sh\necho 'PASS echo: \"all\"' >&2; exit 0\n");
+    write(&class.join("b floods.py"), "#!/bin/sh\nexec yes\n");
+    write(&class.join("c kills.py"), "#!/bin/sh\nkill -9 $PPID\n");
+    write(&class.join("d syntax.py"), "#!/usr/bin/env python3\ndef (\n");
+    write(&class.join("e windows.py"), &format!("\u{feff}{}", echo.replace('\n', "\r\n")));
+    write(&class.join("f nested/upload/course").join(ECHO), &echo);
+    fs::rename(dir.path().join("skeletons"), class.join("g untouched")).unwrap();
+    symlink(class.join("f nested"), class.join("h link")).unwrap();
+
+    let (code, table, errors) = run(&mut lab(dir.path(), "check-all class --exercise 1 --seeds 1"));
+    let rows: Vec<_> = table.lines().skip(1).collect();
+    let results: Vec<_> = rows.iter().map(|row| row.split(',').nth(2).unwrap()).collect();
+    let expected = ["fail", "fail", "error", "fail", "pass", "pass", "missing", "missing"];
+    assert_eq!((code, results), (1, expected.to_vec()), "{table}{errors}");
+    assert!(
+        rows[0].contains(r#"PASS echo: ""all"""#) && rows[3].contains("SyntaxError"),
+        "{table}"
+    );
+    assert!(!class.join("lab-run.json").exists() && !dir.path().join("lab-run.json").exists());
+}
+
+#[test]
+fn a_submission_that_hangs_is_stopped_and_a_copy_of_the_solution_shows() {
+    let dir = tempfile::tempdir().unwrap();
+    let name = "ex07_election.py";
+    let hanging = format!("#!/bin/sh\nexec sleep 600\n{}", solution(dir.path(), name));
+    write(&dir.path().join("class/copy.py"), &hanging);
+    write(&dir.path().join("class/own.py"), "#!/bin/sh\nexec sleep 600\n");
+    let (_, table, _) = run(&mut lab(dir.path(), "check-all class --exercise 7 --timeout 300ms"));
+    assert!(table.contains("\"copy.py\",7,timeout,100,"), "{table}");
+    assert!(table.contains("\"own.py\",7,timeout,0,"), "{table}");
+}
+
+#[test]
+fn names_stay_text() {
+    let names: [(&[u8], &str); 6] = [
+        (b"=1+1", "\"'=1+1\""),
+        (b" @SUM(A1)", "\" '@SUM(A1)\""),
+        (b"a;-1\n+2", "\"a;'-1\n'+2\""),
+        (b"O\"Neil, Mary-Ann", "\"O\"\"Neil, Mary-Ann\""),
+        (b"\x1b[2J\r\xff", r#""\u{1b}[2J\r\xff""#),
+        ("张伟".as_bytes(), "\"张伟\""),
+    ];
+    let dir = tempfile::tempdir().unwrap();
+    for (name, _) in names {
+        fs::create_dir(dir.path().join(OsStr::from_bytes(name))).unwrap();
+    }
+    let (_, table, _) = run(&mut lab(dir.path(), "check-all . --exercise 1,2"));
+    for (_, cell) in names {
+        assert!(table.contains(&format!("\n{cell},2,missing,,")), "{cell} in {table}");
+    }
+}
+
+#[test]
+fn an_export_builds_the_site_in_the_clone_and_leaves_out_the_answers() {
+    if option_env!("SYNOD_LAB_MODULE").is_some_and(|path| !path.is_empty()) {
+        return synod_skip::skipped("this build includes the site");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let cargo = dir.path().join("cargo");
+    let script = "#!/bin/sh\n[ -d xtask ] && [ \"$1 $2\" = 'xtask lab-site' ] && mkdir -p \"$3\" && : > \"$3/course.txt\"\n";
+    write(&cargo, script);
+    fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
+    write(&dir.path().join("mine.txt"), include_str!("../../lab/examples/course.txt"));
+
+    for arguments in ["export site --course mine.txt", "export site"] {
+        let (code, _, errors) = run(lab(dir.path(), arguments).env("CARGO", &cargo));
+        assert_eq!(code, 0, "{errors}");
+        let handout = fs::read_to_string(dir.path().join("site/course.txt")).unwrap();
+        assert!(handout.contains("\nexercise ") && !handout.contains("\nanswer "), "{handout}");
+    }
+    assert_eq!(run(lab(dir.path(), "export site").env("CARGO", "false")).0, 3);
+}
+
+/// The crates of a build, each as its name and its features.
+fn crates(selection: &str) -> BTreeSet<(String, String)> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args("tree --offline --edges normal,build --prefix none --format {p}|{f}|".split(' '));
+    cargo.env("CARGO_RESOLVER_FEATURE_UNIFICATION", "selected");
+    let (code, tree, errors) = run(cargo.args(selection.split(' ')));
+    assert_eq!(code, 0, "{errors}");
+    let cell = |line: &str, mark, index| line.split(mark).nth(index).unwrap().to_owned();
+    tree.lines().map(|line| (cell(line, ' ', 0), cell(line, '|', 1))).collect()
+}
+
+#[test]
+fn cargo_lab_builds_no_server_and_shares_its_crates_with_cargo_up() {
+    let lab = crates("--package synod-lab-cli");
+    let up = crates("--package synod --no-default-features --features services");
+    for (name, _) in &lab {
+        assert!(!["synod-cli", "synod-runtime", "rustls"].contains(&name.as_str()), "{name}");
+    }
+
+    // With the features of `cargo up`, these would bring TLS and HTTP/2 along, or nothing to share.
+    let apart = ["base64", "futures-", "hyper", "num-traits", "slab", "synod-tls", "tracing"];
+    for (name, features) in lab.difference(&up) {
+        let is_in_up = up.iter().any(|(other, _)| other == name);
+        let is_apart = apart.iter().any(|prefix| name.starts_with(prefix));
+        assert!(!is_in_up || is_apart, "{name} has other features in `cargo up` than {features}");
+    }
+}
