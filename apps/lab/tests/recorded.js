@@ -12,14 +12,14 @@ const SMALL_LAPTOP = { viewport: { width: 1366, height: 657 } };
 const PROGRAM = resolve(process.env.SYNOD_PROGRAM ?? join(ROOT, "target/release/synod"));
 
 /** Finds a mistake in the course's Raft, and calls `use` with the address that `synod lab view` prints. */
-async function withFailure(mistake, use) {
+async function withFailure(command, mistake, use) {
   const cwd = mkdtempSync(join(tmpdir(), "synod-lab-"));
-  const check = ["lab", "check", "9", "--bin", join(ROOT, "course/mistakes.py"), "--", mistake];
+  const check = ["lab", ...command.split(" "), "--bin", join(ROOT, "course/mistakes.py"), "--", mistake];
   let server;
   try {
     const { status, stdout, stderr } = spawnSync(PROGRAM, check, { cwd, encoding: "utf8" });
     assert.equal(status, 9, stdout + stderr);
-    const view = /synod (lab view .*)/.exec(stdout)[1].split(" ");
+    const view = /(lab view .*)/.exec(stdout)[1].split(" ");
     server = spawn(PROGRAM, [...view, "--no-open", "--port", "0"], { cwd, stdio: ["ignore", "pipe", "inherit"] });
     for await (const url of createInterface({ input: server.stdout })) return await use(url);
     assert.fail("`synod lab view` printed no address");
@@ -40,7 +40,7 @@ async function assertInWindow(page, selector) {
 }
 
 export async function aFailureOfAStudentsRaftIsSteppedToItsViolation({ browser }) {
-  await withFailure("vote-not-saved", async (url) => {
+  await withFailure("check 9", "vote-not-saved", async (url) => {
     const page = await newTab(browser, url, SMALL_LAPTOP);
     const text = (selector) => page.locator(selector).innerText();
     const step = async () => Number(await page.locator(".lab").getAttribute("data-step"));
@@ -74,5 +74,31 @@ export async function aFailureOfAStudentsRaftIsSteppedToItsViolation({ browser }
     assert.equal(await step(), violation);
     assert.deepEqual(page.problems, []);
     await page.close();
+  });
+}
+
+export async function theEvidenceOfFiveNodesNeedsNoScrollingOnALaptop({ browser }) {
+  const test = "test lin-kv --node-count 5 --nemesis partition,loss,delay,kill --seeds 1000";
+  await withFailure(test, "vote-not-saved", async (url) => {
+    // A screen of 1366 x 768, with and without the browser's own bars.
+    for (const height of [657, 768]) {
+      const page = await newTab(browser, url, { viewport: { width: 1366, height } });
+      await page.getByRole("button", { name: "Go to the failure" }).click();
+      assert.equal(await page.locator(".states tbody tr").count(), 5);
+
+      // An element may be inside the window and still be cut off by a card that scrolls.
+      const parts = ".proof li, .diagram svg, .states tr, .node-logs h3, .node-logs li:last-child";
+      const cutOff = await page.locator(parts).evaluateAll((all) => {
+        const isWhole = (entry) => entry.intersectionRatio > 0.98;
+        return new Promise((done) => {
+          const report = (entries) =>
+            done(entries.filter((each) => !isWhole(each)).map((each) => each.target.textContent));
+          const observer = new IntersectionObserver(report);
+          for (const element of all) observer.observe(element);
+        });
+      });
+      assert.deepEqual(cutOff, [], `at a height of ${height}`);
+      await page.close();
+    }
   });
 }

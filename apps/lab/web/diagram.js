@@ -25,8 +25,8 @@ const MARKS = {
   lost: "M-3.5-3.5l7 7m0-7l-7 7",
 };
 
-/** @param {Workbench} bench */
-export function diagram(bench) {
+/** @param {Workbench} bench @param {number} height the room for all lines together, in pixels */
+export function diagram(bench, height = 300) {
   const sample = (/** @type {string} */ type) =>
     svg("svg", { class: "sample", viewBox: "-6 -6 12 12" }, svg("path", { class: `mark ${type}`, d: MARKS[type] }));
   const key = legend([
@@ -37,15 +37,15 @@ export function diagram(bench) {
     [sample("start"), "start"],
   ]);
   const title = h("h2", null, "Space-time diagram", h("small", null, "click a column to go back to it"));
-  const drawing = h("div", { class: "diagram" }, bench.widths.diagram > 0 && draw(bench));
+  const drawing = h("div", { class: "diagram" }, bench.widths.diagram > 0 && draw(bench, height));
   return h("section", { class: "card diagram-card" }, title, drawing, key);
 }
 
-/** @param {Workbench} bench */
-function draw(bench) {
+/** @param {Workbench} bench @param {number} height */
+function draw(bench, height) {
   const { frame, player } = bench;
   const width = bench.widths.diagram;
-  const lane = Math.max(Math.min(26, 300 / frame.nodes.length), 5);
+  const lane = Math.max(Math.min(26, height / frame.nodes.length), 5);
   const steps = [...new Set(frame.events.map(({ step }) => step))].slice(-Math.floor((width - LEFT - FUTURE) / COLUMN));
   const rows = new Map(frame.nodes.map(({ id }, index) => [id, TOP + index * lane]));
   const bottom = TOP + (frame.nodes.length - 1) * lane + 10;

@@ -2,6 +2,7 @@
 
 import { formatClock } from "./frame.js";
 import { formatDuration, h, icon, sentence } from "./kit.js";
+import { SOURCES } from "./source/paths.js";
 
 /** @typedef {import("./workbench.js").Workbench} Workbench */
 
@@ -44,11 +45,14 @@ export function goals({ frame }) {
 /** @param {Workbench} bench */
 export function paper({ frame }) {
   const { source, url, differences } = frame.textbook;
+  const path = SOURCES.get(frame.system);
+  const code = { class: "source-link", href: `source/index.html?${frame.system}`, target: "_blank" };
   return h(
     "section",
     { class: "card paper", hidden: !url, tabindex: -1 },
     h("h2", null, "Differences from the paper"),
     h("p", null, url && h("a", { href: url, target: "_blank", rel: "noreferrer" }, source)),
+    path && h("p", null, "Source: ", h("a", code, path)),
     h(
       "ul",
       null,

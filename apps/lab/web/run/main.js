@@ -9,6 +9,11 @@ import { frameOf, isNotable, lanesOf, stateAfter } from "./recording.js";
 
 /** @typedef {import("./recording.js").Recording} Recording */
 
+/** The height of everything above and below the diagram's lines, with five nodes and a few lines of log. */
+const OTHER_PARTS_PX = 580;
+/** The least distance at which each line of the diagram has a label. */
+const LABELLED_LINE_PX = 15;
+
 const root = h("div", { class: "lab recorded", "aria-busy": "true" });
 
 /** @param {string} title */
@@ -89,7 +94,10 @@ class Viewer {
       kinds: this.#kinds,
     };
     const left = [verdict(recording, step.step, this.goTo), currentStep(step, faults)];
-    const right = [diagram(bench), states(nodes), logs(nodes, step.step, this.goTo)];
+
+    // In a low window, the diagram gives up its spacing, so that the states and the logs stay in view.
+    const height = Math.min(Math.max(innerHeight - OTHER_PARTS_PX, LABELLED_LINE_PX * bench.frame.nodes.length), 300);
+    const right = [diagram(bench, height), states(nodes), logs(nodes, step.step, this.goTo)];
     const columns = [left, right].map((cards) => h("div", { class: "column" }, cards));
     const { workload, clock } = recording.options;
     const title = `Your program on ${workload}, in ${clock} time`;

@@ -14,7 +14,7 @@ fn a_run_is_changed_by_hand_and_shared_as_a_link() {
 
 #[test]
 fn the_page_has_the_papers_names_and_a_teachers_exercises() {
-    in_browser("lab", &["teaching"]);
+    in_browser("lab", &["teaching", "source"]);
 }
 
 #[test]
