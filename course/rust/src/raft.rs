@@ -31,6 +31,8 @@ pub struct Entry<R> {
 
 /// Raft's log. Indexes start at 1, as in the paper.
 pub struct Log<R> {
+    /// The last entry that a snapshot has replaced. `entries` follow it.
+    snapshot: Position,
     entries: Vec<Entry<R>>,
     /// The entries up to this index are unchanged since the last call of `take_changed`.
     unchanged: usize,
@@ -39,31 +41,47 @@ pub struct Log<R> {
 impl<R> Log<R> {
     /// A log with these entries, none of which counts as changed.
     pub fn new(entries: Vec<Entry<R>>) -> Self {
-        Self { unchanged: entries.len(), entries }
+        Self::after(Position::default(), entries)
+    }
+
+    /// A log whose entries follow a snapshot that ends at this position, for exercise 12.
+    pub fn after(snapshot: Position, entries: Vec<Entry<R>>) -> Self {
+        Self { snapshot, unchanged: snapshot.index + entries.len(), entries }
+    }
+
+    /// The position of the last entry that a snapshot has replaced. It is 0 before exercise 12.
+    pub fn snapshot(&self) -> Position {
+        self.snapshot
     }
 
     /// The position of the last entry.
     pub fn last(&self) -> Position {
-        let term = self.entries.last().map_or(0, |entry| entry.term);
-        Position { index: self.entries.len(), term }
+        let term = self.entries.last().map_or(self.snapshot.term, |entry| entry.term);
+        Position { index: self.snapshot.index + self.entries.len(), term }
     }
 
     /// The entry at this index. Panics if there is none.
     #[track_caller]
     pub fn entry(&self, index: usize) -> &Entry<R> {
-        assert!((1..=self.entries.len()).contains(&index), "the log has no entry {index}");
-        &self.entries[index - 1]
+        let indexes = self.snapshot.index + 1..=self.last().index;
+        assert!(indexes.contains(&index), "the log has no entry {index}");
+        &self.entries[index - indexes.start()]
     }
 
     /// The term of the entry at this index: 0 for index 0, and `None` beyond the end of the log.
+    /// Of the entries in a snapshot, only the last one has a term.
     pub fn term_at(&self, index: usize) -> Option<u64> {
-        if index == 0 { Some(0) } else { self.entries.get(index - 1).map(|entry| entry.term) }
+        match index.checked_sub(self.snapshot.index)? {
+            0 => Some(self.snapshot.term),
+            number => self.entries.get(number - 1).map(|entry| entry.term),
+        }
     }
 
     /// The entries that follow this index. Panics if the index is beyond the end of the log.
     #[track_caller]
     pub fn entries_after(&self, index: usize) -> &[Entry<R>] {
-        &self.entries[index..]
+        assert!(index >= self.snapshot.index, "entry {} is in the snapshot", index + 1);
+        &self.entries[index - self.snapshot.index..]
     }
 
     /// Appends an entry.
@@ -75,15 +93,16 @@ impl<R> Log<R> {
     #[track_caller]
     pub fn delete_from(&mut self, index: usize) {
         assert!(index > 0, "indexes start at 1");
-        self.entries.truncate(index - 1);
-        self.unchanged = self.unchanged.min(self.entries.len());
+        assert!(index > self.snapshot.index, "entry {index} is in the snapshot");
+        self.entries.truncate(index - self.snapshot.index - 1);
+        self.unchanged = self.unchanged.min(self.last().index);
     }
 
     /// Returns the indexes of the entries that were appended or replaced since the last call.
     pub fn take_changed(&mut self) -> Range<usize> {
         let first = self.unchanged + 1;
-        self.unchanged = self.entries.len();
-        first..self.entries.len() + 1
+        self.unchanged = self.last().index;
+        first..self.unchanged + 1
     }
 }
 

@@ -95,6 +95,9 @@ impl<M: StateMachine> Replica<M> {
 
     /// Runs on the leader, for each heartbeat and for each new entry.
     pub fn send_entries(&self, lab: &mut Lab, follower: Id) {
+        if self.needs_snapshot(follower) {
+            return;
+        }
         // solution: send `AppendEntries` with the entries from the follower's `next_index` on.
         let index = self.followers[&follower].next_index - 1;
         let term = self.log.term_at(index).expect("`next_index` stays within the log");
@@ -193,6 +196,11 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
+    /// Whether a snapshot has replaced this follower's next entry. Exercise 12 then sends that.
+    pub fn needs_snapshot(&self, follower: Id) -> bool {
+        self.followers[&follower].next_index <= self.log.snapshot().index
+    }
+
     /// Puts a client's request into the log. Other nodes than the leader refuse it.
     fn submit(&mut self, lab: &mut Lab, client: Sender, request: M::Request) {
         if !self.election.is_leader() {
@@ -284,7 +292,8 @@ impl<M: StateMachine> Node for Replica<M> {
     fn state(&self) -> Value {
         let mut state = self.election.state();
         state["commitIndex"] = self.commit_index.into();
-        state["log"] = self.log.entries_after(0).iter().map(|entry| entry.term).collect();
+        let entries = self.log.entries_after(self.log.snapshot().index);
+        state["log"] = entries.iter().map(|entry| entry.term).collect();
         state
     }
 }
