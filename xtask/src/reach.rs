@@ -41,7 +41,10 @@ fn apart(repository: &Repository) -> impl Iterator<Item = String> {
         let named = named.map(|rest| rest.trim_end_matches('"'));
         let roots = ["src/main.rs", "src/lib.rs"].into_iter().chain(named);
         let home = folder_of(path);
-        roots.map(|root| format!("{home}/{root}")).collect::<Vec<_>>()
+        // Cargo finds the programs in this folder by itself.
+        let programs = repository.ending_in(".rs").map(|(path, _)| path.to_string());
+        let programs = programs.filter(|path| folder_of(path) == format!("{home}/src/bin"));
+        roots.map(|root| format!("{home}/{root}")).chain(programs).collect::<Vec<_>>()
     })
 }
 
@@ -138,6 +141,7 @@ mod tests {
             ("benches/b/Cargo.toml", "[workspace]\n\n[package]\n"),
             ("benches/b/src/main.rs", "mod used;"),
             ("benches/b/src/used.rs", ""),
+            ("benches/b/src/bin/other.rs", ""),
             (
                 "fuzz/Cargo.toml",
                 "[workspace]\n\n[[bin]]\nname = \"log\"\npath = \"targets/log.rs\"\n",

@@ -26,7 +26,7 @@ pub struct TestArgs {
     #[arg(short = 'w', long = "workload", value_name = "WORKLOAD")]
     #[arg(conflicts_with = "workload", hide_possible_values = true)]
     workload_flag: Option<WorkloadName>,
-    /// The program to test. Each node is one process of it
+    /// The program to test. Each node is one process of it. A `.rs` file is built first
     #[arg(long, value_name = "PROGRAM")]
     pub(crate) bin: PathBuf,
     /// The number of nodes

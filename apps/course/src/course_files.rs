@@ -1,41 +1,76 @@
 //! Writes the course's files, which the program embeds.
 //!
-//! `files/` links to the folder `course/` of the repository. Each exercise there is a solution.
-//! Its skeleton is the same file without the lines between `# solution: HINT` and `# end`.
+//! `files/` links to the folder `course/` of the repository. The links to Markdown and to the Cargo
+//! project end in `.txt`. Otherwise they would count as a second page or as sources of this crate,
+//! and `cargo package` would leave out a folder with a manifest.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::invocation::lab;
+use crate::skeleton::{self, Language};
+use crate::tester::shell_word;
 use crate::{Error, Outcome, Verdict};
 
-/// The name and the contents of a file.
-type File = (&'static str, &'static str);
+/// The command as the embedded files spell it.
+const LAB: &str = "synod lab ";
 
+/// A file's path in the course, and its contents.
 macro_rules! file {
-    ($name:literal) => {
-        ($name, include_str!(concat!("../files/", $name)))
+    ($path:literal, $link:literal) => {
+        ($path, include_str!(concat!("../files/", $link)))
     };
 }
 
-/// The link ends in `.txt`, so that it does not count as a second page of the manual.
-const README: File = ("README.md", include_str!("../files/README.txt"));
-const SHARED_FILES: [File; 3] = [README, file!("synod_lab.py"), file!("synod_lab.go")];
+const LIBRARY: &[(&str, &str)] = &[
+    file!("README.md", "README.txt"),
+    file!("synod_lab.py", "synod_lab.py"),
+    file!("synod_lab.go", "synod_lab.go"),
+    file!("rust/Cargo.toml", "rust/Cargo.toml.txt"),
+    file!("rust/Cargo.lock", "rust/Cargo.lock.txt"),
+    file!("rust/src/lib.rs", "rust/lib.rs.txt"),
+    file!("rust/src/id.rs", "rust/id.rs.txt"),
+    file!("rust/src/lab.rs", "rust/lab.rs.txt"),
+    file!("rust/src/node.rs", "rust/node.rs.txt"),
+    file!("rust/src/raft.rs", "rust/raft.rs.txt"),
+    ("rust/.gitignore", "/target/\nlab-run.json\n"),
+];
 
-const SOLUTIONS: &[File] = &[
-    file!("ex01_echo.py"),
-    file!("ex02_unique_ids.py"),
-    file!("ex03_broadcast.py"),
-    file!("ex04_gossip.py"),
-    file!("ex05_counter.py"),
-    file!("ex06_log.py"),
-    file!("ex07_election.py"),
-    file!("ex08_replication.py"),
-    file!("ex09_persistence.py"),
-    file!("ex10_retries.py"),
+/// This program changes the solutions and gives parts of them away, so it comes only with them.
+const MISTAKES: (&str, &str) = file!("mistakes.py", "mistakes.py");
+
+/// The solutions of an exercise, with the marks from which their skeletons are made.
+struct Sources {
+    name: &'static str,
+    python: &'static str,
+    rust: &'static str,
+}
+
+macro_rules! exercise {
+    ($name:literal) => {
+        Sources {
+            name: $name,
+            python: include_str!(concat!("../files/", $name, ".py")),
+            rust: include_str!(concat!("../files/", $name, ".rs.txt")),
+        }
+    };
+}
+
+const EXERCISES: &[Sources] = &[
+    exercise!("ex01_echo"),
+    exercise!("ex02_unique_ids"),
+    exercise!("ex03_broadcast"),
+    exercise!("ex04_gossip"),
+    exercise!("ex05_counter"),
+    exercise!("ex06_log"),
+    exercise!("ex07_election"),
+    exercise!("ex08_replication"),
+    exercise!("ex09_persistence"),
+    exercise!("ex10_retries"),
 ];
 
 /// The arguments of `synod lab course`.
@@ -48,61 +83,134 @@ pub struct CourseArgs {
     solutions: bool,
 }
 
+/// An exercise in one language.
+pub(crate) struct ExerciseFile {
+    /// The path in the course's folder.
+    pub(crate) path: String,
+    pub(crate) skeleton: String,
+    pub(crate) solution: String,
+}
+
+impl ExerciseFile {
+    fn new(path: String, marked: &str, language: &Language) -> Self {
+        let skeleton = skeleton::skeleton(marked, language);
+        Self { path, skeleton, solution: skeleton::solution(marked, language) }
+    }
+
+    /// Whether the course in this folder has the file, and it differs from the skeleton.
+    fn is_edited(&self, course: &Path) -> bool {
+        let Ok(text) = fs::read_to_string(course.join(&self.path)) else { return false };
+        // The lab's command was adapted to the machine when the file was written.
+        let is_same = |(line, given): (&str, &str)| line == given || given.contains(LAB);
+        text.lines().count() != self.skeleton.lines().count()
+            || !text.lines().zip(self.skeleton.lines()).all(is_same)
+    }
+}
+
+/// The files of an exercise, which is counted from 1: first Python's, then Rust's.
+pub(crate) fn exercise_files(number: usize) -> [ExerciseFile; 2] {
+    let Sources { name, python, rust } = EXERCISES[number - 1];
+    [
+        ExerciseFile::new(format!("{name}.py"), python, &skeleton::PYTHON),
+        ExerciseFile::new(format!("rust/src/bin/{name}.rs"), rust, &skeleton::RUST),
+    ]
+}
+
+/// The student's solution of an exercise, relative to `folder`.
+pub(crate) fn find_solution(folder: &Path, number: usize) -> Result<PathBuf, Error> {
+    let [python, rust] = exercise_files(number);
+    // An untouched skeleton cannot pass, so a student who has edited only the Rust file means that.
+    if rust.is_edited(folder) && !python.is_edited(folder) {
+        return Ok(rust.path.into());
+    }
+
+    // The Rust file is found from each folder on its path.
+    let tails = rust.path.match_indices('/').map(|(slash, _)| &rust.path[slash + 1..]);
+    let mut paths = [python.path.as_str(), &rust.path].into_iter().chain(tails);
+    paths.find(|path| folder.join(path).exists()).map(PathBuf::from).ok_or_else(|| {
+        Error::Usage(format!(
+            "{} is not in this folder, nor is {}; go to the folder that `{} course DIR` wrote, or pass --bin",
+            python.path,
+            rust.path,
+            lab()
+        ))
+    })
+}
+
 pub(crate) fn write_course(
     args: &CourseArgs,
     print: &mut dyn FnMut(&str),
 ) -> Result<Outcome, Error> {
-    let exercises =
-        SOLUTIONS.iter().map(|(name, text)| (*name, strip(text, args.solutions), 0o755));
-    let shared = SHARED_FILES.iter().map(|(name, text)| (*name, (*text).to_owned(), 0o644));
-    let files: Vec<_> = exercises.chain(shared).collect();
+    let exercises = (1..=EXERCISES.len())
+        .flat_map(exercise_files)
+        .map(|file| (file.path, if args.solutions { file.solution } else { file.skeleton }));
+    let others = LIBRARY.iter().copied().chain(args.solutions.then_some(MISTAKES));
+    let others = others.map(|(path, text)| (path.to_owned(), text.to_owned()));
+
+    // The commands in the files must work in the student's shell, also without `synod` in PATH.
+    let command = format!("{} ", lab());
+    let files: Vec<_> = exercises
+        .chain(others)
+        .map(|(path, text)| (args.dir.join(path), text.replace(LAB, &command)))
+        .collect();
 
     // A student's work is never overwritten, and a refusal leaves no part of the course behind.
-    let mut paths = files.iter().map(|(name, ..)| args.dir.join(name));
-    if let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) {
+    if let Some((path, _)) = files.iter().find(|(path, _)| path.symlink_metadata().is_ok()) {
         let path = path.display();
         return Err(Error::Usage(format!(
             "{path} exists; nothing was written; choose another folder"
         )));
     }
-    fs::create_dir_all(&args.dir).map_err(|error| Error::file("create", &args.dir, error))?;
     let mut created = Vec::new();
-    for (name, text, mode) in files {
-        let path = args.dir.join(name);
-        let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path);
-        created.extend(file.is_ok().then(|| path.clone()));
-        if let Err(error) = file.and_then(|mut file| file.write_all(text.as_bytes())) {
-            // Leftover files would make the next attempt fail. The first error is the one to report.
-            for path in created {
-                fs::remove_file(path).ok();
-            }
-            return Err(Error::file("write", &path, error));
+    if let Err(error) = files.iter().try_for_each(|(path, text)| create(path, text, &mut created)) {
+        // Leftover files would make the next attempt fail. The first error is the one to report.
+        for path in created {
+            fs::remove_file(path).ok();
         }
+        return Err(error);
     }
 
-    let dir = args.dir.display();
-    print(&format!("Wrote {} exercises to {dir}. They need Python 3.9 or later.", SOLUTIONS.len()));
-    print(&format!("Go to that folder, edit {}, and run: synod lab check 1", SOLUTIONS[0].0));
+    let (python, rust) = (shell_word(&args.dir), shell_word(&args.dir.join("rust")));
+    let first = EXERCISES[0].name;
+    print(&format!("Wrote {} exercises to {python}. README.md explains them.", EXERCISES.len()));
+    print(&format!("  In Rust 1.85 or later:   go to {rust}, and edit src/bin/{first}.rs"));
+    print(&format!("  In Python 3.9 or later:  go to {python}, and edit {first}.py"));
+    print(&format!("Then run: {command}check 1"));
     Ok(Outcome { verdict: Verdict::Passed, to_open: None })
 }
 
-/// Removes the marks from a solution. A skeleton gets a hint and an error in place of each marked part.
-fn strip(solution: &str, keeps_solution: bool) -> String {
-    let mut text = String::new();
-    let mut is_marked = false;
-    for line in solution.lines() {
-        if let Some((indent, hint)) = line.split_once("# solution: ") {
-            is_marked = true;
-            if !keeps_solution {
-                text +=
-                    &format!("{indent}# Your code: {hint}\n{indent}raise NotImplementedError\n");
-            }
-        } else if line.trim() == "# end" {
-            is_marked = false;
-        } else if keeps_solution || !is_marked {
-            text += line;
-            text.push('\n');
-        }
+/// Writes a new file, and lists it in `created` as soon as it exists.
+fn create<'a>(path: &'a Path, text: &str, created: &mut Vec<&'a Path>) -> Result<(), Error> {
+    let folder = path.parent().expect("a file of the course is in a folder");
+    fs::create_dir_all(folder).map_err(|error| Error::file("create", folder, error))?;
+
+    let mode = if text.starts_with("#!/") { 0o755 } else { 0o644 };
+    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
+    let mut file = file.map_err(|error| Error::file("write", path, error))?;
+    created.push(path);
+    file.write_all(text.as_bytes()).map_err(|error| Error::file("write", path, error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_takes_the_language_of_its_folder_or_of_the_edited_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let course = folder.path();
+        assert!(find_solution(course, 7).is_err());
+        write_course(&CourseArgs { dir: course.into(), solutions: false }, &mut |_| {}).unwrap();
+        let found = |inside: &str| find_solution(&course.join(inside), 7).unwrap();
+        let [python, rust] = exercise_files(7);
+
+        assert_eq!(found(""), Path::new(&python.path));
+        assert_eq!(found("rust"), Path::new("src/bin/ex07_election.rs"));
+        assert_eq!(found("rust/src/bin"), Path::new("ex07_election.rs"));
+
+        fs::write(course.join(&rust.path), rust.solution).unwrap();
+        assert_eq!(found(""), Path::new(&rust.path));
+        fs::write(course.join(&python.path), python.solution).unwrap();
+        assert_eq!(found(""), Path::new(&python.path));
     }
-    text
 }

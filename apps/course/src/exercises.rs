@@ -1,11 +1,12 @@
 //! The exercises of the course, and the check of each.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, value_parser};
 
 use crate::arguments::{OutputArgs, TestCommand};
+use crate::course_files::find_solution;
 use crate::tester::{RealTime, Tester, shell_word};
 use crate::{Error, Outcome};
 
@@ -87,13 +88,10 @@ pub struct CheckArgs {
 
 pub(crate) fn check(args: &CheckArgs, tester: &mut Tester<'_>) -> Result<Outcome, Error> {
     let Exercise { name, check, seeds } = EXERCISES[usize::from(args.exercise) - 1];
-    let name = &format!("{name}.py");
-    let bin = args.bin.clone().unwrap_or_else(|| name.into());
-    if args.bin.is_none() && !bin.exists() {
-        return Err(Error::Usage(format!(
-            "{name} is not in this folder; go to the folder that `synod lab course DIR` wrote, or pass --bin"
-        )));
-    }
+    let bin = match &args.bin {
+        Some(bin) => bin.clone(),
+        None => find_solution(Path::new("."), args.exercise.into())?,
+    };
 
     let words = ["test", "--bin", name].into_iter().chain(check.split(' '));
     let mut test = TestCommand::try_parse_from(words).expect("the table has valid arguments").args;

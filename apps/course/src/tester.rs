@@ -45,7 +45,7 @@ pub(crate) enum RealTime {
 
 impl Tester<'_> {
     pub(crate) fn test(&mut self, args: &TestArgs, real_time: RealTime) -> Result<Outcome, Error> {
-        let program = program(&args.bin, &args.arguments)?;
+        let program = self.program(&args.bin, &args.arguments)?;
         let real = args.options(Clock::Real)?;
         let lockstep = args.options(Clock::Virtual)?;
         let subject = Subject { program: &program, options: &real, interrupted: self.interrupted };
@@ -68,6 +68,24 @@ impl Tester<'_> {
         let searched = search(subject, seeds).map_err(stopped)?;
         let judged = self.judge_search(subject, searched, count).map_err(stopped)?;
         self.report(subject, judged, &args.output)
+    }
+
+    /// A bare name means a file in the current folder if there is one, as in Maelstrom.
+    fn program(&mut self, path: &Path, arguments: &[OsString]) -> Result<Program, Error> {
+        let path = if path.extension().is_some_and(|extension| extension == "rs") {
+            crate::cargo::build(path, self)?
+        } else if path.is_file() {
+            Path::new(".").join(path)
+        } else {
+            PathBuf::from(path)
+        };
+        let program = Program { path, arguments: arguments.to_vec() };
+        match program.defect() {
+            Some(defect) => {
+                Err(Error::Usage(format!("cannot run {}: {defect}", program.path.display())))
+            }
+            None => Ok(program),
+        }
     }
 
     /// Returns the first run that fails, or else the last one.
@@ -97,7 +115,7 @@ impl Tester<'_> {
             )));
         }
         check_folder(&args.output)?;
-        let program = program(&args.bin, &args.arguments)?;
+        let program = self.program(&args.bin, &args.arguments)?;
         let subject = Subject {
             program: &program,
             options: &recorded.options,
@@ -153,10 +171,7 @@ impl Tester<'_> {
                     found.problem.map(|problem| Box::new(Problem { steps: vec![], ..*problem }));
             }
         } else if run.trace.hash != found.trace.hash {
-            let text = "Two runs of one seed differ. In virtual time, a program must take its time \
-                        and its random numbers from the lab, use no threads, and forget everything \
-                        at `start`, global variables too.";
-            run.problem = Some(Problem::new(Verdict::Nondeterministic, "not repeatable", text));
+            run.problem = Some(found.trace.transcript.not_repeatable(&run.trace.transcript));
         } else if verdict.is_some() {
             origin.push(("replayed", format!("identically, trace {}", recording::hash_of(&run))));
         } else {
@@ -258,18 +273,6 @@ fn judge_alone(subject: Subject<'_>, mut run: Finished, origin: String) -> Judge
             .extend(faults.iter().take(MAX_FAULT_LINES).map(|fault| ("fault", fault.to_string())));
     }
     Judged { run, figures: is_complete.then_some(figures), origin }
-}
-
-/// A bare name means a file in the current folder if there is one, as in Maelstrom.
-fn program(path: &Path, arguments: &[OsString]) -> Result<Program, Error> {
-    let path = if path.is_file() { Path::new(".").join(path) } else { PathBuf::from(path) };
-    let program = Program { path, arguments: arguments.to_vec() };
-    match program.defect() {
-        Some(defect) => {
-            Err(Error::Usage(format!("cannot run {}: {defect}", program.path.display())))
-        }
-        None => Ok(program),
-    }
 }
 
 /// A path as one word of a command that the user can copy.

@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::arguments::LogArgs;
 use crate::message::{Address, Message, describe};
 use crate::problem::clip;
+use crate::transcript::Transcript;
 
 /// Limits on what is kept of a long run. Later steps and log lines are only counted.
 const MAX_STEPS: usize = 400_000;
@@ -109,6 +110,8 @@ pub(crate) struct Trace {
     /// The number of the current step.
     pub(crate) count: usize,
     pub(crate) hash: u64,
+    /// The lines that went into the hash.
+    pub(crate) transcript: Transcript,
     /// The address that takes the current step.
     pub(crate) current: Option<Address>,
     /// The number of each node's latest step.
@@ -123,6 +126,7 @@ impl Trace {
             max_steps: if keeps_steps { MAX_STEPS } else { 0 },
             count: 0,
             hash: 0,
+            transcript: Transcript::default(),
             current: None,
             latest: vec![0; nodes],
             log_lines: 0,
@@ -190,7 +194,8 @@ impl Trace {
     }
 
     /// Adds a line of a node's output to the hash. The log is not part of it.
-    pub(crate) fn hash_line(&mut self, time_us: u64, line: &[u8]) {
+    pub(crate) fn hash_line(&mut self, time_us: u64, node: usize, line: &[u8]) {
+        self.transcript.push(self.count, node, line);
         self.hash = xxh3_64_with_seed(line, self.hash ^ time_us);
     }
 

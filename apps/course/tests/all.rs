@@ -4,4 +4,5 @@ mod course;
 mod files;
 mod lab;
 mod programs;
+mod rust;
 mod verdicts;

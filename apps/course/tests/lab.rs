@@ -43,7 +43,7 @@ impl Lab {
         let home = Path::new(env!("CARGO_MANIFEST_DIR"));
         let nodes = fs::read_dir(home.join("tests/nodes")).expect("the test programs exist");
         let nodes = nodes.flatten().map(|entry| entry.path()).filter(|path| path.is_file());
-        for path in nodes.chain([home.join("../../course/mistakes.py")]) {
+        for path in nodes {
             let name = path.file_name().and_then(|name| name.to_str()).expect("a file name");
             fs::copy(&path, lab.path(name)).expect("a test program is copied");
         }

@@ -11,7 +11,7 @@
 //! | wait | [`Lab::set_timer`], [`Lab::cancel_timer`], [`Lab::now_ms`] |
 //! | survive a crash | [`Lab::store`], [`Lab::load`] |
 //! | draw a number | [`Lab::random`] |
-//! | write to the node's log | `eprintln!`. The lab reads messages from `println!`'s output |
+//! | write to the node's log | `eprintln!`, never `println!`: standard output carries the messages |
 //!
 //! A run repeats exactly if the node uses no other clock or random numbers, no thread and no global
 //! variable. Use `BTreeMap` and `BTreeSet`: the order of `HashMap` and `HashSet` is random.

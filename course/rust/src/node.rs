@@ -95,7 +95,7 @@ impl<N: Node> Incarnation<N> {
 }
 
 fn parse(line: &str) -> Input {
-    serde_json::from_str(line).expect("the input comes from `synod lab check`")
+    serde_json::from_str(line).expect("the input comes from the lab")
 }
 
 /// Reports the changed fields of the state, and prints the output of the step.

@@ -31,8 +31,10 @@ impl Run<'_> {
             let is_answer = |message: &Message| message.to == Address::SETUP;
             // A search starts fewer processes than a recording, and both must have the same hash.
             let hash = self.trace.hash;
+            let transcript = std::mem::take(&mut self.trace.transcript);
             let output = self.read_until(node, is_answer, SETUP_TIMEOUT, NO_ANSWER_TO_INIT)?;
             self.trace.hash = hash;
+            self.trace.transcript = transcript;
             if output.last().is_none_or(|answer| answer.body["virtual_time"] != true) {
                 return Err(Stop::RealTimeOnly);
             }

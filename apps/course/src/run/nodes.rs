@@ -197,7 +197,7 @@ impl Run<'_> {
 
     /// Parses a line of a node, and counts it against the limit on floods.
     pub(super) fn parse(&mut self, node: usize, line: &[u8]) -> Result<Message, Box<Problem>> {
-        self.trace.hash_line(self.now_us, line);
+        self.trace.hash_line(self.now_us, node, line);
         let message = Message::parse(line, node, self.options.nodes)?;
         self.nodes[node].lines += 1;
         let lines: usize = self.nodes.iter().map(|node| node.lines).sum();
