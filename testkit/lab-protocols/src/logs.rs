@@ -78,6 +78,7 @@ pub(crate) const RAFT: Spec = Spec {
         include_str!("../scenarios/raft/stale-read.txt"),
         include_str!("../scenarios/raft/snapshot.txt"),
         include_str!("../scenarios/raft/early-change.txt"),
+        include_str!("../scenarios/raft/joint-consensus.txt"),
         include_str!("../scenarios/raft/exercise-lose-a-write.txt"),
         include_str!("../scenarios/raft/exercise-two-leaders.txt"),
         include_str!("../scenarios/raft/exercise-stale-read.txt"),
