@@ -7,8 +7,9 @@ use clap::{Args, Parser, value_parser};
 
 use crate::Error;
 use crate::options::{
-    Clock, Distribution, Isolation, Nemesis, Options, Topology, WorkloadName, name_of,
+    Clock, Distribution, Isolation, Nemesis, Options, Task, Topology, WorkloadName, name_of,
 };
+use crate::shape::Variation;
 
 pub(crate) const MAX_NODES: usize = 100;
 pub(crate) const MAX_CLIENTS: usize = 1_000;
@@ -36,16 +37,16 @@ pub struct TestArgs {
     /// Maelstrom's list of nodes. Only its length counts: the names are always n0, n1 and so on
     #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "node_count")]
     nodes: Vec<String>,
-    /// The number of clients; 2n means two for each node [default: 1n; in virtual time 3n]
+    /// The number of clients; 2n means two for each node [default: 1n; in virtual time it varies]
     #[arg(long, value_name = "N", value_parser = concurrency)]
     concurrency: Option<Concurrency>,
-    /// The time during which clients send requests [default: 10; in virtual time 4]
+    /// The time during which clients send requests [default: 10; in virtual time it varies]
     #[arg(long, value_name = "SECONDS", value_parser = milliseconds)]
     time_limit: Option<u64>,
-    /// Requests per second, of all clients together [default: 5; in virtual time 15]
+    /// Requests per second, of all clients together [default: 5; in virtual time it varies]
     #[arg(long, value_name = "N", value_parser = non_negative)]
     rate: Option<f64>,
-    /// The mean delay of a node's messages [default: 0; in virtual time 10]
+    /// The mean delay of a node's messages [default: 0; in virtual time it varies]
     #[arg(long, value_name = "MS", value_parser = value_parser!(u64).range(..=60_000))]
     latency: Option<u64>,
     /// The distribution of the delays [default: constant; in virtual time uniform]
@@ -54,7 +55,7 @@ pub struct TestArgs {
     /// The faults to inject, separated by commas
     #[arg(long, value_name = "FAULTS", value_delimiter = ',')]
     nemesis: Vec<Nemesis>,
-    /// The mean length of a fault, and of the time between two [default: 10; in virtual time 0.4]
+    /// The mean length of a fault, and of the time between two [default: 10; in virtual time it varies]
     #[arg(long, value_name = "SECONDS", value_parser = milliseconds, requires = "nemesis")]
     nemesis_interval: Option<u64>,
     /// The time without faults before the final reads [default: 10]
@@ -175,9 +176,25 @@ impl TestArgs {
             isolation: strongest.unwrap_or(Isolation::StrictSerializable),
             availability: self.availability,
             max_messages_per_op: self.max_messages_per_op,
+            pace_ms: 0,
+            task: Task::Workload,
         };
         check_limits(&options)?;
         Ok(options)
+    }
+
+    /// The settings that no flag fixes.
+    pub(crate) fn variation(&self, sizes: &'static [usize]) -> Variation {
+        // Messages per operation are comparable only at one rate, and in runs of one length.
+        let is_free = self.max_messages_per_op.is_none();
+        Variation {
+            sizes,
+            clients: self.concurrency.is_none(),
+            time_limit: self.time_limit.is_none() && is_free,
+            rate: self.rate.is_none() && is_free,
+            latency: self.latency.is_none(),
+            nemesis_interval: self.nemesis_interval.is_none(),
+        }
     }
 
     /// Refuses flags that would have no effect on this workload.

@@ -7,63 +7,122 @@ use clap::{Args, Parser, value_parser};
 
 use crate::arguments::{OutputArgs, TestCommand};
 use crate::course_files::find_solution;
-use crate::tester::{RealTime, Tester, shell_word};
+use crate::options::Task;
+use crate::schedules::{BURSTS, ELECTIONS, LOGS, MANY_IDS, OUTAGE, POWER_CUT, PROGRESS, Schedule};
+use crate::tester::{Tester, shell_word};
 use crate::{Error, Outcome};
 
 pub(crate) struct Exercise {
     /// The name of the exercise's files, without an extension.
     pub(crate) name: &'static str,
-    /// The arguments of `synod lab test` that check the exercise.
+    /// The arguments of `synod lab test` that check the exercise. Other settings vary by seed.
     check: &'static str,
-    seeds: u64,
+    pub(crate) seeds: u64,
+    pub(crate) rules: Rules,
+}
+
+/// The parts of a check that no flag expresses.
+pub(crate) struct Rules {
+    pub(crate) task: Task,
+    /// The numbers of nodes that the seeds take in turn. Without any, the flag decides.
+    pub(crate) sizes: &'static [usize],
+    /// Groups of directed schedules. They run before the seeds.
+    pub(crate) schedules: &'static [&'static [&'static Schedule]],
+    /// Whether one run in real time can pass the exercise.
+    pub(crate) is_one_run_enough: bool,
+}
+
+impl Rules {
+    const NONE: Self =
+        Self { task: Task::Workload, sizes: &[], schedules: &[], is_one_run_enough: false };
+    /// Some mistakes in counting a majority show only with four nodes, and others only with five.
+    const RAFT: Self = Self {
+        task: Task::Raft,
+        sizes: &[3, 5, 3, 4, 3, 5],
+        schedules: &[PROGRESS, LOGS, &[&POWER_CUT], ELECTIONS],
+        is_one_run_enough: false,
+    };
 }
 
 pub(crate) const EXERCISES: &[Exercise] = &[
-    Exercise { name: "ex01_echo", check: "echo --node-count 1 --availability total", seeds: 10 },
+    Exercise {
+        name: "ex01_echo",
+        check: "echo --node-count 1 --availability total",
+        seeds: 10,
+        rules: Rules {
+            sizes: &[1, 3],
+            schedules: &[&[&BURSTS]],
+            is_one_run_enough: true,
+            ..Rules::NONE
+        },
+    },
     Exercise {
         name: "ex02_unique_ids",
         check: "unique-ids --node-count 3 --nemesis partition,kill",
         seeds: 50,
+        rules: Rules {
+            sizes: &[3, 2, 5],
+            schedules: &[&[&BURSTS, &OUTAGE, &MANY_IDS]],
+            ..Rules::NONE
+        },
     },
     Exercise {
         name: "ex03_broadcast",
         check: "broadcast --node-count 9 --recovery 2 --availability total --max-messages-per-op 10",
         seeds: 20,
+        rules: Rules {
+            task: Task::Neighbors,
+            sizes: &[9, 9, 7],
+            schedules: &[&[&BURSTS]],
+            ..Rules::NONE
+        },
     },
     Exercise {
         name: "ex04_gossip",
         check: "broadcast --nemesis partition,one-way,loss,duplicate --recovery 2 --availability total --max-messages-per-op 10",
         seeds: 50,
+        rules: Rules { sizes: &[5, 5, 3], schedules: &[&[&BURSTS, &OUTAGE]], ..Rules::NONE },
     },
     Exercise {
         name: "ex05_counter",
         check: "pn-counter --node-count 3 --nemesis partition,loss,delay,duplicate,kill --recovery 2",
         seeds: 50,
+        rules: Rules { sizes: &[3, 2, 5], schedules: &[&[&BURSTS, &OUTAGE]], ..Rules::NONE },
     },
     Exercise {
         name: "ex06_log",
-        check: "kafka --node-count 3 --rate 40 --time-limit 2 --nemesis kill,pause --recovery 1",
+        check: "kafka --node-count 3 --nemesis kill,pause,delay --recovery 1",
         seeds: 50,
+        rules: Rules {
+            task: Task::SharedLog,
+            sizes: &[3, 2, 5],
+            schedules: &[&[&BURSTS]],
+            ..Rules::NONE
+        },
     },
     Exercise {
         name: "ex07_election",
-        check: "election --nemesis partition,one-way,loss,delay,duplicate,pause",
-        seeds: 100,
+        check: "election --node-count 3 --nemesis partition,one-way,loss,delay,duplicate,pause",
+        seeds: 60,
+        rules: Rules { schedules: &[PROGRESS, ELECTIONS], ..Rules::RAFT },
     },
     Exercise {
         name: "ex08_replication",
-        check: "lin-kv --node-count 3 --nemesis partition,loss,delay,duplicate,pause",
-        seeds: 200,
+        check: "lin-kv --node-count 3 --nemesis partition,one-way,loss,delay,duplicate,pause",
+        seeds: 60,
+        rules: Rules { schedules: &[PROGRESS, LOGS, ELECTIONS], ..Rules::RAFT },
     },
     Exercise {
         name: "ex09_persistence",
         check: "lin-kv --node-count 3 --nemesis partition,loss,delay,kill",
-        seeds: 200,
+        seeds: 60,
+        rules: Rules::RAFT,
     },
     Exercise {
         name: "ex10_retries",
         check: "retry-kv --node-count 3 --nemesis partition,loss,delay,kill",
-        seeds: 100,
+        seeds: 60,
+        rules: Rules { schedules: &[PROGRESS, LOGS, &[&POWER_CUT]], ..Rules::RAFT },
     },
 ];
 
@@ -76,7 +135,7 @@ pub struct CheckArgs {
     /// Your solution, in any language [default: the exercise's file in the current folder]
     #[arg(long, value_name = "PROGRAM")]
     bin: Option<PathBuf>,
-    /// The number of seeds to run [default: what the exercise asks for]
+    /// The number of seeds to run after the directed schedules [default: what the exercise asks for]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     seeds: Option<u64>,
     #[command(flatten)]
@@ -87,7 +146,8 @@ pub struct CheckArgs {
 }
 
 pub(crate) fn check(args: &CheckArgs, tester: &mut Tester<'_>) -> Result<Outcome, Error> {
-    let Exercise { name, check, seeds } = EXERCISES[usize::from(args.exercise) - 1];
+    let exercise = &EXERCISES[usize::from(args.exercise) - 1];
+    let Exercise { name, check, .. } = *exercise;
     let bin = match &args.bin {
         Some(bin) => bin.clone(),
         None => find_solution(Path::new("."), args.exercise.into())?,
@@ -96,13 +156,9 @@ pub(crate) fn check(args: &CheckArgs, tester: &mut Tester<'_>) -> Result<Outcome
     let words = ["test", "--bin", name].into_iter().chain(check.split(' '));
     let mut test = TestCommand::try_parse_from(words).expect("the table has valid arguments").args;
     test.bin = bin;
-    test.seeds = Some(args.seeds.unwrap_or(seeds));
+    test.seeds = args.seeds;
     test.output = args.output.clone();
     test.arguments.clone_from(&args.arguments);
-    (tester.print)(&format!(
-        "Exercise {}: synod lab test {check} --bin {}",
-        args.exercise,
-        shell_word(&test.bin)
-    ));
-    tester.test(&test, if args.seeds.is_some() { RealTime::RefuseSeeds } else { RealTime::RunOnce })
+    (tester.print)(&format!("Exercise {}: {check} --bin {}", args.exercise, shell_word(&test.bin)));
+    tester.test(&test, Some(exercise))
 }

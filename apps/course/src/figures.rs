@@ -13,6 +13,8 @@ const MIN_ATTEMPTS: u64 = 10;
 
 /// A lab that is later than this distorts the latencies, and may cause timeouts in the program.
 const MAX_LAG_MS: u64 = 250;
+/// A node that waits for a processor during this share of a run is slowed down by the machine.
+const MAX_STARVED_PERCENT: u64 = 20;
 
 #[derive(Default)]
 pub(crate) struct Figures {
@@ -23,7 +25,10 @@ pub(crate) struct Figures {
     unanswered: u64,
     messages: u64,
     faults: usize,
-    lag_ms: u64,
+    overload: Option<String>,
+    directed_runs: usize,
+    /// The situations that a pass needs, each with whether any run has reached it.
+    situations: BTreeMap<&'static str, bool>,
     latencies: Histogram,
     spread: Histogram,
     kinds: BTreeMap<String, Attempts>,
@@ -33,6 +38,8 @@ pub(crate) struct Figures {
 struct Attempts {
     count: u64,
     served: u64,
+    /// The served requests whose answer was no error.
+    succeeded: u64,
     /// The description of one attempt that failed.
     example: Option<String>,
 }
@@ -61,23 +68,50 @@ impl Histogram {
     }
 }
 
+/// Describes how the machine has held up a run in real time, if it did so noticeably.
+pub(crate) fn overload(run: &Finished) -> Option<String> {
+    let lag_ms = run.lag_us / 1_000;
+    let starved_ms = run.starved_us / 1_000;
+    if lag_ms > MAX_LAG_MS {
+        return Some(format!("messages were up to {lag_ms} ms late"));
+    }
+    let is_starved = run.starved_us * 100 > run.end_us * MAX_STARVED_PERCENT;
+    (is_starved && starved_ms > MAX_LAG_MS)
+        .then(|| format!("a node waited {starved_ms} ms for a processor"))
+}
+
 impl Figures {
     pub(crate) fn add(&mut self, run: &Finished) {
+        let schedule = run.plan.schedule().map(|schedule| (schedule.situation, !run.has_missed));
+        for (situation, is_reached) in run.situations.iter().copied().chain(schedule) {
+            *self.situations.entry(situation).or_default() |= is_reached;
+        }
+        for operation in &run.history {
+            let attempts = self.kinds.entry(operation.kind().to_owned()).or_default();
+            attempts.count += 1;
+            attempts.served += u64::from(operation.is_served());
+            attempts.succeeded += u64::from(operation.success().is_some());
+            if !operation.is_served() && schedule.is_none() {
+                attempts.example.get_or_insert_with(|| operation.describe());
+            }
+        }
+        // The goals and the figures concern the load that the flags describe.
+        if schedule.is_some() {
+            self.directed_runs += 1;
+            return;
+        }
+
         self.messages += run.messages;
-        self.lag_ms = self.lag_ms.max(run.lag_us / 1_000);
+        self.overload = overload(run);
         self.faults += run.plan.faults.len();
         run.spread_us.iter().for_each(|duration_us| self.spread.add(*duration_us));
         for operation in &run.history {
             self.operations += 1;
-            let attempts = self.kinds.entry(operation.kind().to_owned()).or_default();
-            attempts.count += 1;
             if let Some(ended) = operation.ended.filter(|_| operation.is_served()) {
                 self.served += 1;
-                attempts.served += 1;
                 self.latencies.add(ended.time_us - operation.invoked.time_us);
                 continue;
             }
-            attempts.example.get_or_insert_with(|| operation.describe());
             match operation.reply {
                 Some(_) => self.errors += 1,
                 None => self.unanswered += 1,
@@ -106,9 +140,27 @@ impl Figures {
         }
         if self.operations == 0 {
             let text = "No request was sent. Raise --rate or --time-limit.";
-            return Some(Problem::new(Verdict::Undecided, "no verdict", text));
+            return Some(Problem::new(Verdict::Undecided, "nothing was tested", text));
         }
+        self.check_goals(options).or_else(|| self.check_situations())
+    }
 
+    /// A test that has not seen the program at work cannot pass it.
+    fn check_situations(&self) -> Option<Box<Problem>> {
+        let failed = self.kinds.iter().filter(|(_, attempts)| attempts.succeeded == 0);
+        let failed = failed.map(|(kind, _)| format!("a `{kind}` request succeeds"));
+        let missed = self.situations.iter().filter(|(_, is_reached)| !**is_reached);
+        let missed: Vec<_> = failed.chain(missed.map(|(name, _)| (*name).to_owned())).collect();
+        let text = format!(
+            "Nothing went wrong, but no run reached this situation: {}. Either the program avoids \
+             it, or the test needs more requests or seeds.",
+            missed.join("; ")
+        );
+        (!missed.is_empty())
+            .then(|| Problem::new(Verdict::Undecided, "a situation was not reached", text))
+    }
+
+    fn check_goals(&self, options: &Options) -> Option<Box<Problem>> {
         if let Some(share) = options.availability
             && (self.served as f64) < share * self.operations as f64
         {
@@ -136,8 +188,12 @@ impl Figures {
         let Self { operations, served, errors, unanswered, messages, faults, .. } = self;
         let per_operation = self.messages_per_operation();
         let overload =
-            format!("this machine is overloaded: messages were up to {} ms late", self.lag_ms);
+            self.overload.as_ref().map(|sign| format!("this machine is overloaded: {sign}"));
         let lines = [
+            (
+                "directed",
+                (self.directed_runs > 0).then(|| format!("{} more runs", self.directed_runs)),
+            ),
             (
                 "operations",
                 Some(format!(
@@ -148,7 +204,7 @@ impl Figures {
             ("latency", self.latencies.describe()),
             ("spread", self.spread.describe()),
             ("faults", (*faults > 0).then(|| faults.to_string())),
-            ("warning", (self.lag_ms > MAX_LAG_MS).then_some(overload)),
+            ("warning", overload),
         ];
         lines.into_iter().filter_map(|(label, text)| Some((label, text?))).collect()
     }

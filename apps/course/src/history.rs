@@ -7,7 +7,7 @@ use crate::message::{describe, kind};
 /// The error codes that promise that a request had no effect.
 const DEFINITE_CODES: [u64; 9] = [1, 10, 11, 12, 14, 20, 21, 22, 30];
 pub(crate) const KEY_DOES_NOT_EXIST: u64 = 20;
-const PRECONDITION_FAILED: u64 = 22;
+pub(crate) const PRECONDITION_FAILED: u64 = 22;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Operation {
@@ -50,10 +50,14 @@ impl Operation {
         self.error_code().is_some_and(|code| DEFINITE_CODES.contains(&code))
     }
 
-    /// Whether the service did its work. A missing key and a failed comparison are valid answers.
+    /// Whether the service did its work. A missing key and a failed comparison are answers, but
+    /// only to requests that read or compare. The workload's check must then verify them.
     pub(crate) fn is_served(&self) -> bool {
-        let is_answer = matches!(self.error_code(), Some(KEY_DOES_NOT_EXIST | PRECONDITION_FAILED));
-        self.success().is_some() || (is_answer && self.request.get("key").is_some())
+        match (self.kind(), self.error_code()) {
+            ("read" | "get" | "cas", Some(KEY_DOES_NOT_EXIST))
+            | ("cas", Some(PRECONDITION_FAILED)) => self.request.get("key").is_some(),
+            _ => self.success().is_some(),
+        }
     }
 
     /// The step at which the client stopped waiting, or the largest number if it still waits.

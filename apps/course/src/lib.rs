@@ -12,10 +12,11 @@
 //! | module | job |
 //! |---|---|
 //! | `arguments`, `options` | the flags, and the settings that result |
-//! | `plan`, `nemesis` | the requests and faults of a run |
+//! | `shape`, `plan`, `nemesis` | the settings, requests and faults of a seed |
+//! | `schedules` | directed runs, for situations that seeds rarely reach |
 //! | `run` | the event loop: nodes, network, clients and faults |
 //! | `process`, `message`, `services` | pipes, the protocol, and the stores that nodes may use |
-//! | `workloads`, `history`, `raft` | requests and their checks; invariants of reported states |
+//! | `workloads`, `history`, `raft`, `raft_rules` | requests and their checks; invariants of reported states |
 //! | `search`, `shrink` | many seeds, and a short failure |
 //! | `tester`, `figures`, `problem` | the verdict |
 //! | `trace`, `transcript`, `recording` | the steps of a run, its output, and its file |
@@ -40,10 +41,13 @@ mod plan;
 mod problem;
 mod process;
 mod raft;
+mod raft_rules;
 mod recording;
 mod run;
+mod schedules;
 mod search;
 mod services;
+mod shape;
 mod shrink;
 mod skeleton;
 mod submissions;
@@ -64,7 +68,7 @@ use course_files::CourseArgs;
 use exercises::CheckArgs;
 pub use recording::read_recording;
 use submissions::CheckAllArgs;
-use tester::{RealTime, Tester};
+use tester::Tester;
 
 /// The subcommands of `synod lab` that test programs.
 #[derive(Subcommand, Debug)]
@@ -106,11 +110,12 @@ pub enum Verdict {
     GoalMissed,
     /// The history or the reported states violate a safety property.
     Violation,
-    /// Requests were not served, although all faults had ended.
+    /// Nodes that could reach each other served no request, or deposed a healthy leader.
     Stalled,
     /// The program exited, hung, flooded, or did not follow the protocol.
     BrokenProgram,
-    /// The check of the history reached no result.
+    /// The test proves nothing: it missed a situation, the machine was overloaded, or the history
+    /// was too long to check.
     Undecided,
     /// Two runs of one seed differed.
     Nondeterministic,
@@ -157,7 +162,7 @@ impl Command {
     ) -> Result<Outcome, Error> {
         let mut tester = Tester { print, interrupted };
         match self {
-            Self::Test(args) => tester.test(args, RealTime::RefuseSeeds),
+            Self::Test(args) => tester.test(args, None),
             Self::Course(args) => course_files::write_course(args, tester.print),
             Self::Check(args) => exercises::check(args, &mut tester),
             Self::CheckAll(args) => submissions::check_all(args, &mut tester),

@@ -56,6 +56,16 @@ fn effect(nemesis: Nemesis, options: &Options, bridge: Bridge, rng: &mut Random)
             Effect::OneWay { from, to }
         }
         Nemesis::Loss => Effect::Loss { percent: rng.between(10, 50) },
+        // A late request may arrive after its retry. It may also time out, which a goal for the
+        // availability would count against the program.
+        Nemesis::Delay
+            if options.is_paced() && options.availability.is_none() && rng.below(2) == 0 =>
+        {
+            Effect::SlowClients { max_ms: options.pace_ms * rng.between(1, 4) }
+        }
+        Nemesis::Delay if options.is_paced() => {
+            Effect::Delay { max_ms: (options.pace_ms << rng.below(4)) / 4 }
+        }
         Nemesis::Delay => Effect::Delay { max_ms: rng.between(1, 4) * options.latency_ms.max(50) },
         Nemesis::Duplicate => Effect::Duplicate { percent: rng.between(10, 50) },
         Nemesis::Pause => Effect::Pause { node },

@@ -30,6 +30,33 @@ pub(crate) struct Options {
     /// The share of requests that must succeed.
     pub(crate) availability: Option<f64>,
     pub(crate) max_messages_per_op: Option<f64>,
+    /// The program's measured timeout, to which faults and waits are scaled. It is 0 in real time,
+    /// and in recordings of the first format.
+    #[serde(default)]
+    pub(crate) pace_ms: u64,
+    #[serde(default)]
+    pub(crate) task: Task,
+}
+
+impl Options {
+    /// Whether the run follows the program's timeouts. Older recordings replay as they were made.
+    pub(crate) fn is_paced(&self) -> bool {
+        self.pace_ms > 0
+    }
+}
+
+/// The demands of an exercise that go beyond those of its workload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Task {
+    #[default]
+    Workload,
+    /// Nodes write only to their neighbors in the topology.
+    Neighbors,
+    /// Every node has every message, and lists every acknowledged commit.
+    SharedLog,
+    /// Nodes use none of the lab's services, and reported states follow Raft's figure 2.
+    Raft,
 }
 
 /// The program chooses the clock, in its answer to `init`.
@@ -98,7 +125,7 @@ pub(crate) enum Nemesis {
     OneWay,
     /// Lose a share of the messages between nodes
     Loss,
-    /// Delay messages between nodes, which reorders them
+    /// Delay messages between nodes, which reorders them; in virtual time also those of clients
     Delay,
     /// Deliver messages between nodes twice
     Duplicate,

@@ -7,6 +7,7 @@ use serde_json::Value;
 use synod_engine::Random;
 
 use crate::options::Options;
+use crate::schedules::{self, Schedule};
 use crate::{nemesis, workloads};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -18,6 +19,9 @@ pub(crate) struct Plan {
     /// The requests, in the order of their times.
     pub(crate) requests: Vec<Request>,
     pub(crate) faults: Vec<Fault>,
+    /// The name of the directed schedule that makes the requests and faults, anew in every run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) schedule: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,6 +29,9 @@ pub(crate) struct Request {
     pub(crate) at_ms: u64,
     /// The index of the client, counted from 0.
     pub(crate) client: usize,
+    /// The node that a directed schedule chose. Such a request is sent once, and has no timeout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) node: Option<usize>,
     pub(crate) body: Value,
 }
 
@@ -47,6 +54,15 @@ pub(crate) enum Effect {
     OneWay {
         from: Vec<usize>,
         to: Vec<usize>,
+    },
+    /// Messages from the first group to the second arrive when the fault ends.
+    Hold {
+        from: Vec<usize>,
+        to: Vec<usize>,
+    },
+    /// Some requests and replies of clients are delayed.
+    SlowClients {
+        max_ms: u64,
     },
     Loss {
         percent: u64,
@@ -77,10 +93,19 @@ impl Plan {
         while options.rate > 0.0 && time_us / 1_000 < options.time_limit_ms {
             let client = rng.below(options.clients as u64) as usize;
             let body = workload.generate(&mut rng);
-            requests.push(Request { at_ms: time_us / 1_000, client, body });
+            requests.push(Request { at_ms: time_us / 1_000, client, node: None, body });
             time_us += rng.between(0, 2 * mean_gap_us);
         }
-        Self { seed, end_ms: options.time_limit_ms, requests, faults }
+        Self { seed, end_ms: options.time_limit_ms, requests, faults, schedule: None }
+    }
+
+    pub(crate) fn directed(options: &Options, schedule: &Schedule, seed: u64) -> Self {
+        let schedule = Some(schedule.name.to_owned());
+        Self { seed, end_ms: options.time_limit_ms, requests: vec![], faults: vec![], schedule }
+    }
+
+    pub(crate) fn schedule(&self) -> Option<&'static Schedule> {
+        schedules::named(self.schedule.as_deref()?)
     }
 
     /// Whether the plan names only nodes and clients that exist. A plan from a file may not.
@@ -88,17 +113,27 @@ impl Plan {
         let is_valid = |fault: &Fault| {
             let is_known = match fault.effect {
                 Effect::Pause { node } | Effect::Kill { node } => node < options.nodes,
-                Effect::Delay { max_ms } => max_ms <= options.time_limit_ms + 1_000_000,
+                Effect::Delay { max_ms } | Effect::SlowClients { max_ms } => {
+                    max_ms <= options.time_limit_ms + 1_000_000
+                }
                 _ => true,
             };
             is_known && fault.at_ms < fault.until_ms && fault.until_ms <= self.end_ms
         };
         let is_sendable = |request: &Request| {
             request.client < options.clients
+                && request.node.is_none_or(|node| node < options.nodes)
                 && request.at_ms <= self.end_ms
                 && request.body.is_object()
         };
+        // A schedule relies on its own settings, such as its number of nodes.
+        let is_runnable = |schedule: &Schedule| {
+            let has_size = schedule.sizes.contains(&options.nodes) || schedule.sizes.is_empty();
+            let fits_any = schedules::PROGRESS.iter().any(|each| each.name == schedule.name);
+            options.is_paced() && (has_size || (fits_any && options.nodes >= 3))
+        };
         self.end_ms <= options.time_limit_ms
+            && (self.schedule.is_none() || self.schedule().is_some_and(is_runnable))
             && self.faults.iter().all(is_valid)
             && self.requests.iter().all(is_sendable)
     }
@@ -131,14 +166,15 @@ impl fmt::Display for Fault {
 
 impl fmt::Display for Effect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = |nodes: &[usize]| {
-            nodes.iter().map(|node| format!("n{node}")).collect::<Vec<_>>().join(" ")
-        };
         match self {
             Self::Partition { left, right } => {
                 write!(f, "partition between {} and {}", names(left), names(right))
             }
             Self::OneWay { from, to } => write!(f, "cut from {} to {}", names(from), names(to)),
+            Self::Hold { from, to } => {
+                write!(f, "holding of messages from {} to {}", names(from), names(to))
+            }
+            Self::SlowClients { max_ms } => write!(f, "delay of clients by up to {max_ms} ms"),
             Self::Loss { percent } => write!(f, "loss of {percent}% of the messages"),
             Self::Delay { max_ms } => write!(f, "delay of up to {max_ms} ms"),
             Self::Duplicate { percent } => write!(f, "duplication of {percent}% of the messages"),
@@ -146,4 +182,9 @@ impl fmt::Display for Effect {
             Self::Kill { node } => write!(f, "crash of n{node}"),
         }
     }
+}
+
+/// The names of some nodes, for people.
+pub(crate) fn names(nodes: &[usize]) -> String {
+    nodes.iter().map(|node| format!("n{node}")).collect::<Vec<_>>().join(" ")
 }

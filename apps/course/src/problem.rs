@@ -36,6 +36,19 @@ impl Problem {
         problem
     }
 
+    /// Whether the program may only have been too slow. The named violations are found by reads
+    /// after the recovery time.
+    pub(crate) fn rests_on_deadline(&self) -> bool {
+        let names = [
+            "the program hangs",
+            "not available enough",
+            "lost value",
+            "lost message",
+            "wrong sum",
+        ];
+        self.verdict == Verdict::Stalled || names.contains(&self.name)
+    }
+
     /// A program that does not follow the protocol.
     pub(crate) fn program(name: &'static str, text: impl Into<String>) -> Box<Self> {
         Self::new(Verdict::BrokenProgram, name, text)
@@ -52,6 +65,8 @@ pub(crate) enum Stop {
     RealTimeOnly,
     /// The run reached the number of steps that the shrinker allows.
     StepLimit,
+    /// A directed schedule ends early. Its history is still checked.
+    Missed,
     Interrupted,
     Io(io::Error),
 }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read, Write};
 use std::path::PathBuf;
 use std::process::Command;
@@ -67,6 +67,8 @@ pub(crate) struct Process {
     stderr: Lines,
     buffer: Vec<u8>,
     log_tail: VecDeque<String>,
+    /// The part of the wait for processors that no longer counts.
+    starved_before: Duration,
 }
 
 /// The complete lines that a process has printed since the last read.
@@ -136,7 +138,23 @@ impl Process {
             stderr: Lines::new(stderr)?,
             buffer: vec![0; READ_BYTES],
             log_tail: VecDeque::new(),
+            starved_before: Duration::ZERO,
         })
+    }
+
+    /// The longest total time for which a thread of the process could run, but had no processor.
+    /// Only Linux reports it.
+    pub(crate) fn starved(&self) -> Duration {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.group.pid()));
+        let waits_ns = threads.into_iter().flatten().flatten().filter_map(|thread| {
+            let statistics = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            statistics.split(' ').nth(1)?.parse().ok()
+        });
+        Duration::from_nanos(waits_ns.max().unwrap_or(0)).saturating_sub(self.starved_before)
+    }
+
+    pub(crate) fn forget_starvation(&mut self) {
+        self.starved_before += self.starved();
     }
 
     pub(crate) fn signal(&self, signal: Signal) {

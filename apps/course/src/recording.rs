@@ -17,7 +17,9 @@ use crate::problem::Problem;
 use crate::run::Finished;
 
 /// The first field that a reader checks. The number changes when older readers would be misled.
-const FORMAT: &str = "synod lab run 1";
+const FORMAT: &str = "synod lab run 2";
+/// The format of runs without a pace, directed schedules or slow clients.
+const FIRST_FORMAT: &str = "synod lab run 1";
 /// Of a longer run, the file has this many steps up to the failure, and the steps of the proof.
 const MAX_STEPS: usize = 10_000;
 
@@ -60,7 +62,7 @@ pub(crate) fn hash_of(run: &Finished) -> String {
     format!("{:016x}", run.trace.hash)
 }
 
-pub(crate) fn write(path: &Path, options: &Options, run: &Finished) -> Result<(), Error> {
+pub(crate) fn write(path: &Path, run: &Finished) -> Result<(), Error> {
     let proof = run.problem.as_ref().map(|problem| proof(run, problem)).unwrap_or_default();
     let cited = proof.iter().flat_map(|evidence| [Some(evidence.first_step), evidence.last_step]);
     let cited: BTreeSet<_> = cited.flatten().collect();
@@ -79,7 +81,7 @@ pub(crate) fn write(path: &Path, options: &Options, run: &Finished) -> Result<()
     });
     let recording = json!({
         "format": FORMAT,
-        "options": options,
+        "options": run.options,
         "plan": run.plan,
         "hash": hash_of(run),
         "problem": problem,
@@ -119,12 +121,13 @@ pub(crate) fn read(path: &Path) -> Result<(String, Recording), Error> {
         ))
     };
     let recording: Recording = serde_json::from_str(&text).map_err(|error| refuse(&error))?;
-    if recording.format != FORMAT {
+    if recording.format != FORMAT && recording.format != FIRST_FORMAT {
         return Err(refuse(&format!("its format is {}", Value::from(recording.format))));
     }
-    let Options { time_limit_ms, latency_ms, recovery_ms, .. } = recording.options;
+    let Options { time_limit_ms, latency_ms, recovery_ms, pace_ms, .. } = recording.options;
     let max_ms = crate::arguments::MAX_SECONDS * 1_000;
-    let has_valid_times = [time_limit_ms, latency_ms, recovery_ms].iter().all(|ms| *ms <= max_ms);
+    let has_valid_times =
+        [time_limit_ms, latency_ms, recovery_ms, pace_ms].iter().all(|ms| *ms <= max_ms);
     let has_valid_keys = (1..=1_000).contains(&recording.options.key_count);
     crate::arguments::check_limits(&recording.options).map_err(|error| refuse(&error))?;
     if !has_valid_times || !has_valid_keys || !recording.plan.fits(&recording.options) {

@@ -8,14 +8,17 @@
 use synod_engine::Random;
 
 use crate::Verdict;
-use crate::options::US_PER_MS;
+use crate::options::{Options, US_PER_MS};
 use crate::plan::Plan;
 use crate::problem::Stop;
 use crate::process::EXITS;
 use crate::run::{Finished, Pool, Purpose, Subject, run};
+use crate::shape::Variation;
 
 /// The steps that each of the three phases may spend.
 const STEPS_PER_PHASE: usize = 15_000;
+/// A long run gets more, up to this limit.
+const MAX_STEPS_PER_PHASE: usize = 40_000;
 /// Starting the processes again takes about as long as this many steps.
 const STEPS_PER_RESTART: usize = 500;
 /// A run of this many steps is short enough to step through.
@@ -32,17 +35,33 @@ struct Shrinker<'a> {
 /// Whether a run has a problem that a shorter run would show better.
 pub(crate) fn is_worthwhile(run: &Finished) -> bool {
     run.problem.as_ref().is_some_and(|problem| match problem.verdict {
-        Verdict::Violation | Verdict::Stalled => true,
+        Verdict::Violation => true,
+        // Only its schedule makes the demand that a directed run has missed.
+        Verdict::Stalled => run.plan.schedule.is_none(),
         // Each attempt needs new processes, and a hang or a flood would also take seconds.
         Verdict::BrokenProgram => problem.name == EXITS && run.trace.count > SHORT_STEPS,
         _ => false,
     })
 }
 
-pub(crate) fn shrink(subject: Subject<'_>, failing: Finished) -> Result<Finished, Stop> {
+/// `subject` has the settings that `variation` varies.
+pub(crate) fn shrink(
+    subject: Subject<'_>,
+    variation: Variation,
+    failing: Finished,
+) -> Result<Finished, Stop> {
     let mut shrinker = Shrinker { subject, pool: Pool::default(), best: failing, budget: 0 };
+    // A schedule would make all requests and faults again, so its plan has to fail without it.
+    let best = &shrinker.best;
+    if best.plan.schedule.is_some() {
+        let plan = Plan { schedule: None, ..best.plan.clone() };
+        let purpose = Purpose::Shrink { max_steps: best.trace.count };
+        if !shrinker.attempt(&best.options.clone(), plan, purpose)? {
+            return Ok(shrinker.best);
+        }
+    }
     shrinker.reduce()?;
-    if shrinker.try_other_seeds()? {
+    if shrinker.try_other_seeds(variation)? {
         shrinker.reduce()?;
     }
     Ok(shrinker.best)
@@ -50,13 +69,14 @@ pub(crate) fn shrink(subject: Subject<'_>, failing: Finished) -> Result<Finished
 
 impl Shrinker<'_> {
     /// Runs a plan, and keeps it if it has the same problem.
-    fn attempt(&mut self, plan: Plan, purpose: Purpose) -> Result<bool, Stop> {
+    fn attempt(&mut self, options: &Options, plan: Plan, purpose: Purpose) -> Result<bool, Stop> {
         let name = |run: &Finished| run.problem.as_ref().map(|problem| problem.name);
-        let (steps, result) = match run(self.subject, plan, purpose, &mut self.pool) {
-            Ok(finished) => (finished.trace.count, Some(finished)),
-            Err(Stop::StepLimit) => (self.best.trace.count, None),
-            Err(stop) => return Err(stop),
-        };
+        let (steps, result) =
+            match run(Subject { options, ..self.subject }, plan, purpose, &mut self.pool) {
+                Ok(finished) => (finished.trace.count, Some(finished)),
+                Err(Stop::StepLimit) => (self.best.trace.count, None),
+                Err(stop) => return Err(stop),
+            };
         let verdict = result.as_ref().and_then(|run| Some(run.problem.as_ref()?.verdict));
         let restart = if verdict == Some(Verdict::BrokenProgram) { STEPS_PER_RESTART } else { 0 };
         self.budget = self.budget.saturating_sub(steps + restart);
@@ -77,24 +97,27 @@ impl Shrinker<'_> {
 
     fn try_plan(&mut self, plan: Plan) -> Result<bool, Stop> {
         let max_steps = self.best.trace.count;
-        Ok(self.budget > 0 && self.attempt(plan, Purpose::Shrink { max_steps })?)
+        Ok(self.budget > 0
+            && self.attempt(&self.best.options.clone(), plan, Purpose::Shrink { max_steps })?)
     }
 
-    fn try_other_seeds(&mut self) -> Result<bool, Stop> {
+    fn try_other_seeds(&mut self, variation: Variation) -> Result<bool, Stop> {
         self.budget = STEPS_PER_PHASE;
         let mut rng = Random::new(self.best.plan.seed);
         let mut has_improved = false;
         while self.budget > 0 && self.best.trace.count > SHORT_STEPS {
             let max_steps = self.best.trace.count;
-            let plan = Plan::new(self.subject.options, rng.bits() >> 32);
-            has_improved |= self.attempt(plan, Purpose::Search { max_steps })?;
+            let seed = rng.bits() >> 32;
+            let options = variation.apply(self.subject.options, seed);
+            has_improved |=
+                self.attempt(&options, Plan::new(&options, seed), Purpose::Search { max_steps })?;
         }
         Ok(has_improved)
     }
 
     fn reduce(&mut self) -> Result<(), Stop> {
         // A long run gets enough attempts to become a short one.
-        self.budget = STEPS_PER_PHASE.max(10 * self.best.trace.count);
+        self.budget = (10 * self.best.trace.count).clamp(STEPS_PER_PHASE, MAX_STEPS_PER_PHASE);
         self.drop_future();
         loop {
             let size = |best: &Finished| {

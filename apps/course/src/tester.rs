@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
 use crate::arguments::{OutputArgs, TestArgs};
-use crate::figures::Figures;
-use crate::options::{Clock, WorkloadName, name_of};
+use crate::exercises::Exercise;
+use crate::figures::{Figures, overload};
+use crate::options::{Clock, Options, Task, WorkloadName, name_of};
 use crate::plan::Plan;
 use crate::problem::{Problem, Stop};
 use crate::process::Program;
 use crate::run::{Finished, Pool, Purpose, Subject, run};
-use crate::search::{Searched, search};
+use crate::search::{Campaign, Searched, measure, search};
 use crate::shrink::{self, shrink};
 use crate::{Error, Outcome, ReplayArgs, Verdict, recording, workloads};
 
-const DEFAULT_SEEDS: u64 = 100;
 const DEFAULT_RECORDING: &str = "lab-run.json";
 /// The report lists this many items of a proof. The recording has all.
 const MAX_PROOF_LINES: usize = 12;
@@ -36,38 +36,46 @@ struct Judged {
     origin: Vec<(&'static str, String)>,
 }
 
-/// The treatment of a program that runs in real time, if seeds were asked for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RealTime {
-    RefuseSeeds,
-    RunOnce,
-}
-
 impl Tester<'_> {
-    pub(crate) fn test(&mut self, args: &TestArgs, real_time: RealTime) -> Result<Outcome, Error> {
+    pub(crate) fn test(
+        &mut self,
+        args: &TestArgs,
+        exercise: Option<&Exercise>,
+    ) -> Result<Outcome, Error> {
         let program = self.program(&args.bin, &args.arguments)?;
-        let real = args.options(Clock::Real)?;
-        let lockstep = args.options(Clock::Virtual)?;
+        let task = exercise.map_or(Task::Workload, |exercise| exercise.rules.task);
+        let real = Options { task, ..args.options(Clock::Real)? };
+        let lockstep = Options { task, ..args.options(Clock::Virtual)? };
         let subject = Subject { program: &program, options: &real, interrupted: self.interrupted };
         let stopped = |stop| error_of(stop, &program);
         check_folder(&args.output)?;
 
         // Only the answer to `init` shows which clock a program uses. Every test therefore begins
         // in real time, and `--seeds` goes to virtual time at once.
-        if args.seeds.is_none() || real_time == RealTime::RunOnce {
+        if args.seeds.is_none() {
             match self.run_in_real_time(subject, args) {
                 Err(Stop::WantsVirtualTime) => {}
-                judged => return self.report(subject, judged.map_err(stopped)?, &args.output),
+                judged => {
+                    let mut judged = judged.map_err(stopped)?;
+                    if exercise.is_some_and(|exercise| !exercise.rules.is_one_run_enough) {
+                        judged.run.problem.get_or_insert_with(needs_virtual_time);
+                    }
+                    return self.report(judged, &args.output);
+                }
             }
         }
 
         let subject = Subject { options: &lockstep, ..subject };
-        let last = args.seeds.or(args.test_count).unwrap_or(DEFAULT_SEEDS);
-        let seeds = args.seed.map_or(1..=last, |seed| seed..=seed);
-        let count = seeds.end() - seeds.start() + 1;
-        let searched = search(subject, seeds).map_err(stopped)?;
-        let judged = self.judge_search(subject, searched, count).map_err(stopped)?;
-        self.report(subject, judged, &args.output)
+        let timing = measure(subject).map_err(stopped)?;
+        let options = &Options { pace_ms: timing.pace_ms, ..lockstep.clone() };
+        let subject = Subject { options, ..subject };
+        let campaign = Campaign::new(args, options, exercise, timing.steps_per_pace);
+        let searched = match timing.broken {
+            Some(run) => Searched { figures: Figures::default(), run },
+            None => search(subject, &campaign).map_err(stopped)?,
+        };
+        let judged = self.judge_search(subject, searched, &campaign).map_err(stopped)?;
+        self.report(judged, &args.output)
     }
 
     /// A bare name means a file in the current folder if there is one, as in Maelstrom.
@@ -96,7 +104,9 @@ impl Tester<'_> {
             let seed = args.seed.unwrap_or_else(|| synod_io::random::u64() % 1_000_000);
             let plan = Plan::new(subject.options, seed);
             let run = run(subject, plan, Purpose::Record, &mut Pool::default())?;
-            let origin = format!("real time, seed {seed}; the timing cannot be repeated");
+            let origin = format!(
+                "real time, seed {seed}; one run finds only frequent bugs, and its timing cannot be repeated"
+            );
             let judged = judge_alone(subject, run, origin);
             if number == count || judged.run.problem.is_some() {
                 return Ok(judged);
@@ -129,30 +139,35 @@ impl Tester<'_> {
         let comparison = if hash == recorded.hash { "the same as" } else { "different from" };
         let origin = format!("{} steps, trace {hash}, {comparison} the recording", run.trace.count);
         let judged = Judged { run, figures: None, origin: vec![("replay", origin)] };
-        self.report(subject, judged, &args.output)
+        self.report(judged, &args.output)
     }
 
     fn judge_search(
         &mut self,
         subject: Subject<'_>,
         searched: Searched,
-        seeds: u64,
+        campaign: &Campaign,
     ) -> Result<Judged, Stop> {
         let Searched { figures, run: mut found } = searched;
         let mut origin = Vec::new();
         let verdict = found.problem.as_ref().map(|problem| problem.verdict);
-        let seed = found.plan.seed;
         let steps = found.trace.count;
+        let source = match found.plan.schedule() {
+            Some(schedule) => format!("the schedule \"{}\"", schedule.name),
+            None => format!("seed {}", found.plan.seed),
+        };
         if verdict.is_some() {
-            origin.push(("found", format!("in virtual time, at seed {seed}, after {steps} steps")));
+            origin.push(("found", format!("in virtual time, at {source}, after {steps} steps")));
+            origin.extend(found.plan.schedule().map(|each| ("schedule", each.situation.into())));
         } else {
+            let seeds = campaign.seeds.end() - campaign.seeds.start() + 1;
             origin.push(("runs", format!("{seeds} in virtual time")));
         }
         if shrink::is_worthwhile(&found) {
             (self.print)(&format!(
-                "Seed {seed} fails. Looking for a shorter run that fails in the same way."
+                "The run of {source} fails. Looking for a shorter run that fails in the same way."
             ));
-            found = shrink(subject, found)?;
+            found = shrink(subject, campaign.variation, found)?;
             let Plan { requests, faults, .. } = &found.plan;
             let (steps, requests, faults) = (found.trace.count, requests.len(), faults.len());
             origin.push((
@@ -163,6 +178,7 @@ impl Tester<'_> {
 
         // The recording uses a new process for every start. A different hash therefore also reveals
         // state that a program keeps across `start`, which would hide the effect of crashes.
+        let subject = Subject { options: &found.options, ..subject };
         let mut run = run(subject, found.plan.clone(), Purpose::Record, &mut Pool::default())?;
         if verdict == Some(Verdict::BrokenProgram) {
             // The output of a broken program may end anywhere, so the hashes prove nothing.
@@ -180,25 +196,22 @@ impl Tester<'_> {
         Ok(Judged { run, figures: verdict.is_none().then_some(figures), origin })
     }
 
-    fn report(
-        &mut self,
-        subject: Subject<'_>,
-        judged: Judged,
-        output: &OutputArgs,
-    ) -> Result<Outcome, Error> {
+    fn report(&mut self, judged: Judged, output: &OutputArgs) -> Result<Outcome, Error> {
         let Judged { run, figures, origin } = judged;
         for line in run.trace.steps.iter().flat_map(|step| step.log_lines(output.log)) {
             (self.print)(&line);
         }
 
-        let workload = name_of(&subject.options.workload);
+        let workload = name_of(&run.options.workload);
         match &run.problem {
             None => (self.print)(&format!(
                 "PASS {workload}: {}",
-                workloads::new(subject.options).promise()
+                workloads::new(&run.options).promise()
             )),
             Some(problem) => {
-                (self.print)(&format!("FAIL {workload}: {}", problem.name));
+                let word =
+                    if problem.verdict == Verdict::Undecided { "NO VERDICT" } else { "FAIL" };
+                (self.print)(&format!("{word} {workload}: {}", problem.name));
                 self.explain(&run, problem);
             }
         }
@@ -212,7 +225,7 @@ impl Tester<'_> {
             return Ok(Outcome { verdict, to_open: None });
         }
         let path = output.record.clone().unwrap_or_else(|| DEFAULT_RECORDING.into());
-        if let Err(error) = recording::write(&path, subject.options, &run) {
+        if let Err(error) = recording::write(&path, &run) {
             if verdict == Verdict::Passed {
                 return Err(error);
             }
@@ -247,6 +260,13 @@ impl Tester<'_> {
     }
 }
 
+fn needs_virtual_time() -> Box<Problem> {
+    let text = "One run in real time found no mistake, but most mistakes in this exercise need many \
+                runs and exact faults. Use one of the course's libraries, or answer `init` with \
+                \"virtual_time\": true.";
+    Problem::new(Verdict::Undecided, "the program runs in real time", text)
+}
+
 /// Judges a single run in real time.
 fn judge_alone(subject: Subject<'_>, mut run: Finished, origin: String) -> Judged {
     let mut figures = Figures::default();
@@ -265,6 +285,18 @@ fn judge_alone(subject: Subject<'_>, mut run: Finished, origin: String) -> Judge
         ));
     }
     run.problem = run.problem.or_else(|| figures.check(subject.options));
+
+    // A slow machine can cause any failure that rests on a deadline. It cannot cause the others.
+    if let Some(sign) = overload(&run)
+        && let Some(problem) = run.problem.as_mut().filter(|problem| problem.rests_on_deadline())
+    {
+        problem.text = format!(
+            "The run failed ({}), but {sign}. Repeat the test on an idle machine. {}",
+            problem.name, problem.text
+        );
+        problem.name = "this machine is overloaded";
+        problem.verdict = Verdict::Undecided;
+    }
 
     if is_complete {
         let mut faults: Vec<_> = run.plan.faults.iter().collect();
@@ -317,7 +349,7 @@ fn error_of(stop: Stop, program: &Program) -> Error {
             "{} runs in real time, but --seeds and replay need a program that answers `init` with \"virtual_time\": true",
             program.path.display()
         )),
-        Stop::Problem(_) | Stop::WantsVirtualTime | Stop::StepLimit => {
+        Stop::Problem(_) | Stop::WantsVirtualTime | Stop::StepLimit | Stop::Missed => {
             unreachable!("a run or its caller handles {stop:?}")
         }
     }

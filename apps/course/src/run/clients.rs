@@ -1,6 +1,6 @@
 //! The clients of a workload. Each has at most one operation in flight, and records its outcome.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::{Value, json};
 
@@ -17,12 +17,22 @@ use crate::workloads::Ending;
 const MAX_BACKLOG: usize = 3;
 const RETRY_DELAY_US: u64 = 50 * US_PER_MS;
 /// Without faults, a request that is retried for this long shows that the nodes are stuck.
-const STALL_US: u64 = 10_000 * US_PER_MS;
+const STALL_MS: u64 = 10_000;
+/// A program with a leader gets this many of its timeouts for split votes, and at least this long.
+const STALL_PACES: u64 = 40;
+const MIN_PACED_STALL_MS: u64 = 30_000;
+/// The clients' timeouts suit a program of this pace. They grow with a slower one.
+const USUAL_PACE_MS: u64 = 300;
 
+#[derive(Default)]
 pub(super) struct Clients {
     /// The workload's clients, followed by one more for each node that has none.
     all: Vec<Client>,
     pub(super) history: Vec<Operation>,
+    /// The operation of each directed request, by their indexes.
+    pub(super) directed: BTreeMap<usize, usize>,
+    /// The node that last served a request, or the next one to try if it no longer does.
+    server: usize,
     /// Whether the final requests have begun.
     is_ending: bool,
     /// The leader that the workload `election` has killed.
@@ -36,6 +46,8 @@ struct Client {
     node: usize,
     /// Whether a final request must be answered by this client's own node.
     is_bound: bool,
+    /// Whether a directed schedule made the current request.
+    is_directed: bool,
     backlog: VecDeque<Value>,
     /// The index of the operation that has not ended.
     operation: Option<usize>,
@@ -52,11 +64,15 @@ impl Clients {
     pub(super) fn new(options: &Options) -> Self {
         let client = |index| Client { node: index % options.nodes, ..Client::default() };
         let all = (0..options.clients.max(options.nodes)).map(client).collect();
-        Self { all, history: Vec::new(), is_ending: false, killed_leader: None, stall: None }
+        Self { all, ..Self::default() }
+    }
+
+    pub(super) fn is_idle(&self, index: usize) -> bool {
+        self.all[index].operation.is_none() && self.all[index].backlog.is_empty()
     }
 
     fn are_idle(&self) -> bool {
-        self.all.iter().all(|client| client.operation.is_none() && client.backlog.is_empty())
+        (0..self.all.len()).all(|index| self.is_idle(index))
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -67,6 +83,15 @@ impl Clients {
 impl Run<'_> {
     pub(super) fn request_is_due(&mut self, index: usize) {
         let request = &self.plan.requests[index];
+        if let Some(node) = request.node {
+            // In a shrunk run, the client may still wait for an earlier answer.
+            if !self.clients.is_idle(request.client) {
+                return;
+            }
+            self.clients.directed.insert(index, self.clients.history.len());
+            self.clients.all[request.client].node = node;
+            self.clients.all[request.client].is_directed = true;
+        }
         let backlog = &mut self.clients.all[request.client].backlog;
         if backlog.len() < MAX_BACKLOG {
             backlog.push_back(request.body.clone());
@@ -80,10 +105,18 @@ impl Run<'_> {
     pub(super) fn wake(&mut self, index: usize) {
         let instant = Instant { step: self.trace.count + 1, time_us: self.now_us };
         let timeout_ms = self.timeout_ms();
-        let Clients { all, history, is_ending, .. } = &mut self.clients;
+        // Two of three clients go where the leader seems to be, so that most requests are served.
+        // The others stay with their node, which may be a deposed leader.
+        let moves = self.options.is_paced()
+            && self.workload.probe(0, 0).is_some()
+            && !index.is_multiple_of(3);
+        let Clients { all, history, is_ending, server, .. } = &mut self.clients;
         let client = &mut all[index];
         if client.awaited.is_some() {
             return;
+        }
+        if moves && client.operation.is_none() && !client.is_directed && !client.is_bound {
+            client.node = *server;
         }
         let node = client.node;
         if client.operation.is_none()
@@ -113,17 +146,31 @@ impl Run<'_> {
         self.trace
             .begin(self.now_us, Some(from), StepKind::Action, || format!("{from} asks n{node}"));
         self.send(Message::new(from, Address::Node(node), body));
-        self.schedule(timeout_ms * US_PER_MS, Event::Timeout { client: index, msg_id });
+        if !self.clients.all[index].is_directed {
+            self.schedule(timeout_ms * US_PER_MS, Event::Timeout { client: index, msg_id });
+        }
     }
 
-    /// Maelstrom's timeouts. `retry-kv` has a short one, so that retries overtake their originals.
+    /// Stretches a time of the clients for a program whose leader is slow to be replaced.
+    fn paced(&self, time: u64) -> u64 {
+        let pace_ms = if self.workload.has_leader() { self.options.pace_ms } else { 0 };
+        time * pace_ms.max(USUAL_PACE_MS) / USUAL_PACE_MS
+    }
+
     fn timeout_ms(&self) -> u64 {
-        let min_ms = match self.options.workload {
-            WorkloadName::RetryKv => 200,
-            WorkloadName::LinKv | WorkloadName::Election => 1_000,
-            _ => 5_000,
-        };
-        min_ms.max(10 * self.options.latency_ms)
+        self.paced(self.workload.timeout_ms()).max(10 * self.options.latency_ms)
+    }
+
+    /// The time in which nodes that can reach each other must serve a request.
+    pub(super) fn progress_limit_ms(&self) -> u64 {
+        if !self.options.is_paced() || !self.workload.has_leader() {
+            return STALL_MS;
+        }
+        // A leader may repair a follower's log by one entry in each heartbeat.
+        let may_be_logged =
+            |operation: &&Operation| operation.kind() != "leader" && !operation.is_refused();
+        let entries = self.clients.history.iter().filter(may_be_logged).count() as u64;
+        MIN_PACED_STALL_MS.max((STALL_PACES + entries) * self.options.pace_ms)
     }
 
     pub(super) fn receive_reply(
@@ -143,9 +190,11 @@ impl Run<'_> {
         };
         let Some(operation) = client.operation else { return Ok(()) };
 
-        // A reply that comes after its timeout, or twice, is ignored. Only the final requests take
+        // A reply that comes after its timeout, or twice, is ignored. Only repeated requests take
         // a late result, because a program that is slower than the timeout still makes progress.
-        let is_late_result = self.clients.history[operation].is_final
+        let is_repeated = self.clients.history[operation].is_final
+            || (self.options.is_paced() && self.workload.retries());
+        let is_late_result = is_repeated
             && (client.first_attempt..=client.sent).contains(&answered)
             && (reply.kind() != "error" || reply.body["code"] == KEY_DOES_NOT_EXIST);
         if client.awaited != Some(answered) && !is_late_result {
@@ -195,7 +244,7 @@ impl Run<'_> {
         operation.ended = Some(Instant { step: self.trace.count, time_us: self.now_us });
         let is_final = operation.is_final;
         let mut is_served = operation.is_served();
-        let retries = self.options.workload == WorkloadName::RetryKv;
+        let retries = self.workload.retries() && !self.clients.all[index].is_directed;
         if retries {
             is_served = operation.success().is_some();
         }
@@ -210,6 +259,11 @@ impl Run<'_> {
         let client = &mut self.clients.all[index];
         client.operation = None;
         client.failing_since_us = None;
+        if is_served {
+            self.clients.server = operation.node;
+        } else if operation.node == self.clients.server {
+            self.clients.server = (operation.node + 1) % self.options.nodes;
+        }
         // Requests that still wait at the time limit are dropped, so that the run ends soon.
         if !is_final && self.now_us >= self.origin_us.unwrap_or(0) + self.plan.end_ms * US_PER_MS {
             client.backlog.clear();
@@ -223,19 +277,22 @@ impl Run<'_> {
     /// Repeats the request of an operation, on another node unless the client is bound to its own.
     fn retry(&mut self, index: usize, current: usize) {
         let faults_end_us = self.time_of(self.plan.end_ms);
+        let is_overdue = self.now_us > faults_end_us + STALL_MS * US_PER_MS;
+        let limit_ms = if is_overdue { self.progress_limit_ms() } else { STALL_MS };
+        let limit_s = limit_ms / 1_000;
         let client = &mut self.clients.all[index];
         let operation = &mut self.clients.history[current];
         let since_us = *client.failing_since_us.get_or_insert(operation.invoked.time_us);
-        if self.now_us > since_us.max(faults_end_us) + STALL_US {
+        if self.now_us > since_us.max(faults_end_us) + limit_ms * US_PER_MS {
             let who = if client.is_bound {
                 format!("n{} did not serve", client.node)
             } else {
                 "no node served".into()
             };
-            let mut text = format!("For 10 s after the last fault, {who} this request.");
+            let mut text = format!("For {limit_s} s after the last fault, {who} this request.");
             if let Some(node) = self.clients.killed_leader {
                 text = format!(
-                    "10 s after the leader n{node} was killed, n{} names no new one.",
+                    "{limit_s} s after the leader n{node} was killed, n{} names no new one.",
                     client.node
                 );
             }
@@ -247,16 +304,37 @@ impl Run<'_> {
             operation.reply = None;
         }
         // Earlier attempts may have taken effect, even if the last one was refused.
-        if self.clients.stall.is_some() && self.options.workload == WorkloadName::RetryKv {
+        if self.clients.stall.is_some() && self.workload.retries() {
             operation.reply = None;
         }
         if !client.is_bound {
             client.node = (client.node + 1) % self.options.nodes;
         }
-        self.schedule(RETRY_DELAY_US, Event::Wake(index));
+        self.schedule(self.paced(RETRY_DELAY_US) / US_PER_MS * US_PER_MS, Event::Wake(index));
+    }
+
+    /// Ends the directed requests that are still unanswered a timeout after the last fault.
+    fn release_directed_clients(&mut self) {
+        let is_over = self.now_us >= self.time_of(self.plan.end_ms + self.options.pace_ms);
+        for index in 0..self.clients.all.len() {
+            let client = &self.clients.all[index];
+            if let Some(msg_id) = client.awaited.filter(|_| client.is_directed && is_over) {
+                self.time_out(index, msg_id);
+            }
+        }
+        if self.clients.are_idle() {
+            let server = self.workload.has_leader().then_some(self.clients.server);
+            for (index, client) in self.clients.all.iter_mut().enumerate() {
+                client.is_directed = false;
+                client.node = server.unwrap_or(index % self.options.nodes);
+            }
+        }
     }
 
     pub(super) fn begin_ending(&mut self) {
+        if !self.clients.directed.is_empty() {
+            self.release_directed_clients();
+        }
         if !self.clients.are_idle() {
             return self.schedule(RETRY_DELAY_US, Event::Ending);
         }
@@ -271,8 +349,12 @@ impl Run<'_> {
 
     fn ask_any_node(&mut self, requests: Vec<Value>) {
         let clients = self.clients.all.len();
+        // A client that gave up a numbered request must send no further one.
+        let is_reserved = self.workload.retries() && !self.clients.directed.is_empty();
         for (number, request) in requests.into_iter().enumerate() {
-            self.clients.all[number % clients].backlog.push_back(request);
+            self.clients.all[if is_reserved { clients - 1 } else { number % clients }]
+                .backlog
+                .push_back(request);
         }
         (0..clients).for_each(|client| self.wake(client));
     }

@@ -18,6 +18,18 @@ impl Run<'_> {
         self.queue.insert((self.time_of(until_ms), order + 1), Event::FaultEnds(index));
     }
 
+    /// Lets a fault end earlier than planned. It lasts at least a millisecond.
+    pub(super) fn shorten_fault(&mut self, index: usize, end_ms: u64) {
+        let Fault { at_ms, until_ms, .. } = self.plan.faults[index];
+        let end_ms = end_ms.max(at_ms + 1);
+        let order = 2 * index as u64 + 1;
+        if end_ms < until_ms {
+            self.queue.remove(&(self.time_of(until_ms), order));
+            self.queue.insert((self.time_of(end_ms), order), Event::FaultEnds(index));
+            self.plan.faults[index].until_ms = end_ms;
+        }
+    }
+
     /// May add a fault that begins right after this moment of a node.
     pub(super) fn aim_at(&mut self, moment: Moment, node: usize) {
         let (Purpose::Search { .. }, Some(origin_us)) = (self.purpose, self.origin_us) else {
@@ -25,6 +37,7 @@ impl Run<'_> {
         };
         let at_ms = (self.now_us - origin_us) / US_PER_MS + 1;
         if at_ms < self.plan.end_ms
+            && self.plan.schedule.is_none()
             && let Some((effect, length_ms)) = self.aim.after(moment, node, self.options)
         {
             let until_ms = self.plan.end_ms.min(at_ms + length_ms);
@@ -57,6 +70,10 @@ impl Run<'_> {
         self.record_change(&effect, "ends");
         if let Effect::Pause { node } = effect {
             self.set_paused(node, false);
+        }
+        // Messages that another fault holds come back to the list, in their order.
+        for message in std::mem::take(&mut self.network.held) {
+            self.schedule(0, Event::Deliver(message));
         }
         Ok(())
     }

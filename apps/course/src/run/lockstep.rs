@@ -13,7 +13,7 @@ use super::{Event, MAX_COUNTED_LAG, MAX_WAIT, Run};
 use crate::arguments::MAX_SECONDS;
 use crate::message::{Address, Message, describe};
 use crate::nemesis::Moment;
-use crate::options::{Clock, US_PER_MS};
+use crate::options::{Clock, Task, US_PER_MS};
 use crate::problem::{Problem, Stop, clip};
 use crate::process;
 use crate::trace::StepKind;
@@ -72,7 +72,25 @@ impl Run<'_> {
                 stop
             })?;
         output.pop();
-        output.into_iter().try_for_each(|message| Ok(self.handle_output(node, message)?))
+        let sent_before = self.nodes[node].sent;
+        output.into_iter().try_for_each(|message| self.handle_output(node, message))?;
+        Ok(self.end_step(node, input.from, self.nodes[node].sent - sent_before)?)
+    }
+
+    /// Counts the traffic of a step, and checks the state in which the step has left its node.
+    fn end_step(&mut self, node: usize, from: Address, sent: u64) -> Result<(), Box<Problem>> {
+        let nodes = self.options.nodes;
+        if let Address::Node(sender) = from {
+            *self.nodes[node].received.entry(sender).or_default() += 1;
+            self.nodes[node].broadcasts += u64::from(sent + 1 >= nodes as u64);
+        }
+        if self.options.task != Task::Raft {
+            return Ok(());
+        }
+        if let Some(view) = self.nodes[node].view.take() {
+            self.raft_rules.observe(view, nodes)?;
+        }
+        if sent > 0 { self.raft_rules.publish(node) } else { Ok(()) }
     }
 
     /// Reads a node's messages, up to and including the one for which `is_last` holds.
@@ -84,13 +102,21 @@ impl Run<'_> {
         when_late: &str,
     ) -> Result<Vec<Message>, Stop> {
         let mut waited = Duration::ZERO;
+        let mut starved_before = None;
         let mut messages = Vec::new();
         let mut bytes = 0;
         while !messages.last().is_some_and(&is_last) {
             if self.subject.interrupted.load(Ordering::Relaxed) {
                 return Err(Stop::Interrupted);
             }
-            if waited > timeout {
+            // The time for which the node waited for a processor is not its own. Reading that time
+            // costs too much for every step, so it counts only once a step is slow.
+            if waited >= MAX_WAIT && starved_before.is_none() {
+                starved_before = Some(self.process(node).starved());
+            }
+            let starved =
+                starved_before.map(|before| self.process(node).starved().saturating_sub(before));
+            if waited > timeout + starved.unwrap_or_default() {
                 return Err(self.process(node).problem("the program hangs", when_late).into());
             }
             if bytes > MAX_STEP_BYTES {
@@ -131,6 +157,7 @@ impl Run<'_> {
                  with \"virtual_time\": true."
             }
             ("set_timer", Some(name), _, Some(after_ms)) => {
+                self.longest_timer_ms = self.longest_timer_ms.max(after_ms);
                 let token = self.scheduled;
                 self.nodes[node].timers.insert(name.to_owned(), token);
                 self.schedule(

@@ -4,7 +4,9 @@
 //! output meanwhile. In virtual time it jumps to each event, and runs one node at a time.
 
 mod clients;
+mod director;
 mod faults;
+mod leaders;
 mod lockstep;
 mod network;
 mod nodes;
@@ -25,10 +27,12 @@ use crate::plan::Plan;
 use crate::problem::{Problem, Stop};
 use crate::process::{self, Process, Program};
 use crate::raft::Invariants;
+use crate::raft_rules::RaftRules;
 use crate::services::Services;
 use crate::trace::Trace;
 use crate::workloads::{self, Workload};
 use clients::Clients;
+pub(crate) use director::{Director, Ticket};
 use nodes::Node;
 
 /// The longest wait between two checks for Ctrl-C.
@@ -56,12 +60,14 @@ pub(crate) enum Purpose {
     Record,
 }
 
-/// The processes that runs in virtual time hand on, by node. Starting one takes longer than a run.
+/// The processes that runs in virtual time hand on, by the cluster's size and by node. Starting one
+/// takes longer than a run.
 #[derive(Default)]
-pub(crate) struct Pool(Vec<Option<Process>>);
+pub(crate) struct Pool(BTreeMap<usize, Vec<Option<Process>>>);
 
 /// A run that has ended.
 pub(crate) struct Finished {
+    pub(crate) options: Options,
     /// The plan, with the aimed faults.
     pub(crate) plan: Plan,
     pub(crate) history: Vec<Operation>,
@@ -72,6 +78,15 @@ pub(crate) struct Finished {
     pub(crate) end_us: u64,
     /// In real time, the longest time by which the lab was late for an event.
     pub(crate) lag_us: u64,
+    /// In real time, the longest time for which a node waited for a processor, in total.
+    pub(crate) starved_us: u64,
+    /// The longest timer that a node set, and the longest time that a majority needed to serve.
+    pub(crate) longest_timer_ms: u64,
+    pub(crate) longest_wait_ms: u64,
+    /// Whether a directed schedule ended before its situation.
+    pub(crate) has_missed: bool,
+    /// The situations that the workload needs, each with whether this run reached it.
+    pub(crate) situations: Vec<(&'static str, bool)>,
     pub(crate) problem: Option<Box<Problem>>,
 }
 
@@ -109,6 +124,8 @@ type Slot = (u64, u64);
 /// Faults come first among the events of one time, in the plan's order. An aimed fault therefore
 /// has the same place when it is replayed as part of the plan.
 const FIRST_ORDINARY: u64 = 1 << 32;
+/// The requests of a directed schedule follow the faults, for the same reason.
+const FIRST_DIRECTED: u64 = 1 << 31;
 
 struct Run<'a> {
     subject: Subject<'a>,
@@ -125,11 +142,16 @@ struct Run<'a> {
     active_faults: Vec<usize>,
     aim: Aim,
     invariants: Invariants,
+    raft_rules: RaftRules,
+    longest_timer_ms: u64,
+    longest_wait_ms: u64,
     trace: Trace,
     queue: BTreeMap<Slot, Event>,
     scheduled: u64,
     now_us: u64,
     lag_us: u64,
+    /// In real time, when the nodes' output was last read.
+    last_read: Instant,
     /// The real time that the run's clock has left out. The nodes' own timers ran meanwhile.
     uncounted: Duration,
     /// The time at which all nodes were set up. The plan's times count from here.
@@ -141,17 +163,21 @@ struct Run<'a> {
 /// Runs a plan and checks its history.
 pub(crate) fn run(
     subject: Subject<'_>,
-    plan: Plan,
+    mut plan: Plan,
     purpose: Purpose,
     pool: &mut Pool,
 ) -> Result<Finished, Stop> {
     let options = subject.options;
-    pool.0.resize_with(options.nodes, || None);
+    let processes = pool.0.entry(options.nodes).or_default();
+    processes.resize_with(options.nodes, || None);
+    if let Some(schedule) = plan.schedule() {
+        plan = Plan::directed(options, schedule, plan.seed);
+    }
     let mut run = Run {
         subject,
         options,
         purpose,
-        processes: &mut pool.0,
+        processes,
         nodes: (0..options.nodes).map(|_| Node::default()).collect(),
         clients: Clients::new(options),
         workload: workloads::new(options),
@@ -160,6 +186,10 @@ pub(crate) fn run(
         active_faults: Vec::new(),
         aim: Aim::new(plan.seed),
         invariants: Invariants::default(),
+        raft_rules: RaftRules::default(),
+        longest_timer_ms: 0,
+        longest_wait_ms: 0,
+        last_read: Instant::now(),
         trace: Trace::new(options.nodes, purpose == Purpose::Record),
         queue: BTreeMap::new(),
         scheduled: FIRST_ORDINARY,
@@ -171,6 +201,9 @@ pub(crate) fn run(
         plan,
     };
     let ended = run.run_to_end();
+    let has_missed = matches!(ended, Err(Stop::Missed));
+    let in_real_time = run.processes.iter().flatten().filter(|_| options.clock == Clock::Real);
+    let starved = in_real_time.map(Process::starved).max().unwrap_or_default();
 
     // A process that broke the protocol may be in the middle of a step.
     let is_broken = matches!(&ended, Err(Stop::Problem(problem)) if problem.verdict == crate::Verdict::BrokenProgram);
@@ -178,12 +211,20 @@ pub(crate) fn run(
         run.processes.clear();
     }
     let problem = match ended {
-        Ok(()) => run.workload.check(&run.clients.history).err().or(run.clients.stall.take()),
+        Ok(()) | Err(Stop::Missed) => {
+            run.workload.check(&run.clients.history).err().or(run.clients.stall.take())
+        }
         Err(Stop::Problem(problem)) => Some(problem),
         Err(stop) => return Err(stop),
     };
     Ok(Finished {
         spread_us: run.workload.spread_us(&run.clients.history),
+        situations: run.workload.situations(&run.clients.history),
+        options: options.clone(),
+        starved_us: starved.as_micros() as u64,
+        longest_timer_ms: run.longest_timer_ms,
+        longest_wait_ms: run.longest_wait_ms,
+        has_missed,
         plan: run.plan,
         history: run.clients.history,
         trace: run.trace,
@@ -196,35 +237,14 @@ pub(crate) fn run(
 
 impl Run<'_> {
     fn run_to_end(&mut self) -> Result<(), Stop> {
-        let mut last_read = Instant::now();
         for node in 0..self.options.nodes {
             self.start(node)?;
         }
+        if let Some(schedule) = self.plan.schedule() {
+            self.direct(schedule)?;
+        }
         while !self.clients.is_done() {
-            if self.subject.interrupted.load(Ordering::Relaxed) {
-                return Err(Stop::Interrupted);
-            }
-            if let Purpose::Search { max_steps } | Purpose::Shrink { max_steps } = self.purpose
-                && self.trace.count > max_steps
-            {
-                return Err(Stop::StepLimit);
-            }
-            if self.origin_us.is_none() && self.nodes.iter().all(Node::is_ready) {
-                self.begin_plan();
-            }
-
-            let due_us = self.queue.first_key_value().map(|((time_us, _), _)| *time_us);
-            let due_us = due_us.expect("a deadline or the ending is always scheduled");
-            if self.options.clock == Clock::Virtual {
-                self.advance(due_us);
-            } else if due_us > self.now_us {
-                let ready = self.wait_for_output(&mut last_read, due_us)?;
-                self.read_nodes(ready)?;
-                continue;
-            }
-            if let Some((_, event)) = self.queue.pop_first() {
-                self.handle(event)?;
-            }
+            self.next_event()?;
         }
         if self.options.clock == Clock::Real {
             self.processes.iter_mut().flatten().try_for_each(Process::check_running)?;
@@ -232,13 +252,42 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Handles the next event, or in real time the output that comes before it.
+    fn next_event(&mut self) -> Result<(), Stop> {
+        if self.subject.interrupted.load(Ordering::Relaxed) {
+            return Err(Stop::Interrupted);
+        }
+        if let Purpose::Search { max_steps } | Purpose::Shrink { max_steps } = self.purpose
+            && self.trace.count > max_steps
+        {
+            return Err(Stop::StepLimit);
+        }
+        if self.origin_us.is_none() && self.nodes.iter().all(Node::is_ready) {
+            self.begin_plan();
+            return Ok(());
+        }
+
+        let due_us = self.due_us().expect("a deadline or the ending is always scheduled");
+        if self.options.clock == Clock::Virtual {
+            self.advance(due_us);
+        } else if due_us > self.now_us {
+            let ready = self.wait_for_output(due_us)?;
+            return self.read_nodes(ready);
+        }
+        self.queue.pop_first().map_or(Ok(()), |(_, event)| self.handle(event))
+    }
+
+    fn due_us(&self) -> Option<u64> {
+        self.queue.first_key_value().map(|((time_us, _), _)| *time_us)
+    }
+
     /// In real time, waits for output or for the next event, and advances the clock. Returns the
     /// nodes that have output.
-    fn wait_for_output(&mut self, last_read: &mut Instant, due_us: u64) -> io::Result<Vec<usize>> {
+    fn wait_for_output(&mut self, due_us: u64) -> io::Result<Vec<usize>> {
         let interval = Duration::from_micros(due_us - self.now_us).min(MAX_WAIT);
-        let timeout = interval.saturating_sub(last_read.elapsed());
+        let timeout = interval.saturating_sub(self.last_read.elapsed());
         let ready = process::wait(self.processes.iter().flatten(), timeout)?;
-        let elapsed = std::mem::replace(last_read, Instant::now()).elapsed();
+        let elapsed = std::mem::replace(&mut self.last_read, Instant::now()).elapsed();
 
         // While the lab is suspended or gets no processor, no message moves. Counting that time
         // would expire timeouts and the recovery time through no fault of the program.
@@ -272,10 +321,29 @@ impl Run<'_> {
             self.schedule_fault(fault);
         }
         for index in 0..self.plan.requests.len() {
-            self.schedule(self.plan.requests[index].at_ms * US_PER_MS, Event::Request(index));
+            self.schedule_request(index);
         }
-        let recovery_ms = if self.workload.needs_recovery() { self.options.recovery_ms } else { 0 };
-        self.schedule((self.plan.end_ms + recovery_ms) * US_PER_MS, Event::Ending);
+        if self.plan.schedule.is_none() {
+            self.schedule((self.plan.end_ms + self.recovery_ms()) * US_PER_MS, Event::Ending);
+        }
+        // Runtimes that start together compete for processors, which is no overload.
+        if self.options.clock == Clock::Real {
+            self.processes.iter_mut().flatten().for_each(Process::forget_starvation);
+        }
+    }
+
+    fn schedule_request(&mut self, index: usize) {
+        let request = &self.plan.requests[index];
+        let time_us = self.time_of(request.at_ms);
+        if request.node.is_some() {
+            self.queue.insert((time_us, FIRST_DIRECTED + index as u64), Event::Request(index));
+        } else {
+            self.schedule(time_us - self.now_us, Event::Request(index));
+        }
+    }
+
+    fn recovery_ms(&self) -> u64 {
+        if self.workload.needs_recovery() { self.options.recovery_ms } else { 0 }
     }
 
     /// Converts a time of the plan to a time of the run.

@@ -1,4 +1,4 @@
-//! Carries messages, with delays and the faults of links. Only links between nodes have faults.
+//! Carries messages, with delays and the faults of links. Only links between nodes lose messages.
 
 use synod_engine::Random;
 
@@ -15,6 +15,8 @@ pub(super) struct Network {
     pub(super) between_servers: u64,
     /// The size of the nodes' messages that have not arrived yet.
     pub(super) bytes_in_flight: usize,
+    /// The messages that a fault keeps back.
+    pub(super) held: Vec<Message>,
 }
 
 /// A number for each address, as the input of a random generator.
@@ -40,14 +42,16 @@ impl Run<'_> {
         if !has_client {
             self.network.between_servers += 1;
             delay_ms = self.latency_ms(&mut rng);
+        } else if message.from != Address::SETUP && message.to != Address::SETUP {
+            delay_ms = self.client_delay_ms(&mut rng);
         }
         if let (Address::Node(_), Address::Node(_)) = (message.from, message.to) {
             for fault in self.active_faults.clone() {
                 match self.plan.faults[fault].effect {
                     Effect::Delay { max_ms } => delay_ms += rng.between(0, max_ms),
                     Effect::Duplicate { percent } if rng.below(100) < percent => {
-                        let later_ms =
-                            delay_ms + rng.between(1, 10 * self.options.latency_ms.max(10));
+                        let max_ms = 10 * self.options.latency_ms.max(10);
+                        let later_ms = delay_ms + rng.between(1, max_ms.max(self.options.pace_ms));
                         self.transmit(later_ms, message.clone());
                     }
                     _ => {}
@@ -65,6 +69,30 @@ impl Run<'_> {
         self.schedule(delay_ms.max(min_ms) * US_PER_MS, Event::Deliver(message));
     }
 
+    fn client_delay_ms(&self, rng: &mut Random) -> u64 {
+        let mut delay_ms = 0;
+        for fault in &self.active_faults {
+            // Most messages stay quick, so that they overtake the late ones.
+            if let Effect::SlowClients { max_ms } = self.plan.faults[*fault].effect
+                && rng.below(3) == 0
+            {
+                delay_ms += rng.between(0, max_ms);
+            }
+        }
+        // A request must not arrive after the recovery time has begun.
+        delay_ms.min(self.time_of(self.plan.end_ms).saturating_sub(self.now_us) / US_PER_MS)
+    }
+
+    fn is_held(&self, message: &Message) -> bool {
+        let (Address::Node(sender), Address::Node(receiver)) = (message.from, message.to) else {
+            return false;
+        };
+        self.active_faults.iter().any(|fault| match &self.plan.faults[*fault].effect {
+            Effect::Hold { from, to } => from.contains(&sender) && to.contains(&receiver),
+            _ => false,
+        })
+    }
+
     fn latency_ms(&self, rng: &mut Random) -> u64 {
         let mean_ms = self.options.latency_ms;
         match self.options.distribution {
@@ -78,6 +106,10 @@ impl Run<'_> {
     }
 
     pub(super) fn deliver(&mut self, message: Message) -> Result<(), Stop> {
+        if self.is_held(&message) {
+            self.network.held.push(message);
+            return Ok(());
+        }
         if let Address::Node(node) = message.to
             && self.nodes[node].holds(&message)
         {

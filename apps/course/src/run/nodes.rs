@@ -6,10 +6,12 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use super::{Event, Run};
+use crate::Verdict;
 use crate::message::{Address, Message, describe};
-use crate::options::{Clock, WorkloadName};
+use crate::options::{Clock, Options, Task, WorkloadName};
 use crate::problem::{Problem, Stop};
 use crate::process::Process;
+use crate::raft::View;
 use crate::trace::StepKind;
 use crate::workloads::topology;
 
@@ -47,7 +49,14 @@ pub(super) struct Node {
     pub(super) timers: BTreeMap<String, u64>,
     /// The values that the node has stored. Only they survive a crash.
     pub(super) storage: Map<String, Value>,
-    state: Map<String, Value>,
+    pub(super) state: Map<String, Value>,
+    /// The part of the state that concerns Raft, if the current step has changed it.
+    pub(super) view: Option<View>,
+    /// The number of messages to other nodes, and from each.
+    pub(super) sent: u64,
+    pub(super) received: BTreeMap<usize, u64>,
+    /// The number of steps in which a message of one node made this one write to all.
+    pub(super) broadcasts: u64,
     /// The number of lines printed in this run.
     lines: usize,
 }
@@ -229,6 +238,9 @@ impl Run<'_> {
             Address::Lab if message.kind() == "state" => self.report_state(node, message),
             Address::Lab => self.handle_lab_request(node, &message),
             to => {
+                self.check_receiver(node, to)?;
+                self.nodes[node].sent +=
+                    u64::from(to != message.from && matches!(to, Address::Node(_)));
                 if matches!(to, Address::Node(_)) && !self.nodes[node].has_contacted_peer {
                     self.nodes[node].has_contacted_peer = true;
                     self.release(node);
@@ -239,6 +251,26 @@ impl Run<'_> {
         }
     }
 
+    /// Refuses a shortcut that the exercise forbids.
+    fn check_receiver(&self, node: usize, to: Address) -> Result<(), Box<Problem>> {
+        let Options { task, topology, nodes, .. } = *self.options;
+        let (name, why) = match (task, to) {
+            (Task::Raft, Address::Service(_)) => {
+                ("a service is used", "In this exercise, the nodes must agree among themselves.")
+            }
+            (Task::Neighbors, Address::Node(other))
+                if other != node && !topology::are_neighbors(topology, nodes, node, other) =>
+            {
+                ("not a neighbor", "In this exercise, a node may write only to its neighbors.")
+            }
+            _ => return Ok(()),
+        };
+        let mut problem =
+            Problem::new(Verdict::GoalMissed, name, format!("n{node} wrote to {to}. {why}"));
+        problem.steps = vec![(self.trace.count, format!("n{node} writes to {to}"))];
+        Err(problem)
+    }
+
     fn report_state(&mut self, node: usize, mut message: Message) -> Result<(), Box<Problem>> {
         let Value::Object(changes) = message.body["state"].take() else {
             let text = "sent `state` to the lab without an object in its field `state`.";
@@ -247,9 +279,11 @@ impl Run<'_> {
         let state = &mut self.nodes[node].state;
         state.extend(changes);
         self.trace.state(node, state);
-        if let Some(moment) = self.invariants.observe(node, self.trace.count, state)? {
+        let Some(view) = View::of(node, self.trace.count, state) else { return Ok(()) };
+        if let Some(moment) = self.invariants.observe(&view)? {
             self.aim_at(moment, node);
         }
+        self.nodes[node].view = Some(view);
         Ok(())
     }
 }

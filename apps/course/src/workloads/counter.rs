@@ -40,6 +40,7 @@ impl Workload for Counter {
     }
 
     fn check(&self, history: &[Operation]) -> Result<(), Box<Problem>> {
+        check_bounds(history)?;
         let counts =
             |index: &usize| history[*index].kind() == "add" && !history[*index].is_refused();
         let adds: Vec<_> = (0..history.len()).filter(counts).collect();
@@ -84,6 +85,32 @@ impl Workload for Counter {
     fn promise(&self) -> String {
         "every node has the right sum in the end".into()
     }
+}
+
+/// A read may miss any additions, but cannot show more than all that were requested by then.
+fn check_bounds(history: &[Operation]) -> Result<(), Box<Problem>> {
+    // The range after each addition. The history is in the order of the requests.
+    let mut ranges = vec![(0, 0_i64..=0_i64)];
+    for add in history.iter().filter(|add| add.kind() == "add" && !add.is_refused()) {
+        let delta = add.request["delta"].as_i64().unwrap_or_default();
+        let (low, high) = ranges[ranges.len() - 1].1.clone().into_inner();
+        let range = low.saturating_add(delta.min(0))..=high.saturating_add(delta.max(0));
+        ranges.push((add.invoked.step, range));
+    }
+    for (index, read, reply) in successes(history, "read").filter(|(_, read, _)| !read.is_final) {
+        let (_, range) = &ranges[ranges.partition_point(|(step, _)| *step <= read.end_step()) - 1];
+        let value = reply["value"].as_i64().unwrap_or_default();
+        if !range.contains(&value) {
+            let text = format!(
+                "n{} has {value}, but the additions so far make only sums from {} to {}.",
+                read.node,
+                range.start(),
+                range.end()
+            );
+            return Err(Problem::violation("wrong sum", text, [index]));
+        }
+    }
+    Ok(())
 }
 
 /// The sums of all subsets of some additions, given the number of additions of each delta.

@@ -11,7 +11,17 @@ pub(super) struct Echo;
 
 impl Workload for Echo {
     fn generate(&mut self, rng: &mut Random) -> Value {
-        json!({"type": "echo", "echo": format!("hello {}", rng.below(1_000))})
+        // Some payloads are changed by a program that trims, cuts, escapes or re-encodes text.
+        let number = rng.below(1_000);
+        let payload = match rng.below(12) {
+            0 => format!(" Hello,\t\"{number}\" \\ \n"),
+            1 => format!("grüße 你好 🙂 {number}"),
+            2 => format!("{number} ").repeat(300),
+            3 => number.to_string(),
+            4 => String::new(),
+            _ => format!("hello {number}"),
+        };
+        json!({"type": "echo", "echo": payload})
     }
 
     fn validate(&self, _: &Value, reply: &Value) -> Result<(), &'static str> {

@@ -23,6 +23,14 @@ impl Election {
 }
 
 impl Workload for Election {
+    fn has_leader(&self) -> bool {
+        true
+    }
+
+    fn timeout_ms(&self) -> u64 {
+        1_000
+    }
+
     fn generate(&mut self, _: &mut Random) -> Value {
         json!({"type": "leader"})
     }

@@ -12,7 +12,7 @@ use super::keys::Keys;
 use super::{Ending, Workload, elements, expect};
 use crate::history::{Operation, successes};
 use crate::message::kind;
-use crate::options::Options;
+use crate::options::{Options, Task};
 use crate::problem::{Problem, clip};
 
 /// The number of keys in one final poll. A program must read all their messages within a timeout.
@@ -22,6 +22,9 @@ pub(super) struct Kafka {
     keys: Keys,
     /// The offset from which each client polls each key next.
     positions: BTreeMap<(usize, String), u64>,
+    /// Whether all nodes must share their commits at once. Maelstrom does not ask for that.
+    is_shared: bool,
+    nodes: usize,
 }
 
 /// An offset and its message.
@@ -29,7 +32,13 @@ type Entry = (u64, u64);
 
 impl Kafka {
     pub(super) fn new(options: &Options) -> Self {
-        Self { keys: Keys::new(options), positions: BTreeMap::new() }
+        let is_shared = options.task == Task::SharedLog;
+        Self {
+            keys: Keys::new(options),
+            positions: BTreeMap::new(),
+            is_shared,
+            nodes: options.nodes,
+        }
     }
 }
 
@@ -117,7 +126,22 @@ impl Workload for Kafka {
             let offsets: BTreeMap<_, _> = keys.iter().map(|key| (*key, 0)).collect();
             json!({"type": "poll", "offsets": offsets})
         };
-        Ending::AnyNode(keys.chunks(KEYS_PER_FINAL_POLL).map(poll).collect())
+        let polls = keys.chunks(KEYS_PER_FINAL_POLL).map(poll);
+        if !self.is_shared {
+            return Ending::AnyNode(polls.collect());
+        }
+        // Consecutive requests go to different nodes, so that each node gets each request.
+        let requests = polls.chain([json!({"type": "list_committed_offsets", "keys": keys})]);
+        Ending::AnyNode(requests.flat_map(|request| vec![request; self.nodes]).collect())
+    }
+
+    fn situations(&self, history: &[Operation]) -> Vec<(&'static str, bool)> {
+        let is_positive = |(_, offset): (&String, &Value)| offset.as_u64() > Some(0);
+        let has_commit = successes(history, "commit_offsets")
+            .any(|(_, commit, _)| fields(&commit.request["offsets"]).any(is_positive));
+        let is_listed = successes(history, "list_committed_offsets")
+            .any(|(_, _, reply)| fields(&reply["offsets"]).any(is_positive));
+        Vec::from_iter(has_commit.then_some(("a committed offset is listed", is_listed)))
     }
 
     fn check(&self, history: &[Operation]) -> Result<(), Box<Problem>> {
@@ -125,7 +149,8 @@ impl Workload for Kafka {
         check_send_order(history)?;
         logs.check_polls(history)?;
         logs.check_losses(history)?;
-        check_commits(history)
+        check_commits(history)?;
+        if self.is_shared { check_lost_commits(history) } else { Ok(()) }
     }
 
     fn promise(&self) -> String {
@@ -265,6 +290,38 @@ fn check_commits(history: &[Operation]) -> Result<(), Box<Problem>> {
             if offset.as_u64() > Some(highest.get(key).copied().unwrap_or(0)) {
                 let text = format!("No client committed offset {offset} of key {}.", clip(key, 40));
                 return Err(Problem::violation("unexpected commit", text, [index]));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A listed offset is at least that of a commit which no later one has certainly replaced. A program
+/// may keep the last commit or the highest one.
+fn check_lost_commits(history: &[Operation]) -> Result<(), Box<Problem>> {
+    for (index, list, reply) in successes(history, "list_committed_offsets") {
+        for key in elements(&list.request["keys"]).iter().filter_map(Value::as_str) {
+            let offset_of = |commit: &Operation| commit.request["offsets"][key].as_u64();
+            let acknowledged = successes(history, "commit_offsets").filter(|(_, commit, _)| {
+                offset_of(commit).is_some() && commit.end_step() < list.invoked.step
+            });
+            let Some((latest_index, latest, _)) = acknowledged.last() else { continue };
+
+            // A commit without an answer may take effect at any later time.
+            let may_be_last = |commit: &&Operation| {
+                commit.kind() == "commit_offsets"
+                    && !commit.is_refused()
+                    && commit.invoked.step < list.end_step()
+                    && (commit.success().is_none() || commit.end_step() > latest.invoked.step)
+            };
+            let lowest = history.iter().filter(may_be_last).filter_map(offset_of).min();
+            if reply["offsets"][key].as_u64() < lowest {
+                let text = format!(
+                    "A commit of key {key} was acknowledged, but n{} lists no offset of at least {}.",
+                    list.node,
+                    lowest.unwrap_or_default()
+                );
+                return Err(Problem::violation("lost commit", text, [latest_index, index]));
             }
         }
     }

@@ -30,7 +30,38 @@ pub(crate) enum Ending {
     ReplaceLeader,
 }
 
+/// A write of a directed schedule, and the request that reads its key.
+pub(crate) struct Probe {
+    pub(crate) write: Value,
+    pub(crate) read: Value,
+}
+
 pub(crate) trait Workload {
+    /// Whether programs usually serve through one leader, and need a majority.
+    fn has_leader(&self) -> bool {
+        false
+    }
+
+    /// Whether a client repeats each request at the next node until it succeeds.
+    fn retries(&self) -> bool {
+        false
+    }
+
+    /// The time for which a client waits for an answer. The default is Maelstrom's.
+    fn timeout_ms(&self) -> u64 {
+        5_000
+    }
+
+    /// Returns requests for a key and a value that a directed schedule has chosen.
+    fn probe(&self, _key: u64, _value: u64) -> Option<Probe> {
+        None
+    }
+
+    /// The situations without which a pass would prove nothing, and whether this history has each.
+    fn situations(&self, _history: &[Operation]) -> Vec<(&'static str, bool)> {
+        Vec::new()
+    }
+
     /// Returns the next request of a plan.
     fn generate(&mut self, rng: &mut Random) -> Value;
 
@@ -96,5 +127,5 @@ fn elements(list: &Value) -> &[Value] {
 fn undecided() -> Box<Problem> {
     let text = "The search for a valid order of the operations took too long. Lower --rate, \
                 --concurrency or --max-writes-per-key.";
-    Problem::new(crate::Verdict::Undecided, "no verdict", text)
+    Problem::new(crate::Verdict::Undecided, "the history is too long", text)
 }

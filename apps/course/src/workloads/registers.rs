@@ -9,8 +9,8 @@ use synod_check::{DEFAULT_MAX_STEPS, Verdict};
 use synod_engine::Random;
 
 use super::keys::Keys;
-use super::{Ending, Workload, expect, undecided};
-use crate::history::{KEY_DOES_NOT_EXIST, Operation};
+use super::{Ending, Probe, Workload, expect, undecided};
+use crate::history::{KEY_DOES_NOT_EXIST, Operation, PRECONDITION_FAILED};
 use crate::message::kind;
 use crate::options::{Options, WorkloadName};
 use crate::problem::Problem;
@@ -32,22 +32,44 @@ impl Registers {
         Self { keys: Keys::new(options), appends, sequences: BTreeMap::new() }
     }
 
+    fn write(&self, key: u64, value: u64) -> Value {
+        if self.appends {
+            json!({"type": "append", "key": key, "value": format!("[{value}]")})
+        } else {
+            json!({"type": "write", "key": key, "value": value})
+        }
+    }
+
     fn read(&self, key: u64) -> Value {
         json!({"type": if self.appends { "get" } else { "read" }, "key": key})
     }
 }
 
 impl Workload for Registers {
+    fn has_leader(&self) -> bool {
+        true
+    }
+
+    fn retries(&self) -> bool {
+        self.appends
+    }
+
+    /// `retry-kv` has a short timeout, so that retries overtake their originals.
+    fn timeout_ms(&self) -> u64 {
+        if self.appends { 200 } else { 1_000 }
+    }
+
+    fn probe(&self, key: u64, value: u64) -> Option<Probe> {
+        Some(Probe { write: self.write(key, value), read: self.read(key) })
+    }
+
     fn generate(&mut self, rng: &mut Random) -> Value {
         if rng.below(5) < 2 {
             return self.read(self.keys.for_read(rng).name);
         }
         let key = self.keys.for_write(rng);
-        if self.appends {
-            return json!({"type": "append", "key": key.name, "value": format!("[{}]", key.writes)});
-        }
-        if key.writes == 1 || rng.below(3) > 0 {
-            return json!({"type": "write", "key": key.name, "value": key.writes});
+        if self.appends || key.writes == 1 || rng.below(3) > 0 {
+            return self.write(key.name, key.writes);
         }
         // The previous value is the most likely one to be there.
         json!({"type": "cas", "key": key.name, "from": key.writes - 1, "to": key.writes})
@@ -89,7 +111,9 @@ impl Workload for Registers {
                 let text =
                     "No order of these operations agrees with both their times and their answers.";
                 let proof = involved.into_iter().map(|index| indexes[index]);
-                Err(Problem::violation("not linearizable", text, proof))
+                let mut problem = Problem::violation("not linearizable", text, proof);
+                add_refused_writes(&mut problem.operations, history);
+                Err(problem)
             }
         }
     }
@@ -100,13 +124,36 @@ impl Workload for Registers {
     }
 }
 
+/// Adds to a proof each refused request whose value the proof shows. The checker leaves such a
+/// request out, because it takes the refusal at its word.
+fn add_refused_writes(proof: &mut Vec<(usize, String)>, history: &[Operation]) {
+    let shows = |witness: &Operation, refused: &Operation| {
+        let written = &refused.request[if refused.kind() == "cas" { "to" } else { "value" }];
+        let Some(reply) = witness.success().filter(|_| !written.is_null()) else { return false };
+        let seen = if witness.kind() == "cas" { &witness.request["from"] } else { &reply["value"] };
+        let is_part =
+            seen.as_str().zip(written.as_str()).is_some_and(|(all, part)| all.contains(part));
+        witness.request["key"] == refused.request["key"] && (seen == written || is_part)
+    };
+    for (index, refused) in history.iter().enumerate().filter(|(_, each)| each.is_refused()) {
+        if proof.iter().any(|(witness, _)| shows(&history[*witness], refused)) {
+            proof.retain(|(listed, _)| *listed != index);
+            proof.push((index, "refused, but its value was seen".into()));
+        }
+    }
+    proof.sort();
+}
+
 /// Returns `None` for an operation that had no effect and shows nothing.
 fn convert(operation: &Operation) -> Option<synod_check::Operation<Input, Output>> {
     let request = &operation.request;
     let key = request["key"].to_string().into();
     let json = |value: &Value| value.to_string().into();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned().into();
+    let is_missing = operation.error_code() == Some(KEY_DOES_NOT_EXIST);
     let input = match operation.kind() {
+        // This refusal says as much as a read that finds no key.
+        "cas" if is_missing => Input::Get { key },
         "write" => Input::Put { key, value: json(&request["value"]) },
         "append" => Input::Append { key, value: text(&request["value"]) },
         "cas" => {
@@ -123,7 +170,8 @@ fn convert(operation: &Operation) -> Option<synod_check::Operation<Input, Output
             found(Some(&reply["value"]).filter(|value| !value.is_null()).map(json))
         }
         ("get", Some(reply)) => found(Some(&reply["value"]).filter(|value| *value != "").map(text)),
-        ("read" | "get", None) if operation.error_code() == Some(KEY_DOES_NOT_EXIST) => found(None),
+        ("read" | "get" | "cas", None) if is_missing => found(None),
+        ("cas", None) if operation.error_code() == Some(PRECONDITION_FAILED) => Output::Differs,
         (_, Some(_)) => Output::Written { revision: None },
         (_, None) if operation.is_refused() => return None,
         (_, None) => return Some(synod_check::Operation::unknown(client, invoked, input)),

@@ -7,15 +7,17 @@ use crate::options::Topology;
 /// The body of the request `topology`.
 pub(crate) fn request(topology: Topology, nodes: usize) -> Value {
     let neighbors = |node: usize| {
-        let linked = (0..nodes).filter(|other| {
-            *other != node && are_linked(topology, nodes, node.min(*other), node.max(*other))
-        });
+        let linked = (0..nodes)
+            .filter(|other| *other != node && are_neighbors(topology, nodes, node, *other));
         (format!("n{node}"), linked.map(|other| format!("n{other}")).collect())
     };
     json!({"type": "topology", "topology": (0..nodes).map(neighbors).collect::<Map<_, _>>()})
 }
 
-fn are_linked(topology: Topology, nodes: usize, low: usize, high: usize) -> bool {
+/// Whether two different nodes are linked.
+pub(crate) fn are_neighbors(topology: Topology, nodes: usize, one: usize, other: usize) -> bool {
+    let low = one.min(other);
+    let high = one.max(other);
     let is_parent = |children| (high - 1) / children == low;
     match topology {
         Topology::Grid => {

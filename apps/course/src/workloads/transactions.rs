@@ -7,7 +7,7 @@ use synod_engine::Random;
 
 use super::keys::Keys;
 use super::{Workload, elements, expect, undecided};
-use crate::history::Operation;
+use crate::history::{Operation, successes};
 use crate::options::{Isolation, Options, WorkloadName, name_of};
 use crate::problem::Problem;
 
@@ -86,6 +86,19 @@ impl Workload for Transactions {
         };
         let is_valid = asked.len() == answered.len() && asked.iter().zip(answered).all(agrees);
         expect(is_valid, "the steps of the request in `txn`, with the result of each read")
+    }
+
+    /// The weak levels allow every read to find nothing, so a store that keeps nothing violates none.
+    fn situations(&self, history: &[Operation]) -> Vec<(&'static str, bool)> {
+        let reads_another = |steps: &[Value]| {
+            let is_written =
+                |key: &Value| steps.iter().any(|step| step[0] != "r" && step[1] == *key);
+            let has_value = |step: &Value| self.values(&step[2]).is_some_and(|all| !all.is_empty());
+            steps.iter().any(|step| step[0] == "r" && has_value(step) && !is_written(&step[1]))
+        };
+        let is_reached =
+            successes(history, "txn").any(|(_, _, reply)| reads_another(elements(&reply["txn"])));
+        vec![("a transaction reads what another one wrote", is_reached)]
     }
 
     fn check(&self, history: &[Operation]) -> Result<(), Box<Problem>> {

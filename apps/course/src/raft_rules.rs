@@ -1,0 +1,197 @@
+//! Checks the rules of Raft's figure 2 on reported states, in the exercises that ask for Raft.
+//!
+//! A broken rule leads to a lost write only if several further faults follow. These checks fail at
+//! the step that breaks the rule. Each holds for every correct Raft, also with pre-votes, snapshots
+//! or batches.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crate::problem::Problem;
+use crate::raft::View;
+
+type Checked = Result<(), Box<Problem>>;
+
+#[derive(Default)]
+pub(crate) struct RaftRules {
+    /// The latest state of each node.
+    current: BTreeMap<usize, Rc<View>>,
+    /// The state in which each node last sent a message. Only that binds it, because a node may
+    /// save its changes in a later step if it stays silent until then.
+    published: BTreeMap<usize, Rc<View>>,
+    /// The first vote of each term and voter, and whether the voter has published it.
+    votes: BTreeMap<(u64, usize), (Rc<View>, bool)>,
+    leaders: BTreeMap<u64, usize>,
+    /// The term of the entry before each entry, by its index and term, and a state that shows it.
+    predecessors: BTreeMap<(u64, u64), (u64, Rc<View>)>,
+    /// The state with the highest commit index.
+    committed: Option<Rc<View>>,
+}
+
+/// A violation that two states prove, each with a description.
+fn broken(name: &'static str, rule: &str, proof: [(&View, String); 2]) -> Checked {
+    let text = format!("{}. Later, {}. {rule}", proof[0].1, proof[1].1);
+    let mut problem = Problem::violation(name, text, []);
+    problem.steps = proof.into_iter().map(|(view, text)| (view.step, text)).collect();
+    Err(problem)
+}
+
+impl RaftRules {
+    /// Checks the state of a node at the end of a step that changed it.
+    pub(crate) fn observe(&mut self, view: View, nodes: usize) -> Checked {
+        let view = Rc::new(view);
+        let before = self.current.insert(view.node, Rc::clone(&view));
+        if let Some(published) = self.published.get(&view.node) {
+            check_memory(published, &view)?;
+        }
+        if view.vote.is_some() {
+            let first = self.votes.entry((view.term, view.node));
+            let first = first.or_insert_with(|| (Rc::clone(&view), false));
+            // A vote that nobody has seen may be lost in a crash.
+            if !first.1 {
+                first.0 = Rc::clone(&view);
+            }
+        }
+        if view.is_leader && self.leaders.insert(view.term, view.node).is_none() {
+            self.check_election(&view, nodes)?;
+        }
+        self.check_matching(&view, before.as_deref())?;
+        self.check_copies(&view, nodes)
+    }
+
+    /// Notes that a node has sent a message to another one.
+    pub(crate) fn publish(&mut self, node: usize) -> Checked {
+        let Some(view) = self.current.get(&node) else { return Ok(()) };
+        self.published.insert(node, Rc::clone(view));
+        let (Some(second), Some((first, is_published))) =
+            (view.vote, self.votes.get_mut(&(view.term, node)))
+        else {
+            return Ok(());
+        };
+        *is_published = true;
+
+        // Some programs note the elected leader as their vote, which is harmless.
+        let term = view.term;
+        match first.vote {
+            Some(vote) if vote != second && self.leaders.get(&term) != Some(&second) => broken(
+                "two votes in one term",
+                "A node must remember its vote for the whole term, also across a crash.",
+                [
+                    (first, format!("n{node} votes for n{vote} in term {term}")),
+                    (view, format!("n{node} votes for n{second} in term {term}")),
+                ],
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_election(&self, leader: &View, nodes: usize) -> Checked {
+        let View { node, term, .. } = *leader;
+        let may_have_voted = |voter: &usize| {
+            let reached = self.current.get(voter).map_or(0, |view| view.term);
+            match self.votes.get(&(term, *voter)) {
+                Some((view, _)) => view.vote == Some(node),
+                // One step may include a vote and a later term. A program may also hide its votes.
+                None => reached > term || (reached == term && self.votes.is_empty()),
+            }
+        };
+        let votes = 1 + (0..nodes).filter(|voter| *voter != node).filter(may_have_voted).count();
+        if votes > nodes / 2 {
+            return Ok(());
+        }
+        let text = format!("n{node} leads term {term}, with the votes of {votes} of {nodes} nodes");
+        let rule = "A vote counts once, only if it was granted, and only in its own term.";
+        let mut problem =
+            Problem::violation("a leader without a majority", format!("{text}. {rule}"), []);
+        problem.steps = vec![(leader.step, text)];
+        Err(problem)
+    }
+
+    /// Logs that share an entry must share all entries before it.
+    fn check_matching(&mut self, view: &Rc<View>, before: Option<&View>) -> Checked {
+        let Some(log) = &view.log else { return Ok(()) };
+        let old = before.filter(|before| before.snapshot_index == view.snapshot_index);
+        let old = old.and_then(|before| before.log.as_deref()).unwrap_or_default();
+        let unchanged = log.iter().zip(old).take_while(|(new, old)| new == old).count();
+        for offset in unchanged.max(1)..log.len() {
+            let index = view.snapshot_index + offset as u64 + 1;
+            let (term, previous) = (log[offset], log[offset - 1]);
+            let known = self.predecessors.entry((index, term));
+            let (expected, first) = known.or_insert_with(|| (previous, Rc::clone(view)));
+            if *expected != previous {
+                let has = |view: &View, previous| {
+                    let node = view.node;
+                    format!(
+                        "n{node} has an entry of term {term} at index {index}, after one of term {previous}"
+                    )
+                };
+                return broken(
+                    "logs differ before a common entry",
+                    "A follower may append only where its log matches the leader's.",
+                    [(first, has(first, *expected)), (view, has(view, previous))],
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// A majority must have the last committed entry, and with it all earlier ones.
+    fn check_copies(&mut self, view: &Rc<View>, nodes: usize) -> Checked {
+        let highest = self.committed.as_ref().map_or(0, |by| by.committed());
+        if view.committed() > highest && view.term_at(view.committed()).is_some() {
+            self.committed = Some(Rc::clone(view));
+        }
+        let Some(by) = &self.committed else { return Ok(()) };
+        let index = by.committed();
+        let lacks = |other: &&Rc<View>| {
+            other.log.is_some()
+                && other.snapshot_index < index
+                && other.term_at(index) != by.term_at(index)
+        };
+        let copies = nodes - self.current.values().filter(lacks).count();
+        if copies > nodes / 2 {
+            return Ok(());
+        }
+        broken(
+            "a committed entry is not on a majority",
+            "An entry is committed only when a majority has it, and these nodes must keep it.",
+            [
+                (by, format!("n{} commits index {index}", by.node)),
+                (view, format!("only {copies} of {nodes} nodes have that entry")),
+            ],
+        )
+    }
+}
+
+/// A node must not go back behind what it has told others.
+fn check_memory(published: &View, view: &View) -> Checked {
+    let View { node, term, .. } = *published;
+    if view.term < term {
+        return broken(
+            "a term goes backwards",
+            "A node must remember its latest term, also across a crash.",
+            [
+                (published, format!("n{node} is in term {term}")),
+                (view, format!("n{node} is in term {}", view.term)),
+            ],
+        );
+    }
+
+    // An entry of the current term comes from the current leader, so nothing conflicts with it. A
+    // leader may send its entries before it saves them, and then lose them in a crash.
+    let index = published.last_index();
+    let is_binding = published.term_at(index) == Some(view.term)
+        && (view.is_leader || !published.is_leader)
+        && view.log.is_some();
+    if is_binding && view.last_index() < index {
+        return broken(
+            "an accepted entry is lost",
+            "Only a conflict may delete entries. A late request or a crash must not.",
+            [
+                (published, format!("n{node} has an entry of term {term} at index {index}")),
+                (view, format!("its log ends at index {}, in the same term", view.last_index())),
+            ],
+        );
+    }
+    Ok(())
+}

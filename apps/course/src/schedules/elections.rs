@@ -1,0 +1,185 @@
+//! Schedules for Raft's elections (sections 5.1 and 5.2 of the paper).
+
+use super::Schedule;
+use super::progress::deposed;
+use crate::options::Nemesis;
+use crate::plan::Effect;
+use crate::problem::Stop;
+use crate::run::Director;
+use crate::shape::DIRECTED_LATENCY_MS;
+
+/// Every message has arrived after this time, unless a fault holds it.
+pub(super) const ONE_WAY_MS: u64 = 2 * DIRECTED_LATENCY_MS + 1;
+
+pub(crate) const RIVALS: Schedule = Schedule {
+    name: "rival candidates",
+    situation: "several nodes campaign at once, and their messages arrive in any order",
+    sizes: &[3, 4, 5],
+    rounds: 2,
+    script: rivals,
+};
+
+pub(crate) const LATE_VOTES: Schedule = Schedule {
+    name: "late votes",
+    situation: "the votes for a candidate arrive during its next campaign",
+    sizes: &[3],
+    rounds: 1,
+    script: late_votes,
+};
+
+pub(crate) const NO_MAJORITY: Schedule = Schedule {
+    name: "no majority",
+    situation: "only two nodes at a time can reach each other",
+    sizes: &[4, 5],
+    rounds: 1,
+    script: no_majority,
+};
+
+pub(crate) const STALE_LEADER: Schedule = Schedule {
+    name: "stale leader",
+    situation: "a deposed leader still sends, but receives nothing",
+    sizes: &[5],
+    rounds: 1,
+    script: stale_leader,
+};
+
+fn rivals(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let all = director.nodes();
+    let pace_ms = director.pace_ms;
+    for turn in 0..3 {
+        director.leader(&all)?;
+        // Equal logs let every node vote for every other.
+        director.wait(pace_ms / 2)?;
+        let mut links = Vec::new();
+        for from in &all {
+            for to in all.iter().filter(|to| *to != from) {
+                links.push((*to, director.hold(&[*from], &[*to])));
+            }
+        }
+
+        // A candidate's requests of every term wait on its links, so the terms need not be equal.
+        let wanted = director.rng.between(2, all.len() as u64 - 1) as usize;
+        director.wait_until(2 * pace_ms, |director| {
+            all.iter().filter(|node| director.has_role(**node, "candidate")).count() >= wanted
+        })?;
+        director.wait(if turn == 0 { pace_ms / 4 } else { ONE_WAY_MS })?;
+
+        // A restart between two requests finds a vote that was not saved.
+        director.shuffle(&mut links);
+        for (to, link) in links {
+            if director.round % 2 == 1 && turn > 0 {
+                director.restart(&[to])?;
+            }
+            director.end(link);
+            let gap_ms = director.rng.between(1, 60 / all.len().pow(2) as u64 + 2);
+            director.wait(gap_ms)?;
+        }
+        director.heal();
+        losers_follow(director)?;
+    }
+    Ok(())
+}
+
+/// A leader that every node has heard from must keep its term, also against the losers.
+fn losers_follow(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let all = director.nodes();
+    director.wait(4 * ONE_WAY_MS)?;
+    let Some(leader) = director.reported_leader(&all) else { return Ok(()) };
+    let term = director.term(leader);
+    let followers = director.others(&[leader]);
+    let before: Vec<_> = all.iter().map(|node| director.delivered(leader, *node)).collect();
+    let have_heard = director.wait_until(director.pace_ms, |director| {
+        followers.iter().all(|node| director.delivered(leader, *node) > before[*node])
+    })?;
+
+    // A campaign that began before the heartbeat arrived is no mistake.
+    director.wait(4 * ONE_WAY_MS)?;
+    if have_heard
+        && director.highest_term() == term
+        && director.wait_until(director.pace_ms, |director| {
+            all.iter().any(|node| director.term(*node) > term)
+        })?
+    {
+        let sign = format!("a node began a new term after the heartbeats of term {term}");
+        return Err(deposed(director, &sign, &[]));
+    }
+    Ok(())
+}
+
+/// Waits until a node that receives nothing sends, and until those messages have arrived.
+pub(super) fn campaign(director: &mut Director<'_, '_>, node: usize) -> Result<(), Stop> {
+    director.wait(1)?;
+    let sent = director.sent(node);
+    director.wait_until(6 * director.pace_ms, |director| director.sent(node) > sent)?;
+    director.wait(ONE_WAY_MS)
+}
+
+fn late_votes(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let leader = director.leader(&director.nodes())?;
+    director.wait(director.pace_ms)?;
+    let candidate = director.others(&[leader])[0];
+    let voters = director.others(&[candidate]);
+
+    let votes = director.hold(&voters, &[candidate]);
+    campaign(director, candidate)?;
+    // The voters never learn of the second campaign, and elect one of their own in its term.
+    director.cut(&[candidate], &voters);
+    campaign(director, candidate)?;
+    director.end(votes);
+    director.wait(ONE_WAY_MS)?;
+    director.cut(&voters, &[candidate]);
+    director.serve(&voters)?;
+    director.read(candidate)?;
+    director.wait(2 * ONE_WAY_MS)
+}
+
+fn no_majority(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let leader = director.leader(&director.nodes())?;
+    let followers = director.others(&[leader]);
+
+    // One acknowledgement must not commit an entry. With five nodes, the others then overwrite it.
+    director.connect(&[&[leader, followers[0]], &followers[1..]]);
+    director.write(leader, 2)?;
+    director.wait(2 * director.pace_ms)?;
+    if followers.len() > director.majority() {
+        director.serve(&followers[1..])?;
+    }
+
+    // One node meets the others in turn. Their votes belong to different terms, and do not add up.
+    // Neither does a vote that arrives twice.
+    if director.allows(Nemesis::Duplicate) {
+        director.begin(Effect::Duplicate { percent: 100 });
+    }
+    for partner in &followers[..followers.len() - 1] {
+        director.connect(&[&[followers[followers.len() - 1], *partner]]);
+        director.wait(3 * director.pace_ms)?;
+    }
+    Ok(())
+}
+
+fn stale_leader(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let old = director.leader(&director.nodes())?;
+    let rest = director.others(&[old]);
+    director.cut(&rest, &[old]);
+    let silence = director.cut(&[old], &rest);
+    director.write(old, 2)?;
+    let new = director.leader(&rest)?;
+    director.wait(director.pace_ms)?;
+
+    // The old leader's messages must change no log, and must not delay the next election.
+    let majority = director.others(&[old, new]);
+    director.end(silence);
+    director.connect(&[&[&majority[..], &[old]].concat()]);
+    director.wait(director.pace_ms / 2)?;
+    for node in &majority {
+        director.read(*node)?;
+    }
+    let limit_s = director.progress_limit_ms() / 1_000;
+    match director.try_serve(&majority)? {
+        // A leader that has stepped down campaigns, and may then depose every successor.
+        Err(asked) if director.has_role(old, "leader") => {
+            Err(director.no_progress(&majority, limit_s, &asked))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,201 @@
+//! Schedules for Raft's log (sections 5.3 and 5.4 of the paper).
+
+use super::Schedule;
+use super::elections::{ONE_WAY_MS, campaign};
+use crate::plan::Effect;
+use crate::problem::Stop;
+use crate::run::Director;
+
+pub(crate) const FIGURE_8: Schedule = Schedule {
+    name: "figure 8",
+    situation: "an entry of an old term reaches a majority, and is then overwritten",
+    sizes: &[3],
+    rounds: 4,
+    script: figure_8,
+};
+
+pub(crate) const LAGGARD: Schedule = Schedule {
+    name: "lagging candidate",
+    situation: "a node that lacks committed entries asks for votes first",
+    sizes: &[3],
+    rounds: 2,
+    script: laggard,
+};
+
+pub(crate) const DIVERGENT_LOGS: Schedule = Schedule {
+    name: "divergent logs",
+    situation: "a long log of an old term meets a short log of a new term",
+    sizes: &[3],
+    rounds: 3,
+    script: divergent_logs,
+};
+
+pub(crate) const OLD_REPLIES: Schedule = Schedule {
+    name: "old replies",
+    situation: "a node leads again, after entries that a follower acknowledged were overwritten",
+    sizes: &[5],
+    rounds: 2,
+    script: old_replies,
+};
+
+pub(crate) const POWER_CUT: Schedule = Schedule {
+    name: "power cut",
+    situation: "all nodes crash right after a write was acknowledged",
+    sizes: &[3],
+    rounds: 1,
+    script: power_cut,
+};
+
+/// Figure 8 of the paper, with three nodes. There, the logs alone decide each election.
+fn figure_8(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let first = director.leader(&director.nodes())?;
+    director.wait(director.pace_ms)?;
+    let rest = director.others(&[first]);
+
+    // A leader may begin its term with an empty entry. Many old entries then still travel without
+    // it, if the program limits the size of its messages.
+    director.connect(&[&rest]);
+    let writes = director.write(first, if director.round % 4 < 2 { 1 } else { 20 })?;
+
+    // The second leader gets an entry of a later term, and cannot send it.
+    let second = director.election(&rest)?;
+    let third = director.others(&[first, second])[0];
+    director.connect(&[&[first, third]]);
+    director.write(second, 1)?;
+
+    // The first leader wins again, and copies its old entries. It must not commit them by counting.
+    let term = director.term(second);
+    let committed = director.number(first, "commitIndex");
+    let has_committed = |director: &Director<'_, '_>| {
+        director.number(first, "commitIndex") > committed
+            || writes.iter().any(|write| director.is_served(*write))
+    };
+    let leads = |director: &Director<'_, '_>| {
+        director.has_role(first, "leader") && director.term(first) > term
+    };
+    let is_elected = director
+        .wait_until(12 * director.pace_ms, |director| leads(director) || has_committed(director))?;
+    if !is_elected && director.reports_roles() {
+        director.serve(&[first, third])?;
+        return Err(Stop::Missed);
+    }
+    director.wait_until(3 * director.pace_ms, has_committed)?;
+
+    // The second leader's log ends in the later term, so it wins and overwrites those entries.
+    director.connect(&[&[second, third]]);
+    director.serve(&[second, third]).map(drop)
+}
+
+fn laggard(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let leader = director.leader(&director.nodes())?;
+    let laggard = director.others(&[leader])[0];
+    let rest = director.others(&[laggard]);
+    director.cut(&rest, &[laggard]);
+    director.hold(&[laggard], &rest);
+    director.serve(&rest)?;
+    campaign(director, laggard)?;
+
+    // The laggard's partner must refuse its vote, and then win itself. A leader that was deposed
+    // in this way needs its election timer again.
+    let follower = director.others(&[leader, laggard])[0];
+    let group = [laggard, if director.round % 2 == 0 { follower } else { leader }];
+    director.heal();
+    director.connect(&[&group]);
+    if group[1] == follower {
+        director.restart(&[follower])?;
+    }
+    director.serve(&group).map(drop)
+}
+
+fn divergent_logs(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let old = director.leader(&director.nodes())?;
+    let rest = director.others(&[old]);
+
+    // The old leader's first entries reach the others, but it never learns that. They will be
+    // committed, so their clients must not be refused. Its later entries reach nobody.
+    director.cut(&rest, &[old]);
+    director.write(old, [2, 6, 18][director.round as usize % 3])?;
+    director.wait(director.pace_ms / 2)?;
+    director.heal();
+    director.connect(&[&rest]);
+    director.write(old, 8)?;
+    let new = director.leader(&rest)?;
+    director.wait(director.pace_ms)?;
+
+    // Only the node with the shorter log may win. It has to search backwards for the last common
+    // entry, while its commit index already covers entries that the old leader must replace.
+    let group = director.others(&[new]);
+    director.connect(&[&group]);
+    director.serve(&group)?;
+
+    // The replaced entries must not come back from storage.
+    director.restart(&group)?;
+    director.serve(&group).map(drop)
+}
+
+fn old_replies(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let pace_ms = director.pace_ms;
+    let leader = director.leader(&director.nodes())?;
+    director.wait(pace_ms)?;
+    let others = director.others(&[leader]);
+    let (witness, rest) = (others[0], &others[1..]);
+
+    // One follower acknowledges entries. The leader gets that reply now, or in its next term.
+    director.connect(&[&[leader, witness], rest]);
+    let replies = (director.round % 2 == 0).then(|| director.hold(&[witness], &[leader]));
+    director.write(leader, 10)?;
+    director.wait(pace_ms / 2)?;
+    director.begin(Effect::Pause { node: witness });
+
+    // Another leader overwrites these entries in the first one's log.
+    let second = director.leader(rest)?;
+    director.connect(&[&[rest, &[leader]].concat()]);
+    director.wait(2 * pace_ms)?;
+
+    // Only the first leader can reach a majority. A pause of its voters gives it a head start.
+    let voters = director.others(&[leader, witness, second]);
+    director.connect(&[&[leader, voters[0], voters[1]]]);
+    director.begin(Effect::Partition { left: vec![voters[0]], right: vec![voters[1]] });
+    let pauses = [voters[0], voters[1]].map(|node| director.begin(Effect::Pause { node }));
+    campaign(director, leader)?;
+    campaign(director, leader)?;
+    for pause in pauses {
+        director.end(pause);
+    }
+    let group = [leader, voters[0], voters[1]];
+    if !director.reports_roles() {
+        director.wait(pace_ms)?;
+    } else if !director
+        .wait_until(20 * pace_ms, |director| director.reported_leader(&group) == Some(leader))?
+    {
+        return Err(Stop::Missed);
+    }
+
+    // New entries reach one follower. The old acknowledgement must not count as a third copy.
+    director.connect(&[&[leader, voters[0], witness]]);
+    director.write(leader, 10)?;
+    director.wait(2 * ONE_WAY_MS)?;
+    if let Some(replies) = replies {
+        director.end(replies);
+    }
+    director.wait(pace_ms)?;
+
+    let majority = [witness, second, voters[1]];
+    director.heal();
+    director.connect(&[&majority]);
+    director.serve(&majority).map(drop)
+}
+
+fn power_cut(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let all = director.nodes();
+    for turn in 0..3 {
+        director.heal();
+        let server = director.serve(&all)?;
+        // Without the leader, the followers' storage alone must have the write.
+        let group = if turn == 1 { all.clone() } else { director.others(&[server]) };
+        director.connect(&[&group]);
+        director.restart(&all)?;
+        director.serve(&group)?;
+    }
+    Ok(())
+}
