@@ -2,13 +2,145 @@
 """Classic mistakes, each as a small change to a solution. The tests and teachers use them.
 
 For example: synod lab check 9 --bin mistakes.py -- vote-not-saved
+
+`mistakes.py --list` prints each mistake with its exercise and the problem that the check reports.
 """
 
 import sys
+from typing import Any
 
+from ex06_log import Log
+from ex07_election import Election
 from ex09_persistence import Persistence
 from ex10_retries import Retries
-from synod_lab import Body, Message, Node, run
+from synod_lab import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, TEMPORARILY_UNAVAILABLE, Body, Message, Node, run
+
+
+class CommitsDiscarded(Log):
+    """Committed offsets are acknowledged, and not kept."""
+
+    def on_commit_offsets(self, request: Message) -> None:
+        self.reply(request, "commit_offsets_ok")
+
+
+class HeartbeatIgnored(Election):
+    """A heartbeat does not reset the election timer."""
+
+    def on_append_entries(self, request: Message) -> None:
+        self.observe_term(request["term"])
+        if request["term"] == self.current_term:
+            self.role = "follower"
+            self.leader = request.src
+
+
+class OldVotesCounted(Election):
+    """A candidate counts a vote that was granted in an earlier term."""
+
+    def on_request_vote_reply(self, reply: Message) -> None:
+        reply.body["term"] = max(reply["term"], self.current_term)
+        super().on_request_vote_reply(reply)
+
+
+class StoresNothing(Node):
+    """Every request is answered with "no such key"."""
+
+    def on_read(self, request: Message) -> None:
+        self.reply(request, "error", code=KEY_DOES_NOT_EXIST)
+
+    on_write = on_cas = on_read
+
+
+class CasAlwaysFails(Persistence):
+    """A compare-and-set is refused even if the value matches."""
+
+    def apply(self, request: Body) -> Body:
+        return {"type": "error", "code": PRECONDITION_FAILED} if request["type"] == "cas" else super().apply(request)
+
+
+class RefusedCasApplied(Persistence):
+    """A compare-and-set writes its value although it is refused."""
+
+    def apply(self, request: Body) -> Body:
+        result = super().apply(request)
+        if result.get("code") == PRECONDITION_FAILED:
+            self.values[str(request["key"])] = request["to"]
+        return result
+
+
+class OneDictionary(Persistence):
+    """n0 keeps all values, and the nodes send each other nothing."""
+
+    def reset_election_timer(self) -> None:
+        pass
+
+    def submit(self, request: Message) -> None:
+        result = self.apply(request.body) if self.id == "n0" else {"type": "error", "code": TEMPORARILY_UNAVAILABLE}
+        self.reply(request, result.pop("type"), **result)
+
+
+class UsesService(Persistence):
+    """Every request is passed on to the lab's own store."""
+
+    def submit(self, request: Message) -> None:
+        def fields(message: Message) -> Body:
+            return {name: value for name, value in message.body.items() if name not in ("type", "msg_id")}
+
+        def answer(result: Message) -> None:
+            self.reply(request, result["type"], **fields(result))
+
+        self.call("lin-kv", request["type"], answer, **fields(request))
+
+
+class WaitsForAll(Persistence):
+    """The leader commits an entry only when all nodes have it."""
+
+    def copies(self) -> int:
+        return len(self.nodes)
+
+    def advance_commit_index(self) -> None:
+        index = sorted([len(self.log), *self.match_index.values()])[-self.copies()]
+        if self.term_at(index) == self.current_term:
+            self.commit(index)
+
+
+class FirstAckCommits(WaitsForAll):
+    """The leader commits with two copies, which are a majority of only three nodes."""
+
+    def copies(self) -> int:
+        return 2
+
+
+class CommitBoundByLength(Persistence):
+    """A follower commits up to its last entry, and not up to the last one that the leader sent."""
+
+    def send(self, dest: str, type: str, /, **fields: Any) -> None:
+        # The mistake is harmless if every request reaches the end of the leader's log.
+        if "entries" in fields:
+            fields["entries"] = fields["entries"][:4]
+        super().send(dest, type, **fields)
+
+    def receive_entries(self, request: Message) -> None:
+        super().receive_entries(request)
+        previous = request["prevLogIndex"]
+        if previous <= len(self.log) and self.term_at(previous) == request["prevLogTerm"]:
+            self.commit(min(request["leaderCommit"], len(self.log)))
+
+
+class OldRepliesCounted(Persistence):
+    """A leader counts an acknowledgement from an earlier term."""
+
+    def on_append_entries_reply(self, reply: Message) -> None:
+        if reply["success"] and reply["index"] <= len(self.log):
+            reply.body["term"] = max(reply["term"], self.current_term)
+        super().on_append_entries_reply(reply)
+
+
+class OwnVoteNotSaved(Persistence):
+    """A candidate saves neither its new term nor its vote for itself."""
+
+    def save_term_and_vote(self) -> None:
+        if self.voted_for != self.id:
+            super().save_term_and_vote()
 
 
 class VoteNotSaved(Persistence):
@@ -23,6 +155,13 @@ class OldTermCommitted(Persistence):
 
     def advance_commit_index(self) -> None:
         self.commit(sorted([len(self.log), *self.match_index.values()])[-self.majority])
+
+
+class OldTermCommittedSlowly(OldTermCommitted):
+    """The same mistake, with election timeouts that outlast most random faults."""
+
+    def reset_election_timer(self) -> None:
+        self.set_timer("election", self.random.randint(1_000, 2_000))
 
 
 class LongerLogWins(Persistence):
@@ -67,17 +206,48 @@ class NoDuplicateTable(Retries):
         return self.execute(request)
 
 
-MISTAKES: dict[str, type[Node]] = {
-    "vote-not-saved": VoteNotSaved,
-    "old-term-committed": OldTermCommitted,
-    "longer-log-wins": LongerLogWins,
-    "log-always-truncated": LogAlwaysTruncated,
-    "log-not-saved": LogNotSaved,
-    "local-reads": LocalReads,
-    "no-duplicate-table": NoDuplicateTable,
+class OnlyLastDuplicate(Retries):
+    """The table compares with `!=`, so a request that arrives after its successor is applied again."""
+
+    def apply(self, request: Body) -> Body:
+        seq, reply = self.sessions.get(request["client"], (0, {}))
+        if request["seq"] != seq:
+            reply = self.execute(request)
+            self.sessions[request["client"]] = (request["seq"], reply)
+        return reply
+
+
+# The exercise, the program, and the problem that the check reports.
+MISTAKES: dict[str, tuple[int, type[Node], str]] = {
+    "commits-discarded": (6, CommitsDiscarded, "lost commit"),
+    "heartbeat-ignored": (7, HeartbeatIgnored, "a healthy leader is deposed"),
+    "old-votes-counted": (7, OldVotesCounted, "a leader without a majority"),
+    "stores-nothing": (8, StoresNothing, "no progress"),
+    "cas-always-fails": (8, CasAlwaysFails, "not linearizable"),
+    "refused-cas-applied": (8, RefusedCasApplied, "not linearizable"),
+    "one-dictionary": (8, OneDictionary, "a majority makes no progress"),
+    "waits-for-all": (8, WaitsForAll, "a majority makes no progress"),
+    "first-ack-commits": (8, FirstAckCommits, "a committed entry is not on a majority"),
+    "commit-bound-by-length": (8, CommitBoundByLength, "two entries are committed at one index"),
+    "old-replies-counted": (8, OldRepliesCounted, "a committed entry is not on a majority"),
+    "uses-service": (9, UsesService, "a service is used"),
+    "own-vote-not-saved": (9, OwnVoteNotSaved, "a term goes backwards"),
+    "vote-not-saved": (9, VoteNotSaved, "two votes in one term"),
+    "old-term-committed": (9, OldTermCommitted, "a leader lacks a committed entry"),
+    "old-term-committed-slowly": (9, OldTermCommittedSlowly, "a leader lacks a committed entry"),
+    "longer-log-wins": (9, LongerLogWins, "a leader lacks a committed entry"),
+    "log-always-truncated": (9, LogAlwaysTruncated, "an accepted entry is lost"),
+    "log-not-saved": (9, LogNotSaved, "an accepted entry is lost"),
+    "local-reads": (9, LocalReads, "not linearizable"),
+    "no-duplicate-table": (10, NoDuplicateTable, "not linearizable"),
+    "only-last-duplicate": (10, OnlyLastDuplicate, "not linearizable"),
 }
 
 if __name__ == "__main__":
-    if len(sys.argv) != 2 or sys.argv[1] not in MISTAKES:
+    if sys.argv[1:] == ["--list"]:
+        for name, (exercise, _, problem) in MISTAKES.items():
+            print(name, exercise, problem)
+    elif len(sys.argv) == 2 and sys.argv[1] in MISTAKES:
+        run(MISTAKES[sys.argv[1]][1])
+    else:
         sys.exit(f"name one mistake: {', '.join(MISTAKES)}")
-    run(MISTAKES[sys.argv[1]])
