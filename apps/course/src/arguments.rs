@@ -201,7 +201,8 @@ impl TestArgs {
     fn refuse_unused(&self, workload: WorkloadName) -> Result<(), Error> {
         use WorkloadName as W;
         let is_txn = matches!(workload, W::TxnListAppend | W::TxnRwRegister);
-        let has_keys = is_txn || matches!(workload, W::LinKv | W::RetryKv | W::Kafka);
+        let has_keys =
+            is_txn || matches!(workload, W::LinKv | W::RetryKv | W::SnapshotKv | W::Kafka);
         let waits =
             matches!(workload, W::Broadcast | W::GSet | W::GCounter | W::PnCounter | W::Kafka);
         let flags = [
@@ -210,6 +211,7 @@ impl TestArgs {
             ("--max-txn-length", self.max_txn_length.is_some(), is_txn),
             ("--key-count", self.key_count.is_some(), has_keys),
             ("--max-writes-per-key", self.max_writes_per_key.is_some(), has_keys),
+            ("--concurrency", self.concurrency.is_some(), workload != W::MapReduce),
             ("--recovery", self.recovery.is_some(), waits),
         ];
         match flags.into_iter().find(|(_, is_given, is_used)| *is_given && !is_used) {
@@ -234,6 +236,11 @@ pub(crate) fn check_limits(options: &Options) -> Result<(), Error> {
     }
     if options.workload == WorkloadName::Election && options.nodes < 3 {
         return refuse("the workload election kills the leader, so it needs 3 nodes".into());
+    }
+    if options.workload == WorkloadName::MapReduce && options.nodes < 3 {
+        return refuse(
+            "the workload map-reduce needs 3 nodes: a coordinator and two workers".into(),
+        );
     }
     let needs_links = |nemesis: &&Nemesis| !matches!(nemesis, Nemesis::Pause | Nemesis::Kill);
     match options.nemeses.iter().find(needs_links) {

@@ -71,6 +71,9 @@ const EXERCISES: &[Sources] = &[
     exercise!("ex08_replication"),
     exercise!("ex09_persistence"),
     exercise!("ex10_retries"),
+    exercise!("ex11_mapreduce"),
+    exercise!("ex12_snapshots"),
+    exercise!("ex13_paxos"),
 ];
 
 /// The arguments of `synod lab course`.

@@ -8,7 +8,10 @@ use clap::{Args, Parser, value_parser};
 use crate::arguments::{OutputArgs, TestCommand};
 use crate::course_files::find_solution;
 use crate::options::Task;
-use crate::schedules::{BURSTS, ELECTIONS, LOGS, MANY_IDS, OUTAGE, POWER_CUT, PROGRESS, Schedule};
+use crate::schedules::{
+    BURSTS, ELECTIONS, LOGS, MANY_IDS, MAP_REDUCE, OUTAGE, PAXOS, POWER_CUT, PROGRESS, SNAPSHOTS,
+    Schedule,
+};
 use crate::tester::{Tester, shell_word};
 use crate::{Error, Outcome};
 
@@ -123,6 +126,34 @@ pub(crate) const EXERCISES: &[Exercise] = &[
         check: "retry-kv --node-count 3 --nemesis partition,loss,delay,kill",
         seeds: 60,
         rules: Rules { schedules: &[PROGRESS, LOGS, &[&POWER_CUT]], ..Rules::RAFT },
+    },
+    Exercise {
+        name: "ex11_mapreduce",
+        check: "map-reduce --node-count 4 --time-limit 15 --rate 0.5 --nemesis partition,loss,delay,duplicate,pause,kill",
+        seeds: 60,
+        rules: Rules {
+            task: Task::NoStores,
+            sizes: &[4, 3, 5],
+            schedules: &[MAP_REDUCE],
+            ..Rules::NONE
+        },
+    },
+    Exercise {
+        name: "ex12_snapshots",
+        check: "snapshot-kv --node-count 3 --nemesis partition,loss,delay,duplicate,kill",
+        seeds: 30,
+        rules: Rules { schedules: &[SNAPSHOTS, PROGRESS, LOGS, &[&POWER_CUT]], ..Rules::RAFT },
+    },
+    Exercise {
+        name: "ex13_paxos",
+        check: "paxos --node-count 3 --nemesis partition,one-way,loss,delay,duplicate,kill",
+        seeds: 40,
+        rules: Rules {
+            task: Task::NoStores,
+            sizes: &[3, 5, 3, 4],
+            schedules: &[PAXOS],
+            ..Rules::NONE
+        },
     },
 ];
 

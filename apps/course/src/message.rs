@@ -89,7 +89,7 @@ impl Message {
             Address::parse(name, nodes).ok_or_else(|| {
                 refuse(format!(
                     "Its {field} does not exist. There are the nodes n0 to n{}, the clients, and \
-                     the services lin-kv, seq-kv, lww-kv and lin-tso.",
+                     the services lin-kv, seq-kv, lww-kv, lin-tso and files.",
                     nodes - 1
                 ))
             })

@@ -55,6 +55,8 @@ pub(crate) enum Task {
     Neighbors,
     /// Every node has every message, and lists every acknowledged commit.
     SharedLog,
+    /// Nodes use no service, except the files of MapReduce.
+    NoStores,
     /// Nodes use none of the lab's services, and reported states follow Raft's figure 2.
     Raft,
 }
@@ -94,6 +96,12 @@ pub(crate) enum WorkloadName {
     Election,
     /// Appends that clients retry, and that must take effect once (not in Maelstrom)
     RetryKv,
+    /// Word counts that a coordinator spreads over workers (not in Maelstrom)
+    MapReduce,
+    /// The service of retry-kv, on a Raft whose logs stay short (not in Maelstrom)
+    SnapshotKv,
+    /// Basic Paxos: each instance chooses one proposed value (not in Maelstrom)
+    Paxos,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, Serialize, Deserialize)]

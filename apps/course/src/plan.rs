@@ -84,7 +84,7 @@ pub(crate) enum Effect {
 impl Plan {
     pub(crate) fn new(options: &Options, seed: u64) -> Self {
         let mut rng = Random::new(seed);
-        let faults = nemesis::schedule(options, &mut rng.fork());
+        let mut faults = nemesis::schedule(options, &mut rng.fork());
 
         let mut workload = workloads::new(options);
         let mean_gap_us = ((1e6 / options.rate) as u64).clamp(1, options.time_limit_ms * 500);
@@ -95,6 +95,11 @@ impl Plan {
             let body = workload.generate(&mut rng);
             requests.push(Request { at_ms: time_us / 1_000, client, node: None, body });
             time_us += rng.between(0, 2 * mean_gap_us);
+        }
+        if let Some(node) = workload.coordinator() {
+            // Each client begins at the node with its own index.
+            requests.iter_mut().for_each(|request| request.client = node);
+            faults.retain(|fault| fault.effect != Effect::Kill { node });
         }
         Self { seed, end_ms: options.time_limit_ms, requests, faults, schedule: None }
     }
@@ -130,7 +135,9 @@ impl Plan {
         let is_runnable = |schedule: &Schedule| {
             let has_size = schedule.sizes.contains(&options.nodes) || schedule.sizes.is_empty();
             let fits_any = schedules::PROGRESS.iter().any(|each| each.name == schedule.name);
-            options.is_paced() && (has_size || (fits_any && options.nodes >= 3))
+            options.is_paced()
+                && schedules::suits(schedule, options.workload)
+                && (has_size || (fits_any && options.nodes >= 3))
         };
         self.end_ms <= options.time_limit_ms
             && (self.schedule.is_none() || self.schedule().is_some_and(is_runnable))

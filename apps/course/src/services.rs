@@ -21,10 +21,13 @@ pub(crate) enum ServiceName {
     SeqKv,
     LwwKv,
     LinTso,
+    /// The workload `map-reduce` plays this service.
+    Files,
 }
 
 impl ServiceName {
-    pub(crate) const ALL: [Self; 4] = [Self::LinKv, Self::SeqKv, Self::LwwKv, Self::LinTso];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::LinKv, Self::SeqKv, Self::LwwKv, Self::LinTso, Self::Files];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -32,6 +35,7 @@ impl ServiceName {
             Self::SeqKv => "seq-kv",
             Self::LwwKv => "lww-kv",
             Self::LinTso => "lin-tso",
+            Self::Files => "files",
         }
     }
 }
@@ -77,6 +81,7 @@ impl Services {
                 json!({"type": "ts_ok", "ts": self.timestamps - 1})
             }
             ServiceName::LinTso => error(10, "lin-tso supports only ts"),
+            ServiceName::Files => error(10, "files exists only in the workload map-reduce"),
         };
         if let Some(id) = request.get("msg_id") {
             reply["in_reply_to"] = id.clone();
@@ -150,7 +155,7 @@ fn apply(current: Option<&Value>, request: &Value) -> (Value, Option<Value>) {
     }
 }
 
-fn error(code: u64, text: &str) -> Value {
+pub(crate) fn error(code: u64, text: &str) -> Value {
     json!({"type": "error", "code": code, "text": text})
 }
 

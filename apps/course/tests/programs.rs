@@ -25,7 +25,7 @@ fn a_program_in_real_time_uses_a_service() {
         format!("test -w lin-kv {SHORT} --latency 2 --latency-dist exponential -- @plain.py");
     lab.expect(&format!("{test} lin-kv"), Passed, &["real time", "per operation", "median"]);
     // The final reads are repeated until they are answered, so the timing does not matter.
-    lab.expect(&format!("{test} invents"), Violation, &["not linearizable", "synod lab view"]);
+    lab.expect(&format!("{test} invents"), Violation, &["not linearizable", "lab view"]);
     assert!(lab.recording()["steps"].to_string().contains("handling read"));
     lab.expect_refusal("replay @run.json --bin python3", "was recorded in real time");
 }
@@ -171,7 +171,7 @@ fn arguments_that_cannot_work_are_refused_by_name() {
         ("test echo --bin @notes.txt", "chmod +x"),
         ("test echo --seeds 5 --bin python3 -- @plain.py echo", "runs in real time"),
         ("replay @notes.txt --bin x", "is not a run that `synod lab test` recorded"),
-        ("check 11", "1..=10"),
+        ("check 14", "1..=13"),
         ("check 1", "ex01_echo.py is not in this folder"),
     ] {
         lab.expect_refusal(line, part);

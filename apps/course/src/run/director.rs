@@ -3,6 +3,8 @@
 //! Each command takes effect in the next millisecond, before any message that is in flight arrives.
 //! It also joins the plan, so that a violation can be shrunk like that of any seed.
 
+use std::any::Any;
+
 use serde_json::{Map, Value};
 use synod_engine::Random;
 
@@ -191,15 +193,27 @@ impl Director<'_, '_> {
             return Err(Stop::Missed);
         }
 
-        let ticket = Ticket(self.run.plan.requests.len());
+        let ticket = self.ask_as(client, node, body);
         if client == self.latest.len() {
             self.latest.push(ticket);
         }
         self.latest[client] = ticket;
+        Ok(ticket)
+    }
+
+    /// Like [`Director::ask`], from a client that the caller has chosen.
+    pub(crate) fn ask_as(&mut self, client: usize, node: usize, body: Value) -> Ticket {
+        let index = self.run.plan.requests.len();
         let at_ms = self.now_ms() + 1;
         self.run.plan.requests.push(Request { at_ms, client, node: Some(node), body });
-        self.run.schedule_request(ticket.0);
-        Ok(ticket)
+        self.run.schedule_request(index);
+        Ticket(index)
+    }
+
+    /// The run's workload, with what it has observed so far.
+    pub(crate) fn observed<W: Workload>(&self) -> &W {
+        let workload: &dyn Any = &*self.run.workload;
+        workload.downcast_ref().expect("a schedule runs only with a workload that it suits")
     }
 
     /// Sends the workload's next request to a node.

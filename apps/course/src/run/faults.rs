@@ -38,6 +38,7 @@ impl Run<'_> {
         let at_ms = (self.now_us - origin_us) / US_PER_MS + 1;
         if at_ms < self.plan.end_ms
             && self.plan.schedule.is_none()
+            && self.workload.coordinator() != Some(node)
             && let Some((effect, length_ms)) = self.aim.after(moment, node, self.options)
         {
             let until_ms = self.plan.end_ms.min(at_ms + length_ms);
@@ -106,6 +107,7 @@ impl Run<'_> {
             self.processes[node] = None;
         }
         self.nodes[node].crash();
+        self.workload.crashed(node);
         self.release(node);
     }
 

@@ -17,6 +17,7 @@ use crate::options::{Clock, Task, US_PER_MS};
 use crate::problem::{Problem, Stop, clip};
 use crate::process;
 use crate::trace::StepKind;
+use crate::workloads::observed::Observed;
 
 /// The real time that one step may take.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -84,6 +85,8 @@ impl Run<'_> {
             *self.nodes[node].received.entry(sender).or_default() += 1;
             self.nodes[node].broadcasts += u64::from(sent + 1 >= nodes as u64);
         }
+        let state = &self.nodes[node].state;
+        self.workload.observe(self.trace.count, Observed::Stepped { node, state })?;
         if self.options.task != Task::Raft {
             return Ok(());
         }
@@ -171,7 +174,9 @@ impl Run<'_> {
                 return Ok(());
             }
             ("store", _, Some(key), _) => {
-                self.store(node, key, body["value"].clone());
+                let value = &body["value"];
+                self.workload.observe(self.trace.count, Observed::Stored { node, key, value })?;
+                self.store(node, key, value.clone());
                 return Ok(());
             }
             _ => {

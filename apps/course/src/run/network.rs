@@ -1,5 +1,7 @@
 //! Carries messages, with delays and the faults of links. Only links between nodes lose messages.
 
+use std::any::Any;
+
 use synod_engine::Random;
 
 use super::{Event, Run};
@@ -7,6 +9,8 @@ use crate::message::{Address, Message};
 use crate::options::{Clock, Distribution, US_PER_MS};
 use crate::plan::Effect;
 use crate::problem::Stop;
+use crate::workloads::map_reduce::{FILES, MapReduce};
+use crate::workloads::observed::Observed;
 
 #[derive(Default)]
 pub(super) struct Network {
@@ -17,6 +21,13 @@ pub(super) struct Network {
     pub(super) bytes_in_flight: usize,
     /// The messages that a fault keeps back.
     pub(super) held: Vec<Message>,
+}
+
+impl Network {
+    /// The number that the next message gets.
+    pub(super) fn next_id(&self) -> usize {
+        self.sent + 1
+    }
 }
 
 /// A number for each address, as the input of a random generator.
@@ -45,6 +56,9 @@ impl Run<'_> {
         } else if message.from != Address::SETUP && message.to != Address::SETUP {
             delay_ms = self.client_delay_ms(&mut rng);
         }
+        if let Some(files) = self.files(message.to) {
+            delay_ms += files.delay_ms(&message.body, &mut rng);
+        }
         if let (Address::Node(_), Address::Node(_)) = (message.from, message.to) {
             for fault in self.active_faults.clone() {
                 match self.plan.faults[fault].effect {
@@ -59,6 +73,12 @@ impl Run<'_> {
             }
         }
         self.transmit(delay_ms, message);
+    }
+
+    /// The workload that plays the service at this address, if there is one.
+    fn files(&mut self, address: Address) -> Option<&mut MapReduce> {
+        let workload: &mut dyn Any = &mut *self.workload;
+        workload.downcast_mut().filter(|_| address == FILES)
     }
 
     /// Schedules the arrival of a message.
@@ -123,6 +143,13 @@ impl Run<'_> {
         }
 
         self.trace.receive(self.now_us, &message);
+        let step = self.trace.count;
+        self.workload.observe(step, Observed::Delivered(&message))?;
+        if let Some(files) = self.files(message.to) {
+            let reply = files.serve(step, &message);
+            self.send(Message::new(message.to, message.from, reply));
+            return Ok(());
+        }
         match message.to {
             Address::Node(node) => self.give_input(node, &message),
             Address::SETUP => self.receive_setup_reply(&message),
@@ -141,6 +168,9 @@ impl Run<'_> {
     }
 
     fn reason_to_lose(&mut self, message: &Message) -> Option<&'static str> {
+        if self.files(message.to).is_some_and(|files| files.is_cancelled(message)) {
+            return Some("its sender has crashed");
+        }
         let Address::Node(to) = message.to else { return None };
         if !self.nodes[to].is_up {
             return Some("the node is down");

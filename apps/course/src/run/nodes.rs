@@ -13,6 +13,8 @@ use crate::problem::{Problem, Stop};
 use crate::process::Process;
 use crate::raft::View;
 use crate::trace::StepKind;
+use crate::workloads::map_reduce::FILES;
+use crate::workloads::observed::Observed;
 use crate::workloads::topology;
 
 /// The time in which a process must answer `init`, as in Maelstrom.
@@ -232,13 +234,15 @@ impl Run<'_> {
     pub(super) fn handle_output(
         &mut self,
         node: usize,
-        message: Message,
+        mut message: Message,
     ) -> Result<(), Box<Problem>> {
         match message.to {
             Address::Lab if message.kind() == "state" => self.report_state(node, message),
             Address::Lab => self.handle_lab_request(node, &message),
             to => {
                 self.check_receiver(node, to)?;
+                message.id = self.network.next_id();
+                self.workload.observe(self.trace.count, Observed::Sent(&message))?;
                 self.nodes[node].sent +=
                     u64::from(to != message.from && matches!(to, Address::Node(_)));
                 if matches!(to, Address::Node(_)) && !self.nodes[node].has_contacted_peer {
@@ -255,7 +259,8 @@ impl Run<'_> {
     fn check_receiver(&self, node: usize, to: Address) -> Result<(), Box<Problem>> {
         let Options { task, topology, nodes, .. } = *self.options;
         let (name, why) = match (task, to) {
-            (Task::Raft, Address::Service(_)) => {
+            (Task::NoStores, FILES) => return Ok(()),
+            (Task::Raft | Task::NoStores, Address::Service(_)) => {
                 ("a service is used", "In this exercise, the nodes must agree among themselves.")
             }
             (Task::Neighbors, Address::Node(other))

@@ -7,14 +7,21 @@
 mod elections;
 mod leaderless;
 mod logs;
+mod map_reduce;
+mod paxos;
 mod progress;
+mod snapshots;
 
+use crate::options::WorkloadName;
 use crate::problem::Stop;
 use crate::run::Director;
 pub(crate) use elections::{LATE_VOTES, NO_MAJORITY, RIVALS, STALE_LEADER};
 pub(crate) use leaderless::{BURSTS, MANY_IDS, OUTAGE};
 pub(crate) use logs::{DIVERGENT_LOGS, FIGURE_8, LAGGARD, OLD_REPLIES, POWER_CUT};
+pub(crate) use map_reduce::MAP_REDUCE;
+pub(crate) use paxos::PAXOS;
 pub(crate) use progress::{HEALTHY, MINORITY, TIMEOUTS};
+pub(crate) use snapshots::SNAPSHOTS;
 
 pub(crate) struct Schedule {
     /// Recordings refer to the schedule by this name.
@@ -34,6 +41,13 @@ pub(crate) fn named(name: &str) -> Option<&'static Schedule> {
     let of_exercises = crate::exercises::EXERCISES.iter().flat_map(|each| each.rules.schedules);
     let mut all = of_exercises.copied().flatten().copied().chain([&TIMEOUTS]);
     all.find(|schedule| schedule.name == name)
+}
+
+/// Whether a schedule can run with this workload. Some read what their own workload has observed.
+pub(crate) fn suits(schedule: &Schedule, workload: WorkloadName) -> bool {
+    let groups = [(MAP_REDUCE, WorkloadName::MapReduce), (PAXOS, WorkloadName::Paxos)];
+    let has_it = |group: &[&Schedule]| group.iter().any(|each| each.name == schedule.name);
+    groups.into_iter().all(|(group, own)| own == workload || !has_it(group))
 }
 
 /// The schedules for any program with a leader.

@@ -37,7 +37,8 @@ pub(crate) const MINORITY: Schedule = Schedule {
 fn timeouts(director: &mut Director<'_, '_>) -> Result<(), Stop> {
     let all = director.nodes();
     if !director.workload.has_leader() {
-        for _ in 0..4 {
+        let requests = if director.workload.coordinator().is_some() { 1 } else { 4 };
+        for _ in 0..requests {
             director.ask_anything(0)?;
         }
         director.wait(WATCH_MS)?;

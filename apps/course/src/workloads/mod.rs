@@ -1,15 +1,23 @@
 //! The workloads: what clients request, which replies are valid, and what is checked.
 
+mod ballots;
+mod compaction;
 mod counter;
 mod echo;
 mod election;
 mod kafka;
 mod keys;
+pub(crate) mod map_reduce;
+pub(crate) mod observed;
+pub(crate) mod paxos;
 mod registers;
 mod set;
+pub(crate) mod snapshots;
 pub(crate) mod topology;
 mod transactions;
 mod unique_ids;
+
+use std::any::Any;
 
 use serde_json::Value;
 use synod_engine::Random;
@@ -17,6 +25,7 @@ use synod_engine::Random;
 use crate::history::Operation;
 use crate::options::{Options, WorkloadName};
 use crate::problem::Problem;
+use observed::Observed;
 
 /// The final requests, which follow the last fault.
 pub(crate) enum Ending {
@@ -36,10 +45,15 @@ pub(crate) struct Probe {
     pub(crate) read: Value,
 }
 
-pub(crate) trait Workload {
+pub(crate) trait Workload: Any {
     /// Whether programs usually serve through one leader, and need a majority.
     fn has_leader(&self) -> bool {
         false
+    }
+
+    /// The node that never crashes, and gets all requests, one at a time.
+    fn coordinator(&self) -> Option<usize> {
+        None
     }
 
     /// Whether a client repeats each request at the next node until it succeeds.
@@ -72,6 +86,14 @@ pub(crate) trait Workload {
 
     /// Checks the fields of a successful reply. The error describes the expected ones.
     fn validate(&self, request: &Value, reply: &Value) -> Result<(), &'static str>;
+
+    /// Checks an event at the step where it happens.
+    fn observe(&mut self, _step: usize, _event: Observed<'_>) -> Result<(), Box<Problem>> {
+        Ok(())
+    }
+
+    /// Notes that a node has crashed.
+    fn crashed(&mut self, _node: usize) {}
 
     /// Returns the request that a client sends right after this successful operation.
     fn follow_up(&mut self, _operation: &Operation) -> Option<Value> {
@@ -111,6 +133,9 @@ pub(crate) fn new(options: &Options) -> Box<dyn Workload> {
         WorkloadName::TxnListAppend | WorkloadName::TxnRwRegister => {
             Box::new(transactions::Transactions::new(options))
         }
+        WorkloadName::MapReduce => Box::new(map_reduce::MapReduce::new(options)),
+        WorkloadName::SnapshotKv => Box::new(snapshots::Snapshots::new(options)),
+        WorkloadName::Paxos => Box::new(paxos::Paxos::new(options.nodes)),
         WorkloadName::Election => Box::new(election::Election { nodes: options.nodes }),
     }
 }

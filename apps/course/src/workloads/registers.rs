@@ -28,7 +28,7 @@ pub(super) struct Registers {
 
 impl Registers {
     pub(super) fn new(options: &Options) -> Self {
-        let appends = options.workload == WorkloadName::RetryKv;
+        let appends = options.workload != WorkloadName::LinKv;
         Self { keys: Keys::new(options), appends, sequences: BTreeMap::new() }
     }
 

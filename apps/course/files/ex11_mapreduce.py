@@ -1,0 +1,1 @@
+../../../course/ex11_mapreduce.py

@@ -1,0 +1,1 @@
+../../../course/ex12_snapshots.py

@@ -1,0 +1,1 @@
+../../../course/ex13_paxos.py

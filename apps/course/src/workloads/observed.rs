@@ -1,0 +1,38 @@
+//! The events of a run that a workload may check, beside the answers to its clients.
+
+use serde_json::{Map, Value};
+
+use crate::message::Message;
+use crate::problem::Problem;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Observed<'a> {
+    /// A node has sent a message.
+    Sent(&'a Message),
+    Delivered(&'a Message),
+    /// A node in virtual time has stored a value.
+    Stored {
+        node: usize,
+        key: &'a str,
+        value: &'a Value,
+    },
+    /// A node in virtual time has ended a step in this state.
+    Stepped {
+        node: usize,
+        state: &'a Map<String, Value>,
+    },
+}
+
+pub(super) type Checked = Result<(), Box<Problem>>;
+
+/// A violation that these steps prove, each with a description. `rule` tells what should hold.
+pub(super) fn broken<const N: usize>(
+    name: &'static str,
+    rule: &str,
+    steps: [(usize, String); N],
+) -> Checked {
+    let story = steps.iter().map(|(_, text)| text.as_str()).collect::<Vec<_>>().join(". Later, ");
+    let mut problem = Problem::violation(name, format!("{story}. {rule}"), []);
+    problem.steps = steps.into();
+    Err(problem)
+}
