@@ -9,7 +9,7 @@ use crate::file::{self, Placed, ReadError};
 use crate::recorded::{Parameters, Report, Size, size};
 use crate::recording::Place;
 use crate::source::Source;
-use crate::{Model, Operation, Progress};
+use crate::{Model, Operation, Progress, vacuous};
 
 /// An external model and the name that identifies it in history files.
 #[derive(Clone, Copy)]
@@ -25,6 +25,7 @@ pub(crate) type Read = (Box<dyn Judged>, Vec<Place>);
 /// A type-erased history of an external model.
 pub(crate) trait Judged {
     fn size(&self) -> Size;
+    fn shows_write(&self) -> bool;
     fn find(
         &self,
         ask: &Parameters<'_>,
@@ -76,6 +77,10 @@ struct History<M: Model>(M, Vec<Operation<M::Input, M::Output>>);
 impl<M: Model<Input: Display, Output: Display>> Judged for History<M> {
     fn size(&self) -> Size {
         size(&self.0, &self.1)
+    }
+
+    fn shows_write(&self) -> bool {
+        vacuous::shows_write(&self.0, &self.1, 0)
     }
 
     fn find(

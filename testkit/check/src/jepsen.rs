@@ -23,6 +23,7 @@ mod models;
 mod transactions;
 mod written;
 
+use std::collections::BTreeMap;
 use std::io::Read;
 
 use crate::Operation;
@@ -33,8 +34,24 @@ use crate::recording::{Content, Place};
 use crate::registers::{Input, Output};
 use crate::source::Source;
 use calls::Call;
+use events::Event;
 
 pub(crate) use written::{key, written};
+
+/// A kind of operation that is tried this often must succeed once. A short history may well have
+/// only compare-and-set operations that fail.
+const MIN_ATTEMPTS: usize = 50;
+
+/// A parsed history.
+pub(crate) struct Parsed {
+    pub(crate) content: Content,
+    /// The position of each operation in the text.
+    pub(crate) places: Vec<Place>,
+    /// Whether the operations name keys.
+    pub(crate) has_keys: bool,
+    /// Describes a kind of operation that never succeeded. `content` lacks failed operations.
+    pub(crate) never_served: Option<String>,
+}
 
 /// Reads a whole history of registers.
 ///
@@ -43,19 +60,20 @@ pub(crate) use written::{key, written};
 pub fn read(from: impl Read) -> Result<Vec<Operation<Input, Output>>, ReadError> {
     let source = Source::read(from)?;
     let notation = Notation::of(source.text()).ok_or_else(ReadError::empty)?;
-    match history(&source, notation, None)?.0 {
+    match history(&source, notation, None)?.content {
         Content::History(History::Registers(history)) => Ok(history),
         _ => Err(ReadError::at(1, "this is a history, but not one of registers")),
     }
 }
 
-/// Reads a history of any model. Also returns the operations' positions and whether they name keys.
+/// Reads a history of any model.
 pub(crate) fn history(
     source: &Source,
     notation: Notation,
     kind: Option<Kind>,
-) -> Result<(Content, Vec<Place>, bool), ReadError> {
+) -> Result<Parsed, ReadError> {
     let events = events::read(source, notation)?;
+    let never_served = never_served(&events);
     let mut calls = Call::all(source, events)?;
     if calls.is_empty() {
         return Err(ReadError::empty());
@@ -64,7 +82,7 @@ pub(crate) fn history(
         return match kind {
             None => {
                 let (content, places) = transactions::transactions(source, &calls)?;
-                Ok((content, places, false))
+                Ok(Parsed { content, places, has_keys: false, never_served })
             }
             Some(kind) => {
                 let why = format!("these are transactions, not a history of the model {kind}");
@@ -74,5 +92,17 @@ pub(crate) fn history(
     }
     calls::divide(source, &mut calls)?;
     let (content, places) = models::history(source, &calls, kind)?;
-    Ok((content, places, calls[0].key.is_some()))
+    Ok(Parsed { content, places, has_keys: calls[0].key.is_some(), never_served })
+}
+
+fn never_served(events: &[Event<'_>]) -> Option<String> {
+    let mut attempts = BTreeMap::<&str, usize>::new();
+    for event in events.iter().filter(|event| event.kind == events::Kind::Invoke) {
+        *attempts.entry(&event.function).or_default() += 1;
+    }
+    for event in events.iter().filter(|event| event.kind == events::Kind::Ok) {
+        attempts.remove(event.function.as_str());
+    }
+    let (function, count) = attempts.into_iter().find(|(_, count)| *count >= MIN_ATTEMPTS)?;
+    Some(format!("proves too little: none of its {count} :{function} operations succeeded"))
 }

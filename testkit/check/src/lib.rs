@@ -22,6 +22,7 @@
 //! | `transactions` | atomic operations on several keys |
 //! | [`isolation`] | the anomalies of weaker isolation levels |
 //! | `smallest` | shrinking a counterexample |
+//! | `vacuous` | legal histories that prove nothing |
 //! | [`foreign`] | models defined in other crates |
 //! | [`draw`] | a violation as an SVG |
 //! | [`multicast`] | delivery guarantees of a group |
@@ -92,6 +93,7 @@ mod text;
 mod timeline;
 mod transactions;
 mod unknown;
+mod vacuous;
 mod verdict;
 pub mod versions;
 pub mod watch;

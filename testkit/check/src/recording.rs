@@ -11,7 +11,7 @@ use crate::form::Notation;
 use crate::recorded::{Consistency, Format, History, Kind, Parameters, Size};
 use crate::source::Source;
 use crate::transactions::{self, Transaction};
-use crate::{Evidence, Progress, Verdict, jepsen};
+use crate::{Evidence, Progress, Verdict, jepsen, vacuous};
 
 /// A history and the text that it was read from.
 pub struct Recording {
@@ -21,6 +21,8 @@ pub struct Recording {
     content: Content,
     places: Vec<Place>,
     has_keys: bool,
+    /// Describes a kind of operation that was often tried, and never succeeded.
+    never_served: Option<String>,
 }
 
 /// The parsed operations of a recording.
@@ -106,6 +108,7 @@ impl Recording {
         let other = others.iter().find(|other| named.as_deref() == Some(other.name()));
         let kind = model.filter(|_| other.is_none()).map(str::parse).transpose();
         let kind = kind.map_err(|why: String| ReadError::at(1, why))?;
+        let mut never_served = None;
         let (content, places, has_keys) = match (format, other) {
             (Format::Synod, Some(other)) => {
                 let (history, places) = other.read(&source)?;
@@ -119,12 +122,16 @@ impl Recording {
                 let (history, places) = History::of_lines(&source, kind)?;
                 (Content::History(history), places, true)
             }
-            (Format::Jepsen, None) => jepsen::history(&source, notation, kind)?,
+            (Format::Jepsen, None) => {
+                let parsed = jepsen::history(&source, notation, kind)?;
+                never_served = parsed.never_served;
+                (parsed.content, parsed.places, parsed.has_keys)
+            }
         };
         if places.is_empty() {
             return Err(ReadError::empty());
         }
-        Ok(Self { source, notation, format, content, places, has_keys })
+        Ok(Self { source, notation, format, content, places, has_keys, never_served })
     }
 
     /// Returns the history without the text. `None` for transactions, sets and external models.
@@ -148,7 +155,7 @@ impl Recording {
     /// Counts the operations, clients and keys.
     #[must_use]
     pub fn size(&self) -> Size {
-        let before = self.places.iter().filter(|place| **place == Place::BEFORE).count();
+        let before = self.initial_writes();
         let Size { operations, clients, keys } = match &self.content {
             Content::History(history) => history.size(),
             Content::Transactions(history) => transactions::size(history),
@@ -157,7 +164,19 @@ impl Recording {
         Size { operations: operations - before, clients: clients - usize::from(before > 0), keys }
     }
 
-    /// Checks the history, with at most `max_steps` steps per search, and reports progress.
+    /// The number of synthetic writes at the start of the history.
+    fn initial_writes(&self) -> usize {
+        self.places.iter().take_while(|place| **place == Place::BEFORE).count()
+    }
+
+    /// Explains why the absence of a violation proves nothing in this history, if so.
+    fn why_vacuous(&self) -> Option<String> {
+        let reason = vacuous::reason(&self.content, self.initial_writes());
+        reason.map(str::to_owned).or_else(|| self.never_served.clone())
+    }
+
+    /// Checks the history, with at most `max_steps` steps per search, and reports progress. A legal
+    /// history is undecided if it shows no write, or if a frequent kind of operation never succeeded.
     #[must_use]
     pub fn judge(
         &self,
@@ -166,7 +185,7 @@ impl Recording {
         progress: &mut dyn FnMut(Progress),
     ) -> Judgement {
         let written = &|place| self.written(place);
-        let (report, involved) = match &self.content {
+        let (mut report, involved) = match &self.content {
             Content::History(history) => history.find(consistency, max_steps, progress, written),
             Content::Transactions(history) => {
                 Parameters { consistency, max_steps, written }.of_transactions(history, progress)
@@ -175,6 +194,12 @@ impl Recording {
                 history.find(&Parameters { consistency, max_steps, written }, progress)
             }
         };
+        if report.verdict.is_ok()
+            && let Some(why) = self.why_vacuous()
+        {
+            report.verdict = Verdict::Unknown { about: "the history".into(), why };
+        }
+
         let operations: Vec<_> = involved.iter().filter_map(|place| self.written(*place)).collect();
         let key = involved.first().and_then(|place| self.key(*place));
         let story = match &report.verdict {

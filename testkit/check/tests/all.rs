@@ -13,5 +13,6 @@ mod operations;
 mod oracle;
 mod oracles;
 mod recorded;
+mod vacuous;
 mod watch;
 mod weaker;

@@ -7,9 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_sim::{Decisions, Report, Spread, Summary};
+use synod_sim::{Decisions, Kind, Report, Spread, Summary};
 
-use crate::sim::{Budget, Found, InjectedBug, Runs, Shrunk, Subject, shrink_while};
+use crate::sim::{
+    Budget, Found, InjectedBug, Runs, Shrunk, Subject, WRITE_ACKNOWLEDGED, shrink_while,
+};
 
 /// A table.
 #[derive(Clone, Debug)]
@@ -156,6 +158,23 @@ impl Batch<'_> {
         self.summary.missed(&self.runs.of.points())
     }
 
+    /// The most severe verdict among the runs. Sound runs that prove nothing are undecided.
+    #[must_use]
+    pub fn verdict(&self) -> Kind {
+        if self.why_vacuous().is_some() { Kind::Undecided } else { self.summary.worst() }
+    }
+
+    /// Explains why a batch without failures proves nothing, if so.
+    fn why_vacuous(&self) -> Option<&'static str> {
+        if self.summary.runs == 0 {
+            Some("no run was made")
+        } else if self.summary.failures.is_empty() && self.missed().contains(&WRITE_ACKNOWLEDGED) {
+            Some("no write was acknowledged; the service refuses them, or the runs are too short")
+        } else {
+            None
+        }
+    }
+
     /// Points, faults and mixes.
     #[must_use]
     pub fn tables(&self) -> [Rows; 3] {
@@ -212,7 +231,13 @@ impl Batch<'_> {
             "{runs} runs, {millions:.1} M events in {seconds:.0} s ({speed:.2} M/s), {failures} failures"
         )
         .expect(ANY_TEXT);
-        text
+        match (self.why_vacuous(), self.missed().len()) {
+            (Some(why), _) => text + "; undecided: " + why,
+            (None, missed @ 1..) if failures == 0 => {
+                format!("{text}; coverage points not reached: {missed}")
+            }
+            (None, _) => text,
+        }
     }
 
     /// The results as JSON.
@@ -240,7 +265,7 @@ impl Batch<'_> {
             "runs": summary.runs,
             "events": summary.events,
             "seconds": self.seconds,
-            "verdict": summary.worst().name(),
+            "verdict": self.verdict().name(),
             "failures": failures.collect::<Vec<_>>(),
             "shrunk": self.small.iter().flatten().map(|it| it.as_json(program)).collect::<Vec<_>>(),
             "points": summary.sometimes.iter().collect::<BTreeMap<_, _>>(),
@@ -290,3 +315,6 @@ pub fn bug_as_json(bug: &InjectedBug, found: Option<&Found>, seconds: f64) -> Va
         "seconds": seconds,
     })
 }
+
+#[cfg(test)]
+mod tests;

@@ -41,6 +41,11 @@ pub use shrink::{Budget, Shrunk, shrink, shrink_while};
 pub use subject::{LogService, MIXES, Subject};
 pub use synod_trials::Trial;
 
+/// The coverage point of a write that stored data. A batch of any size gets no verdict if its subject
+/// lists this point and no run reaches it, because a service that refuses all writes breaks no
+/// invariant. Simulations that demand a write after the faults of every run need not list it.
+pub const WRITE_ACKNOWLEDGED: &str = "write acknowledged";
+
 /// The number of entries that a recording for the lab keeps of each log, at each step.
 const RECORDED_ENTRIES: usize = 12;
 

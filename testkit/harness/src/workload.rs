@@ -59,6 +59,14 @@ pub trait Workload: Send + Sync + 'static {
     /// Whether the call is read-only, whatever the response.
     fn is_read(&self, call: &Self::Call) -> bool;
 
+    /// Whether this response acknowledges that new data was stored. A swarm or a round of torture
+    /// passes only with such responses. The default suits a service whose writes cannot be declined;
+    /// others exclude answers such as "full", "not found" and "comparison failed".
+    fn is_stored(&self, call: &Self::Call, answer: &Self::Answer) -> bool {
+        let _ = answer;
+        !self.is_read(call)
+    }
+
     /// The label under which benchmarks report this call.
     fn kind(&self, call: &Self::Call) -> &'static str {
         if self.is_read(call) { "reads" } else { "writes" }

@@ -89,7 +89,7 @@ pub(crate) fn run(args: &SwarmArgs) -> Result<Exit> {
     let seconds = begin.elapsed().as_secs_f64();
     let small = shrink_failures(args, &runs, &summary.failures)?;
     let batch = Batch { runs: &runs, summary: &summary, small: &small, seconds };
-    let exit = match exit(summary.worst()) {
+    let exit = match exit(batch.verdict()) {
         Exit::Done if !batch.missed().is_empty() && summary.runs >= ENOUGH => Exit::Missed,
         exit => exit,
     };

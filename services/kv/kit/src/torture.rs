@@ -159,6 +159,10 @@ impl Workload for Kv {
     fn is_read(&self, call: &Input) -> bool {
         matches!(call, Input::Get { .. })
     }
+
+    fn is_stored(&self, _: &Input, answer: &Output) -> bool {
+        matches!(answer, Output::Written { .. })
+    }
 }
 
 impl CheckedWorkload for Kv {

@@ -20,7 +20,7 @@ use synod_consensus::{Outcome, Refusal, ReplicatedLog};
 use synod_engine::{NodeId, Violation};
 use synod_harness::sim::{ClientSet, ClientSettings, OPERATOR, Operator, RIVALS, Rivals};
 use synod_kv_core::Store;
-use synod_kv_core::message::{Answer, Command, Op, Query, Rejected, Response};
+use synod_kv_core::message::{Answer, Command, Op, Query, Rejected, Response, Written};
 use synod_kv_core::rules::Rules;
 use synod_sim::replicated::{Answer as Reply, Call, Replica};
 use synod_sim::{ClientId, Outside, Verdict, Workload};
@@ -251,6 +251,9 @@ impl Clients {
                 Task::Write { session: id, number, operations, attempts },
                 Response::Written(written),
             ) => {
+                if matches!(written, Written::Stored { .. }) {
+                    world.reached("write acknowledged");
+                }
                 if operations.len() > 1 {
                     world.reached("transaction over several keys");
                 }

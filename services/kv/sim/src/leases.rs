@@ -264,6 +264,7 @@ impl Holder {
         let node = self.node % world.nodes().len();
         match reply.as_ref().map(|done| &done.output) {
             Ok(Output::Granted { lease, ttl_s }) => {
+                world.reached("write acknowledged");
                 let (keys_left, renewals_left) = (world.rng().between(1, 3), world.rng().below(10));
                 let ttl = Duration::from_secs(*ttl_s);
                 self.lease = Some(Held { id: *lease, ttl, node, keys_left, renewals_left });

@@ -12,6 +12,7 @@ use crate::{Clients, leases};
 
 /// Coverage points that a batch on any log must reach at least once.
 const POINTS: &[&str] = &[
+    "write acknowledged",
     "leader elected",
     "snapshot installed",
     "crash between write and sync",

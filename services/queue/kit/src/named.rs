@@ -201,6 +201,10 @@ impl Workload for NamedTasks {
         matches!(call.body, Body::Ask(_))
     }
 
+    fn is_stored(&self, _: &Call, answer: &Answer) -> bool {
+        matches!(answer, Answer::Written(Response::Pushed(_)))
+    }
+
     /// Requests are numbered, so the queue deduplicates them.
     fn may_repeat(&self, _: &Call) -> bool {
         true

@@ -151,6 +151,9 @@ impl Workload<Node, Machine> for Clients {
                 if timed.has_deadlines() {
                     outside.reached("a value was read before its deadline");
                 }
+                if matches!(operation.input.act, Act::Write { value: Some(_), .. }) {
+                    outside.reached("write acknowledged");
+                }
                 let answer = timed.answer;
                 let output = shown(&answer);
                 self.guarantees.insert(call, answer.guarantee);

@@ -163,6 +163,9 @@ impl Workload<Node, Machine> for Writer {
         answer: Result<TimedAnswer, Error>,
     ) {
         let write = self.writes.get_mut(&call).expect("every call is a write");
+        if answer.is_ok() {
+            outside.reached("write acknowledged");
+        }
         write.outcome = Some(answer.map(|_| outside.now() - write.sent));
     }
 

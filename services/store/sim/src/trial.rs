@@ -26,6 +26,7 @@ pub const TRANSPORTS: &[Transport] = &[Transport::Sessions];
 
 /// Coverage points that a set of runs must reach.
 pub const POINTS: &[&str] = &[
+    "write acknowledged",
     "siblings were read",
     "a write was left in doubt",
     "a batch was torn",

@@ -14,6 +14,7 @@ use synod_replica::Duties;
 use synod_sim::replicated::{Answer as Reply, Call, Replica};
 use synod_sim::{ClientId, Outside, Plan, Verdict, Workload};
 
+use super::WRITE_ACKNOWLEDGED;
 use super::draw::ClientSettings;
 use super::operator::{OPERATOR, Operator};
 use super::rivals::{RIVALS, Rivals};
@@ -28,7 +29,7 @@ pub trait Simulated: crate::workload::CheckedWorkload {
     /// The leader's background duties, or `()` if there are none.
     type Duties: Duties<Self::State>;
 
-    /// Coverage points that a large batch must reach at least once.
+    /// Coverage points that a large batch must reach at least once. Include [`WRITE_ACKNOWLEDGED`].
     const POINTS: &'static [&'static str];
 
     /// The clients of a run under this plan.
@@ -190,6 +191,9 @@ impl<W: Simulated> Callers<W> {
         match outcome {
             Outcome::Done(answer) => {
                 self.workload.point(answer).into_iter().for_each(|point| world.reached(point));
+                if self.workload.is_stored(&call, answer) {
+                    world.reached(WRITE_ACKNOWLEDGED);
+                }
                 let at = world.now().as_nanos() as u64;
                 self.calls[place].returned = Some(Return { at, output: answer.clone() });
             }

@@ -49,7 +49,7 @@ struct Shared<S: Service> {
     /// Set to end the calls in flight with an unknown outcome.
     abandon: watch::Sender<bool>,
     calls: Mutex<Calls<S>>,
-    /// Invocation time of the newest completed write, in nanoseconds.
+    /// Invocation time of the newest write that stored data, in nanoseconds.
     newest_write: watch::Sender<u64>,
 }
 
@@ -99,7 +99,7 @@ impl<S: Service> Load<S> {
         Ok(Self { shared, clients, servers, connections })
     }
 
-    /// Waits for the completion of a write that is invoked after this call.
+    /// Waits until a write that is invoked after this call has stored data.
     pub async fn next_write(&self) {
         let now = self.shared.now();
         let mut newest = self.shared.newest_write.subscribe();
@@ -188,7 +188,8 @@ impl<S: Service> Shared<S> {
                 (End::Unknown, Some(Operation::unknown(client, invoked, call.clone())))
             }
             Outcome::Done(answer) => {
-                if is_write {
+                // A service that declines every write must not seem to make progress.
+                if self.service.is_stored(call, answer) {
                     self.newest_write.send_modify(|newest| *newest = invoked.max(*newest));
                 }
                 let time = invoked..=self.now();

@@ -58,6 +58,10 @@ impl Workload for Queues {
     fn is_read(&self, call: &Call) -> bool {
         call.is_read()
     }
+
+    fn is_stored(&self, call: &Call, _: &Answer) -> bool {
+        matches!(call.step, Step::Push(_) | Step::PushBoth(_))
+    }
 }
 
 impl CheckedWorkload for Queues {

@@ -176,6 +176,10 @@ impl Workload for Cache {
     fn is_read(&self, call: &Call) -> bool {
         matches!(call, Call::Read { .. })
     }
+
+    fn is_stored(&self, _: &Call, answer: &Answer) -> bool {
+        matches!(answer, Answer::Length(1..))
+    }
 }
 
 impl Live for Cache {

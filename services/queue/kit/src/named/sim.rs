@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod_consensus::{Index, StateMachine};
-use synod_harness::sim::Simulated;
+use synod_harness::sim::{Simulated, WRITE_ACKNOWLEDGED};
 use synod_queue_core::{Action, Answer as QueryAnswer, Command, Done, Push, Query, Queues};
 use synod_queue_core::{Request, Response, State, Take, Watch};
 use synod_sim::Plan;
@@ -19,6 +19,7 @@ impl Simulated for NamedTasks {
     type Duties = Watch;
 
     const POINTS: &'static [&'static str] = &[
+        WRITE_ACKNOWLEDGED,
         "task taken",
         "task done",
         "task given back",

@@ -69,6 +69,10 @@ impl Workload for Store {
     fn is_read(&self, (_, input): &Asked) -> bool {
         !matches!(input.act, Act::Write { .. })
     }
+
+    fn is_stored(&self, (_, input): &Asked, _: &Answer) -> bool {
+        matches!(input.act, Act::Write { value: Some(_), .. })
+    }
 }
 
 impl Live for Store {

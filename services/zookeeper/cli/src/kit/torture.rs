@@ -117,6 +117,10 @@ impl Workload for Tree {
     fn is_read(&self, call: &Call) -> bool {
         matches!(call, Call::Get(_) | Call::Owners)
     }
+
+    fn is_stored(&self, call: &Call, answer: &Answer) -> bool {
+        matches!((call, &answer.reply), (Call::Set { .. }, Reply::Version(_)))
+    }
 }
 
 impl Live for Tree {

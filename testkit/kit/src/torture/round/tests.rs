@@ -13,6 +13,8 @@ struct Mock {
     has_victims: bool,
     /// Whether calls succeed during the fault phase.
     is_available: bool,
+    /// Whether writes store data, or are answered with something like "full".
+    stores: bool,
 }
 
 impl Workload for Mock {
@@ -26,6 +28,10 @@ impl Workload for Mock {
 
     fn is_read(&self, (): &()) -> bool {
         false
+    }
+
+    fn is_stored(&self, (): &(), (): &()) -> bool {
+        self.stores
     }
 }
 
@@ -106,7 +112,8 @@ async fn verdict(mock: Mock, bound: Duration, is_interrupted: bool) -> Verdict {
 
 fn mock(has_victims: bool, is_available: bool) -> Mock {
     let timeline = Timeline::resume(Record::default(), Duration::ZERO);
-    Mock { target: Arc::new(Target::external(Vec::new(), timeline)), has_victims, is_available }
+    let target = Arc::new(Target::external(Vec::new(), timeline));
+    Mock { target, has_victims, is_available, stores: true }
 }
 
 #[tokio::test]
@@ -118,4 +125,11 @@ async fn a_round_passes_only_if_writes_completed_under_faults() {
         let verdict = verdict(mock(has_victims, !has_victims), long, true).await;
         assert!(verdict.word() == "undecided" && verdict.details().contains(reason), "{verdict:?}");
     }
+}
+
+#[tokio::test]
+async fn a_service_that_answers_every_write_and_stores_none_has_stalled() {
+    let mock = Mock { stores: false, ..mock(true, true) };
+    let verdict = verdict(mock, Duration::from_millis(200), false).await;
+    assert_eq!(verdict.word(), "stalled", "{verdict:?}");
 }

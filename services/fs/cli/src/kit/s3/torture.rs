@@ -307,6 +307,10 @@ impl Workload for Bucket {
     fn is_read(&self, call: &Call) -> bool {
         matches!(call.action, Action::Get | Action::List)
     }
+
+    fn is_stored(&self, call: &Call, answer: &Answer) -> bool {
+        matches!((&call.action, answer), (Action::Put(..), Answer::Done))
+    }
 }
 
 impl CheckedWorkload for Bucket {
