@@ -1,4 +1,4 @@
-//! How the user's shell reaches the lab's commands, so that hints can be run as printed.
+//! The command that reaches the lab in the user's shell, so that hints can be run as printed.
 
 use std::env;
 use std::path::Path;

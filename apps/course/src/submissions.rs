@@ -26,7 +26,7 @@ use folder::Files;
 
 const COLUMNS: [&str; 5] = ["submission", "exercise", "result", "solution_percent", "reason"];
 const MAX_REASON_CHARS: usize = 600;
-/// A solution with fewer lines of its own is too short to tell a copy from independent work.
+/// A solution with fewer lines of its own is too short to distinguish a copy from independent work.
 const MIN_COMPARED_LINES: usize = 5;
 /// Shorter lines, such as `else:` and `}`, occur in every program.
 const MIN_LINE_CHARS: usize = 10;
@@ -233,7 +233,7 @@ impl Checker<'_> {
     }
 }
 
-/// The part of a check's output that says why it did not pass.
+/// The verdict and its explanation, from the output of a check that did not pass.
 fn reason(output: &str) -> String {
     let starts = ["FAIL ", "NO VERDICT ", "error"];
     let is_start = |line: &&str| starts.iter().any(|start| line.starts_with(start));

@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicBool;
 use crate::arguments::{OutputArgs, TestArgs};
 use crate::exercises::Exercise;
 use crate::figures::{Figures, overload};
+use crate::invocation::lab;
 use crate::options::{Clock, Options, Task, WorkloadName, name_of};
 use crate::plan::Plan;
 use crate::problem::{Problem, Stop};
@@ -120,8 +121,9 @@ impl Tester<'_> {
         let (_, recorded) = recording::read(&args.file)?;
         if recorded.options.clock == Clock::Real {
             return Err(Error::Usage(format!(
-                "{} was recorded in real time, so it cannot be replayed; `synod lab view` shows it",
-                args.file.display()
+                "{} was recorded in real time, so it cannot be replayed; `{} view` shows it",
+                args.file.display(),
+                lab()
             )));
         }
         check_folder(&args.output)?;
@@ -234,7 +236,7 @@ impl Tester<'_> {
             return Ok(Outcome { verdict, to_open: None });
         }
         if !output.open {
-            (self.print)(&format!("Step through the run: synod lab view {}", shell_word(&path)));
+            (self.print)(&format!("Step through the run: {} view {}", lab(), shell_word(&path)));
         }
         Ok(Outcome { verdict, to_open: output.open.then_some(path) })
     }

@@ -23,7 +23,7 @@ fn a_recording_is_replaced_as_a_whole_and_its_name_is_quoted() {
     fs::write(lab.path("earlier"), "earlier").unwrap();
     fs::hard_link(lab.path("earlier"), lab.path("it's.json")).unwrap();
     let test = format!("{ECHO} --record @it's.json -- @ex01_echo.py");
-    lab.expect(&test, Passed, &["synod lab view '/", r"it'\''s.json'"]);
+    lab.expect(&test, Passed, &["lab view '/", r"it'\''s.json'"]);
     assert_eq!(fs::read(lab.path("earlier")).unwrap(), b"earlier");
 }
 

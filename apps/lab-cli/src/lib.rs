@@ -74,7 +74,7 @@ pub enum Exit {
 #[derive(Debug)]
 pub struct Failure {
     pub exit: Exit,
-    /// What happened, whether anything changed, and what to do.
+    /// The cause, whether anything changed, and the remedy.
     pub message: String,
 }
 
