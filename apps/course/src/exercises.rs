@@ -9,8 +9,8 @@ use crate::arguments::{OutputArgs, TestCommand};
 use crate::course_files::find_solution;
 use crate::options::Task;
 use crate::schedules::{
-    BURSTS, ELECTIONS, LOGS, MANY_IDS, MAP_REDUCE, OUTAGE, PAXOS, POWER_CUT, PROGRESS, SNAPSHOTS,
-    Schedule,
+    BURSTS, ELECTIONS, LOGS, MANY_IDS, MAP_REDUCE, OUTAGE, PAXOS, POWER_CUT, PROGRESS, RETRIES,
+    SNAPSHOTS, Schedule,
 };
 use crate::tester::{Tester, shell_word};
 use crate::{Error, Outcome};
@@ -125,7 +125,7 @@ pub(crate) const EXERCISES: &[Exercise] = &[
         name: "ex10_retries",
         check: "retry-kv --node-count 3 --nemesis partition,loss,delay,kill",
         seeds: 60,
-        rules: Rules { schedules: &[PROGRESS, LOGS, &[&POWER_CUT]], ..Rules::RAFT },
+        rules: Rules { schedules: &[PROGRESS, &[&RETRIES, &POWER_CUT], LOGS], ..Rules::RAFT },
     },
     Exercise {
         name: "ex11_mapreduce",

@@ -64,6 +64,10 @@ pub(crate) enum Effect {
     SlowClients {
         max_ms: u64,
     },
+    /// Copies of the latest requests arrive at a node, as earlier attempts of a client may.
+    LateRequests {
+        node: usize,
+    },
     Loss {
         percent: u64,
     },
@@ -117,7 +121,9 @@ impl Plan {
     pub(crate) fn fits(&self, options: &Options) -> bool {
         let is_valid = |fault: &Fault| {
             let is_known = match fault.effect {
-                Effect::Pause { node } | Effect::Kill { node } => node < options.nodes,
+                Effect::Pause { node } | Effect::Kill { node } | Effect::LateRequests { node } => {
+                    node < options.nodes
+                }
                 Effect::Delay { max_ms } | Effect::SlowClients { max_ms } => {
                     max_ms <= options.time_limit_ms + 1_000_000
                 }
@@ -182,6 +188,7 @@ impl fmt::Display for Effect {
                 write!(f, "holding of messages from {} to {}", names(from), names(to))
             }
             Self::SlowClients { max_ms } => write!(f, "delay of clients by up to {max_ms} ms"),
+            Self::LateRequests { node } => write!(f, "arrival of late requests at n{node}"),
             Self::Loss { percent } => write!(f, "loss of {percent}% of the messages"),
             Self::Delay { max_ms } => write!(f, "delay of up to {max_ms} ms"),
             Self::Duplicate { percent } => write!(f, "duplication of {percent}% of the messages"),

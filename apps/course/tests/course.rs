@@ -54,7 +54,7 @@ fn the_course_overwrites_nothing() {
 fn a_vote_that_is_not_saved_is_found_shrunk_and_replayed() {
     let Some(lab) = Lab::new() else { return };
     let check = "check 9 --bin python3 -- @mistakes.py vote-not-saved";
-    let report = lab.expect(check, Verdict::Violation, &["two leaders in one term", "identically"]);
+    let report = lab.expect(check, Verdict::Violation, &["two votes in one term", "identically"]);
     let recording = lab.recording();
     assert!(recording["step_count"].as_u64() < Some(100), "{report}");
     let has_step =
@@ -73,6 +73,40 @@ fn an_old_term_that_is_committed_by_counting_is_found() {
     let Some(lab) = Lab::new() else { return };
     let check = "check 9 --bin python3 -- @mistakes.py old-term-committed";
     lab.expect(check, Verdict::Violation, &["a leader lacks a committed entry", "identically"]);
+}
+
+#[test]
+fn a_directed_schedule_runs_with_any_number_of_seeds_and_is_replayed() {
+    let Some(lab) = Lab::new() else { return };
+    let program = "--bin python3 -- @mistakes.py one-dictionary";
+    let parts = ["a majority makes no progress", "Without n0", "the schedule \"minority away\""];
+    lab.expect(&format!("check 8 --seeds 1 {program}"), Verdict::Stalled, &parts);
+    let replay = format!("replay @run.json {program}");
+    lab.expect(&replay, Verdict::Stalled, &["the same as the recording"]);
+    let test = format!("test lin-kv --node-count 3 --nemesis partition --seeds 1 {program}");
+    lab.expect(&test, Verdict::Stalled, &parts);
+}
+
+#[test]
+fn shortcuts_and_restless_leaders_are_found() {
+    let Some(lab) = Lab::new() else { return };
+    for (number, mistake, verdict, part) in [
+        (7, "heartbeat-ignored", Verdict::Stalled, "a healthy leader is deposed"),
+        (8, "stores-nothing", Verdict::Stalled, "they served no request"),
+        (9, "uses-service", Verdict::GoalMissed, "wrote to lin-kv"),
+        (6, "commits-discarded", Verdict::Violation, "lost commit"),
+    ] {
+        let check = format!("check {number} --bin python3 -- @mistakes.py {mistake}");
+        lab.expect(&check, verdict, &[part]);
+    }
+}
+
+#[test]
+fn schedules_suit_a_raft_of_another_design() {
+    let Some(lab) = Lab::new() else { return };
+    let design = "--seeds 1 --bin python3 -- @designs.py Silent Slow";
+    lab.expect(&format!("check 9 {design} PreVote Noop Forwards"), Verdict::Passed, &[]);
+    lab.expect(&format!("check 9 {design} old-term-committed"), Verdict::Violation, &["figure 8"]);
 }
 
 #[test]

@@ -31,12 +31,19 @@ fn a_program_in_real_time_uses_a_service() {
 }
 
 #[test]
-fn a_store_in_real_time_that_recovers_too_slowly_passes_with_a_warning() {
+fn a_store_in_real_time_that_serves_no_read_gets_no_verdict() {
     let Some(lab) = Lab::new() else { return };
     let test =
         format!("test lin-kv --seed 1 --node-count 1 --time-limit 0.1 --rate 50 {NO_TIMEOUTS}");
-    let parts = ["the final reads were not served"];
-    lab.expect(&format!("{test} --bin python3 -- @plain.py only-writes"), Passed, &parts);
+    let parts = ["the final reads were not served", "a `read` request succeeds"];
+    lab.expect(&format!("{test} --bin python3 -- @plain.py only-writes"), Undecided, &parts);
+}
+
+#[test]
+fn one_run_in_real_time_does_not_pass_an_exercise() {
+    let Some(lab) = Lab::new() else { return };
+    let parts = ["NO VERDICT unique-ids", "virtual_time"];
+    lab.expect("check 2 --bin python3 -- @plain.py ids", Undecided, &parts);
 }
 
 #[test]
@@ -171,6 +178,8 @@ fn arguments_that_cannot_work_are_refused_by_name() {
         ("test echo --bin @notes.txt", "chmod +x"),
         ("test echo --seeds 5 --bin python3 -- @plain.py echo", "runs in real time"),
         ("replay @notes.txt --bin x", "is not a run that `synod lab test` recorded"),
+        ("test paxos --bin x --node-count 2", "needs 3 nodes"),
+        ("test map-reduce --bin x --concurrency 2", "--concurrency has no effect"),
         ("check 14", "1..=13"),
         ("check 1", "ex01_echo.py is not in this folder"),
     ] {

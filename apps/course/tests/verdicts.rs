@@ -1,6 +1,6 @@
 //! Each workload's check, with wrong programs that must fail for the right reason.
 
-use synod_course::Verdict::{self, GoalMissed, Passed, Stalled, Violation};
+use synod_course::Verdict::{self, GoalMissed, Passed, Stalled, Undecided, Violation};
 
 use crate::lab::Lab;
 
@@ -76,6 +76,21 @@ fn transactions_are_held_to_the_chosen_model() {
             "LocalDatabase",
             Violation,
             "two orders",
+        ),
+    ]);
+}
+
+#[test]
+fn negative_answers_are_checked() {
+    expect(&[
+        ("lin-kv", "CasNeverMatches", Violation, "not linearizable"),
+        ("lin-kv", "CasFindsNoKey", Violation, "not linearizable"),
+        ("lin-kv", "RefusedCasWrites", Violation, "(refused, but its value was seen)"),
+        (
+            "txn-rw-register --consistency-models read-committed",
+            "ForgetfulDatabase",
+            Undecided,
+            "a transaction reads what another one wrote",
         ),
     ]);
 }

@@ -3,12 +3,16 @@
 use synod_io::process::Signal;
 
 use super::{Event, Purpose, Run};
-use crate::message::Address;
+use crate::history::Operation;
+use crate::message::{Address, Message};
 use crate::nemesis::Moment;
 use crate::options::{Clock, US_PER_MS};
 use crate::plan::{Effect, Fault};
 use crate::problem::Stop;
 use crate::trace::StepKind;
+
+/// The number of requests that [`Effect::LateRequests`] repeats.
+const LATE_REQUESTS: usize = 10;
 
 impl Run<'_> {
     pub(super) fn schedule_fault(&mut self, index: usize) {
@@ -56,6 +60,24 @@ impl Run<'_> {
         self.record_change(&effect, "begins");
         if let Effect::Pause { node } = effect {
             self.set_paused(node, true);
+        }
+        if let Effect::LateRequests { node } = effect {
+            self.repeat_requests(node);
+        }
+    }
+
+    fn repeat_requests(&mut self, node: usize) {
+        let history = &self.clients.history;
+        let copy = |operation: &Operation| {
+            // No client waits for a reply to message 0.
+            let mut body = operation.request.clone();
+            body["msg_id"] = 0.into();
+            Message::new(Address::Client(operation.client + 1), Address::Node(node), body)
+        };
+        let copies: Vec<_> =
+            history[history.len().saturating_sub(LATE_REQUESTS)..].iter().map(copy).collect();
+        for message in copies {
+            self.send(message);
         }
     }
 

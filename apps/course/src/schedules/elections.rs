@@ -43,6 +43,14 @@ pub(crate) const STALE_LEADER: Schedule = Schedule {
     script: stale_leader,
 };
 
+pub(crate) const STEP_DOWN: Schedule = Schedule {
+    name: "step down",
+    situation: "a leader learns of a later term from a reply, and then hears from nobody",
+    sizes: &[3],
+    rounds: 1,
+    script: step_down,
+};
+
 fn rivals(director: &mut Director<'_, '_>) -> Result<(), Stop> {
     let all = director.nodes();
     let pace_ms = director.pace_ms;
@@ -124,10 +132,15 @@ fn late_votes(director: &mut Director<'_, '_>) -> Result<(), Stop> {
     campaign(director, candidate)?;
     // The voters never learn of the second campaign, and elect one of their own in its term.
     director.cut(&[candidate], &voters);
+    let pauses: Vec<_> =
+        voters.iter().map(|node| director.begin(Effect::Pause { node: *node })).collect();
     campaign(director, candidate)?;
     director.end(votes);
     director.wait(ONE_WAY_MS)?;
     director.cut(&voters, &[candidate]);
+    for pause in pauses {
+        director.end(pause);
+    }
     director.serve(&voters)?;
     director.read(candidate)?;
     director.wait(2 * ONE_WAY_MS)
@@ -182,4 +195,46 @@ fn stale_leader(director: &mut Director<'_, '_>) -> Result<(), Stop> {
         }
         _ => Ok(()),
     }
+}
+
+fn step_down(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let old = director.leader(&director.nodes())?;
+    let rest = director.others(&[old]);
+    director.connect(&[&rest]);
+    let new = director.leader(&rest)?;
+    let follower = director.others(&[old, new])[0];
+
+    // The follower answers the old leader's heartbeats, unless the program ignores old terms.
+    director.heal();
+    director.begin(Effect::Partition { left: vec![old], right: vec![new] });
+    let term = director.term(follower);
+    let before = director.delivered(follower, old);
+    let has_replies = |director: &Director<'_, '_>| director.delivered(follower, old) >= before + 3;
+    director.wait_until(4 * director.pace_ms, |director| {
+        director.term(old) >= term || has_replies(director)
+    })?;
+    if has_replies(director) && director.has_role(old, "leader") && director.term(old) < term {
+        let text = format!(
+            "n{old} got three messages from n{follower}, which is in term {term}, and still leads \
+             an earlier term. Every message, also a reply, must carry its sender's term."
+        );
+        return Err(director.fail("a deposed leader goes on", text, &[]));
+    }
+
+    // A former leader needs its election timer again, and so does a candidate that gets no votes.
+    director.connect(&[&rest]);
+    for _ in 0..2 {
+        director.wait(ONE_WAY_MS)?;
+        let sent = director.sent(old);
+        let limit_ms = director.progress_limit_ms();
+        if !director.wait_until(limit_ms, |director| director.sent(old) > sent)? {
+            let text = format!(
+                "n{old} heard from no leader for {} s, and started no election. Its election timer \
+                 must run whenever it does not lead.",
+                limit_ms / 1_000
+            );
+            return Err(director.fail("a node starts no election", text, &[]));
+        }
+    }
+    Ok(())
 }

@@ -46,6 +46,14 @@ pub(crate) const POWER_CUT: Schedule = Schedule {
     script: power_cut,
 };
 
+pub(crate) const RETRIES: Schedule = Schedule {
+    name: "late retries",
+    situation: "old requests arrive again: at once, at a new leader, and after a restart",
+    sizes: &[3],
+    rounds: 3,
+    script: retries,
+};
+
 /// Figure 8 of the paper, with three nodes. There, the logs alone decide each election.
 fn figure_8(director: &mut Director<'_, '_>) -> Result<(), Stop> {
     let first = director.leader(&director.nodes())?;
@@ -198,4 +206,35 @@ fn power_cut(director: &mut Director<'_, '_>) -> Result<(), Stop> {
         director.serve(&group)?;
     }
     Ok(())
+}
+
+fn retries(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let all = director.nodes();
+    let mut leader = director.leader(&all)?;
+    let repeat_at = |director: &mut Director<'_, '_>, node| {
+        let fault = director.begin(Effect::LateRequests { node });
+        director.end(fault);
+        director.wait(director.pace_ms)
+    };
+
+    // One client makes several requests in turn, so its last one is not the only duplicate.
+    director.serve(&all)?;
+    director.serve(&all)?;
+    match director.round % 3 {
+        // The copy enters the log before its original is applied.
+        0 => {
+            director.write(leader, 2)?;
+            director.wait(1)?;
+        }
+        1 => {
+            let rest = director.others(&[leader]);
+            director.connect(&[&rest]);
+            leader = director.election(&rest)?;
+        }
+        _ => {
+            director.restart(&all)?;
+            leader = director.election(&all)?;
+        }
+    }
+    repeat_at(director, leader)
 }

@@ -15,9 +15,9 @@ mod snapshots;
 use crate::options::WorkloadName;
 use crate::problem::Stop;
 use crate::run::Director;
-pub(crate) use elections::{LATE_VOTES, NO_MAJORITY, RIVALS, STALE_LEADER};
+pub(crate) use elections::{LATE_VOTES, NO_MAJORITY, RIVALS, STALE_LEADER, STEP_DOWN};
 pub(crate) use leaderless::{BURSTS, MANY_IDS, OUTAGE};
-pub(crate) use logs::{DIVERGENT_LOGS, FIGURE_8, LAGGARD, OLD_REPLIES, POWER_CUT};
+pub(crate) use logs::{DIVERGENT_LOGS, FIGURE_8, LAGGARD, OLD_REPLIES, POWER_CUT, RETRIES};
 pub(crate) use map_reduce::MAP_REDUCE;
 pub(crate) use paxos::PAXOS;
 pub(crate) use progress::{HEALTHY, MINORITY, TIMEOUTS};
@@ -53,6 +53,7 @@ pub(crate) fn suits(schedule: &Schedule, workload: WorkloadName) -> bool {
 /// The schedules for any program with a leader.
 pub(crate) const PROGRESS: &[&Schedule] = &[&HEALTHY, &MINORITY];
 /// The schedules for Raft's elections.
-pub(crate) const ELECTIONS: &[&Schedule] = &[&RIVALS, &LATE_VOTES, &NO_MAJORITY, &STALE_LEADER];
+pub(crate) const ELECTIONS: &[&Schedule] =
+    &[&RIVALS, &LATE_VOTES, &NO_MAJORITY, &STALE_LEADER, &STEP_DOWN];
 /// The schedules for Raft's log.
 pub(crate) const LOGS: &[&Schedule] = &[&FIGURE_8, &LAGGARD, &DIVERGENT_LOGS, &OLD_REPLIES];

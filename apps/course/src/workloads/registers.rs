@@ -173,7 +173,8 @@ fn convert(operation: &Operation) -> Option<synod_check::Operation<Input, Output
         ("read" | "get" | "cas", None) if is_missing => found(None),
         ("cas", None) if operation.error_code() == Some(PRECONDITION_FAILED) => Output::Differs,
         (_, Some(_)) => Output::Written { revision: None },
-        (_, None) if operation.is_refused() => return None,
+        // Another attempt of a refused `append` may have taken effect.
+        (kind, None) if kind != "append" && operation.is_refused() => return None,
         (_, None) => return Some(synod_check::Operation::unknown(client, invoked, input)),
     };
     let time = invoked..=operation.end_step() as u64;

@@ -52,6 +52,8 @@ def main() -> None:
             waiting.append((src, body["msg_id"]))
         elif MODE == "only-writes":
             send(node, src, reply if body["type"] == "write" else {**reply, "type": "error", "code": 11})
+        elif MODE == "ids":
+            send(node, src, {**reply, "id": os.urandom(16).hex()})
         elif MODE == "echo":
             send(node, src, {**reply, "echo": body["echo"]})
         elif MODE in ("invents", "empty"):

@@ -8,7 +8,7 @@ import time
 from typing import Any
 
 from ex06_log import Log
-from synod_lab import TEMPORARILY_UNAVAILABLE, Body, Message, Node, run
+from synod_lab import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, TEMPORARILY_UNAVAILABLE, Body, Message, Node, run
 
 COUNTER = itertools.count()
 
@@ -109,6 +109,35 @@ class SlowRegisters(Node):
         self.set_timer("answer", 100)
 
 
+class CasNeverMatches(Node):
+    """Passes each request to lin-kv, and refuses every compare-and-set."""
+
+    code = PRECONDITION_FAILED
+
+    def on_read(self, request: Message) -> None:
+        def answer(result: Message) -> None:
+            self.reply(request, result["type"], value=result.body.get("value"), code=result.body.get("code"))
+
+        self.call("lin-kv", request["type"], answer, key=request["key"], value=request.body.get("value"))
+
+    on_write = on_read
+
+    def on_cas(self, request: Message) -> None:
+        self.reply(request, "error", code=self.code)
+
+
+class CasFindsNoKey(CasNeverMatches):
+    code = KEY_DOES_NOT_EXIST
+
+
+class RefusedCasWrites(CasNeverMatches):
+    code = TEMPORARILY_UNAVAILABLE
+
+    def on_cas(self, request: Message) -> None:
+        self.call("lin-kv", "write", lambda _: None, key=request["key"], value=request["to"])
+        super().on_cas(request)
+
+
 class EmptyText(Node):
     def on_append(self, request: Message) -> None:
         self.reply(request, "append_ok")
@@ -159,6 +188,11 @@ class LocalDatabase(Node):
 
     def on_txn(self, request: Message) -> None:
         self.reply(request, "txn_ok", txn=execute(self.database, request["txn"]))
+
+
+class ForgetfulDatabase(Node):
+    def on_txn(self, request: Message) -> None:
+        self.reply(request, "txn_ok", txn=execute({}, request["txn"]))
 
 
 class SharedDatabase(Node):
