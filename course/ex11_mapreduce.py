@@ -77,7 +77,7 @@ class MapReduce(Node):
         index = next((index for index, due_ms in self.due_ms.items() if due_ms <= self.now), None)
         if self.job is None or index is None:
             return
-        # The coordinator cannot tell a dead worker from a slow one, so it only sets a deadline.
+        # The coordinator sees no difference between a dead worker and a slow one.
         self.due_ms[index] = self.now + TASK_TIMEOUT_MS
         fields = {name: self.job[name] for name in ("job", "inputs", "outputs")}
         self.send(request.src, "task", phase=self.phase, index=index, **fields)
@@ -87,7 +87,7 @@ class MapReduce(Node):
         # solution: note the task, and end the phase or the job. A report may be late, or arrive twice.
         if self.job is None or (report["job"], report["phase"]) != (self.job["job"], self.phase):
             return
-        # Every attempt at a task writes the same data, so the first report counts, whoever sent it.
+        # Every attempt at a task writes the same data, so the first report of any worker counts.
         self.due_ms.pop(report["index"], None)
         if not self.due_ms:
             self.end_phase(self.job)

@@ -6,6 +6,8 @@ For example: synod lab check 9 --bin mistakes.py -- vote-not-saved
 `mistakes.py --list` prints each mistake with its exercise and the problem that the check reports.
 """
 
+from __future__ import annotations
+
 import sys
 from typing import Any
 
@@ -13,7 +15,18 @@ from ex06_log import Log
 from ex07_election import Election
 from ex09_persistence import Persistence
 from ex10_retries import Retries
-from synod_lab import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, TEMPORARILY_UNAVAILABLE, Body, Message, Node, run
+from ex11_mapreduce import MapReduce
+from ex12_snapshots import Snapshots
+from ex13_paxos import Paxos, Round
+from synod_lab import (
+    KEY_DOES_NOT_EXIST,
+    PRECONDITION_FAILED,
+    TEMPORARILY_UNAVAILABLE,
+    Body,
+    Message,
+    Node,
+    run,
+)
 
 
 class CommitsDiscarded(Log):
@@ -74,7 +87,8 @@ class OneDictionary(Persistence):
         pass
 
     def submit(self, request: Message) -> None:
-        result = self.apply(request.body) if self.id == "n0" else {"type": "error", "code": TEMPORARILY_UNAVAILABLE}
+        refusal: Body = {"type": "error", "code": TEMPORARILY_UNAVAILABLE}
+        result = self.apply(request.body) if self.id == "n0" else refusal
         self.reply(request, result.pop("type"), **result)
 
 
@@ -217,6 +231,206 @@ class OnlyLastDuplicate(Retries):
         return reply
 
 
+class ReducesEarly(MapReduce):
+    """The reduce phase begins when the last map task is handed out, and not when it is done."""
+
+    def on_get_task(self, request: Message) -> None:
+        if self.job and self.phase == "map" and min(self.due_ms.values()) > self.now:
+            self.end_phase(self.job)
+        super().on_get_task(request)
+
+
+class NoTaskTimeout(MapReduce):
+    """A task is handed out only once."""
+
+    def on_get_task(self, request: Message) -> None:
+        super().on_get_task(request)
+        self.due_ms = {index: due_ms if due_ms <= self.now else sys.maxsize for index, due_ms in self.due_ms.items()}
+
+
+class OldPhaseReported(MapReduce):
+    """A late report of a map task counts for the reduce task with the same index."""
+
+    def on_task_done(self, report: Message) -> None:
+        report.body["phase"] = self.phase
+        super().on_task_done(report)
+
+
+class ReportsCounted(MapReduce):
+    """The coordinator counts the reports of a phase, so that a duplicate stands for another task."""
+
+    def on_task_done(self, report: Message) -> None:
+        if report["index"] not in self.due_ms and self.due_ms:
+            report.body["index"] = max(self.due_ms)
+        super().on_task_done(report)
+
+
+class SharedFileNames(MapReduce):
+    """All jobs use the same intermediate files, which a late worker overwrites."""
+
+    def intermediate(self, job: int, map_index: int, reduce_index: int) -> str:
+        return super().intermediate(0, map_index, reduce_index)
+
+
+class OneWorker(MapReduce):
+    """Only n1 gets tasks."""
+
+    def on_get_task(self, request: Message) -> None:
+        if request.src == "n1":
+            super().on_get_task(request)
+
+
+class CoordinatorWorks(MapReduce):
+    """The coordinator is also a worker."""
+
+    def on_word_count(self, request: Message) -> None:
+        super().on_word_count(request)
+        self.on_poll_timer()
+
+
+class NeverCompacts(Snapshots):
+    """A node takes no snapshot."""
+
+    def commit(self, index: int) -> None:
+        Retries.commit(self, index)
+
+
+class SnapshotNeverSent(Snapshots):
+    """A follower that needs deleted entries gets nothing."""
+
+    def send_entries(self, peer: str) -> None:
+        self.next_index[peer] = max(self.next_index[peer], self.tail.snapshot_index + 1)
+        super().send_entries(peer)
+
+
+class TableNotInSnapshot(Snapshots):
+    """The snapshot lacks the table of duplicates."""
+
+    def capture(self) -> Body:
+        return {**super().capture(), "sessions": {}}
+
+
+class SnapshotNotRestored(Snapshots):
+    """A follower takes the position of the leader's snapshot, and keeps its own state machine."""
+
+    def install(self, index: int, term: int, data: Body) -> None:
+        super().install(index, term, self.capture())
+
+
+class InstalledNotSaved(Snapshots):
+    """A follower keeps the leader's snapshot only in memory."""
+
+    def install(self, index: int, term: int, data: Body) -> None:
+        saved = self.load("snapshot", {"index": 0, "term": 0, "data": self.snapshot})
+        super().install(index, term, data)
+        self.store("snapshot", saved)
+
+
+class StaleSnapshotInstalled(Snapshots):
+    """A follower installs a snapshot although it has applied later entries."""
+
+    def on_install_snapshot(self, request: Message) -> None:
+        super().on_install_snapshot(request)
+        if request["term"] == self.current_term and request["lastIncludedIndex"] >= self.tail.snapshot_index:
+            self.install(request["lastIncludedIndex"], request["lastIncludedTerm"], request["data"])
+
+
+class InstallDropsLog(Snapshots):
+    """A follower discards its whole log for the leader's snapshot, even if the log goes further."""
+
+    def install(self, index: int, term: int, data: Body) -> None:
+        self.tail.entries.clear()
+        super().install(index, term, data)
+
+
+class OldEntriesKept(Snapshots):
+    """Entries leave the log in memory, and stay in the storage."""
+
+    def replace_entries(self, after: int, entries: list[Body]) -> None:
+        super().replace_entries(after, entries)
+        for index, entry in enumerate(entries, after + 1):
+            self.store(f"entry {index}", entry)
+
+
+class PromiseNotSaved(Paxos):
+    """An acceptor forgets its promises in a crash."""
+
+    def start(self) -> None:
+        super().start()
+        for instance in range(100):
+            self.store(f"promised {instance}", self.load(f"accepted {instance}", [0])[0])
+
+
+class AcceptedNotSaved(Paxos):
+    """An acceptor forgets in a crash what it has accepted."""
+
+    def start(self) -> None:
+        super().start()
+        for instance in range(100):
+            self.store(f"accepted {instance}", [None, None])
+
+
+class BallotNotSaved(Paxos):
+    """A proposer uses its ballots again after a crash."""
+
+    def start(self) -> None:
+        super().start()
+        self.store("ballot", 0)
+
+
+class SharedBallots(Paxos):
+    """All nodes count their ballots in the same way."""
+
+    def next_ballot(self) -> int:
+        return super().next_ballot() - self.nodes.index(self.id)
+
+
+class OwnValueProposed(Paxos):
+    """A proposer ignores the values that acceptors report."""
+
+    def choose_value(self, instance: int, promises: list[Message]) -> Any:
+        return super().choose_value(instance, [])
+
+
+class FirstValueAdopted(Paxos):
+    """A proposer adopts the first value that is reported, and not that of the highest ballot."""
+
+    def choose_value(self, instance: int, promises: list[Message]) -> Any:
+        return super().choose_value(instance, [each for each in promises if each["acceptedBallot"]][:1])
+
+
+class OldPromisesCounted(Paxos):
+    """A reply for an earlier ballot counts for the current one."""
+
+    def round_of(self, reply: Message) -> Round | None:
+        return self.rounds.get(reply["instance"])
+
+
+class DuplicatesCounted(Paxos):
+    """A proposer counts messages "accepted", and not acceptors."""
+
+    def on_accepted(self, reply: Message) -> None:
+        super().on_accepted(Message(str(self.random.random()), reply.body))
+
+
+class NeverRetries(Paxos):
+    """A proposer tries one ballot."""
+
+    def on_retry_timer(self) -> None:
+        pass
+
+
+class FixedLeader(Paxos):
+    """Only n0 proposes. The other nodes forward their requests to it."""
+
+    def on_propose(self, request: Message) -> None:
+        if self.id == "n0":
+            super().on_propose(request)
+            return
+        fields = {"instance": request["instance"], "value": request["value"]}
+        self.call("n0", "propose", lambda reply: self.reply(request, "propose_ok", value=reply["value"]), **fields)
+
+
 # The exercise, the program, and the problem that the check reports.
 MISTAKES: dict[str, tuple[int, type[Node], str]] = {
     "commits-discarded": (6, CommitsDiscarded, "lost commit"),
@@ -241,6 +455,31 @@ MISTAKES: dict[str, tuple[int, type[Node], str]] = {
     "local-reads": (9, LocalReads, "not linearizable"),
     "no-duplicate-table": (10, NoDuplicateTable, "not linearizable"),
     "only-last-duplicate": (10, OnlyLastDuplicate, "not linearizable"),
+    "reduces-early": (11, ReducesEarly, "an output is wrong"),
+    "no-task-timeout": (11, NoTaskTimeout, "a job does not end"),
+    "old-phase-reported": (11, OldPhaseReported, "a job ends without its output"),
+    "reports-counted": (11, ReportsCounted, "an output is wrong"),
+    "shared-file-names": (11, SharedFileNames, "an output is wrong"),
+    "one-worker": (11, OneWorker, "the work is not spread"),
+    "coordinator-works": (11, CoordinatorWorks, "the coordinator runs a task"),
+    "never-compacts": (12, NeverCompacts, "the log is not compacted"),
+    "snapshot-never-sent": (12, SnapshotNeverSent, "a majority makes no progress"),
+    "table-not-in-snapshot": (12, TableNotInSnapshot, "not linearizable"),
+    "snapshot-not-restored": (12, SnapshotNotRestored, "not linearizable"),
+    "installed-not-saved": (12, InstalledNotSaved, "a snapshot is lost"),
+    "stale-snapshot-installed": (12, StaleSnapshotInstalled, "a node returns to an older state"),
+    "install-drops-log": (12, InstallDropsLog, "a snapshot deletes later entries"),
+    "old-entries-kept": (12, OldEntriesKept, "the stored state grows"),
+    "promise-not-saved": (13, PromiseNotSaved, "a promise is broken"),
+    "accepted-not-saved": (13, AcceptedNotSaved, "a promise omits an accepted proposal"),
+    "ballot-not-saved": (13, BallotNotSaved, "a ballot is used twice"),
+    "shared-ballots": (13, SharedBallots, "a ballot is used twice"),
+    "own-value-proposed": (13, OwnValueProposed, "the highest accepted value is not adopted"),
+    "first-value-adopted": (13, FirstValueAdopted, "the highest accepted value is not adopted"),
+    "old-promises-counted": (13, OldPromisesCounted, "a proposal without a majority of promises"),
+    "duplicates-counted": (13, DuplicatesCounted, "an answer before the value is chosen"),
+    "never-retries": (13, NeverRetries, "a majority makes no progress"),
+    "fixed-leader": (13, FixedLeader, "a majority makes no progress"),
 }
 
 if __name__ == "__main__":

@@ -237,10 +237,9 @@ pub(crate) fn check_limits(options: &Options) -> Result<(), Error> {
     if options.workload == WorkloadName::Election && options.nodes < 3 {
         return refuse("the workload election kills the leader, so it needs 3 nodes".into());
     }
-    if options.workload == WorkloadName::MapReduce && options.nodes < 3 {
-        return refuse(
-            "the workload map-reduce needs 3 nodes: a coordinator and two workers".into(),
-        );
+    let outlives_a_node = [WorkloadName::MapReduce, WorkloadName::SnapshotKv, WorkloadName::Paxos];
+    if outlives_a_node.contains(&options.workload) && options.nodes < 3 {
+        return refuse(format!("the workload {} needs 3 nodes", name_of(&options.workload)));
     }
     let needs_links = |nemesis: &&Nemesis| !matches!(nemesis, Nemesis::Pause | Nemesis::Kill);
     match options.nemeses.iter().find(needs_links) {

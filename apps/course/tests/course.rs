@@ -20,7 +20,8 @@ fn exercises(lab: &Lab) -> Vec<String> {
 #[test]
 fn every_solution_passes_its_check() {
     let Some(lab) = Lab::new() else { return };
-    for (number, name) in (1..).zip(exercises(&lab)) {
+    // The later checks are too long in Python. `.ci/course` runs them in Rust, and `course/verify` in both.
+    for (number, name) in (1..=10).zip(exercises(&lab)) {
         let check = format!("check {number} --seeds 2 --bin python3 -- @{name}");
         lab.expect(&check, Verdict::Passed, &["PASS", "2 in virtual time"]);
     }
@@ -95,6 +96,8 @@ fn shortcuts_and_restless_leaders_are_found() {
         (8, "stores-nothing", Verdict::Stalled, "they served no request"),
         (9, "uses-service", Verdict::GoalMissed, "wrote to lin-kv"),
         (6, "commits-discarded", Verdict::Violation, "lost commit"),
+        (11, "one-worker", Verdict::Stalled, "the work is not spread"),
+        (13, "fixed-leader", Verdict::Stalled, "a majority makes no progress"),
     ] {
         let check = format!("check {number} --bin python3 -- @mistakes.py {mistake}");
         lab.expect(&check, verdict, &[part]);

@@ -41,6 +41,13 @@ pub(crate) const MAP_REDUCE: &[&Schedule] = &[
         rounds: 6,
         script: last_worker,
     },
+    &Schedule {
+        name: "duplicate reports",
+        situation: "all reports arrive twice, while one task is lost",
+        sizes: &[4],
+        rounds: 2,
+        script: duplicate_reports,
+    },
 ];
 
 fn submit(director: &mut Director<'_, '_>, number: u64) -> Result<Ticket, Stop> {
@@ -173,5 +180,14 @@ fn last_worker(director: &mut Director<'_, '_>) -> Result<(), Stop> {
     for node in director.others(&[COORDINATOR, last]) {
         director.begin(Effect::Kill { node });
     }
+    finish(director, ticket)
+}
+
+fn duplicate_reports(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let phase = if director.round.is_multiple_of(2) { Phase::Map } else { Phase::Reduce };
+    let ticket = submit(director, 1)?;
+    let node = busy_workers(director, ticket, phase, 1)?[0];
+    director.begin(Effect::Kill { node });
+    director.begin(Effect::Duplicate { percent: 100 });
     finish(director, ticket)
 }

@@ -41,6 +41,20 @@ pub(crate) const PAXOS: &[&Schedule] = &[
         rounds: 8,
         script: late_replies,
     },
+    &Schedule {
+        name: "mixed ballots",
+        situation: "a majority has accepted one value, but not in one ballot",
+        sizes: &[5],
+        rounds: 2,
+        script: mixed_ballots,
+    },
+    &Schedule {
+        name: "duplicate replies",
+        situation: "a proposer gets each reply of a minority several times",
+        sizes: &[5],
+        rounds: 2,
+        script: duplicate_replies,
+    },
 ];
 
 /// Demands an answer to these proposals.
@@ -58,11 +72,19 @@ fn answers(director: &mut Director<'_, '_>, tickets: &[Ticket]) -> Result<(), St
 /// Lets a node propose, and waits for the step in which it sends `accept`.
 fn until_accept(director: &mut Director<'_, '_>, node: usize) -> Result<Ticket, Stop> {
     let ticket = director.ask(node, propose(INSTANCE, 1 + node as u64))?;
-    let has_sent = |director: &Director<'_, '_>| {
-        let mut ballots = director.observed::<Paxos>().ballots.of(INSTANCE);
-        ballots.any(|(_, ballot)| ballot.owner == node && ballot.value.is_some())
+    next_accept(director, node)?;
+    Ok(ticket)
+}
+
+/// Waits for the step in which a node sends `accept` for a further ballot.
+fn next_accept(director: &mut Director<'_, '_>, node: usize) -> Result<(), Stop> {
+    let proposals = |director: &Director<'_, '_>| {
+        let ballots = director.observed::<Paxos>().ballots.of(INSTANCE);
+        ballots.filter(|(_, ballot)| ballot.owner == node && ballot.value.is_some()).count()
     };
-    if director.wait_until(ANSWER_MS, has_sent)? { Ok(ticket) } else { Err(Stop::Missed) }
+    let before = proposals(director);
+    let has_sent = director.wait_until(ANSWER_MS, |director| proposals(director) > before)?;
+    if has_sent { Ok(()) } else { Err(Stop::Missed) }
 }
 
 fn any_majority(director: &mut Director<'_, '_>) -> Result<(), Stop> {
@@ -148,6 +170,9 @@ fn rival_values(director: &mut Director<'_, '_>) -> Result<(), Stop> {
 
     // The order of the promises, and of their nodes and values, varies with the round.
     director.connect(&[&[first_acceptor, second_acceptor, third]]);
+    if director.round.is_multiple_of(4) {
+        director.restart(&[first_acceptor, second_acceptor])?;
+    }
     let ticket = director.ask(third, propose(INSTANCE, 100))?;
     answers(director, &[ticket])
 }
@@ -180,6 +205,51 @@ fn late_replies(director: &mut Director<'_, '_>) -> Result<(), Stop> {
     director.end(replies);
     director.wait(DELIVERY_MS)?;
 
+    director.heal();
+    answers(director, &[ticket])
+}
+
+fn mixed_ballots(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let nodes = director.others(&[]);
+    let (proposer, first, second) = (nodes[0], nodes[1], nodes[2]);
+
+    // One other node accepts the first ballot. Its reply arrives now, or during the next ballot.
+    let ticket = until_accept(director, proposer)?;
+    director.connect(&[&[proposer, first]]);
+    let late = director.round.is_multiple_of(2).then(|| director.hold(&[first], &[proposer]));
+    director.wait(DELIVERY_MS)?;
+
+    // A proposer that repeats `accept` needs no second ballot, and leaves nothing to test.
+    director.connect(&[&[proposer, second, nodes[3]]]);
+    match next_accept(director, proposer) {
+        Err(Stop::Missed) => return answers(director, &[ticket]),
+        result => result?,
+    }
+
+    // Only one other node accepts the second ballot.
+    director.connect(&[&[proposer, first, second]]);
+    director.cut(&[proposer], &[first]);
+    if let Some(late) = late {
+        director.end(late);
+    }
+    director.wait(DELIVERY_MS)?;
+    director.heal();
+    answers(director, &[ticket])
+}
+
+fn duplicate_replies(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let nodes = director.others(&[]);
+    let ticket = if director.round.is_multiple_of(2) {
+        director.ask(nodes[0], propose(INSTANCE, 100))?
+    } else {
+        until_accept(director, nodes[0])?
+    };
+    director.connect(&[&nodes[..2]]);
+    // Each fault adds a copy with its own delay, so that some arrive before the next ballot.
+    for _ in 0..4 {
+        director.begin(Effect::Duplicate { percent: 100 });
+    }
+    director.wait(director.pace_ms)?;
     director.heal();
     answers(director, &[ticket])
 }

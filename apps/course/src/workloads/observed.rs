@@ -25,7 +25,7 @@ pub(crate) enum Observed<'a> {
 
 pub(super) type Checked = Result<(), Box<Problem>>;
 
-/// A violation that these steps prove, each with a description. `rule` tells what should hold.
+/// A violation that these steps prove, each with a description. `rule` states what should hold.
 pub(super) fn broken<const N: usize>(
     name: &'static str,
     rule: &str,

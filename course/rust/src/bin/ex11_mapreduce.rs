@@ -108,7 +108,7 @@ impl MapReduce {
         // solution: if a task is due, send `Task`.
         let Some(Running { job, phase, due_ms, .. }) = &mut self.running else { return };
         if let Some((index, due_ms)) = due_ms.iter_mut().find(|(_, due)| **due <= lab.now_ms()) {
-            // The coordinator cannot tell a dead worker from a slow one, so it only sets a deadline.
+            // The coordinator sees no difference between a dead worker and a slow one.
             *due_ms = lab.now_ms() + TASK_TIMEOUT_MS;
             lab.send(worker, Message::Task { job: job.clone(), phase: *phase, index: *index });
         }
@@ -122,7 +122,7 @@ impl MapReduce {
         if job != running.job.number || phase != running.phase {
             return;
         }
-        // Every attempt at a task writes the same data, so the first report counts, whoever sent it.
+        // Every attempt at a task writes the same data, so the first report of any worker counts.
         running.due_ms.remove(&index);
         if running.due_ms.is_empty() {
             self.end_phase(lab);

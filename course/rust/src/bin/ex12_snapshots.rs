@@ -96,7 +96,7 @@ impl Snapshots {
         // end
     }
 
-    /// Runs on the leader, for each heartbeat. `replica.needs_snapshot` tells who is behind.
+    /// Runs on the leader, for each heartbeat. See `replica.needs_snapshot`.
     fn send_snapshot(&self, lab: &mut Lab, follower: Id) {
         // solution: send `InstallSnapshot`, if the follower needs it.
         if self.replica.needs_snapshot(follower) {
