@@ -19,7 +19,7 @@ pub(crate) struct Plan {
     /// The requests, in the order of their times.
     pub(crate) requests: Vec<Request>,
     pub(crate) faults: Vec<Fault>,
-    /// The name of the directed schedule that makes the requests and faults, anew in every run.
+    /// The name of the directed schedule that makes the requests and faults again in every run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) schedule: Option<String>,
 }

@@ -44,7 +44,8 @@ impl RaftRules {
         if let Some(published) = self.published.get(&view.node) {
             check_memory(published, &view)?;
         }
-        if view.vote.is_some() {
+        if let Some(candidate) = view.vote {
+            self.check_candidate(&view, candidate)?;
             let first = self.votes.entry((view.term, view.node));
             let first = first.or_insert_with(|| (Rc::clone(&view), false));
             // A vote that nobody has seen may be lost in a crash.
@@ -79,6 +80,21 @@ impl RaftRules {
                 [
                     (first, format!("n{node} votes for n{vote} in term {term}")),
                     (view, format!("n{node} votes for n{second} in term {term}")),
+                ],
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_candidate(&self, voter: &View, candidate: usize) -> Checked {
+        let View { node, term, .. } = *voter;
+        match self.current.get(&candidate) {
+            Some(latest) if latest.term < term => broken(
+                "a vote in the wrong term",
+                "A request of an earlier term must be refused, and a new term begins without a vote.",
+                [
+                    (latest, format!("n{candidate} is in term {}", latest.term)),
+                    (voter, format!("n{node} has voted for it in term {term}")),
                 ],
             ),
             _ => Ok(()),
@@ -122,7 +138,8 @@ impl RaftRules {
                 let has = |view: &View, previous| {
                     let node = view.node;
                     format!(
-                        "n{node} has an entry of term {term} at index {index}, after one of term {previous}"
+                        "n{node} has an entry of term {term} at index {index}, \
+                         after one of term {previous}"
                     )
                 };
                 return broken(
@@ -163,7 +180,7 @@ impl RaftRules {
     }
 }
 
-/// A node must not go back behind what it has told others.
+/// A node must keep the term and the entries with which it last sent a message.
 fn check_memory(published: &View, view: &View) -> Checked {
     let View { node, term, .. } = *published;
     if view.term < term {

@@ -90,7 +90,7 @@ pub(crate) struct Searched {
     pub(crate) run: Finished,
 }
 
-/// What a first run shows of a program's timing.
+/// A program's timing, as measured in a first run.
 pub(crate) struct Timing {
     pub(crate) pace_ms: u64,
     /// The steps that the program takes in one pace. Runs cost time in proportion.
@@ -119,7 +119,7 @@ pub(crate) fn measure(subject: Subject<'_>) -> Result<Timing, Stop> {
     let run = run(Subject { options, ..subject }, plan, SEARCH, &mut Pool::default())?;
 
     // Timers alone would mislead: a program may count short ticks, or clean up once a minute. The
-    // time that an election took says which timer is the election timeout.
+    // time that an election took shows which timer is the election timeout.
     let pace_ms = if workloads::new(options).has_leader() {
         run.longest_timer_ms.clamp(run.longest_wait_ms * 5 / 4, run.longest_wait_ms * 2)
     } else {

@@ -45,7 +45,7 @@ pub(crate) const STALE_LEADER: Schedule = Schedule {
 
 pub(crate) const STEP_DOWN: Schedule = Schedule {
     name: "step down",
-    situation: "a leader learns of a later term from a reply, and then hears from nobody",
+    situation: "a leader learns of a later term from a reply, and is then cut off",
     sizes: &[3],
     rounds: 1,
     script: step_down,
@@ -100,9 +100,11 @@ fn losers_follow(director: &mut Director<'_, '_>) -> Result<(), Stop> {
         followers.iter().all(|node| director.delivered(leader, *node) > before[*node])
     })?;
 
-    // A campaign that began before the heartbeat arrived is no mistake.
+    // A campaign that began before the heartbeat arrived is no mistake. Neither is a leader that
+    // has stepped down because its messages were held.
     director.wait(4 * ONE_WAY_MS)?;
     if have_heard
+        && director.has_role(leader, "leader")
         && director.highest_term() == term
         && director.wait_until(director.pace_ms, |director| {
             all.iter().any(|node| director.term(*node) > term)
