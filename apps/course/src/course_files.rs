@@ -37,6 +37,7 @@ const LIBRARY: &[(&str, &str)] = &[
     file!("rust/src/lab.rs", "rust/lab.rs.txt"),
     file!("rust/src/node.rs", "rust/node.rs.txt"),
     file!("rust/src/raft.rs", "rust/raft.rs.txt"),
+    ("rust/rustfmt.toml", "use_small_heuristics = \"Max\"\n"),
     ("rust/.gitignore", "/target/\nlab-run.json\n"),
 ];
 

@@ -1,6 +1,8 @@
 //! The trait that a node implements, and the loop that gives it the lab's inputs.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, Write};
+use std::panic::{self, PanicHookInfo};
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -53,6 +55,7 @@ struct Incarnation<N> {
 
 /// Runs a node until the lab closes the input.
 pub fn run<N: Node>() {
+    panic::set_hook(Box::new(report_panic));
     let mut inputs = io::stdin().lines().map_while(Result::ok).map(|line| parse(&line));
 
     let Some(init) = inputs.next() else { return };
@@ -92,6 +95,15 @@ impl<N: Node> Incarnation<N> {
             node.on_message(lab, from, decode(&input.body));
         }
     }
+}
+
+/// The lab's report shows the end of the log, so the message comes after the backtrace.
+fn report_panic(panic: &PanicHookInfo<'_>) {
+    let backtrace = Backtrace::capture();
+    if backtrace.status() == BacktraceStatus::Captured {
+        eprintln!("{backtrace}");
+    }
+    eprintln!("{panic}");
 }
 
 fn parse(line: &str) -> Input {
