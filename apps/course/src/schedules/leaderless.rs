@@ -68,7 +68,7 @@ fn outage(director: &mut Director<'_, '_>) -> Result<(), Stop> {
         let text = "A node must serve requests although it can reach no other node.";
         return Err(director.fail("a node alone makes no progress", text.into(), &[unserved]));
     }
-    if director.round % 2 == 0 { director.wait(OUTAGE_MS) } else { director.restart(&all) }
+    if director.round.is_multiple_of(2) { director.wait(OUTAGE_MS) } else { director.restart(&all) }
 }
 
 fn many_ids(director: &mut Director<'_, '_>) -> Result<(), Stop> {

@@ -106,7 +106,7 @@ fn laggard(director: &mut Director<'_, '_>) -> Result<(), Stop> {
     // The laggard's partner must refuse its vote, and then win itself. A leader that was deposed
     // in this way needs its election timer again.
     let follower = director.others(&[leader, laggard])[0];
-    let group = [laggard, if director.round % 2 == 0 { follower } else { leader }];
+    let group = [laggard, if director.round.is_multiple_of(2) { follower } else { leader }];
     director.heal();
     director.connect(&[&group]);
     if group[1] == follower {
@@ -150,7 +150,7 @@ fn old_replies(director: &mut Director<'_, '_>) -> Result<(), Stop> {
 
     // One follower acknowledges entries. The leader gets that reply now, or in its next term.
     director.connect(&[&[leader, witness], rest]);
-    let replies = (director.round % 2 == 0).then(|| director.hold(&[witness], &[leader]));
+    let replies = (director.round.is_multiple_of(2)).then(|| director.hold(&[witness], &[leader]));
     director.write(leader, 10)?;
     director.wait(pace_ms / 2)?;
     director.begin(Effect::Pause { node: witness });
@@ -226,7 +226,9 @@ fn retries(director: &mut Director<'_, '_>) -> Result<(), Stop> {
             director.write(leader, 2)?;
             director.wait(1)?;
         }
+        // The next leader applies the originals while it is still a follower.
         1 => {
+            director.wait(director.pace_ms)?;
             let rest = director.others(&[leader]);
             director.connect(&[&rest]);
             leader = director.election(&rest)?;
