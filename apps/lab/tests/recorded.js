@@ -1,4 +1,4 @@
-// A failure of a student's program, from `synod lab check` to the step of its violation. It needs Python.
+// A failure of a student's program, from `synod lab test` to the step of its violation. It needs Python.
 
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
@@ -12,9 +12,10 @@ const SMALL_LAPTOP = { viewport: { width: 1366, height: 657 } };
 const PROGRAM = resolve(process.env.SYNOD_PROGRAM ?? join(ROOT, "target/release/synod"));
 
 /** Finds a mistake in the course's Raft, and calls `use` with the address that `synod lab view` prints. */
-async function withFailure(command, mistake, use) {
+async function withFailure(nodes, mistake, use) {
   const cwd = mkdtempSync(join(tmpdir(), "synod-lab-"));
-  const check = ["lab", ...command.split(" "), "--bin", join(ROOT, "course/mistakes.py"), "--", mistake];
+  const test = `lab test lin-kv --node-count ${nodes} --nemesis partition,loss,delay,kill --seeds 1000`;
+  const check = [...test.split(" "), "--bin", join(ROOT, "course/mistakes.py"), "--", mistake];
   let server;
   try {
     const { status, stdout, stderr } = spawnSync(PROGRAM, check, { cwd, encoding: "utf8" });
@@ -40,7 +41,7 @@ async function assertInWindow(page, selector) {
 }
 
 export async function aFailureOfAStudentsRaftIsSteppedToItsViolation({ browser }) {
-  await withFailure("check 9", "vote-not-saved", async (url) => {
+  await withFailure(3, "vote-not-saved", async (url) => {
     const page = await newTab(browser, url, SMALL_LAPTOP);
     const text = (selector) => page.locator(selector).innerText();
     const step = async () => Number(await page.locator(".lab").getAttribute("data-step"));
@@ -55,8 +56,9 @@ export async function aFailureOfAStudentsRaftIsSteppedToItsViolation({ browser }
       story.push(await text(".current-step h2"));
     }
     assert.match(story.join("\n"), /(n\d) crashes[^]*\1 starts/);
-    assert.equal(await leaders(), 2);
-    assert.match(await text(".node-logs"), /voting for n\d in term (\d+)\n\d+ voting for n\d in term \1/);
+    // In the shortest run, the first leader may have crashed by now.
+    const leadersAtViolation = await leaders();
+    assert.match(await text(".node-logs"), /leading term (\d+)[^]*leading term \1/);
     assert.ok((await page.locator(".diagram .flight.receive").count()) >= 4);
     for (const part of [".transport button", ".verdict button", ".diagram .violation", ".states", ".node-logs"]) {
       await assertInWindow(page, part);
@@ -64,7 +66,7 @@ export async function aFailureOfAStudentsRaftIsSteppedToItsViolation({ browser }
 
     const violation = await step();
     await page.keyboard.press("ArrowLeft");
-    assert.equal(await leaders(), 1);
+    assert.equal(await leaders(), leadersAtViolation - 1);
     await page.reload();
     await page.getByRole("button", { name: "Go to the failure" }).waitFor();
     assert.equal(await step(), violation - 1);
@@ -78,8 +80,7 @@ export async function aFailureOfAStudentsRaftIsSteppedToItsViolation({ browser }
 }
 
 export async function theEvidenceOfFiveNodesNeedsNoScrollingOnALaptop({ browser }) {
-  const test = "test lin-kv --node-count 5 --nemesis partition,loss,delay,kill --seeds 1000";
-  await withFailure(test, "vote-not-saved", async (url) => {
+  await withFailure(5, "vote-not-saved", async (url) => {
     // A screen of 1366 x 768, with and without the browser's own bars.
     for (const height of [657, 768]) {
       const page = await newTab(browser, url, { viewport: { width: 1366, height } });
