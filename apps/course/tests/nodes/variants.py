@@ -8,7 +8,15 @@ import time
 from typing import Any
 
 from ex06_log import Log
-from synod_lab import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, TEMPORARILY_UNAVAILABLE, Body, Message, Node, run
+from synod_lab import (
+    KEY_DOES_NOT_EXIST,
+    PRECONDITION_FAILED,
+    TEMPORARILY_UNAVAILABLE,
+    Body,
+    Message,
+    Node,
+    run,
+)
 
 COUNTER = itertools.count()
 
