@@ -299,8 +299,8 @@ class SnapshotNeverSent(Snapshots):
     """A follower that needs deleted entries gets nothing."""
 
     def send_entries(self, peer: str) -> None:
-        self.next_index[peer] = max(self.next_index[peer], self.tail.snapshot_index + 1)
-        super().send_entries(peer)
+        if self.next_index[peer] > self.tail.snapshot_index:
+            super().send_entries(peer)
 
 
 class TableNotInSnapshot(Snapshots):

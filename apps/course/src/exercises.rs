@@ -142,7 +142,10 @@ pub(crate) const EXERCISES: &[Exercise] = &[
         name: "ex12_snapshots",
         check: "snapshot-kv --node-count 3 --nemesis partition,loss,delay,duplicate,kill",
         seeds: 30,
-        rules: Rules { schedules: &[SNAPSHOTS, PROGRESS, &[&RETRIES, &POWER_CUT], LOGS], ..Rules::RAFT },
+        rules: Rules {
+            schedules: &[SNAPSHOTS, PROGRESS, &[&RETRIES, &POWER_CUT], LOGS],
+            ..Rules::RAFT
+        },
     },
     Exercise {
         name: "ex13_paxos",

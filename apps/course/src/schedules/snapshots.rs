@@ -32,6 +32,13 @@ pub(crate) const SNAPSHOTS: &[&Schedule] = &[
         script: late_snapshots,
     },
     &Schedule {
+        name: "empty log",
+        situation: "a node votes right after a snapshot, and its rival lags",
+        sizes: &[3],
+        rounds: 4,
+        script: empty_log,
+    },
+    &Schedule {
         name: "long history",
         situation: "hundreds of requests pass, for a time without one follower",
         sizes: &[3],
@@ -150,6 +157,23 @@ fn late_snapshots(director: &mut Director<'_, '_>) -> Result<(), Stop> {
         director.heal();
     }
     Ok(())
+}
+
+fn empty_log(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let leader = director.leader(&director.nodes())?;
+    let followers = director.others(&[leader]);
+    let voter = followers[0];
+    director.wait(director.pace_ms)?;
+    director.connect(&[&[leader, voter]]);
+
+    // The next heartbeat lets the voter take the same snapshot. Only that shows its last entry.
+    outrun(director, leader)?;
+    director.wait(director.pace_ms)?;
+    director.connect(&[&followers]);
+    if director.round.is_multiple_of(2) {
+        director.restart(&[voter])?;
+    }
+    director.serve(&followers).map(drop)
 }
 
 fn long_history(director: &mut Director<'_, '_>) -> Result<(), Stop> {
