@@ -163,6 +163,16 @@ impl Workload for Kv {
     fn is_stored(&self, _: &Input, answer: &Output) -> bool {
         matches!(answer, Output::Written { .. })
     }
+
+    fn kind(&self, call: &Input) -> &'static str {
+        match call {
+            Input::Get { .. } => "get",
+            Input::Put { .. } => "put",
+            Input::Append { .. } => "append",
+            Input::Delete { .. } => "delete",
+            Input::Cas { .. } => "cas",
+        }
+    }
 }
 
 impl CheckedWorkload for Kv {

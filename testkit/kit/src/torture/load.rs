@@ -3,6 +3,7 @@
 //! The clients start at different servers. A call that certainly had no effect is omitted from the
 //! history. A call with an unknown outcome is recorded without a return.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -19,6 +20,10 @@ use tokio::time::timeout;
 use crate::torture::error::{Error, Result};
 use crate::torture::service::{FINAL_CLIENT, Service};
 use crate::torture::timeline::{End, Timeline};
+
+/// A kind of call that was made this often must be served once. A rarer kind might not come again
+/// while the round waits for it.
+const MIN_ATTEMPTS: u64 = 20;
 
 /// Settings of the client load.
 #[derive(Clone, Debug)]
@@ -51,6 +56,14 @@ struct Shared<S: Service> {
     calls: Mutex<Calls<S>>,
     /// Invocation time of the newest write that stored data, in nanoseconds.
     newest_write: watch::Sender<u64>,
+    kinds: Mutex<BTreeMap<&'static str, Attempts>>,
+}
+
+/// The calls of one kind.
+#[derive(Default)]
+struct Attempts {
+    count: u64,
+    is_any_served: bool,
 }
 
 impl<S: Service> Load<S> {
@@ -79,6 +92,7 @@ impl<S: Service> Load<S> {
             abandon: watch::channel(false).0,
             calls: Mutex::default(),
             newest_write: watch::channel(0).0,
+            kinds: Mutex::default(),
         });
         timeline.open();
         let mut clients = JoinSet::new();
@@ -104,6 +118,16 @@ impl<S: Service> Load<S> {
         let now = self.shared.now();
         let mut newest = self.shared.newest_write.subscribe();
         newest.wait_for(|invoked| *invoked > now).await.expect("this value holds the sender");
+    }
+
+    /// Describes a frequent kind of call that was never served. A refusal breaks no guarantee, so
+    /// the check of the history would pass a service that refuses all of them.
+    pub(super) fn never_served(&self) -> Option<String> {
+        let kinds = lock(&self.shared.kinds);
+        let (kind, attempts) = kinds
+            .iter()
+            .find(|(_, attempts)| attempts.count >= MIN_ATTEMPTS && !attempts.is_any_served)?;
+        Some(format!("none of {} calls of the kind \"{kind}\" has succeeded", attempts.count))
     }
 
     /// Waits until every client has ended its last call. After `within`, abandons the calls in
@@ -168,6 +192,14 @@ impl<S: Service> Shared<S> {
         self.begin.elapsed().as_nanos() as u64
     }
 
+    fn count_attempt(&self, call: &S::Call, outcome: &Outcome<S::Answer>) {
+        let mut kinds = lock(&self.kinds);
+        let attempts = kinds.entry(self.service.kind(call)).or_default();
+        attempts.count += 1;
+        attempts.is_any_served |=
+            matches!(outcome, Outcome::Done(answer) if self.service.is_served(call, answer));
+    }
+
     /// Makes a call and records it.
     async fn call(
         &self,
@@ -181,6 +213,7 @@ impl<S: Service> Shared<S> {
             outcome = self.service.call(connection, call) => outcome,
             _ = abandon.wait_for(|is_set| *is_set) => Outcome::Unknown("abandoned".into()),
         };
+        self.count_attempt(call, &outcome);
         let is_write = !self.service.is_read(call);
         let (end, recorded) = match &outcome {
             Outcome::NotDone(_) => (End::NotDone, None),

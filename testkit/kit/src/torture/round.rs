@@ -169,6 +169,11 @@ impl Round<'_> {
             unmet = "no new write has completed".into();
             load.next_write().await;
             service.wait_until_healthy(target, &mut unmet).await;
+            // Faults may have defeated every call of some kind, so the clients get further tries.
+            while let Some(description) = load.never_served() {
+                unmet = description;
+                sleep(POLL_INTERVAL).await;
+            }
             Ok(())
         };
         let ended = tokio::select! {

@@ -57,6 +57,14 @@ pub trait Service: Live {
         None
     }
 
+    /// Whether this response shows that the service did what the call asked. A round demands one
+    /// for each frequent [kind](synod_harness::workload::Workload::kind) of call. Override it if the
+    /// check accepts a refusal at any time, such as "the lock is taken".
+    fn is_served(&self, call: &Self::Call, answer: &Self::Answer) -> bool {
+        let _ = (call, answer);
+        true
+    }
+
     /// Waits for recovery after all faults are healed. Writes the unmet condition to `unmet`.
     fn wait_until_healthy(
         &self,

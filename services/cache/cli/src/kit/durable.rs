@@ -62,6 +62,18 @@ impl Workload for Queues {
     fn is_stored(&self, call: &Call, _: &Answer) -> bool {
         matches!(call.step, Step::Push(_) | Step::PushBoth(_))
     }
+
+    fn kind(&self, call: &Call) -> &'static str {
+        match call.step {
+            Step::Push(_) => "push",
+            Step::PushBoth(_) => "push both",
+            Step::Move => "move",
+            Step::Pop => "pop",
+            Step::Read => "read",
+            Step::Count => "count",
+            Step::Lock => "lock",
+        }
+    }
 }
 
 impl CheckedWorkload for Queues {
@@ -112,6 +124,10 @@ impl Live for Queues {
 }
 
 impl Service for Queues {
+    fn is_served(&self, call: &Call, answer: &Answer) -> bool {
+        call.step != Step::Lock || *answer == Answer::of(b"+OK")
+    }
+
     fn final_call(&self, client: &mut (u64, u64)) -> Option<Call> {
         self.last(client)
     }

@@ -180,6 +180,15 @@ impl Workload for Cache {
     fn is_stored(&self, _: &Call, answer: &Answer) -> bool {
         matches!(answer, Answer::Length(1..))
     }
+
+    fn kind(&self, call: &Call) -> &'static str {
+        match call {
+            Call::Append { .. } => "append",
+            Call::Read { .. } => "read",
+            Call::Acquire { .. } => "acquire",
+            Call::Release { .. } => "release",
+        }
+    }
 }
 
 impl Live for Cache {
@@ -225,6 +234,11 @@ fn decode(call: Call, encoded: &[u8]) -> Answer {
 }
 
 impl Service for Cache {
+    /// A release may be declined: with slow clients, every lock has expired by then.
+    fn is_served(&self, call: &Call, answer: &Answer) -> bool {
+        !matches!((call, answer), (Call::Acquire { .. }, Answer::Succeeded(false)))
+    }
+
     async fn begin(&self, servers: &[Server]) -> Result<(), String> {
         connect(servers).status().await.map_err(|error| error.to_string())?;
         let ready = timeout(START_TIMEOUT, settled(servers)).await;

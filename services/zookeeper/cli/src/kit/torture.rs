@@ -121,6 +121,17 @@ impl Workload for Tree {
     fn is_stored(&self, call: &Call, answer: &Answer) -> bool {
         matches!((call, &answer.reply), (Call::Set { .. }, Reply::Version(_)))
     }
+
+    fn kind(&self, call: &Call) -> &'static str {
+        match call {
+            Call::Set { .. } => "set",
+            Call::Get(_) => "get",
+            Call::Sync => "sync",
+            Call::Claim => "create",
+            Call::Owners => "list",
+            Call::Close => "close",
+        }
+    }
 }
 
 impl Live for Tree {
@@ -168,6 +179,10 @@ impl Live for Tree {
 }
 
 impl Service for Tree {
+    fn is_served(&self, _: &Call, answer: &Answer) -> bool {
+        !matches!(answer.reply, Reply::Refused | Reply::Expired)
+    }
+
     async fn begin(&self, servers: &[Server]) -> Result<(), String> {
         let keys = (0..self.keys).map(|key| format!("{}/{key}", self.root));
         let paths = Vec::from_iter(

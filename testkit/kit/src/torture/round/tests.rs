@@ -15,23 +15,32 @@ struct Mock {
     is_available: bool,
     /// Whether writes store data, or are answered with something like "full".
     stores: bool,
+    /// The number of reads with which a client begins. Each is answered with a refusal.
+    refused_reads: u64,
 }
 
 impl Workload for Mock {
-    type Call = ();
+    /// Whether the call is a read.
+    type Call = bool;
     type Answer = ();
-    type Client = ();
+    /// The number of calls.
+    type Client = u64;
 
-    fn client(&self, _: u64) {}
-
-    fn draw(&self, (): &mut (), _: &mut Rng) {}
-
-    fn is_read(&self, (): &()) -> bool {
-        false
+    fn client(&self, _: u64) -> u64 {
+        0
     }
 
-    fn is_stored(&self, (): &(), (): &()) -> bool {
-        self.stores
+    fn draw(&self, calls: &mut u64, _: &mut Rng) -> bool {
+        *calls += 1;
+        *calls <= self.refused_reads
+    }
+
+    fn is_read(&self, is_read: &bool) -> bool {
+        *is_read
+    }
+
+    fn is_stored(&self, is_read: &bool, (): &()) -> bool {
+        self.stores && !is_read
     }
 }
 
@@ -42,7 +51,7 @@ impl Live for Mock {
         Ok(())
     }
 
-    async fn call(&self, (): &(), (): &()) -> CallOutcome<()> {
+    async fn call(&self, (): &(), _: &bool) -> CallOutcome<()> {
         match self.is_available || self.target.is_healing() {
             true => CallOutcome::Done(()),
             false => CallOutcome::NotDone("unavailable".into()),
@@ -67,9 +76,13 @@ impl Service for Mock {
         Ok(())
     }
 
+    fn is_served(&self, is_read: &bool, (): &()) -> bool {
+        !is_read
+    }
+
     async fn wait_until_healthy(&self, _: &Target, _: &mut String) {}
 
-    fn final_call(&self, (): &mut ()) -> Option<()> {
+    fn final_call(&self, _: &mut u64) -> Option<bool> {
         None
     }
 
@@ -113,7 +126,7 @@ async fn verdict(mock: Mock, bound: Duration, is_interrupted: bool) -> Verdict {
 fn mock(has_victims: bool, is_available: bool) -> Mock {
     let timeline = Timeline::resume(Record::default(), Duration::ZERO);
     let target = Arc::new(Target::external(Vec::new(), timeline));
-    Mock { target, has_victims, is_available, stores: true }
+    Mock { target, has_victims, is_available, stores: true, refused_reads: 0 }
 }
 
 #[tokio::test]
@@ -132,4 +145,14 @@ async fn a_service_that_answers_every_write_and_stores_none_has_stalled() {
     let mock = Mock { stores: false, ..mock(true, true) };
     let verdict = verdict(mock, Duration::from_millis(200), false).await;
     assert_eq!(verdict.word(), "stalled", "{verdict:?}");
+}
+
+#[tokio::test]
+async fn a_service_that_stores_writes_and_refuses_all_reads_has_stalled() {
+    let often = Mock { refused_reads: 20, ..mock(true, true) };
+    let stalled = verdict(often, Duration::from_secs(1), false).await;
+    assert_eq!(stalled.word(), "stalled", "{stalled:?}");
+
+    let rarely = Mock { refused_reads: 19, ..mock(true, true) };
+    assert_eq!(verdict(rarely, Duration::from_secs(60), false).await, Verdict::Ok);
 }
