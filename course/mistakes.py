@@ -54,6 +54,17 @@ class OldVotesCounted(Election):
         super().on_request_vote_reply(reply)
 
 
+class VoteKeepsTimer(Election):
+    """Granting a vote does not reset the election timer."""
+
+    def on_request_vote(self, request: Message) -> None:
+        self.observe_term(request["term"])
+        is_granted = request["term"] == self.current_term and self.voted_for in (None, request.src)
+        if is_granted:
+            self.voted_for = request.src
+        self.send(request.src, "request_vote_reply", term=self.current_term, voteGranted=is_granted)
+
+
 class StoresNothing(Node):
     """Every request is answered with "no such key"."""
 
@@ -436,6 +447,7 @@ MISTAKES: dict[str, tuple[int, type[Node], str]] = {
     "commits-discarded": (6, CommitsDiscarded, "lost commit"),
     "heartbeat-ignored": (7, HeartbeatIgnored, "a healthy leader is deposed"),
     "old-votes-counted": (7, OldVotesCounted, "a leader without a majority"),
+    "vote-keeps-timer": (7, VoteKeepsTimer, "an election right after a vote"),
     "stores-nothing": (8, StoresNothing, "no progress"),
     "cas-always-fails": (8, CasAlwaysFails, "not linearizable"),
     "refused-cas-applied": (8, RefusedCasApplied, "not linearizable"),

@@ -7,10 +7,14 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use crate::options::US_PER_MS;
 use crate::problem::Problem;
 use crate::raft::View;
 
 type Checked = Result<(), Box<Problem>>;
+
+/// No usable election timeout is this short, because a message may take twice as long.
+const MIN_ELECTION_TIMEOUT_US: u64 = 10 * US_PER_MS;
 
 #[derive(Default)]
 pub(crate) struct RaftRules {
@@ -21,6 +25,12 @@ pub(crate) struct RaftRules {
     published: BTreeMap<usize, Rc<View>>,
     /// The first vote of each term and voter, and whether the voter has published it.
     votes: BTreeMap<(u64, usize), (Rc<View>, bool)>,
+    /// The candidate that each node reports as its vote, and the term in which it began to do so.
+    reported_votes: BTreeMap<usize, (usize, u64)>,
+    /// The candidate that a voter still reported in a later term, by that term and the voter.
+    carried_votes: BTreeMap<(u64, usize), usize>,
+    /// The state and the time of each node's vote for another, if only timers have fired since.
+    granted: BTreeMap<usize, (Rc<View>, u64)>,
     leaders: BTreeMap<u64, usize>,
     /// The term of the entry before each entry, by its index and term, and a state that shows it.
     predecessors: BTreeMap<(u64, u64), (u64, Rc<View>)>,
@@ -38,8 +48,12 @@ fn broken(name: &'static str, rule: &str, proof: [(&View, String); 2]) -> Checke
 
 impl RaftRules {
     /// Checks the state of a node at the end of a step that changed it.
-    pub(crate) fn observe(&mut self, view: View, nodes: usize) -> Checked {
+    pub(crate) fn observe(&mut self, mut view: View, nodes: usize, now_us: u64) -> Checked {
+        let is_new_vote = self.drop_carried_vote(&mut view);
         let view = Rc::new(view);
+        if is_new_vote {
+            self.check_timer(&view, now_us)?;
+        }
         let before = self.current.insert(view.node, Rc::clone(&view));
         if let Some(published) = self.published.get(&view.node) {
             check_memory(published, &view)?;
@@ -58,6 +72,52 @@ impl RaftRules {
         }
         self.check_matching(&view, before.as_deref())?;
         self.check_copies(&view, nodes)
+    }
+
+    /// Removes a vote that the node has reported since an earlier term. The node may have voted for
+    /// the same candidate again, or may keep the vote's term in a field of its own, so such a report
+    /// proves nothing. Returns whether the node reports a new vote.
+    fn drop_carried_vote(&mut self, view: &mut View) -> bool {
+        let Some(candidate) = view.vote else {
+            self.reported_votes.remove(&view.node);
+            return false;
+        };
+        let earlier = self.reported_votes.get(&view.node).filter(|(vote, _)| *vote == candidate);
+        let Some(&(_, since)) = earlier else {
+            self.reported_votes.insert(view.node, (candidate, view.term));
+            return true;
+        };
+        if since < view.term {
+            self.carried_votes.insert((view.term, view.node), candidate);
+            view.vote = None;
+        }
+        false
+    }
+
+    /// A node that grants a vote must wait a whole election timeout before it campaigns.
+    fn check_timer(&mut self, view: &Rc<View>, now_us: u64) -> Checked {
+        let View { node, term, .. } = **view;
+        if view.vote != Some(node) {
+            self.granted.insert(node, (Rc::clone(view), now_us));
+            return Ok(());
+        }
+        match self.granted.remove(&node) {
+            Some((voter, at_us)) if now_us - at_us < MIN_ELECTION_TIMEOUT_US => broken(
+                "an election right after a vote",
+                "Granting a vote must start the election timer again.",
+                [
+                    (&voter, format!("n{node} grants its vote in term {}", voter.term)),
+                    (view, format!("within 10 ms, n{node} campaigns for term {term}")),
+                ],
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    /// Notes that a node has started or received a message. Either may rightly begin a campaign at
+    /// once, as the last of the pre-votes does.
+    pub(crate) fn receive(&mut self, node: usize) {
+        self.granted.remove(&node);
     }
 
     /// Notes that a node has sent a message to another one.
@@ -104,6 +164,9 @@ impl RaftRules {
     fn check_election(&self, leader: &View, nodes: usize) -> Checked {
         let View { node, term, .. } = *leader;
         let may_have_voted = |voter: &usize| {
+            if self.carried_votes.get(&(term, *voter)) == Some(&node) {
+                return true;
+            }
             let reached = self.current.get(voter).map_or(0, |view| view.term);
             match self.votes.get(&(term, *voter)) {
                 Some((view, _)) => view.vote == Some(node),

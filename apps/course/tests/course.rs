@@ -93,6 +93,7 @@ fn shortcuts_and_restless_leaders_are_found() {
     let Some(lab) = Lab::new() else { return };
     for (number, mistake, verdict, part) in [
         (7, "heartbeat-ignored", Verdict::Stalled, "a healthy leader is deposed"),
+        (7, "vote-keeps-timer", Verdict::Violation, "an election right after a vote"),
         (8, "stores-nothing", Verdict::Stalled, "they served no request"),
         (9, "uses-service", Verdict::GoalMissed, "wrote to lin-kv"),
         (6, "commits-discarded", Verdict::Violation, "lost commit"),
@@ -110,6 +111,23 @@ fn schedules_suit_a_raft_of_another_design() {
     let design = "--seeds 1 --bin python3 -- @designs.py Silent Slow";
     lab.expect(&format!("check 9 {design} PreVote Noop Forwards"), Verdict::Passed, &[]);
     lab.expect(&format!("check 9 {design} old-term-committed"), Verdict::Violation, &["figure 8"]);
+}
+
+#[test]
+fn a_vote_that_is_still_reported_in_a_later_term_is_no_second_vote() {
+    let Some(lab) = Lab::new() else { return };
+    lab.expect("check 7 --seeds 1 --bin python3 -- @designs.py LastVote", Verdict::Passed, &[]);
+}
+
+#[test]
+fn tasks_state_the_time_in_which_nodes_must_agree() {
+    let Some(lab) = Lab::new() else { return };
+    for name in ["ex03_broadcast", "ex04_gossip", "ex05_counter"] {
+        for path in [format!("{name}.py"), format!("rust/src/bin/{name}.rs")] {
+            let task = fs::read_to_string(lab.path(&path)).unwrap().replace('\n', " ");
+            assert!(task.to_lowercase().contains("two seconds"), "{path}");
+        }
+    }
 }
 
 #[test]

@@ -75,13 +75,13 @@ impl Run<'_> {
         output.pop();
         let sent_before = self.nodes[node].sent;
         output.into_iter().try_for_each(|message| self.handle_output(node, message))?;
-        Ok(self.end_step(node, input.from, self.nodes[node].sent - sent_before)?)
+        Ok(self.end_step(node, input, self.nodes[node].sent - sent_before)?)
     }
 
     /// Counts the traffic of a step, and checks the state in which the step has left its node.
-    fn end_step(&mut self, node: usize, from: Address, sent: u64) -> Result<(), Box<Problem>> {
+    fn end_step(&mut self, node: usize, input: &Message, sent: u64) -> Result<(), Box<Problem>> {
         let nodes = self.options.nodes;
-        if let Address::Node(sender) = from {
+        if let Address::Node(sender) = input.from {
             *self.nodes[node].received.entry(sender).or_default() += 1;
             self.nodes[node].broadcasts += u64::from(sent + 1 >= nodes as u64);
         }
@@ -90,8 +90,11 @@ impl Run<'_> {
         if self.options.task != Task::Raft {
             return Ok(());
         }
+        if input.from != Address::Lab || input.kind() != "timer" {
+            self.raft_rules.receive(node);
+        }
         if let Some(view) = self.nodes[node].view.take() {
-            self.raft_rules.observe(view, nodes)?;
+            self.raft_rules.observe(view, nodes, self.now_us)?;
         }
         if sent > 0 { self.raft_rules.publish(node) } else { Ok(()) }
     }

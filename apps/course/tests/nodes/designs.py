@@ -3,6 +3,8 @@
 The arguments name the classes to combine. A mistake of mistakes.py may be among them.
 """
 
+from __future__ import annotations
+
 import sys
 from typing import Any
 
@@ -50,6 +52,18 @@ class Silent(Base):
 
     def state(self) -> Body:
         return {}
+
+
+class LastVote(Base):
+    """Reports its last vote also in later terms, like a node that stores the vote with its term."""
+
+    def start(self) -> None:
+        self.last_vote: str | None = None
+        super().start()
+
+    def state(self) -> Body:
+        self.last_vote = self.voted_for or self.last_vote
+        return {**super().state(), "votedFor": self.last_vote}
 
 
 class Ticks(Base):
