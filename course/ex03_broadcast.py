@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Exercise 3: broadcast.
 
-A client gives a number to one node, and every node must learn it. The network is reliable.
+A client gives a number to one node, and every node must learn it within two seconds. The network
+is reliable.
 
     topology(topology)   -> topology_ok         the neighbors of each node; comes first
     broadcast(message)   -> broadcast_ok

@@ -8,8 +8,8 @@ Build logs like Kafka's. Each key has its own, in which every message gets one o
     commit_offsets(offsets)        -> commit_offsets_ok
     list_committed_offsets(keys)   -> list_committed_offsets_ok(offsets)
 
-A poll returns the messages from each offset on, and skips none. Nodes crash, so keep everything in
-the lab's service "lin-kv", which never fails:
+A poll returns the messages from each offset on, and skips none. Every node must list a commit once
+it is acknowledged. Nodes crash, so keep everything in the lab's service "lin-kv", which never fails:
 
     self.call("lin-kv", "read", callback, key=k)
     self.call("lin-kv", "cas", callback, key=k, create_if_not_exists=True, **{"from": old, "to": new})

@@ -61,6 +61,33 @@ fn a_hint_runs_as_printed_outside_the_checkout() {
     assert!(output.contains(": synod-lab check 1"), "{output}");
 }
 
+/// Refuses every request. It first suspends the lab, as a busy machine would.
+const REFUSES: &str = r#"
+import json, os, signal, sys, time
+for number, line in enumerate(sys.stdin):
+    message = json.loads(line)
+    if number == 1:
+        os.kill(os.getppid(), signal.SIGSTOP)
+        time.sleep(0.5)
+        os.kill(os.getppid(), signal.SIGCONT)
+    body = {"type": "error" if number else "init_ok", "code": 11, "in_reply_to": message["body"]["msg_id"]}
+    print(json.dumps({"src": "n0", "dest": message["src"], "body": body}), flush=True)
+"#;
+
+#[test]
+fn a_lack_of_progress_on_an_overloaded_machine_gives_no_verdict() {
+    if !has_python() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    write(&dir.path().join("node.py"), REFUSES);
+    let test = "test echo --node-count 1 --time-limit 0.2 --rate 50 --bin python3 -- node.py";
+    let (code, report, errors) = run(&mut lab(dir.path(), test));
+    assert_eq!(code, 14, "{report}{errors}");
+    assert!(report.contains("NO VERDICT echo: this machine is overloaded"), "{report}");
+    assert!(report.contains("The run failed (no progress)"), "{report}");
+}
+
 #[test]
 fn a_bad_submission_costs_only_its_own_row() {
     if !has_python() {

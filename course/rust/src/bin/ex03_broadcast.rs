@@ -1,6 +1,7 @@
 //! Exercise 3: broadcast.
 //!
-//! A client gives a number to one node, and every node must learn it. The network is reliable.
+//! A client gives a number to one node, and every node must learn it within two seconds. The
+//! network is reliable.
 //!
 //! ```text
 //! topology(topology)   -> topology_ok         the neighbors of each node; comes first

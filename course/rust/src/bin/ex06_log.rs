@@ -9,9 +9,10 @@
 //! list_committed_offsets(keys)   -> list_committed_offsets_ok(offsets)
 //! ```
 //!
-//! A poll returns the messages from each offset on, and skips none. Nodes crash, so keep everything
-//! in the lab's service `lin-kv`, which never fails. The functions `read`, `read_all` and
-//! `compare_and_set` call it, and run a closure when it has answered. `commit` shows their use.
+//! A poll returns the messages from each offset on, and skips none. Every node must list a commit
+//! once it is acknowledged. Nodes crash, so keep everything in the lab's service `lin-kv`, which
+//! never fails. The functions `read`, `read_all` and `compare_and_set` call it, and run a closure
+//! when it has answered. `commit` shows their use.
 //!
 //! Try a plain `write` in place of `cas` first, and look at the failure. Exercises 7 to 10 build a
 //! store such as `lin-kv`.
