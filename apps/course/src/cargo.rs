@@ -1,8 +1,10 @@
 //! Builds a student's Rust program, so that a test never runs an outdated one.
 
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::atomic::Ordering;
+use std::thread;
 
 use serde_json::Value;
 
@@ -22,7 +24,7 @@ pub(crate) fn build(source: &Path, tester: &mut Tester<'_>) -> Result<PathBuf, E
         (tester.print)(&format!("Building {name}. The first build also compiles the libraries."));
     }
 
-    let output = command(project, &source).output().map_err(|error| {
+    let output = run(command(project, &source), tester).map_err(|error| {
         Error::Usage(format!("cannot run cargo to build {name}: {error}; see https://rustup.rs"))
     })?;
     if tester.interrupted.load(Ordering::Relaxed) {
@@ -55,6 +57,34 @@ pub(crate) fn build(source: &Path, tester: &mut Tester<'_>) -> Result<PathBuf, E
             Err(Error::Usage(format!("cargo cannot build {name}:\n{}", log.trim_end())))
         }
     }
+}
+
+/// Runs cargo, and names each library as soon as it is compiled.
+fn run(mut cargo: Command, tester: &mut Tester<'_>) -> io::Result<Output> {
+    let mut child = cargo.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let events = BufReader::new(child.stdout.take().expect("standard output is a pipe"));
+    let mut log = child.stderr.take().expect("standard error is a pipe");
+    let mut stdout = Vec::new();
+    let mut stderr = Vec::new();
+    thread::scope(|scope| {
+        // Cargo would block on a full pipe.
+        let reader = scope.spawn(|| log.read_to_end(&mut stderr));
+        for line in events.split(b'\n').map_while(Result::ok) {
+            let event: Value = serde_json::from_slice(&line).unwrap_or_default();
+            let is_library =
+                matches!(event["target"]["kind"][0].as_str(), Some("lib" | "proc-macro"));
+            if let Some(name) = event["target"]["name"].as_str()
+                && is_library
+                && event["fresh"] == false
+            {
+                (tester.print)(&format!("  compiled {name}"));
+            }
+            stdout.extend(line);
+            stdout.push(b'\n');
+        }
+        reader.join().expect("reading does not panic")
+    })?;
+    Ok(Output { status: child.wait()?, stdout, stderr })
 }
 
 fn command(project: &Path, source: &Path) -> Command {

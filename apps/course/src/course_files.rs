@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use crate::invocation::lab;
+use crate::invocation::{lab, portable};
 use crate::skeleton::{self, Language};
 use crate::tester::shell_word;
 use crate::{Error, Outcome, Verdict};
@@ -41,8 +41,14 @@ const LIBRARY: &[(&str, &str)] = &[
     ("rust/.gitignore", "/target/\nlab-run.json\n"),
 ];
 
-/// This program changes the solutions and gives parts of them away, so it comes only with them.
-const MISTAKES: (&str, &str) = file!("mistakes.py", "mistakes.py");
+/// These files change the solutions and give parts of them away, so they come only with them.
+const MISTAKES: &[(&str, &str)] = &[
+    file!("mistakes.py", "mistakes.py"),
+    file!("mistakes_raft.py", "mistakes_raft.py"),
+    file!("mistakes_mapreduce.py", "mistakes_mapreduce.py"),
+    file!("mistakes_snapshots.py", "mistakes_snapshots.py"),
+    file!("mistakes_paxos.py", "mistakes_paxos.py"),
+];
 
 /// The solutions of an exercise, with the marks from which their skeletons are made.
 struct Sources {
@@ -104,7 +110,7 @@ impl ExerciseFile {
     /// Whether the course in this folder has the file, and it differs from the skeleton.
     fn is_edited(&self, course: &Path) -> bool {
         let Ok(text) = fs::read_to_string(course.join(&self.path)) else { return false };
-        // The lab's command was adapted to the machine when the file was written.
+        // The lab's command has the name of the program that wrote the file.
         let is_same = |(line, given): (&str, &str)| line == given || given.contains(LAB);
         text.lines().count() != self.skeleton.lines().count()
             || !text.lines().zip(self.skeleton.lines()).all(is_same)
@@ -148,11 +154,11 @@ pub(crate) fn write_course(
     let exercises = (1..=EXERCISES.len())
         .flat_map(exercise_files)
         .map(|file| (file.path, if args.solutions { file.solution } else { file.skeleton }));
-    let others = LIBRARY.iter().copied().chain(args.solutions.then_some(MISTAKES));
+    let others = LIBRARY.iter().chain(if args.solutions { MISTAKES } else { &[] }).copied();
     let others = others.map(|(path, text)| (path.to_owned(), text.to_owned()));
 
-    // The commands in the files must work in the student's shell, also without `synod` in PATH.
-    let command = format!("{} ", lab());
+    // A teacher hands the files out, so they must not contain a path of this machine.
+    let command = format!("{} ", portable());
     let files: Vec<_> = exercises
         .chain(others)
         .map(|(path, text)| (args.dir.join(path), text.replace(LAB, &command)))
@@ -179,7 +185,13 @@ pub(crate) fn write_course(
     print(&format!("Wrote {} exercises to {python}. README.md explains them.", EXERCISES.len()));
     print(&format!("  In Rust 1.85 or later:   go to {rust}, and edit src/bin/{first}.rs"));
     print(&format!("  In Python 3.9 or later:  go to {python}, and edit {first}.py"));
-    print(&format!("Then run: {command}check 1"));
+    print(&format!("Then run: {} check 1", lab()));
+    if lab() != portable() {
+        print(&format!(
+            "The files shorten that command to `{}`, which needs the program in PATH.",
+            portable()
+        ));
+    }
     Ok(Outcome { verdict: Verdict::Passed, to_open: None })
 }
 

@@ -1,5 +1,6 @@
 //! The exercises of the course, and the check of each.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -45,6 +46,25 @@ impl Rules {
         schedules: &[PROGRESS, LOGS, &[&POWER_CUT], ELECTIONS],
         is_one_run_enough: false,
     };
+}
+
+impl Exercise {
+    /// The sizes of cluster and the flags of the check, as in "on 3 or 5 nodes: echo".
+    fn summary(&self) -> String {
+        let directed = self.rules.schedules.concat().into_iter().flat_map(|each| each.sizes);
+        let sizes: BTreeSet<_> = directed.chain(self.rules.sizes).collect();
+        let mut sizes = sizes.into_iter().map(usize::to_string).collect::<Vec<_>>().join(", ");
+        if let Some(comma) = sizes.rfind(',') {
+            sizes.replace_range(comma..=comma, " or");
+        }
+
+        // The flag gives only one of the sizes.
+        let mut words: Vec<_> = self.check.split(' ').collect();
+        if let Some(flag) = words.iter().position(|word| *word == "--node-count") {
+            words.drain(flag..flag + 2);
+        }
+        format!("on {sizes} nodes: {}", words.join(" "))
+    }
 }
 
 pub(crate) const EXERCISES: &[Exercise] = &[
@@ -193,6 +213,7 @@ pub(crate) fn check(args: &CheckArgs, tester: &mut Tester<'_>) -> Result<Outcome
     test.seeds = args.seeds;
     test.output = args.output.clone();
     test.arguments.clone_from(&args.arguments);
-    (tester.print)(&format!("Exercise {}: {check} --bin {}", args.exercise, shell_word(&test.bin)));
+    let (number, bin) = (args.exercise, shell_word(&test.bin));
+    (tester.print)(&format!("Exercise {number} {} --bin {bin}", exercise.summary()));
     tester.test(&test, Some(exercise))
 }

@@ -28,6 +28,12 @@ pub(crate) fn lab() -> &'static str {
     &COMMAND
 }
 
+/// Like [`lab`], but without a path, for files that may be copied to another machine.
+pub(crate) fn portable() -> &'static str {
+    let is_lab_program = env::current_exe().is_ok_and(|program| subcommand(&program).is_none());
+    if is_lab_program { LAB_PROGRAM } else { "synod lab" }
+}
+
 /// The argument that selects the lab's commands in `program`, if it needs one.
 pub(crate) fn subcommand(program: &Path) -> Option<&'static str> {
     (!program.ends_with(LAB_PROGRAM)).then_some("lab")

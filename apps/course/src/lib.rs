@@ -76,7 +76,7 @@ use tester::Tester;
 pub enum Command {
     /// Test your own program, in any language, with Maelstrom's protocol and workloads
     Test(Box<TestArgs>),
-    /// Write the course into a folder: exercises in Rust and Python, from echo to Raft
+    /// Write the course into a folder: exercises in Rust and Python, from echo to Raft, MapReduce and Paxos
     Course(CourseArgs),
     /// Check your solution of an exercise of the course
     Check(CheckArgs),

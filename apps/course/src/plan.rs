@@ -60,6 +60,12 @@ pub(crate) enum Effect {
         from: Vec<usize>,
         to: Vec<usize>,
     },
+    /// Messages that are sent on one link during the fault are delayed, so later ones overtake them.
+    Lag {
+        from: usize,
+        to: usize,
+        delay_ms: u64,
+    },
     /// Some requests and replies of clients are delayed.
     SlowClients {
         max_ms: u64,
@@ -124,7 +130,9 @@ impl Plan {
                 Effect::Pause { node } | Effect::Kill { node } | Effect::LateRequests { node } => {
                     node < options.nodes
                 }
-                Effect::Delay { max_ms } | Effect::SlowClients { max_ms } => {
+                Effect::Delay { max_ms }
+                | Effect::SlowClients { max_ms }
+                | Effect::Lag { delay_ms: max_ms, .. } => {
                     max_ms <= options.time_limit_ms + 1_000_000
                 }
                 _ => true,
@@ -186,6 +194,9 @@ impl fmt::Display for Effect {
             Self::OneWay { from, to } => write!(f, "cut from {} to {}", names(from), names(to)),
             Self::Hold { from, to } => {
                 write!(f, "holding of messages from {} to {}", names(from), names(to))
+            }
+            Self::Lag { from, to, delay_ms } => {
+                write!(f, "delay of messages from n{from} to n{to} by {delay_ms} ms")
             }
             Self::SlowClients { max_ms } => write!(f, "delay of clients by up to {max_ms} ms"),
             Self::LateRequests { node } => write!(f, "arrival of late requests at n{node}"),

@@ -221,7 +221,8 @@ impl Process {
         self.stderr.partial.truncate(4 * LOG_LINE_CHARS + 1);
         let text = |line: &Vec<u8>| clip(&String::from_utf8_lossy(line), LOG_LINE_CHARS);
         let log: Vec<_> = lines.iter().map(text).collect();
-        self.log_tail.extend(log[log.len().saturating_sub(LOG_TAIL_LINES)..].iter().cloned());
+        // The last frames of a backtrace are the runtime's, and would crowd out the panic's message.
+        self.log_tail.extend(log.iter().filter(|line| !is_rust_frame(line)).cloned());
         self.log_tail.drain(..self.log_tail.len().saturating_sub(LOG_TAIL_LINES));
         log
     }
@@ -255,6 +256,13 @@ impl Process {
     pub(crate) fn clear_log(&mut self) {
         self.log_tail.clear();
     }
+}
+
+/// Whether a line belongs to a frame of a Rust backtrace: `  12: main`, or the place below it.
+fn is_rust_frame(line: &str) -> bool {
+    let is_number = |text: &str| text.len() == 4 && text.trim_start().parse::<u8>().is_ok();
+    line.starts_with("             at ")
+        || line.split_once(": ").is_some_and(|(start, _)| is_number(start))
 }
 
 /// Waits until a process has output or takes pending input. Returns the nodes of these processes.

@@ -4,14 +4,13 @@
 //! the step that breaks the rule. Each holds for every correct Raft, also with pre-votes, snapshots
 //! or batches.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::options::US_PER_MS;
 use crate::problem::Problem;
 use crate::raft::View;
-
-type Checked = Result<(), Box<Problem>>;
+use crate::workloads::observed::{self, Checked};
 
 /// No usable election timeout is this short, because a message may take twice as long.
 const MIN_ELECTION_TIMEOUT_US: u64 = 10 * US_PER_MS;
@@ -32,6 +31,8 @@ pub(crate) struct RaftRules {
     /// The state and the time of each node's vote for another, if only timers have fired since.
     granted: BTreeMap<usize, (Rc<View>, u64)>,
     leaders: BTreeMap<u64, usize>,
+    /// The nodes that have crashed since their latest state.
+    crashed: BTreeSet<usize>,
     /// The term of the entry before each entry, by its index and term, and a state that shows it.
     predecessors: BTreeMap<(u64, u64), (u64, Rc<View>)>,
     /// The state with the highest commit index.
@@ -40,10 +41,7 @@ pub(crate) struct RaftRules {
 
 /// A violation that two states prove, each with a description.
 fn broken(name: &'static str, rule: &str, proof: [(&View, String); 2]) -> Checked {
-    let text = format!("{}. Later, {}. {rule}", proof[0].1, proof[1].1);
-    let mut problem = Problem::violation(name, text, []);
-    problem.steps = proof.into_iter().map(|(view, text)| (view.step, text)).collect();
-    Err(problem)
+    observed::broken(name, rule, proof.map(|(view, text)| (view.step, text)))
 }
 
 impl RaftRules {
@@ -120,6 +118,11 @@ impl RaftRules {
         self.granted.remove(&node);
     }
 
+    /// Notes that a node's next state comes from its storage.
+    pub(crate) fn crashed(&mut self, node: usize) {
+        self.crashed.insert(node);
+    }
+
     /// Notes that a node has sent a message to another one.
     pub(crate) fn publish(&mut self, node: usize) -> Checked {
         let Some(view) = self.current.get(&node) else { return Ok(()) };
@@ -188,6 +191,12 @@ impl RaftRules {
 
     /// Logs that share an entry must share all entries before it.
     fn check_matching(&mut self, view: &Rc<View>, before: Option<&View>) -> Checked {
+        let rule = if self.crashed.remove(&view.node) {
+            "The node has just recovered this log after a crash. It must save every change of its \
+             log, also an entry that replaces another."
+        } else {
+            "A follower may append only where its log matches the leader's."
+        };
         let Some(log) = &view.log else { return Ok(()) };
         let old = before.filter(|before| before.snapshot_index == view.snapshot_index);
         let old = old.and_then(|before| before.log.as_deref()).unwrap_or_default();
@@ -207,7 +216,7 @@ impl RaftRules {
                 };
                 return broken(
                     "logs differ before a common entry",
-                    "A follower may append only where its log matches the leader's.",
+                    rule,
                     [(first, has(first, *expected)), (view, has(view, previous))],
                 );
             }

@@ -8,9 +8,9 @@ use synod_course::Verdict::{Nondeterministic, Passed};
 use crate::lab::Lab;
 
 const MANIFEST: &str = "[package]\nname = \"mine\"\nedition = \"2024\"\n[workspace]\n";
-const TEST: &str = "test echo --seeds 1 --node-count 1 --bin @mine/src/bin/node.rs";
+const TEST: &str = "test unique-ids --seeds 1 --node-count 1 --bin @mine/src/bin/node.rs";
 
-/// An echo node that reports a set of the type `SET` as its state.
+/// A node that gives out ids, and reports a set of the type `SET` as its state.
 const NODE: &str = r##"
 fn main() {
     let send = |dest: &str, body: &str| println!(r#"{{"src":"n0","dest":"{dest}","body":{{{body}}}}}"#);
@@ -27,7 +27,7 @@ fn main() {
                 reply(r#""type":"init_ok","virtual_time":true"#);
                 continue;
             }
-            "echo" => reply(&format!(r#""type":"echo_ok","echo":{}"#, field("echo"))),
+            "generate" => reply(&format!(r#""type":"generate_ok","id":[{},{}]"#, field("src"), field("msg_id"))),
             _ => {
                 let set: std::collections::SET<u8> = (0..50).collect();
                 send("lab", &format!(r#""type":"state","state":{{"set":{:?}}}"#, Vec::from_iter(set)));

@@ -130,6 +130,7 @@ impl Run<'_> {
         }
         self.nodes[node].crash();
         self.workload.crashed(node);
+        self.raft_rules.crashed(node);
         self.release(node);
     }
 

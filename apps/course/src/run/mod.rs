@@ -32,7 +32,7 @@ use crate::services::Services;
 use crate::trace::Trace;
 use crate::workloads::{self, Workload};
 use clients::Clients;
-pub(crate) use director::{Director, Ticket};
+pub(crate) use director::{Director, FaultId, Ticket};
 use nodes::Node;
 
 /// The longest wait between two checks for Ctrl-C.

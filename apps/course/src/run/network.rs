@@ -59,10 +59,15 @@ impl Run<'_> {
         if let Some(files) = self.files(message.to) {
             delay_ms += files.delay_ms(&message.body, &mut rng);
         }
-        if let (Address::Node(_), Address::Node(_)) = (message.from, message.to) {
+        if let (Address::Node(sender), Address::Node(receiver)) = (message.from, message.to) {
             for fault in self.active_faults.clone() {
                 match self.plan.faults[fault].effect {
                     Effect::Delay { max_ms } => delay_ms += rng.between(0, max_ms),
+                    Effect::Lag { from, to, delay_ms: lag_ms }
+                        if (from, to) == (sender, receiver) =>
+                    {
+                        delay_ms += lag_ms;
+                    }
                     Effect::Duplicate { percent } if rng.below(100) < percent => {
                         let max_ms = 10 * self.options.latency_ms.max(10);
                         let later_ms = delay_ms + rng.between(1, max_ms.max(self.options.pace_ms));

@@ -4,7 +4,7 @@ use super::Schedule;
 use super::elections::{ONE_WAY_MS, campaign};
 use crate::plan::Effect;
 use crate::problem::Stop;
-use crate::run::Director;
+use crate::run::{Director, FaultId};
 
 pub(crate) const FIGURE_8: Schedule = Schedule {
     name: "figure 8",
@@ -36,6 +36,14 @@ pub(crate) const OLD_REPLIES: Schedule = Schedule {
     sizes: &[5],
     rounds: 2,
     script: old_replies,
+};
+
+pub(crate) const OLD_PROGRESS: Schedule = Schedule {
+    name: "returning leader",
+    situation: "a node leads again with an overwritten log, and needs its former follower",
+    sizes: &[5],
+    rounds: 1,
+    script: old_progress,
 };
 
 pub(crate) const POWER_CUT: Schedule = Schedule {
@@ -141,7 +149,19 @@ fn divergent_logs(director: &mut Director<'_, '_>) -> Result<(), Stop> {
     director.serve(&group).map(drop)
 }
 
-fn old_replies(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+/// The nodes after a leader has lost some entries, and has then won another election.
+struct Comeback {
+    leader: usize,
+    /// The follower that acknowledged the lost entries, and still has them. It is paused.
+    witness: usize,
+    /// The leader in between.
+    second: usize,
+    voters: [usize; 2],
+    /// The fault that holds the witness's acknowledgements.
+    replies: Option<FaultId>,
+}
+
+fn comeback(director: &mut Director<'_, '_>, holds_replies: bool) -> Result<Comeback, Stop> {
     let pace_ms = director.pace_ms;
     let leader = director.leader(&director.nodes())?;
     director.wait(pace_ms)?;
@@ -150,7 +170,7 @@ fn old_replies(director: &mut Director<'_, '_>) -> Result<(), Stop> {
 
     // One follower acknowledges entries. The leader gets that reply now, or in its next term.
     director.connect(&[&[leader, witness], rest]);
-    let replies = (director.round.is_multiple_of(2)).then(|| director.hold(&[witness], &[leader]));
+    let replies = holds_replies.then(|| director.hold(&[witness], &[leader]));
     director.write(leader, 10)?;
     director.wait(pace_ms / 2)?;
     director.begin(Effect::Pause { node: witness });
@@ -178,6 +198,13 @@ fn old_replies(director: &mut Director<'_, '_>) -> Result<(), Stop> {
     {
         return Err(Stop::Missed);
     }
+    Ok(Comeback { leader, witness, second, voters: [voters[0], voters[1]], replies })
+}
+
+fn old_replies(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let pace_ms = director.pace_ms;
+    let Comeback { leader, witness, second, voters, replies } =
+        comeback(director, director.round.is_multiple_of(2))?;
 
     // New entries reach one follower. The old acknowledgement must not count as a third copy.
     director.connect(&[&[leader, voters[0], witness]]);
@@ -189,6 +216,16 @@ fn old_replies(director: &mut Director<'_, '_>) -> Result<(), Stop> {
     director.wait(pace_ms)?;
 
     let majority = [witness, second, voters[1]];
+    director.heal();
+    director.connect(&[&majority]);
+    director.serve(&majority).map(drop)
+}
+
+fn old_progress(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let Comeback { leader, witness, voters, .. } = comeback(director, false)?;
+
+    // The leader must repair the witness's log below the index that it once acknowledged.
+    let majority = [leader, witness, voters[0]];
     director.heal();
     director.connect(&[&majority]);
     director.serve(&majority).map(drop)

@@ -17,7 +17,9 @@ use crate::problem::Stop;
 use crate::run::Director;
 pub(crate) use elections::{LATE_VOTES, NO_MAJORITY, RIVALS, STALE_LEADER, STEP_DOWN};
 pub(crate) use leaderless::{BURSTS, MANY_IDS, OUTAGE};
-pub(crate) use logs::{DIVERGENT_LOGS, FIGURE_8, LAGGARD, OLD_REPLIES, POWER_CUT, RETRIES};
+pub(crate) use logs::{
+    DIVERGENT_LOGS, FIGURE_8, LAGGARD, OLD_PROGRESS, OLD_REPLIES, POWER_CUT, RETRIES,
+};
 pub(crate) use map_reduce::MAP_REDUCE;
 pub(crate) use paxos::PAXOS;
 pub(crate) use progress::{HEALTHY, MINORITY, TIMEOUTS};
@@ -56,4 +58,5 @@ pub(crate) const PROGRESS: &[&Schedule] = &[&HEALTHY, &MINORITY];
 pub(crate) const ELECTIONS: &[&Schedule] =
     &[&RIVALS, &LATE_VOTES, &NO_MAJORITY, &STALE_LEADER, &STEP_DOWN];
 /// The schedules for Raft's log.
-pub(crate) const LOGS: &[&Schedule] = &[&FIGURE_8, &LAGGARD, &DIVERGENT_LOGS, &OLD_REPLIES];
+pub(crate) const LOGS: &[&Schedule] =
+    &[&FIGURE_8, &LAGGARD, &DIVERGENT_LOGS, &OLD_REPLIES, &OLD_PROGRESS];

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Schedule;
+use super::elections::ONE_WAY_MS;
 use crate::plan::Effect;
 use crate::problem::Stop;
 use crate::run::Director;
@@ -30,6 +31,20 @@ pub(crate) const SNAPSHOTS: &[&Schedule] = &[
         sizes: &[3],
         rounds: 3,
         script: late_snapshots,
+    },
+    &Schedule {
+        name: "overtaken snapshot",
+        situation: "a follower commits later entries before a snapshot arrives, and then leads",
+        sizes: &[3],
+        rounds: 4,
+        script: overtaken_snapshot,
+    },
+    &Schedule {
+        name: "newer tail",
+        situation: "a follower commits many old entries while its log ends in a newer term",
+        sizes: &[3],
+        rounds: 2,
+        script: newer_tail,
     },
     &Schedule {
         name: "empty log",
@@ -157,6 +172,77 @@ fn late_snapshots(director: &mut Director<'_, '_>) -> Result<(), Stop> {
         director.heal();
     }
     Ok(())
+}
+
+fn overtaken_snapshot(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let pace_ms = director.pace_ms;
+    let leader = director.leader(&director.nodes())?;
+    let followers = director.others(&[leader]);
+    let follower = followers[0];
+
+    // Nodes that compact at the same indexes have no use for each other's snapshots. The follower
+    // therefore learns of the commit that is due for a snapshot only together with later ones.
+    outrun(director, leader)?;
+    director.wait(ONE_WAY_MS)?;
+    let cut = director.cut(&[leader], &[follower]);
+    let writes = director.write(leader, [5, 4, 3, 8][director.round as usize % 4])?;
+    director.wait_until(pace_ms / 4, |director| {
+        writes.iter().all(|write| director.is_served(*write))
+    })?;
+    director.end(cut);
+    load(director, leader, 1)?;
+
+    // Without the follower's replies, the leader sends it the next snapshot. Only one round of
+    // messages is delayed, so that the follower starts no election.
+    let replies = director.hold(&[follower], &[leader]);
+    outrun(director, leader)?;
+    let delay_ms = 2 * pace_ms;
+    let lag = director.begin(Effect::Lag { from: leader, to: follower, delay_ms });
+    director.wait(1)?;
+    let sent = director.sent(leader);
+    director.wait_until(pace_ms, |director| director.sent(leader) > sent)?;
+    director.end(lag);
+    director.end(replies);
+    director.wait(2 * ONE_WAY_MS)?;
+
+    // The follower applies a write, and then gets the snapshot, which lacks that write.
+    director.connect(&[&[leader, follower]]);
+    director.serve(&[leader, follower])?;
+    director.wait(delay_ms)?;
+
+    // The third node lacks the write too, so the follower must lead. Its first request reads it.
+    director.connect(&[&followers]);
+    director.serve(&followers).map(drop)
+}
+
+fn newer_tail(director: &mut Director<'_, '_>) -> Result<(), Stop> {
+    let pace_ms = director.pace_ms;
+    let first = director.leader(&director.nodes())?;
+    let followers = director.others(&[first]);
+    let follower = followers[0];
+
+    // The follower gets more entries than may follow a snapshot, and crashes before their commit.
+    let replies = director.hold(&followers, &[first]);
+    director.write(first, 32)?;
+    director.wait(pace_ms / 4)?;
+    let crash = director.begin(Effect::Kill { node: follower });
+    director.end(replies);
+    director.wait(pace_ms)?;
+
+    // The next leader appends an entry of its own term, which it cannot commit without the follower.
+    director.restart(&[first])?;
+    let second = director.election(&[first, followers[1]])?;
+    let group = [second, follower];
+    director.connect(&[&group]);
+    director.write(second, 1)?;
+    director.wait(2 * ONE_WAY_MS)?;
+
+    // One message brings that entry and the commit of the old ones, so a snapshot is due.
+    let replies = director.hold(&[follower], &[second]);
+    director.end(crash);
+    director.wait(pace_ms / 2)?;
+    director.end(replies);
+    director.serve(&group).map(drop)
 }
 
 fn empty_log(director: &mut Director<'_, '_>) -> Result<(), Stop> {

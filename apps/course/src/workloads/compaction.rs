@@ -109,7 +109,9 @@ impl Compaction {
             );
             (log.step, text)
         };
-        let Some((name, rule)) = self.broken_rule(&old, &new, has_crashed) else {
+        let wrong_term = self.wrong_term(&new);
+        let Some((name, rule)) = self.broken_rule(&old, &new, has_crashed, wrong_term.as_deref())
+        else {
             self.has_installed |= new.snapshot_index > old.last_index();
             self.has_recovered |= has_crashed && new.snapshot_index > 0;
             return Ok(());
@@ -117,13 +119,27 @@ impl Compaction {
         broken(name, rule, [describe(&old), describe(&new)])
     }
 
+    /// Explains a `snapshotTerm` that no log has had at the snapshot's index.
+    fn wrong_term(&self, log: &Log) -> Option<String> {
+        let Log { snapshot_index, snapshot_term, .. } = log;
+        let terms =
+            self.terms.get(snapshot_index).filter(|terms| !terms.contains(snapshot_term))?;
+        let terms: Vec<_> = terms.iter().map(u64::to_string).collect();
+        Some(format!(
+            "Its `snapshotTerm` is {snapshot_term}, but entry {snapshot_index} has term {}. A \
+             snapshot has the term of the last entry that it covers.",
+            terms.join(" or ")
+        ))
+    }
+
     /// The name and the explanation of the first rule that a step breaks.
-    fn broken_rule(
+    fn broken_rule<'a>(
         &self,
         old: &Log,
         new: &Log,
         has_crashed: bool,
-    ) -> Option<(&'static str, &'static str)> {
+        wrong_term: Option<&'a str>,
+    ) -> Option<(&'static str, &'a str)> {
         let index = new.snapshot_index;
         if index < old.snapshot_index && has_crashed {
             return Some((
@@ -143,8 +159,7 @@ impl Compaction {
             let rule = "No node has committed the last entry of that snapshot.";
             return Some(("a snapshot covers an uncommitted entry", rule));
         }
-        if self.terms.get(&index).is_some_and(|terms| !terms.contains(&new.snapshot_term)) {
-            let rule = "`snapshotTerm` must be the term of the snapshot's last entry.";
+        if let Some(rule) = wrong_term {
             return Some(("a snapshot has the wrong term", rule));
         }
 

@@ -55,7 +55,12 @@ impl Workload for Election {
             };
             let (other, first) = *leaders.entry(term).or_insert((leader, index));
             if other != leader {
-                let text = format!("n{other} and n{leader} both lead term {term}.");
+                // A node may name a leader that never won this term, so only the answers are certain.
+                let text = format!(
+                    "n{} names n{other} as the leader of term {term}, and n{} names n{leader}. A \
+                     term has at most one leader, and a node must forget its leader in a new term.",
+                    history[first].node, history[index].node
+                );
                 return Err(Problem::violation("two leaders in one term", text, [first, index]));
             }
         }

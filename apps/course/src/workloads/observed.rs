@@ -23,15 +23,24 @@ pub(crate) enum Observed<'a> {
     },
 }
 
-pub(super) type Checked = Result<(), Box<Problem>>;
+pub(crate) type Checked = Result<(), Box<Problem>>;
 
 /// A violation that these steps prove, each with a description. `rule` states what should hold.
-pub(super) fn broken<const N: usize>(
+pub(crate) fn broken<const N: usize>(
     name: &'static str,
     rule: &str,
     steps: [(usize, String); N],
 ) -> Checked {
-    let story = steps.iter().map(|(_, text)| text.as_str()).collect::<Vec<_>>().join(". Later, ");
+    let mut story = String::new();
+    let mut previous = None;
+    for (step, text) in &steps {
+        story += match previous.replace(step) {
+            None => "",
+            Some(previous) if previous == step => ". In the same step, ",
+            Some(_) => ". Later, ",
+        };
+        story += text;
+    }
     let mut problem = Problem::violation(name, format!("{story}. {rule}"), []);
     problem.steps = steps.into();
     Err(problem)
