@@ -1,0 +1,1 @@
+../../../course/mistakes_snapshots.py
