@@ -1,102 +1,184 @@
-//! The course: its files, which the program embeds, and the check of each exercise.
-//!
-//! `files/` links to the folder `course/` of the repository. Each exercise there is a solution.
-//! Its skeleton is the same file without the lines between `# solution: HINT` and `# end`.
+//! The exercises of the course, and the check of each.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs::{self, OpenOptions};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, value_parser};
 
 use crate::arguments::{OutputArgs, TestCommand};
-use crate::tester::{RealTime, Tester, shell_word};
-use crate::{Error, Outcome, Verdict};
+use crate::course_files::find_solution;
+use crate::options::Task;
+use crate::schedules::{
+    BURSTS, ELECTIONS, LOGS, MANY_IDS, MAP_REDUCE, OUTAGE, PAXOS, POWER_CUT, PROGRESS, RETRIES,
+    SNAPSHOTS, Schedule,
+};
+use crate::tester::{Tester, shell_word};
+use crate::{Error, Outcome};
 
-/// The name and the contents of a file.
-type File = (&'static str, &'static str);
+pub(crate) struct Exercise {
+    /// The name of the exercise's files, without an extension.
+    pub(crate) name: &'static str,
+    /// The arguments of `synod lab test` that check the exercise. Other settings vary by seed.
+    check: &'static str,
+    pub(crate) seeds: u64,
+    pub(crate) rules: Rules,
+}
 
-macro_rules! file {
-    ($name:literal) => {
-        ($name, include_str!(concat!("../files/", $name)))
+/// The parts of a check that no flag expresses.
+pub(crate) struct Rules {
+    pub(crate) task: Task,
+    /// The numbers of nodes that the seeds take in turn. Without any, the flag decides.
+    pub(crate) sizes: &'static [usize],
+    /// Groups of directed schedules. They run before the seeds.
+    pub(crate) schedules: &'static [&'static [&'static Schedule]],
+    /// Whether one run in real time can pass the exercise.
+    pub(crate) is_one_run_enough: bool,
+}
+
+impl Rules {
+    const NONE: Self =
+        Self { task: Task::Workload, sizes: &[], schedules: &[], is_one_run_enough: false };
+    /// Some mistakes in counting a majority show only with four nodes, and others only with five.
+    const RAFT: Self = Self {
+        task: Task::Raft,
+        sizes: &[3, 5, 3, 4, 3, 5],
+        schedules: &[PROGRESS, LOGS, &[&POWER_CUT], ELECTIONS],
+        is_one_run_enough: false,
     };
 }
 
-/// The link ends in `.txt`, so that it does not count as a second page of the manual.
-const README: File = ("README.md", include_str!("../files/README.txt"));
-const SHARED_FILES: [File; 3] = [README, file!("synod_lab.py"), file!("synod_lab.go")];
+impl Exercise {
+    /// The sizes of cluster and the flags of the check, as in "on 3 or 5 nodes: echo".
+    fn summary(&self) -> String {
+        let directed = self.rules.schedules.concat().into_iter().flat_map(|each| each.sizes);
+        let sizes: BTreeSet<_> = directed.chain(self.rules.sizes).collect();
+        let mut sizes = sizes.into_iter().map(usize::to_string).collect::<Vec<_>>().join(", ");
+        if let Some(comma) = sizes.rfind(',') {
+            sizes.replace_range(comma..=comma, " or");
+        }
 
-struct Exercise {
-    file: File,
-    /// The arguments of `synod lab test` that check the exercise.
-    check: &'static str,
-    seeds: u64,
+        // The flag gives only one of the sizes.
+        let mut words: Vec<_> = self.check.split(' ').collect();
+        if let Some(flag) = words.iter().position(|word| *word == "--node-count") {
+            words.drain(flag..flag + 2);
+        }
+        format!("on {sizes} nodes: {}", words.join(" "))
+    }
 }
 
-const EXERCISES: [Exercise; 10] = [
+pub(crate) const EXERCISES: &[Exercise] = &[
     Exercise {
-        file: file!("ex01_echo.py"),
+        name: "ex01_echo",
         check: "echo --node-count 1 --availability total",
         seeds: 10,
+        rules: Rules {
+            sizes: &[1, 3],
+            schedules: &[&[&BURSTS]],
+            is_one_run_enough: true,
+            ..Rules::NONE
+        },
     },
     Exercise {
-        file: file!("ex02_unique_ids.py"),
+        name: "ex02_unique_ids",
         check: "unique-ids --node-count 3 --nemesis partition,kill",
         seeds: 50,
+        rules: Rules {
+            sizes: &[3, 2, 5],
+            schedules: &[&[&BURSTS, &OUTAGE, &MANY_IDS]],
+            ..Rules::NONE
+        },
     },
     Exercise {
-        file: file!("ex03_broadcast.py"),
+        name: "ex03_broadcast",
         check: "broadcast --node-count 9 --recovery 2 --availability total --max-messages-per-op 10",
         seeds: 20,
+        rules: Rules {
+            task: Task::Neighbors,
+            sizes: &[9, 9, 7],
+            schedules: &[&[&BURSTS]],
+            ..Rules::NONE
+        },
     },
     Exercise {
-        file: file!("ex04_gossip.py"),
+        name: "ex04_gossip",
         check: "broadcast --nemesis partition,one-way,loss,duplicate --recovery 2 --availability total --max-messages-per-op 10",
         seeds: 50,
+        rules: Rules { sizes: &[5, 5, 3], schedules: &[&[&BURSTS, &OUTAGE]], ..Rules::NONE },
     },
     Exercise {
-        file: file!("ex05_counter.py"),
+        name: "ex05_counter",
         check: "pn-counter --node-count 3 --nemesis partition,loss,delay,duplicate,kill --recovery 2",
         seeds: 50,
+        rules: Rules { sizes: &[3, 2, 5], schedules: &[&[&BURSTS, &OUTAGE]], ..Rules::NONE },
     },
     Exercise {
-        file: file!("ex06_log.py"),
-        check: "kafka --node-count 3 --rate 40 --time-limit 2 --nemesis kill,pause --recovery 1",
+        name: "ex06_log",
+        check: "kafka --node-count 3 --nemesis kill,pause,delay --recovery 1",
         seeds: 50,
+        rules: Rules {
+            task: Task::SharedLog,
+            sizes: &[3, 2, 5],
+            schedules: &[&[&BURSTS]],
+            ..Rules::NONE
+        },
     },
     Exercise {
-        file: file!("ex07_election.py"),
-        check: "election --nemesis partition,one-way,loss,delay,duplicate,pause",
-        seeds: 100,
+        name: "ex07_election",
+        check: "election --node-count 3 --nemesis partition,one-way,loss,delay,duplicate,pause",
+        seeds: 60,
+        rules: Rules { schedules: &[PROGRESS, ELECTIONS], ..Rules::RAFT },
     },
     Exercise {
-        file: file!("ex08_replication.py"),
-        check: "lin-kv --node-count 3 --nemesis partition,loss,delay,duplicate,pause",
-        seeds: 200,
+        name: "ex08_replication",
+        check: "lin-kv --node-count 3 --nemesis partition,one-way,loss,delay,duplicate,pause",
+        seeds: 60,
+        rules: Rules { schedules: &[PROGRESS, LOGS, ELECTIONS], ..Rules::RAFT },
     },
     Exercise {
-        file: file!("ex09_persistence.py"),
+        name: "ex09_persistence",
         check: "lin-kv --node-count 3 --nemesis partition,loss,delay,kill",
-        seeds: 200,
+        seeds: 60,
+        rules: Rules::RAFT,
     },
     Exercise {
-        file: file!("ex10_retries.py"),
+        name: "ex10_retries",
         check: "retry-kv --node-count 3 --nemesis partition,loss,delay,kill",
-        seeds: 100,
+        seeds: 60,
+        rules: Rules { schedules: &[PROGRESS, &[&RETRIES, &POWER_CUT], LOGS], ..Rules::RAFT },
+    },
+    Exercise {
+        name: "ex11_mapreduce",
+        check: "map-reduce --node-count 4 --time-limit 15 --rate 0.5 --nemesis partition,loss,delay,duplicate,pause,kill",
+        seeds: 60,
+        rules: Rules {
+            task: Task::NoStores,
+            sizes: &[4, 3, 5],
+            schedules: &[MAP_REDUCE],
+            ..Rules::NONE
+        },
+    },
+    Exercise {
+        name: "ex12_snapshots",
+        check: "snapshot-kv --node-count 3 --nemesis partition,loss,delay,duplicate,kill",
+        seeds: 30,
+        rules: Rules {
+            schedules: &[SNAPSHOTS, PROGRESS, &[&RETRIES, &POWER_CUT], LOGS],
+            ..Rules::RAFT
+        },
+    },
+    Exercise {
+        name: "ex13_paxos",
+        check: "paxos --node-count 3 --nemesis partition,one-way,loss,delay,duplicate,kill",
+        seeds: 40,
+        rules: Rules {
+            task: Task::NoStores,
+            sizes: &[3, 5, 3, 4],
+            schedules: &[PAXOS],
+            ..Rules::NONE
+        },
     },
 ];
-
-/// The arguments of `synod lab course`.
-#[derive(Args, Debug)]
-pub struct CourseArgs {
-    /// The folder to write. No file in it is overwritten
-    dir: PathBuf,
-    /// Write the solutions in place of the skeletons
-    #[arg(long)]
-    solutions: bool,
-}
 
 /// The arguments of `synod lab check`.
 #[derive(Args, Debug)]
@@ -107,7 +189,7 @@ pub struct CheckArgs {
     /// Your solution, in any language [default: the exercise's file in the current folder]
     #[arg(long, value_name = "PROGRAM")]
     bin: Option<PathBuf>,
-    /// The number of seeds to run [default: what the exercise asks for]
+    /// The number of seeds to run after the directed schedules [default: what the exercise asks for]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     seeds: Option<u64>,
     #[command(flatten)]
@@ -117,85 +199,21 @@ pub struct CheckArgs {
     arguments: Vec<OsString>,
 }
 
-pub(crate) fn write_course(
-    args: &CourseArgs,
-    print: &mut dyn FnMut(&str),
-) -> Result<Outcome, Error> {
-    let exercises = EXERCISES
-        .iter()
-        .map(|Exercise { file: (name, text), .. }| (*name, strip(text, args.solutions), 0o755));
-    let shared = SHARED_FILES.iter().map(|(name, text)| (*name, (*text).to_owned(), 0o644));
-    let files: Vec<_> = exercises.chain(shared).collect();
-
-    // A student's work is never overwritten, and a refusal leaves no part of the course behind.
-    let mut paths = files.iter().map(|(name, ..)| args.dir.join(name));
-    if let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) {
-        let path = path.display();
-        return Err(Error::Usage(format!(
-            "{path} exists; nothing was written; choose another folder"
-        )));
-    }
-    fs::create_dir_all(&args.dir).map_err(|error| Error::file("create", &args.dir, error))?;
-    let mut created = Vec::new();
-    for (name, text, mode) in files {
-        let path = args.dir.join(name);
-        let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path);
-        created.extend(file.is_ok().then(|| path.clone()));
-        if let Err(error) = file.and_then(|mut file| file.write_all(text.as_bytes())) {
-            // Leftover files would make the next attempt fail. The first error is the one to report.
-            for path in created {
-                fs::remove_file(path).ok();
-            }
-            return Err(Error::file("write", &path, error));
-        }
-    }
-
-    let dir = args.dir.display();
-    print(&format!("Wrote {} exercises to {dir}. They need Python 3.9 or later.", EXERCISES.len()));
-    print(&format!("Go to that folder, edit {}, and run: synod lab check 1", EXERCISES[0].file.0));
-    Ok(Outcome { verdict: Verdict::Passed, to_open: None })
-}
-
-/// Removes the marks from a solution. A skeleton gets a hint and an error in place of each marked part.
-fn strip(solution: &str, keeps_solution: bool) -> String {
-    let mut text = String::new();
-    let mut is_marked = false;
-    for line in solution.lines() {
-        if let Some((indent, hint)) = line.split_once("# solution: ") {
-            is_marked = true;
-            if !keeps_solution {
-                text +=
-                    &format!("{indent}# Your code: {hint}\n{indent}raise NotImplementedError\n");
-            }
-        } else if line.trim() == "# end" {
-            is_marked = false;
-        } else if keeps_solution || !is_marked {
-            text += line;
-            text.push('\n');
-        }
-    }
-    text
-}
-
 pub(crate) fn check(args: &CheckArgs, tester: &mut Tester<'_>) -> Result<Outcome, Error> {
-    let Exercise { file: (name, _), check, seeds } = EXERCISES[usize::from(args.exercise) - 1];
-    let bin = args.bin.clone().unwrap_or_else(|| name.into());
-    if args.bin.is_none() && !bin.exists() {
-        return Err(Error::Usage(format!(
-            "{name} is not in this folder; go to the folder that `synod lab course DIR` wrote, or pass --bin"
-        )));
-    }
+    let exercise = &EXERCISES[usize::from(args.exercise) - 1];
+    let Exercise { name, check, .. } = *exercise;
+    let bin = match &args.bin {
+        Some(bin) => bin.clone(),
+        None => find_solution(Path::new("."), args.exercise.into())?,
+    };
 
     let words = ["test", "--bin", name].into_iter().chain(check.split(' '));
     let mut test = TestCommand::try_parse_from(words).expect("the table has valid arguments").args;
     test.bin = bin;
-    test.seeds = Some(args.seeds.unwrap_or(seeds));
+    test.seeds = args.seeds;
     test.output = args.output.clone();
     test.arguments.clone_from(&args.arguments);
-    (tester.print)(&format!(
-        "Exercise {}: synod lab test {check} --bin {}",
-        args.exercise,
-        shell_word(&test.bin)
-    ));
-    tester.test(&test, if args.seeds.is_some() { RealTime::RefuseSeeds } else { RealTime::RunOnce })
+    let (number, bin) = (args.exercise, shell_word(&test.bin));
+    (tester.print)(&format!("Exercise {number} {} --bin {bin}", exercise.summary()));
+    tester.test(&test, Some(exercise))
 }

@@ -12,21 +12,28 @@
 //! | module | job |
 //! |---|---|
 //! | `arguments`, `options` | the flags, and the settings that result |
-//! | `plan`, `nemesis` | the requests and faults of a run |
+//! | `shape`, `plan`, `nemesis` | the settings, requests and faults of a seed |
+//! | `schedules` | directed runs, for situations that seeds rarely reach |
 //! | `run` | the event loop: nodes, network, clients and faults |
 //! | `process`, `message`, `services` | pipes, the protocol, and the stores that nodes may use |
-//! | `workloads`, `history`, `raft` | requests and their checks; invariants of reported states |
+//! | `workloads`, `history`, `raft`, `raft_rules` | requests and their checks; invariants of reported states |
 //! | `search`, `shrink` | many seeds, and a short failure |
 //! | `tester`, `figures`, `problem` | the verdict |
-//! | `trace`, `recording` | the steps of a run, and their file |
-//! | `exercises` | the course's files, and the check of each exercise |
+//! | `trace`, `transcript`, `recording` | the steps of a run, its output, and its file |
+//! | `exercises`, `course_files` | the check of each exercise; the files of the course |
+//! | `skeleton`, `cargo` | skeletons from solutions; the build of a program in Rust |
+//! | `submissions` | the checks of a whole class, as one table |
+//! | `invocation` | the command that hints name |
 //!
 //! `docs/reference/lab-protocol.md` specifies the protocol, and decision 44 gives the reasons.
 
 mod arguments;
+mod cargo;
+mod course_files;
 mod exercises;
 mod figures;
 mod history;
+mod invocation;
 mod message;
 mod nemesis;
 mod options;
@@ -34,13 +41,19 @@ mod plan;
 mod problem;
 mod process;
 mod raft;
+mod raft_rules;
 mod recording;
 mod run;
+mod schedules;
 mod search;
 mod services;
+mod shape;
 mod shrink;
+mod skeleton;
+mod submissions;
 mod tester;
 mod trace;
+mod transcript;
 mod workloads;
 
 use std::ffi::OsString;
@@ -51,9 +64,11 @@ use std::sync::atomic::AtomicBool;
 use clap::{Args, Subcommand};
 
 use arguments::{OutputArgs, TestArgs};
-use exercises::{CheckArgs, CourseArgs};
+use course_files::CourseArgs;
+use exercises::CheckArgs;
 pub use recording::read_recording;
-use tester::{RealTime, Tester};
+use submissions::CheckAllArgs;
+use tester::Tester;
 
 /// The subcommands of `synod lab` that test programs.
 #[derive(Subcommand, Debug)]
@@ -61,10 +76,12 @@ use tester::{RealTime, Tester};
 pub enum Command {
     /// Test your own program, in any language, with Maelstrom's protocol and workloads
     Test(Box<TestArgs>),
-    /// Write the course into a folder: ten exercises, from echo to Raft
+    /// Write the course into a folder: exercises in Rust and Python, from echo to Raft, MapReduce and Paxos
     Course(CourseArgs),
     /// Check your solution of an exercise of the course
     Check(CheckArgs),
+    /// Check a folder of students' solutions, and print one CSV table; exit with 1 unless all pass
+    CheckAll(CheckAllArgs),
     /// Run the requests and faults of a recorded run again, for example after a fix
     Replay(ReplayArgs),
 }
@@ -74,7 +91,7 @@ pub enum Command {
 pub struct ReplayArgs {
     /// A run in virtual time that `lab test` or `lab check` has recorded
     file: PathBuf,
-    /// The program to test
+    /// The program to test. A `.rs` file is built first
     #[arg(long, value_name = "PROGRAM")]
     bin: PathBuf,
     #[command(flatten)]
@@ -93,11 +110,12 @@ pub enum Verdict {
     GoalMissed,
     /// The history or the reported states violate a safety property.
     Violation,
-    /// Requests were not served, although all faults had ended.
+    /// Nodes that could reach each other served no request, or deposed a healthy leader.
     Stalled,
     /// The program exited, hung, flooded, or did not follow the protocol.
     BrokenProgram,
-    /// The check of the history reached no result.
+    /// The test proves nothing: it missed a situation, the machine was overloaded, or the history
+    /// was too long to check.
     Undecided,
     /// Two runs of one seed differed.
     Nondeterministic,
@@ -144,9 +162,10 @@ impl Command {
     ) -> Result<Outcome, Error> {
         let mut tester = Tester { print, interrupted };
         match self {
-            Self::Test(args) => tester.test(args, RealTime::RefuseSeeds),
-            Self::Course(args) => exercises::write_course(args, tester.print),
+            Self::Test(args) => tester.test(args, None),
+            Self::Course(args) => course_files::write_course(args, tester.print),
             Self::Check(args) => exercises::check(args, &mut tester),
+            Self::CheckAll(args) => submissions::check_all(args, &mut tester),
             Self::Replay(args) => tester.replay(args),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read, Write};
 use std::path::PathBuf;
 use std::process::Command;
@@ -67,6 +67,8 @@ pub(crate) struct Process {
     stderr: Lines,
     buffer: Vec<u8>,
     log_tail: VecDeque<String>,
+    /// The part of the wait for processors that no longer counts.
+    starved_before: Duration,
 }
 
 /// The complete lines that a process has printed since the last read.
@@ -136,7 +138,23 @@ impl Process {
             stderr: Lines::new(stderr)?,
             buffer: vec![0; READ_BYTES],
             log_tail: VecDeque::new(),
+            starved_before: Duration::ZERO,
         })
+    }
+
+    /// The longest total time for which a thread of the process could run, but had no processor.
+    /// Only Linux reports it.
+    pub(crate) fn starved(&self) -> Duration {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.group.pid()));
+        let waits_ns = threads.into_iter().flatten().flatten().filter_map(|thread| {
+            let statistics = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            statistics.split(' ').nth(1)?.parse().ok()
+        });
+        Duration::from_nanos(waits_ns.max().unwrap_or(0)).saturating_sub(self.starved_before)
+    }
+
+    pub(crate) fn forget_starvation(&mut self) {
+        self.starved_before += self.starved();
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
@@ -203,7 +221,8 @@ impl Process {
         self.stderr.partial.truncate(4 * LOG_LINE_CHARS + 1);
         let text = |line: &Vec<u8>| clip(&String::from_utf8_lossy(line), LOG_LINE_CHARS);
         let log: Vec<_> = lines.iter().map(text).collect();
-        self.log_tail.extend(log[log.len().saturating_sub(LOG_TAIL_LINES)..].iter().cloned());
+        // The last frames of a backtrace are the runtime's, and would crowd out the panic's message.
+        self.log_tail.extend(log.iter().filter(|line| !is_rust_frame(line)).cloned());
         self.log_tail.drain(..self.log_tail.len().saturating_sub(LOG_TAIL_LINES));
         log
     }
@@ -237,6 +256,13 @@ impl Process {
     pub(crate) fn clear_log(&mut self) {
         self.log_tail.clear();
     }
+}
+
+/// Whether a line belongs to a frame of a Rust backtrace: `  12: main`, or the place below it.
+fn is_rust_frame(line: &str) -> bool {
+    let is_number = |text: &str| text.len() == 4 && text.trim_start().parse::<u8>().is_ok();
+    line.starts_with("             at ")
+        || line.split_once(": ").is_some_and(|(start, _)| is_number(start))
 }
 
 /// Waits until a process has output or takes pending input. Returns the nodes of these processes.

@@ -13,14 +13,15 @@ fn exercises(lab: &Lab) -> Vec<String> {
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     let mut names: Vec<_> = names.filter(|name| name.starts_with("ex")).collect();
     names.sort();
-    assert_eq!(names.len(), 10);
+    assert_eq!(names.len(), 13);
     names
 }
 
 #[test]
 fn every_solution_passes_its_check() {
     let Some(lab) = Lab::new() else { return };
-    for (number, name) in (1..).zip(exercises(&lab)) {
+    // The later checks are too long in Python. `.ci/course` runs them in Rust, and `course/verify` in both.
+    for (number, name) in (1..=10).zip(exercises(&lab)) {
         let check = format!("check {number} --seeds 2 --bin python3 -- @{name}");
         lab.expect(&check, Verdict::Passed, &["PASS", "2 in virtual time"]);
     }
@@ -54,7 +55,7 @@ fn the_course_overwrites_nothing() {
 fn a_vote_that_is_not_saved_is_found_shrunk_and_replayed() {
     let Some(lab) = Lab::new() else { return };
     let check = "check 9 --bin python3 -- @mistakes.py vote-not-saved";
-    let report = lab.expect(check, Verdict::Violation, &["two leaders in one term", "identically"]);
+    let report = lab.expect(check, Verdict::Violation, &["two votes in one term", "identically"]);
     let recording = lab.recording();
     assert!(recording["step_count"].as_u64() < Some(100), "{report}");
     let has_step =
@@ -73,6 +74,60 @@ fn an_old_term_that_is_committed_by_counting_is_found() {
     let Some(lab) = Lab::new() else { return };
     let check = "check 9 --bin python3 -- @mistakes.py old-term-committed";
     lab.expect(check, Verdict::Violation, &["a leader lacks a committed entry", "identically"]);
+}
+
+#[test]
+fn a_directed_schedule_runs_with_any_number_of_seeds_and_is_replayed() {
+    let Some(lab) = Lab::new() else { return };
+    let program = "--bin python3 -- @mistakes.py one-dictionary";
+    let parts = ["a majority makes no progress", "Without n0", "the schedule \"minority away\""];
+    lab.expect(&format!("check 8 --seeds 1 {program}"), Verdict::Stalled, &parts);
+    let replay = format!("replay @run.json {program}");
+    lab.expect(&replay, Verdict::Stalled, &["the same as the recording"]);
+    let test = format!("test lin-kv --node-count 3 --nemesis partition --seeds 1 {program}");
+    lab.expect(&test, Verdict::Stalled, &parts);
+}
+
+#[test]
+fn shortcuts_and_restless_leaders_are_found() {
+    let Some(lab) = Lab::new() else { return };
+    for (number, mistake, verdict, part) in [
+        (7, "heartbeat-ignored", Verdict::Stalled, "a healthy leader is deposed"),
+        (7, "vote-keeps-timer", Verdict::Violation, "an election right after a vote"),
+        (8, "stores-nothing", Verdict::Stalled, "they served no request"),
+        (9, "uses-service", Verdict::GoalMissed, "wrote to lin-kv"),
+        (6, "commits-discarded", Verdict::Violation, "lost commit"),
+        (11, "one-worker", Verdict::Stalled, "the work is not spread"),
+        (13, "fixed-leader", Verdict::Stalled, "a majority makes no progress"),
+    ] {
+        let check = format!("check {number} --bin python3 -- @mistakes.py {mistake}");
+        lab.expect(&check, verdict, &[part]);
+    }
+}
+
+#[test]
+fn schedules_suit_a_raft_of_another_design() {
+    let Some(lab) = Lab::new() else { return };
+    let design = "--seeds 1 --bin python3 -- @designs.py Silent Slow";
+    lab.expect(&format!("check 9 {design} PreVote Noop Forwards"), Verdict::Passed, &[]);
+    lab.expect(&format!("check 9 {design} old-term-committed"), Verdict::Violation, &["figure 8"]);
+}
+
+#[test]
+fn a_vote_that_is_still_reported_in_a_later_term_is_no_second_vote() {
+    let Some(lab) = Lab::new() else { return };
+    lab.expect("check 7 --seeds 1 --bin python3 -- @designs.py LastVote", Verdict::Passed, &[]);
+}
+
+#[test]
+fn tasks_state_the_time_in_which_nodes_must_agree() {
+    let Some(lab) = Lab::new() else { return };
+    for name in ["ex03_broadcast", "ex04_gossip", "ex05_counter"] {
+        for path in [format!("{name}.py"), format!("rust/src/bin/{name}.rs")] {
+            let task = fs::read_to_string(lab.path(&path)).unwrap().replace('\n', " ");
+            assert!(task.to_lowercase().contains("two seconds"), "{path}");
+        }
+    }
 }
 
 #[test]

@@ -1,4 +1,6 @@
-//! Carries messages, with delays and the faults of links. Only links between nodes have faults.
+//! Carries messages, with delays and the faults of links. Only links between nodes lose messages.
+
+use std::any::Any;
 
 use synod_engine::Random;
 
@@ -7,6 +9,8 @@ use crate::message::{Address, Message};
 use crate::options::{Clock, Distribution, US_PER_MS};
 use crate::plan::Effect;
 use crate::problem::Stop;
+use crate::workloads::map_reduce::{FILES, MapReduce};
+use crate::workloads::observed::Observed;
 
 #[derive(Default)]
 pub(super) struct Network {
@@ -15,6 +19,15 @@ pub(super) struct Network {
     pub(super) between_servers: u64,
     /// The size of the nodes' messages that have not arrived yet.
     pub(super) bytes_in_flight: usize,
+    /// The messages that a fault keeps back.
+    pub(super) held: Vec<Message>,
+}
+
+impl Network {
+    /// The number that the next message gets.
+    pub(super) fn next_id(&self) -> usize {
+        self.sent + 1
+    }
 }
 
 /// A number for each address, as the input of a random generator.
@@ -40,14 +53,24 @@ impl Run<'_> {
         if !has_client {
             self.network.between_servers += 1;
             delay_ms = self.latency_ms(&mut rng);
+        } else if message.from != Address::SETUP && message.to != Address::SETUP {
+            delay_ms = self.client_delay_ms(&mut rng);
         }
-        if let (Address::Node(_), Address::Node(_)) = (message.from, message.to) {
+        if let Some(files) = self.files(message.to) {
+            delay_ms += files.delay_ms(&message.body, &mut rng);
+        }
+        if let (Address::Node(sender), Address::Node(receiver)) = (message.from, message.to) {
             for fault in self.active_faults.clone() {
                 match self.plan.faults[fault].effect {
                     Effect::Delay { max_ms } => delay_ms += rng.between(0, max_ms),
+                    Effect::Lag { from, to, delay_ms: lag_ms }
+                        if (from, to) == (sender, receiver) =>
+                    {
+                        delay_ms += lag_ms;
+                    }
                     Effect::Duplicate { percent } if rng.below(100) < percent => {
-                        let later_ms =
-                            delay_ms + rng.between(1, 10 * self.options.latency_ms.max(10));
+                        let max_ms = 10 * self.options.latency_ms.max(10);
+                        let later_ms = delay_ms + rng.between(1, max_ms.max(self.options.pace_ms));
                         self.transmit(later_ms, message.clone());
                     }
                     _ => {}
@@ -57,12 +80,42 @@ impl Run<'_> {
         self.transmit(delay_ms, message);
     }
 
+    /// The workload that plays the service at this address, if there is one.
+    fn files(&mut self, address: Address) -> Option<&mut MapReduce> {
+        let workload: &mut dyn Any = &mut *self.workload;
+        workload.downcast_mut().filter(|_| address == FILES)
+    }
+
     /// Schedules the arrival of a message.
     pub(super) fn transmit(&mut self, delay_ms: u64, message: Message) {
         // Virtual time must advance while two nodes answer each other.
         let min_ms = u64::from(self.options.clock == Clock::Virtual);
         self.network.bytes_in_flight += message.bytes;
         self.schedule(delay_ms.max(min_ms) * US_PER_MS, Event::Deliver(message));
+    }
+
+    fn client_delay_ms(&self, rng: &mut Random) -> u64 {
+        let mut delay_ms = 0;
+        for fault in &self.active_faults {
+            // Most messages stay quick, so that they overtake the late ones.
+            if let Effect::SlowClients { max_ms } = self.plan.faults[*fault].effect
+                && rng.below(3) == 0
+            {
+                delay_ms += rng.between(0, max_ms);
+            }
+        }
+        // A request must not arrive after the recovery time has begun.
+        delay_ms.min(self.time_of(self.plan.end_ms).saturating_sub(self.now_us) / US_PER_MS)
+    }
+
+    fn is_held(&self, message: &Message) -> bool {
+        let (Address::Node(sender), Address::Node(receiver)) = (message.from, message.to) else {
+            return false;
+        };
+        self.active_faults.iter().any(|fault| match &self.plan.faults[*fault].effect {
+            Effect::Hold { from, to } => from.contains(&sender) && to.contains(&receiver),
+            _ => false,
+        })
     }
 
     fn latency_ms(&self, rng: &mut Random) -> u64 {
@@ -78,6 +131,10 @@ impl Run<'_> {
     }
 
     pub(super) fn deliver(&mut self, message: Message) -> Result<(), Stop> {
+        if self.is_held(&message) {
+            self.network.held.push(message);
+            return Ok(());
+        }
         if let Address::Node(node) = message.to
             && self.nodes[node].holds(&message)
         {
@@ -91,6 +148,13 @@ impl Run<'_> {
         }
 
         self.trace.receive(self.now_us, &message);
+        let step = self.trace.count;
+        self.workload.observe(step, Observed::Delivered(&message))?;
+        if let Some(files) = self.files(message.to) {
+            let reply = files.serve(step, &message);
+            self.send(Message::new(message.to, message.from, reply));
+            return Ok(());
+        }
         match message.to {
             Address::Node(node) => self.give_input(node, &message),
             Address::SETUP => self.receive_setup_reply(&message),
@@ -109,6 +173,9 @@ impl Run<'_> {
     }
 
     fn reason_to_lose(&mut self, message: &Message) -> Option<&'static str> {
+        if self.files(message.to).is_some_and(|files| files.is_cancelled(message)) {
+            return Some("its sender has crashed");
+        }
         let Address::Node(to) = message.to else { return None };
         if !self.nodes[to].is_up {
             return Some("the node is down");

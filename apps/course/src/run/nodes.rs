@@ -6,11 +6,15 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use super::{Event, Run};
+use crate::Verdict;
 use crate::message::{Address, Message, describe};
-use crate::options::{Clock, WorkloadName};
+use crate::options::{Clock, Options, Task, WorkloadName};
 use crate::problem::{Problem, Stop};
 use crate::process::Process;
+use crate::raft::View;
 use crate::trace::StepKind;
+use crate::workloads::map_reduce::FILES;
+use crate::workloads::observed::Observed;
 use crate::workloads::topology;
 
 /// The time in which a process must answer `init`, as in Maelstrom.
@@ -47,7 +51,14 @@ pub(super) struct Node {
     pub(super) timers: BTreeMap<String, u64>,
     /// The values that the node has stored. Only they survive a crash.
     pub(super) storage: Map<String, Value>,
-    state: Map<String, Value>,
+    pub(super) state: Map<String, Value>,
+    /// The part of the state that concerns Raft, if the current step has changed it.
+    pub(super) view: Option<View>,
+    /// The number of messages to other nodes, and from each.
+    pub(super) sent: u64,
+    pub(super) received: BTreeMap<usize, u64>,
+    /// The number of steps in which a message of one node made this one write to all.
+    pub(super) broadcasts: u64,
     /// The number of lines printed in this run.
     lines: usize,
 }
@@ -197,7 +208,7 @@ impl Run<'_> {
 
     /// Parses a line of a node, and counts it against the limit on floods.
     pub(super) fn parse(&mut self, node: usize, line: &[u8]) -> Result<Message, Box<Problem>> {
-        self.trace.hash_line(self.now_us, line);
+        self.trace.hash_line(self.now_us, node, line);
         let message = Message::parse(line, node, self.options.nodes)?;
         self.nodes[node].lines += 1;
         let lines: usize = self.nodes.iter().map(|node| node.lines).sum();
@@ -223,12 +234,17 @@ impl Run<'_> {
     pub(super) fn handle_output(
         &mut self,
         node: usize,
-        message: Message,
+        mut message: Message,
     ) -> Result<(), Box<Problem>> {
         match message.to {
             Address::Lab if message.kind() == "state" => self.report_state(node, message),
             Address::Lab => self.handle_lab_request(node, &message),
             to => {
+                self.check_receiver(node, to)?;
+                message.id = self.network.next_id();
+                self.workload.observe(self.trace.count, Observed::Sent(&message))?;
+                self.nodes[node].sent +=
+                    u64::from(to != message.from && matches!(to, Address::Node(_)));
                 if matches!(to, Address::Node(_)) && !self.nodes[node].has_contacted_peer {
                     self.nodes[node].has_contacted_peer = true;
                     self.release(node);
@@ -239,6 +255,27 @@ impl Run<'_> {
         }
     }
 
+    /// Refuses a shortcut that the exercise forbids.
+    fn check_receiver(&self, node: usize, to: Address) -> Result<(), Box<Problem>> {
+        let Options { task, topology, nodes, .. } = *self.options;
+        let (name, why) = match (task, to) {
+            (Task::NoStores, FILES) => return Ok(()),
+            (Task::Raft | Task::NoStores, Address::Service(_)) => {
+                ("a service is used", "In this exercise, the nodes must agree among themselves.")
+            }
+            (Task::Neighbors, Address::Node(other))
+                if other != node && !topology::are_neighbors(topology, nodes, node, other) =>
+            {
+                ("not a neighbor", "In this exercise, a node may write only to its neighbors.")
+            }
+            _ => return Ok(()),
+        };
+        let mut problem =
+            Problem::new(Verdict::GoalMissed, name, format!("n{node} wrote to {to}. {why}"));
+        problem.steps = vec![(self.trace.count, format!("n{node} writes to {to}"))];
+        Err(problem)
+    }
+
     fn report_state(&mut self, node: usize, mut message: Message) -> Result<(), Box<Problem>> {
         let Value::Object(changes) = message.body["state"].take() else {
             let text = "sent `state` to the lab without an object in its field `state`.";
@@ -247,9 +284,11 @@ impl Run<'_> {
         let state = &mut self.nodes[node].state;
         state.extend(changes);
         self.trace.state(node, state);
-        if let Some(moment) = self.invariants.observe(node, self.trace.count, state)? {
+        let Some(view) = View::of(node, self.trace.count, state) else { return Ok(()) };
+        if let Some(moment) = self.invariants.observe(&view)? {
             self.aim_at(moment, node);
         }
+        self.nodes[node].view = Some(view);
         Ok(())
     }
 }
