@@ -7,7 +7,14 @@ from typing import Any
 from ex07_election import Election
 from ex09_persistence import Persistence
 from ex10_retries import Retries
-from synod_lab import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, TEMPORARILY_UNAVAILABLE, Body, Message, Node
+from synod_lab import (
+    KEY_DOES_NOT_EXIST,
+    PRECONDITION_FAILED,
+    TEMPORARILY_UNAVAILABLE,
+    Body,
+    Message,
+    Node,
+)
 
 
 class HeartbeatIgnored(Election):

@@ -1,6 +1,8 @@
 //! Programs in Rust are built before they are tested. These have no dependencies, so they build
 //! in a moment. `.ci/course` builds the course's own project.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use std::fs;
 
 use synod_course::Verdict::{Nondeterministic, Passed};

@@ -57,7 +57,7 @@ fn a_hint_runs_as_printed_outside_the_checkout() {
     assert!(code == 0 && output.contains("synod-lab check"), "{hint}: {errors}");
 
     // The files are handed out, so they name the program without its path.
-    let task = std::fs::read_to_string(dir.path().join("mine/ex01_echo.py")).unwrap();
+    let task = fs::read_to_string(dir.path().join("mine/ex01_echo.py")).unwrap();
     assert!(task.contains("Check: synod-lab check 1"), "{task}");
 
     let folder = Path::new(PROGRAM).parent().unwrap();

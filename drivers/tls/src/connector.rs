@@ -67,7 +67,7 @@ impl Connector {
         Self { check: Some(Check(Arc::new(check))), ..self }
     }
 
-    /// Marks a caller that fails the [check](Self::checking) as a [stranger](Stream::distrust).
+    /// Marks a caller that fails the [check](Self::checking) as [untrusted](Stream::distrust).
     pub async fn screen(&self, stream: &mut Stream) {
         if let Some(check) = &self.check {
             let remote = Remote::of(stream);

@@ -14,7 +14,7 @@ pub struct Policy {
     pub refuses_tls13: bool,
     /// The allowed cipher suites of TLS 1.2, by their IANA names. `None` allows all.
     pub tls12_suites: Option<Vec<String>>,
-    /// The same for TLS 1.3.
+    /// The allowed cipher suites of TLS 1.3, in the same form.
     pub tls13_suites: Option<Vec<String>>,
     /// Whether the handshake fails for a caller without a certificate. Between peers it always does.
     pub requires_certificate: bool,

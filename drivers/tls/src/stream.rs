@@ -108,7 +108,7 @@ impl Stream {
         }
     }
 
-    /// The reason why the caller is a stranger, if [`Connector::screen`](crate::Connector::screen) has found one.
+    /// The reason why the caller is untrusted, if [`Connector::screen`](crate::Connector::screen) has found one.
     #[must_use]
     pub fn distrust(&self) -> Option<&str> {
         self.distrust.as_deref()

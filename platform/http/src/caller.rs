@@ -54,7 +54,7 @@ enum Identity {
     User(User),
     /// A caller without any right, with the reason. It may still ask for the status, as a node does
     /// before it is admitted.
-    Stranger(Arc<str>),
+    Untrusted(Arc<str>),
 }
 
 #[derive(Clone)]
@@ -100,13 +100,13 @@ impl Caller {
         Self::new(security, origin, Identity::Superuser(name.into()))
     }
 
-    pub(crate) fn stranger(security: &Arc<Security>, origin: &Origin, why: Arc<str>) -> Self {
-        Self::new(security, origin, Identity::Stranger(why))
+    pub(crate) fn untrusted(security: &Arc<Security>, origin: &Origin, why: Arc<str>) -> Self {
+        Self::new(security, origin, Identity::Untrusted(why))
     }
 
-    /// The reason why the caller is a stranger, if it is one.
+    /// The reason why the caller is untrusted, if it is.
     pub(crate) fn distrust(&self) -> Option<&str> {
-        if let Identity::Stranger(why) = &self.identity { Some(why) } else { None }
+        if let Identity::Untrusted(why) = &self.identity { Some(why) } else { None }
     }
 
     /// Returns `None` unless the login is known to be disabled.
@@ -162,7 +162,9 @@ impl Caller {
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         match &self.identity {
-            Identity::Anonymous { .. } | Identity::Unchecked { .. } | Identity::Stranger(_) => None,
+            Identity::Anonymous { .. } | Identity::Unchecked { .. } | Identity::Untrusted(_) => {
+                None
+            }
             Identity::Superuser(name) | Identity::User(User { name, .. }) => Some(name),
         }
     }
@@ -195,7 +197,7 @@ impl Caller {
             }
             Identity::Unchecked { is_valid, .. } => !is_valid,
             Identity::Superuser(_) => false,
-            Identity::User(_) | Identity::Stranger(_) => true,
+            Identity::User(_) | Identity::Untrusted(_) => true,
         }
     }
 
@@ -213,7 +215,7 @@ impl Caller {
     #[must_use]
     pub fn permissions(&self) -> Vec<Permission> {
         match &self.identity {
-            Identity::Unchecked { is_valid: false, .. } | Identity::Stranger(_) => Vec::new(),
+            Identity::Unchecked { is_valid: false, .. } | Identity::Untrusted(_) => Vec::new(),
             Identity::Anonymous { .. } | Identity::Unchecked { .. } | Identity::Superuser(_) => {
                 vec![Permission::everything()]
             }
@@ -273,7 +275,7 @@ impl Caller {
         !matches!(
             self.identity,
             Identity::Superuser(_)
-                | Identity::Stranger(_)
+                | Identity::Untrusted(_)
                 | Identity::Anonymous { enforced: None, .. }
         )
     }
@@ -309,7 +311,7 @@ impl Caller {
             }
             Identity::Unchecked { is_valid, .. } => *is_valid,
             Identity::Superuser(_) => true,
-            Identity::Stranger(_) => false,
+            Identity::Untrusted(_) => false,
             Identity::User(user) => {
                 user.standing.as_ref().is_some_and(|standing| standing.allows(need))
             }

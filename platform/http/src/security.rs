@@ -10,7 +10,7 @@
 //! Anonymous callers lose all access to keys and backups while the etcd API's authentication is
 //! enabled, so that no other protocol bypasses it.
 //!
-//! A caller that fails [the connector's check](Security::screen_with) is a stranger, and has no right.
+//! A caller that fails [the connector's check](Security::screen_with) is untrusted, and has no right.
 //!
 //! Next: [`Caller`], which checks each request.
 
@@ -69,7 +69,7 @@ pub trait Gate: Send + Sync + 'static {
 #[derive(Default)]
 pub struct Security {
     tls: OnceLock<Tls>,
-    /// Tells nodes from strangers at the shared ports.
+    /// Decides which callers at the shared ports are nodes.
     screen: OnceLock<Connector>,
     pub(crate) gate: OnceLock<Arc<dyn Gate>>,
     /// The time at which the first anonymous caller arrived.
@@ -98,7 +98,7 @@ pub struct Origin {
     pub(crate) is_secure: bool,
     /// The name in its certificate.
     name: Option<String>,
-    /// The reason why the caller is a stranger, if it is one.
+    /// The reason why the caller is untrusted, if it is.
     distrust: Option<Arc<str>>,
 }
 
@@ -324,7 +324,7 @@ impl Security {
         authorization: Option<&[u8]>,
     ) -> Result<Caller, Unidentified> {
         if let Some(why) = &origin.distrust {
-            return Ok(Caller::stranger(self, origin, why.clone()));
+            return Ok(Caller::untrusted(self, origin, why.clone()));
         }
         let deny = |user: &str, why: &str| {
             self.audit(user, origin.address, why);

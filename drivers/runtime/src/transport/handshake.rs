@@ -147,7 +147,7 @@ pub(crate) enum Failure {
     /// One side does not accept the other's certificate, or only one speaks TLS.
     Tls(String),
     /// The caller has failed the connector's check, for this reason.
-    Stranger(String),
+    Untrusted(String),
     /// In a fixed group, the two sides do not have the same key.
     Key { is_set_here: bool },
 }
@@ -237,7 +237,7 @@ impl fmt::Display for Failure {
                     "the peer uses a key, and this process has none: give the group's --key-file"
                 )
             }
-            Self::Stranger(why) => write!(f, "refused a peer: {why}"),
+            Self::Untrusted(why) => write!(f, "refused a peer: {why}"),
             Self::Tls(why) => write!(f, "no TLS with a peer: {why}"),
             Self::Broken(why) => write!(f, "no connection: {why}"),
             Self::Garbage(why) => write!(f, "not a peer of this protocol: {why}"),

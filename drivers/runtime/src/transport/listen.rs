@@ -70,7 +70,7 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
                         | Failure::Broken(_)
                         | Failure::Garbage(_)
                         | Failure::Key { .. }
-                        | Failure::Stranger(_)
+                        | Failure::Untrusted(_)
                         | Failure::Tls(_) => None,
                     };
                     warnings.log((Some(address.ip()), node), &failure.to_string());
@@ -101,7 +101,7 @@ async fn authenticated(net: &Net, socket: TcpStream) -> Result<Stream, Failure> 
         None => return Err(Failure::Broken("the caller is a client".into())),
     };
     let (refusal, failure) = match stream.distrust() {
-        Some(why) => (Refusal::UnknownNode, Failure::Stranger(why.into())),
+        Some(why) => (Refusal::UnknownNode, Failure::Untrusted(why.into())),
         None => (Refusal::Unproven, Failure::Refuses(NodeId(0), Refusal::Unproven)),
     };
     let mut words = Vec::new();

@@ -17,6 +17,9 @@ use super::{Tls, Usage, der, explain};
 use crate::stream::Duplex;
 use crate::{Certificate, NODE, Refused, send_and_close};
 
+/// The certificates that the other side has shown, in DER.
+type Chain = Vec<Vec<u8>>;
+
 #[derive(Debug)]
 pub(crate) struct Session {
     stream: TlsStream<ReadAhead>,
@@ -75,7 +78,7 @@ impl Tls {
     pub(crate) fn connect_blocking(
         &self,
         socket: std::net::TcpStream,
-    ) -> io::Result<(Box<dyn Duplex>, Vec<Vec<u8>>)> {
+    ) -> io::Result<(Box<dyn Duplex>, Chain)> {
         let host = socket.peer_addr()?.ip().into();
         let connection = ClientConnection::new(self.configs().client.clone(), host);
         let mut stream = StreamOwned::new(

@@ -39,7 +39,7 @@ const PIECE_TIME: Duration = Duration::from_secs(2);
 pub(crate) struct Draft {
     pub(crate) id: InodeId,
     file: File,
-    gateway: Option<Gateway>,
+    gateway: Option<Box<Gateway>>,
 }
 
 impl Draft {
@@ -250,7 +250,7 @@ impl Gateway {
             .s3()?;
         let stat = made.stats.first().ok_or_else(unexpected)?;
         let file = self.client.file(&Path::root(), stat).s3()?;
-        Ok(Draft { id: stat.status.id, file, gateway: Some(self.clone()) })
+        Ok(Draft { id: stat.status.id, file, gateway: Some(Box::new(self.clone())) })
     }
 
     /// The contents as a draft.

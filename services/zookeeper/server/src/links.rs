@@ -7,7 +7,7 @@
 //! | `quorum.auth.*` | has a key that is derived from a password of `QuorumServer` |
 //! | both | has such a certificate, and a proof of such a password in its chain |
 //!
-//! Anybody else is a stranger, which gets no link and no right. The commands on a server's machine
+//! Any other caller is untrusted, and gets no link and no right. The commands on a server's machine
 //! use a private copy of that server's certificates.
 
 use std::io::Write;
@@ -117,7 +117,7 @@ pub(crate) async fn follow(host: &Host) {
         *lock(&REPLICATED_HOSTS) = hosts;
         tokio::time::sleep(FOLLOW_INTERVAL).await;
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 impl Links {

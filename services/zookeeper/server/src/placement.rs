@@ -175,7 +175,7 @@ fn bridge_restarts(view: &mut View, with_files: &mut BTreeMap<u64, (Instant, Sta
             }
             (Answer::Runs(_), _) => drop(with_files.remove(id)),
             (Answer::Down | Answer::Silent, Some((_, last))) => {
-                *answer = Answer::Runs(last.clone())
+                *answer = Answer::Runs(last.clone());
             }
             (Answer::Down | Answer::Silent, None) => {}
         }

@@ -80,11 +80,13 @@ fn simulate<L: Wired<Rules = Sound>>(plan: Plan, rules: Without) -> Run {
         Chance::Replayed(decisions) => decisions.seed,
         Chance::Drawn | Chance::Recorded => plan.seed,
     });
-    let mut settings = LogSettings::default();
-    settings.snapshot_every = Some(random.between(20, 400));
-    settings.keep_log_bytes = Some(2_000);
-    // As on a real node, a follower gets entries while its disk stalls.
-    settings.max_in_flight_appends = Some(65_536);
+    let settings = LogSettings {
+        snapshot_every: Some(random.between(20, 400)),
+        keep_log_bytes: Some(2_000),
+        // As on a real node, a follower gets entries while its disk stalls.
+        max_in_flight_appends: Some(65_536),
+        ..LogSettings::default()
+    };
     let is_ordered = plan.transport == Transport::Sessions;
     let logs = logs::<L>([3, 3, 3, 5][random.below(4) as usize], settings);
     let keys = (0..KEYS).map(|key| format!("{ROOT}/{key}"));

@@ -167,7 +167,8 @@ async fn the_wildcard_serves_clients_of_both_families() {
 #[test]
 fn unsupported_settings_are_refused_together_and_nothing_is_written() {
     let ensemble = Ensemble::new(1);
-    ensemble.configure(1, "audit.enable=true\nkerberos.removeHostFromPrincipal=true\nclientPortt=1");
+    ensemble
+        .configure(1, "audit.enable=true\nkerberos.removeHostFromPrincipal=true\nclientPortt=1");
     let ran = run(&mut ensemble.command(1, Program::Synod));
     let names_all =
         ["audit.enable", "Kerberos", "clientPortt"].iter().all(|name| ran.err.contains(name));
