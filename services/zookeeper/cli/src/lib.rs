@@ -61,9 +61,6 @@ enum Command {
         /// Accept a snapshot without transaction logs, as `export` writes it
         #[arg(long, conflicts_with = "log_dir")]
         without_log: bool,
-        /// Accept transaction logs without a snapshot, as ZooKeeper 3.4 may leave them
-        #[arg(long, conflicts_with = "without_log")]
-        without_snapshot: bool,
     },
     /// Write a snapshot that ZooKeeper starts from
     Export {
@@ -80,9 +77,8 @@ impl Run for Root {
             Command::Nodes(command) => block_on(nodes::run(command, &target)),
             Command::Status => block_on(target.show_status()),
             Command::Serve { config } => serve::run(&config, log_format),
-            Command::Import { data_dir, log_dir, without_log, without_snapshot } => {
-                let optional = transfer::Optional { log: without_log, snapshot: without_snapshot };
-                block_on(transfer::import(&target, &data_dir, log_dir.as_deref(), optional))
+            Command::Import { data_dir, log_dir, without_log } => {
+                block_on(transfer::import(&target, &data_dir, log_dir.as_deref(), without_log))
             }
             Command::Export { data_dir } => block_on(transfer::export(&target, &data_dir)),
         };

@@ -77,22 +77,16 @@ fn report(target: &TargetArgs, done: &str, state: &State, file: Option<&Path>) -
     Exit::Done
 }
 
-/// The kinds of files that the operator accepts to be absent.
-pub(crate) struct Optional {
-    pub(crate) log: bool,
-    pub(crate) snapshot: bool,
-}
-
 pub(crate) async fn import(
     target: &TargetArgs,
     data_dir: &Path,
     log_dir: Option<&Path>,
-    optional: Optional,
+    without_log: bool,
 ) -> Result<Exit> {
     let mut nodes = Nodes::of(target).await?;
     let directory = Directory::list(data_dir, log_dir).map_err(unusable)?;
     // Without its log, a snapshot lacks up to 100,000 acknowledged writes.
-    if !directory.has_log() && (!optional.log || directory.is_empty()) {
+    if !directory.has_log() && (!without_log || directory.is_empty()) {
         return Err(unusable(format!(
             "{} has no transaction log of ZooKeeper; name its dataLogDir with --log-dir, or accept a snapshot alone \
              with --without-log",
@@ -100,11 +94,9 @@ pub(crate) async fn import(
         )));
     }
     let (state, damaged) = directory.read().map_err(unusable)?;
-    if !directory.has_snapshot() && !optional.snapshot {
-        return Err(unusable(format!(
-            "{} has no snapshot; accept transaction logs alone with --without-snapshot",
-            data_dir.display()
-        )));
+    // Reading has shown that the logs begin with the first transaction, so the tree is whole.
+    if !directory.has_snapshot() {
+        note!("warning: {} has no snapshot; only the logs were used", data_dir.display());
     }
     damaged
         .iter()
