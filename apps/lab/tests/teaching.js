@@ -32,7 +32,7 @@ export async function theDifferencesFromThePaperAreOneClickAway({ page }) {
   await open(page, "open fs scenario=normal");
   await page.getByRole("button", { name: /differences from the paper/ }).click();
   assert.match(await page.locator(".paper:focus").innerText(), /The Google File System[^]*This is not GFS/);
-  assert.match(await page.locator(".paper a").getAttribute("href"), /^https:.*gfs/);
+  assert.match(await page.locator(".paper a:not(.source-link)").getAttribute("href"), /^https:.*gfs/);
 }
 
 export async function aStaleReadIsRedAndShowsItsValue({ page }) {

@@ -18,9 +18,11 @@ fn is_concerned(Target { endpoint, port, .. }: &Target) -> bool {
 }
 
 /// Whether a stream stays useful. Downloads continue from other nodes, and the links of agents end
-/// with the leadership.
+/// with the leadership. ZooKeeper's sessions need no disk to read and to stay alive.
 fn may_stay(target: &Target, request: &str, confirmation: &str) -> bool {
-    target.endpoint.wire == Wire::S3 || request == "snapshot" || confirmation == "HTTP/1.1 101"
+    matches!(target.endpoint.wire, Wire::S3 | Wire::ZooKeeper)
+        || request == "snapshot"
+        || confirmation == "HTTP/1.1 101"
 }
 
 pub(super) async fn hung_disk(node: &Node, targets: &[Target]) -> Findings {

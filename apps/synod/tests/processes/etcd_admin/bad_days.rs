@@ -88,6 +88,13 @@ async fn a_peer_url_can_be_used_again_after_its_member_has_moved() {
     members.running.pop();
     members.start_one(1, &format!("--initial-advertise-peer-urls {}", members.peer_url(1)));
     members.healthy(1).await;
+
+    // Each start publishes its URL, so the first one may have undone the update until the second has.
+    until("the new URL is listed", async || {
+        let listed = client.call(&MemberListRequest::default()).await.ok()?.members;
+        listed.iter().any(|other| other.peer_urls == [members.peer_url(1)]).then_some(())
+    })
+    .await;
     assert_ne!(join(&mut members).await, id);
 }
 
