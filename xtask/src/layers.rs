@@ -51,7 +51,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("services/*/sim", &["core/*", "drivers/sim", "testkit/*", "services/OWN/core"]),
     ("services/fs/sim", &["protocols/raft", "services/fs/chunks", "services/fs/namespace"]),
     ("services/mapreduce/sim", &["protocols/raft"]),
-    ("services/zookeeper/sim", &["protocols/raft"]),
+    ("services/zookeeper/sim", &["platform/engines"]),
     ("services/kv/sim", &["platform/engines"]),
     ("services/*/kit", KIT),
     ("testkit/*", &["core/*", "protocols/*", "drivers/sim", "drivers/explore", "testkit/*"]),

@@ -261,7 +261,8 @@ impl View {
         if self.is_majority(ready.iter().copied()) {
             // One server begins, and the others take their seats from it. The founders of a failed
             // attempt leave first, or several attempts could divide the servers again and again.
-            let begins = peers.first() == Some(&self.id) && clusters.is_empty();
+            let is_clear = clusters.is_empty() || !rules.data_prevents_founding();
+            let begins = peers.first() == Some(&self.id) && is_clear;
             return if begins { Step::Found } else { Step::Stay };
         }
         Step::Refuse(match self.members_of(None).find(|(_, other)| !agrees(other)) {

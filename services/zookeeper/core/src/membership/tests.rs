@@ -2,8 +2,6 @@
 //!
 //! The decisions are the real ones. The log is a model: a majority of its voters commits in one step.
 
-extern crate std;
-
 use alloc::vec;
 use core::hash::{Hash, Hasher};
 
@@ -311,7 +309,8 @@ struct Explorer {
 
 impl Explorer {
     fn visit(&mut self, world: &World) -> Checked {
-        let mut hasher = std::hash::DefaultHasher::new();
+        #[expect(deprecated, reason = "its successor is not in core")]
+        let mut hasher = core::hash::SipHasher::new();
         world.hash(&mut hasher);
         if !self.seen.insert(hasher.finish()) {
             return Ok(());
@@ -363,7 +362,7 @@ fn explore(count: usize, faults: u8, off: &[&str]) -> Result<usize, (&'static st
 
 fn assert_sound(count: usize, faults: u8) {
     let worlds = explore(count, faults, &[]).unwrap();
-    std::println!("{count} servers, {faults} faults: {worlds} worlds");
+    assert!(worlds > 100, "{count} servers with {faults} faults have only {worlds} worlds");
 }
 
 #[test]
