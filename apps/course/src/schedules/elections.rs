@@ -160,7 +160,7 @@ fn no_majority(director: &mut Director<'_, '_>) -> Result<(), Stop> {
         director.serve(&followers[1..])?;
     }
 
-    // One node meets the others in turn. Their votes belong to different terms, and do not add up.
+    // A node is linked to each other node in turn. Their votes belong to different terms, and do not add up.
     // Neither does a vote that arrives twice.
     if director.allows(Nemesis::Duplicate) {
         director.begin(Effect::Duplicate { percent: 100 });

@@ -114,7 +114,7 @@ pub struct View {
 /// A server's next step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Step {
-    /// Nothing is to be done now.
+    /// The server keeps its current state.
     Stay,
     /// Begin a cluster with a new id, as the first witness.
     Found,

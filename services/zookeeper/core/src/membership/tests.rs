@@ -290,7 +290,7 @@ impl World {
             if is_majority(running().filter(|server| serves(server, cluster)).count()) {
                 require(self.leader(cluster).is_some(), CONVERGES)?;
                 for id in self.ids().filter(|id| self.servers[*id].runs) {
-                    // A server keeps the data of another cluster, and says so.
+                    // A server keeps the data of another cluster, and reports that.
                     let step = self.view(id).decide(0, Without::default());
                     let is_split = matches!(step, Step::Refuse(Obstacle::Split(_)));
                     require(serves(&self.servers[id], cluster) || is_split, CONVERGES)?;

@@ -5,7 +5,7 @@
 //! applied every entry that was committed when the read began. If no probe for the session is among
 //! them, the session outlives the start of that read by half its timeout.
 
-/// One connection's knowledge of its session. Times are of the node's monotonic clock.
+/// A connection's knowledge of its session. Times are of the node's monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lease {
     timeout_ms: u64,
