@@ -12,6 +12,8 @@
 //!   relies on a majority of such replies: a later leader needs a later vote from one of their
 //!   senders. That stays true if the sender then forgets the term, so nothing needs to be durable.
 //!   A lease promise survives a restart without any record: see `lease.rs`.
+//! * An **AppendReply** with a conflict promises nothing, and goes to the leader of the sender's
+//!   term. It only changes which entries the leader sends next.
 //! * **Rest** reveals no more than a heartbeat, plus that the leader is idle.
 //! * **TimeoutNow** promises nothing and reveals no more than an append. Its receiver makes its own
 //!   term and vote durable before it campaigns.

@@ -19,6 +19,9 @@ use synod_consensus::Index;
 use synod_engine::TaskId;
 use synod_log::{CatchUp, FollowerProgress, Presence, Standing, Window};
 
+/// Heartbeat replies that overtake the answer to a probe before the probe counts as accepted.
+const OVERTAKING_REPLIES: u8 = 2;
+
 /// A follower's progress: `nextIndex` and `matchIndex` of figure 2, and the appends in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Progress {
@@ -45,6 +48,10 @@ pub(crate) struct Progress {
     pub(crate) reading: Option<(TaskId, Index)>,
     /// Whether that read failed. It is not retried before the next heartbeat.
     pub(crate) is_unread: bool,
+    /// Heartbeat replies since the current probe was first sent.
+    overtaking_replies: u8,
+    /// Whether a probe has counted as accepted, with no acknowledgement since.
+    is_assumed: bool,
     window: Window,
 }
 
@@ -84,6 +91,8 @@ impl Progress {
             asked: None,
             reading: None,
             is_unread: false,
+            overtaking_replies: 0,
+            is_assumed: false,
             window: Window::default(),
         }
     }
@@ -132,12 +141,14 @@ impl Progress {
 
         // Replies may be reordered, and `matchIndex` never decreases (figure 2).
         let is_new = index > self.matched;
+        self.is_assumed &= !is_new;
         self.matched = self.matched.max(index);
         self.next = self.next.max(self.matched.next());
         match self.mode {
             // The point of agreement is found, and replaces the guess.
             Mode::Probe { .. } => {
                 self.mode = Mode::Replicate;
+                self.overtaking_replies = 0;
                 self.next = self.matched.max(index).next();
             }
             // A lower index answers an earlier append, not the snapshot.
@@ -156,14 +167,40 @@ impl Progress {
         // A follower keeps acknowledged entries for the whole term, so the search stops above them.
         self.next = next.max(self.matched.next());
         self.asked = None;
+        self.overtaking_replies = 0;
         self.window.clear();
+    }
+
+    /// Records a heartbeat reply.
+    pub(crate) fn confirmed(&mut self) {
+        if self.mode == (Mode::Probe { asked: true }) {
+            self.overtaking_replies = OVERTAKING_REPLIES.min(self.overtaking_replies + 1);
+        }
+    }
+
+    /// Counts a heartbeat during a probe. Sends the probe again, or opens the window.
+    pub(crate) fn probe_is_unanswered(&mut self) {
+        // A rejection does not wait for the follower's disk, but an acknowledgement does. A follower
+        // that answers only heartbeats has thus accepted the probe, and needs the later entries for
+        // its reads. A wrong guess ends in a conflict. It is not repeated, because a follower with a
+        // full disk drops all entries.
+        if self.overtaking_replies == OVERTAKING_REPLIES && !self.is_assumed {
+            self.mode = Mode::Replicate;
+            self.overtaking_replies = 0;
+            self.is_assumed = true;
+        } else {
+            self.mode = Mode::Probe { asked: false };
+        }
     }
 
     /// Handles the possible loss of all appends in flight. A probe keeps its guess: restarting from
     /// `matched` would send the whole log to a follower whose log is still unknown.
     pub(crate) fn lost(&mut self) {
+        let is_assumed = core::mem::take(&mut self.is_assumed);
+        self.overtaking_replies = 0;
         match &mut self.mode {
             Mode::Probe { asked } => *asked = false,
+            Mode::Replicate if is_assumed => self.probe(self.next),
             Mode::Replicate | Mode::Install { .. } => self.probe(self.matched.next()),
             Mode::Arbiter => {}
         }

@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use synod_consensus::{Batch, Epoch, Event, Index};
-use synod_engine::{Effect, NodeId, Sometimes, Stepped, To, Violation};
+use synod_engine::{Effect, NodeId, Sometimes, Stepped, To, Violation, When};
 use synod_log::{ForwardedIndexes, Histories};
 
 use crate::role::Role;
@@ -68,6 +68,8 @@ impl<R: Rules> synod_engine::Invariants<Zab<R>> for Invariants {
                     }
                     self.nodes.entry(id).or_default().delivered_epoch = snapshot.epoch;
                 }
+                // This answer does not count, whichever leader its epoch was accepted from.
+                Effect::Send { message: Message::AckEpoch { .. }, when: When::Now, .. } => {}
                 Effect::Send { to: To::Node(to), message, .. } => {
                     self.sent(*to, message, sometimes)?;
                 }

@@ -6,6 +6,8 @@
 //!
 //! * **FollowerInfo** carries an epoch that may not be durable yet. It is not a promise: the leader
 //!   only chooses a greater epoch.
+//! * **AckEpoch** to a leader that is known to be established does not count, and promises nothing.
+//!   It only decides which entries the leader sends. Their acknowledgements are held.
 //! * **Diff**, **Trunc**, **NewLeader**, **Propose**, **Inform**, **UpToDate**, **Commit** and
 //!   **Ping** reveal entries that the leader may not have on disk yet. The leader does not count
 //!   itself until it has them (its own acknowledgements are held messages to itself). They also
@@ -67,8 +69,8 @@ pub enum Message {
     AckEpoch {
         /// The leader's epoch.
         epoch: Epoch,
-        /// Whether the sender accepted the epoch from this leader and no other. Only then does the
-        /// answer count.
+        /// Whether the sender durably accepted the epoch from this leader and no other. Only then
+        /// does the answer count.
         counts: bool,
         /// A summary of the follower's history.
         summary: Summary,

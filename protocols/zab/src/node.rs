@@ -285,6 +285,11 @@ impl<R: Rules> Zab<R> {
             (Timer::Limit, Role::Discovery(discovery)) if discovery.is_in_the_way(state) => {
                 Becomes::Abstaining
             }
+            // Elections do not consider disks, so this node would win each of them.
+            (Timer::Limit, Role::Discovery(discovery)) if discovery.waits_for_own_disk(state) => {
+                state.gave_up_on(state.epoch());
+                Becomes::Abstaining
+            }
             (Timer::Limit, Role::Discovery(_) | Role::Follower(_)) => {
                 state.gave_up_on(state.epoch());
                 Becomes::Looking

@@ -117,6 +117,21 @@ fn disks_of_all_nodes_that_stall_for_5_s_cost_no_election() {
 }
 
 #[test]
+fn a_node_whose_disk_hangs_does_not_win_every_election() {
+    for seed in 0..4 {
+        let Calm { mut sim, leader: hung } = calm_by(seed);
+        sim.never_sync(hung);
+
+        // The leader steps down, with a history that is at least as new as any other.
+        sim.unplug(&NODES);
+        sim.run_for(Duration::from_secs(2));
+        sim.heal();
+        let is_led = |sim: &Cluster<_, _>| leader(sim).is_some_and(|leader| leader != hung);
+        assert!(sim.run_until(Duration::from_secs(10), is_led), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_disk_that_never_syncs_makes_no_leader_and_acknowledges_nothing() {
     calm().disks_that_never_sync_promise_nothing();
 }

@@ -176,7 +176,9 @@ impl Follower {
                 .expect("the index is between the log's base and its last entry");
             let result =
                 AppendResult::Conflict { previous: previous.index, last: last.index, hint };
-            context.send(leader, Message::AppendReply { term: state.term(), result });
+
+            // A rejection promises nothing, so the search for agreement needs no disk.
+            context.send_now(leader, Message::AppendReply { term: state.term(), result });
             return;
         }
 

@@ -97,8 +97,9 @@ fn a_disk_that_never_syncs_leaks_no_promise() {
             let Effect::Send { message, when, .. } = effect else { continue };
             let (granted, term) = match message {
                 Message::PreVote { .. } | Message::HeartbeatReply { .. } => continue,
-                // This message goes to the leader of its term, which already knows the term.
-                Message::ReadIndex { .. } => continue,
+                // These messages go to the leader of their term, which already knows the term.
+                Message::ReadIndex { .. }
+                | Message::AppendReply { result: AppendResult::Conflict { .. }, .. } => continue,
                 Message::PreVoteReply { granted, .. } if *granted => continue,
                 Message::VoteReply { granted, term } => (*granted, *term),
                 _ => (false, message.term()),
@@ -154,7 +155,7 @@ fn assert_kept(durable: &Raft, effect: &Effect<Raft>) -> bool {
             assert!(view.last.index >= *index, "{message}, and on disk is {view}");
             assert_eq!(*when, When::Held);
         }
-        Message::AppendReply { term, .. } | Message::Append { term, .. } => {
+        Message::Append { term, .. } => {
             assert!(view.term >= *term, "{message}, and on disk is {view}");
         }
         _ => return false,

@@ -338,6 +338,28 @@ fn only_a_stalled_follower_is_probed_again() {
     assert_eq!(appends_to(&mut leader, 3), []);
 }
 
+/// A follower whose disk stalls answers heartbeats, but acknowledges no probe.
+#[test]
+fn a_probe_that_is_not_rejected_opens_the_window_once() {
+    let mut leader = Node::founder(1, 3);
+    leader.win(&[2, 3]);
+    let appends_after_two_replies = |leader: &mut Node, token| {
+        for _ in 0..2 {
+            leader.receive(2, Message::HeartbeatReply { term: Epoch(1), round: 0, promise_ms: 0 });
+        }
+        leader.fire(Timer::Heartbeat);
+        leader.sent.clear();
+        leader.propose(token, "x");
+        appends_to(leader, 2)
+    };
+    assert_eq!(appends_after_two_replies(&mut leader, 1), [(entry(1, 1), Some((2, 2)))]);
+
+    // This follower has dropped the entries.
+    leader.fire(Timer::Heartbeat);
+    leader.receive(2, conflict(1, 2, 0, entry(0, 0)));
+    assert_eq!(appends_after_two_replies(&mut leader, 2), []);
+}
+
 /// §8 of the contract, bounds: a follower whose state machine is far behind takes no more entries.
 #[test]
 fn a_follower_takes_no_entries_while_its_state_machine_lags() {

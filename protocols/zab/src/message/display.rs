@@ -14,7 +14,7 @@ impl fmt::Display for Message {
                 write!(f, "AckEpoch e{epoch}, {summary}")
             }
             Self::AckEpoch { epoch, counts: false, summary } => {
-                write!(f, "AckEpoch e{epoch} accepted of another, {summary}")
+                write!(f, "AckEpoch e{epoch} not counted, {summary}")
             }
             Self::Diff { epoch, after } => write!(f, "Diff e{epoch} after {after}"),
             Self::Trunc { epoch, last, to } => write!(f, "Trunc e{epoch} from {last} to {to}"),

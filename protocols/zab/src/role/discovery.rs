@@ -170,6 +170,12 @@ impl Discovery {
         self.epoch.is_none() && previous.any(|members| members.quorum().is_quorum(follows))
     }
 
+    /// Whether the followers could lead without this node, whose disk has not stored the epoch.
+    pub(crate) fn waits_for_own_disk<R: Rules>(&self, state: &State<R>) -> bool {
+        let follows = |node| node != state.me() && self.infos.contains_key(&node);
+        !self.accepted.contains_key(&state.me()) && state.quorum().is_quorum(follows)
+    }
+
     /// Gives up, and asks the followers to start an election too.
     pub(crate) fn give_up<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         context.cancel_timer(Timer::Ping);

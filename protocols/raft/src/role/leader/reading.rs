@@ -42,6 +42,7 @@ impl Leader {
         // A round that was never opened would confirm future reads in advance.
         if round <= self.requests.reads.newest_round() {
             progress.presence.record_response();
+            progress.confirmed();
             progress.round = progress.round.max(round);
             self.requests.answer_reads(&state.replica, context, &self.followers);
         }

@@ -100,7 +100,7 @@ impl Leader {
             // Heartbeats are also the clock for retransmissions, which a leader never gives up
             // (§5.3).
             match &mut progress.mode {
-                Mode::Probe { asked } => *asked = false,
+                Mode::Probe { .. } => progress.probe_is_unanswered(),
                 Mode::Install { age, .. } if *age >= INSTALL_TIMEOUT_HEARTBEATS => {
                     progress.probe(progress.matched.next());
                 }

@@ -70,12 +70,20 @@ impl Follower {
         Becomes::Same
     }
 
-    /// Sends the leader a summary of the history, once that is durable.
+    /// Sends the leader a summary of the history.
     pub(super) fn ack_epoch<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         // An epoch may be accepted from only one leader, or two could both find a quorum for it.
         let counts = state.epochs.leader == Some(self.leader);
         let epoch = state.epoch();
         let summary = state.summary();
+
+        // An established leader needs no more promises, only the summary. A follower whose disk
+        // stalls can thus join it and serve reads. Once synchronised, the follower waits for its
+        // disk again, since each summary empties the leader's window.
+        if self.is_known && !self.is_synced {
+            return context
+                .send_now(self.leader, Message::AckEpoch { epoch, counts: false, summary });
+        }
 
         // The reply is held until the promise and the summarized history are durable (step f.1.2).
         context.send(self.leader, Message::AckEpoch { epoch, counts, summary });

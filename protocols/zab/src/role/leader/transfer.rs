@@ -43,7 +43,7 @@ impl Leader {
     }
 
     /// Sends `HandOver` to all followers and follows the successor, once the successor has the
-    /// whole history and all of it is committed.
+    /// whole history and all of it is committed, unless a follower waits for this node's disk.
     pub(super) fn hand_over<R: Rules>(
         &self,
         state: &State<R>,
@@ -57,10 +57,15 @@ impl Leader {
         // committed, no proposal ends with an unknown outcome either.
         let has_all = self.followers.get(&successor).is_some_and(|progress| {
             progress.synced
-                && progress.sent_commit == Some(last.index)
+                && progress.sent_commit == Some(state.replica.commit)
                 && progress.matched == last.index
         });
-        if !has_all || state.replica.commit != last.index {
+
+        // If this disk hangs and a follower needs old entries from it, no quorum may ever get the
+        // last entries. The successor can serve that follower.
+        let may_hang = self.stored < last.index
+            && (self.installs() || self.followers.values().any(|own| own.reading.is_some()));
+        if !has_all || state.replica.commit != last.index && !may_hang {
             return Becomes::Same;
         }
 
