@@ -124,6 +124,14 @@ impl<E: Engine> Host<E> {
         self.held.len()
     }
 
+    /// The tasks that wait for the disk.
+    pub(crate) fn held_tasks(&self) -> impl Iterator<Item = &E::Task> {
+        self.held.iter().filter_map(|held| match held {
+            Held::Start(_, task) => Some(task),
+            Held::Send(..) | Held::Emit(_) => None,
+        })
+    }
+
     /// Takes one input; of a link's session that begins or ends, by [`link`](Self::link). Its effects are performed by the
     /// [`flush`](Self::flush) that ends the batch.
     pub fn step(&mut self, now: Instant, input: Input<E>) {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use synod_codec::Malformed;
-use synod_consensus::{Batch, LogRecord as _, Membership, Output, Request, Status};
+use synod_consensus::{Batch, LogRecord as _, Membership, Output, Request, Status, Task};
 use synod_engine::{
     Blob, Class, Engine, GroupId, Input, Instant, LinkState, Message, NodeId, Position, Random,
     Record as _, TaskId, Token,
@@ -228,6 +228,10 @@ pub(crate) trait GroupLog: Send {
     fn status(&self) -> Option<Status> {
         None
     }
+    /// Whether a read of old entries waits for a sync before it can start.
+    fn holds_log_read(&self) -> bool {
+        false
+    }
     /// The end of the lease, before which no other node can be elected.
     fn lease(&self) -> Option<Instant> {
         None
@@ -290,6 +294,10 @@ impl<L: HostedLog> GroupLog for Host<L> {
 
     fn status(&self) -> Option<Status> {
         Some(self.engine().status())
+    }
+
+    fn holds_log_read(&self) -> bool {
+        self.held_tasks().any(|task| matches!(task, Task::ReadLog { .. }))
     }
 
     fn lease(&self) -> Option<Instant> {

@@ -8,7 +8,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use synod_consensus::{Index, MemberRole, Request, Role};
+use synod_consensus::{Index, MemberRole, Peer, Request, Role, Status};
 use synod_engine::Instant;
 use tracing::{info, warn};
 
@@ -85,9 +85,8 @@ pub(crate) struct Vitals {
     has_joined: bool,
     applied: Index,
     commit: Index,
-    /// Whether the log commits none of its waiting entries. A leader with a stalled disk then keeps its
-    /// role, and still confirms reads. A successor would need the durable votes of a majority.
-    pub(super) is_stuck: bool,
+    /// Whether the log commits none of its waiting entries.
+    is_stuck: bool,
     not_committing: Since,
     leaderless: Since,
     voteless: Since,
@@ -100,6 +99,17 @@ pub(crate) struct Vitals {
 fn is_short_of_room(NodeStatus { log, disk, .. }: &NodeStatus) -> bool {
     let follows = log.leader.is_some_and(|leader| leader != log.node);
     *disk == Disk::Low && follows && !log.members.is_arbiter(log.node)
+}
+
+/// Whether a majority has stored waiting entries, or cannot get them without the leader's disk.
+/// `reads_old_log` is whether the leader is reading entries for some follower.
+fn is_leader_in_the_way(log: &Status, reads_old_log: bool) -> bool {
+    let may_work = |peer: &Peer| {
+        let needs_leaders_disk = peer.installs || reads_old_log && peer.matched < log.commit;
+        peer.heard && (peer.matched > log.commit || needs_leaders_disk)
+    };
+    let counts = |node| log.peers.iter().any(|peer| peer.node == node && may_work(peer));
+    log.members.quorum().is_quorum(counts)
 }
 
 impl Vitals {
@@ -216,10 +226,19 @@ impl Core {
         verdict
     }
 
+    /// Whether the disks of a majority stall. A leader with a stalled disk then keeps its role, and
+    /// still confirms reads. A successor would need the durable votes of a majority.
+    pub(super) fn lacks_working_disks(&self, slot: GroupSlot) -> bool {
+        let group = &self.groups[slot.0];
+        let reads_old_log = || group.log.holds_log_read() || self.shared.old_log.has(slot);
+        group.vitals.is_stuck
+            && !group.log.status().is_some_and(|log| is_leader_in_the_way(&log, reads_old_log()))
+    }
+
     /// Hands over a group with a fault. Its ports refuse what other nodes pass on to the leader.
     fn give_up_leadership(&mut self, now: Instant, slot: GroupSlot, status: &NodeStatus) {
+        let is_futile = self.checks.is_disk_hung && self.lacks_working_disks(slot);
         let group = &mut self.groups[slot.0];
-        let is_futile = self.checks.is_disk_hung && group.vitals.is_stuck;
         let may_hand_over =
             !group.own.keeps_leadership && !group.log.others().is_empty() && !is_futile;
         let is_due =

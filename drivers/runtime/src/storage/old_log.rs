@@ -29,6 +29,8 @@ pub(crate) struct OldLog {
 #[derive(Default)]
 struct ReadQueue {
     waiting: VecDeque<ReadRequest>,
+    /// The group whose read runs.
+    running: Option<GroupSlot>,
     closed: bool,
 }
 
@@ -61,6 +63,12 @@ impl OldLog {
         self.queue().waiting.retain(|request| (request.slot, request.id) != (slot, id));
     }
 
+    /// Whether a read of this group is queued or runs.
+    pub(crate) fn has(&self, slot: GroupSlot) -> bool {
+        let queue = self.queue();
+        queue.running == Some(slot) || queue.waiting.iter().any(|request| request.slot == slot)
+    }
+
     /// Stops the thread. Queued reads are dropped.
     pub(crate) fn close(&self) {
         self.queue().closed = true;
@@ -73,11 +81,13 @@ impl OldLog {
 
     fn next(&self) -> Option<ReadRequest> {
         let mut queue = self.queue();
+        queue.running = None;
         loop {
             if queue.closed {
                 return None;
             }
             if let Some(request) = queue.waiting.pop_front() {
+                queue.running = Some(request.slot);
                 return Some(request);
             }
             queue = wait(&self.changed, queue);

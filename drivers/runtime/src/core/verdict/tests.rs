@@ -108,3 +108,21 @@ fn a_disk_is_hung_from_a_very_slow_sync_until_a_quick_one() {
     });
     assert_eq!(is_hung, [false, false, true, true, true, false]);
 }
+
+#[test]
+fn a_leader_is_in_the_way_if_the_follower_that_a_majority_lacks_waits_for_its_disk() {
+    let mut log = Status { commit: Index(9), last: Index(10), ..Follower::fit().status.log };
+    let current = Peer { node: NodeId(2), matched: Index(10), installs: false, heard: true };
+    let lagging = Peer { node: NodeId(3), matched: Index(2), ..current };
+    let installing = Peer { installs: true, ..lagging };
+    for (peers, reads_old_log, expected) in [
+        ([current, installing], false, true),
+        ([current, lagging], true, true),
+        ([current, lagging], false, false),
+        ([current, Peer { heard: false, ..installing }], false, false),
+        ([Peer { matched: Index(9), ..current }, installing], true, false),
+    ] {
+        log.peers = peers.into();
+        assert_eq!(is_leader_in_the_way(&log, reads_old_log), expected, "{peers:?}");
+    }
+}
