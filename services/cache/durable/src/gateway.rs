@@ -1,9 +1,12 @@
 //! The requests of this node's clients, from their arrival until their answer.
 
+mod gaps;
+
 use std::collections::BTreeMap;
 
 use synod_engine::{NodeId, Without};
 
+use self::gaps::Gaps;
 use crate::Rules;
 use crate::driver::{Answer, LinkId, Output};
 use crate::message::{Channel, ClockReading, Down, Request, Response, Up, Work};
@@ -40,6 +43,8 @@ struct Pending {
     /// `None` for a blocked command, until it is cancelled.
     deadline_ms: Option<u64>,
     is_cancelled: bool,
+    /// Whether the request is a pop that must not be sent before the end of the [hold](gaps).
+    is_held: bool,
     /// The last leader whose link broke while it had this request.
     lost_at: Option<NodeId>,
 }
@@ -60,7 +65,8 @@ impl Pending {
 
     /// Whether the request has a pop that has neither run nor begun to wait in [time](POP_TIMEOUT_MS).
     fn is_stale_pop(&self, now_ms: u64) -> bool {
-        self.deadline_ms.is_some() && self.is_older_than(POP_TIMEOUT_MS, now_ms) && self.may_pop()
+        let is_running = self.deadline_ms.is_some() && !self.is_held;
+        is_running && self.is_older_than(POP_TIMEOUT_MS, now_ms) && self.may_pop()
     }
 
     fn may_pop(&self) -> bool {
@@ -82,6 +88,7 @@ pub(crate) struct Gateway {
     /// The start of a time with work, and without a welcomed link.
     stranded_ms: Option<u64>,
     silence: Silence,
+    pub(crate) gaps: Gaps,
     /// The number of times that this node may have been cut off.
     pub(crate) cut_offs: u64,
     pending: BTreeMap<u64, Pending>,
@@ -105,6 +112,7 @@ impl Gateway {
             welcomed_by: None,
             stranded_ms: None,
             silence: Silence::default(),
+            gaps: Gaps::default(),
             cut_offs: 0,
             pending,
             due_ms: 0,
@@ -190,7 +198,13 @@ impl Gateway {
 
     pub(crate) fn submit(&mut self, request: Request, now_ms: u64, out: &mut Vec<Output>) -> u64 {
         self.last_request += 1;
-        let stage = match self.open_link() {
+        if request.may_write {
+            self.gaps.last_write_ms = Some(now_ms);
+        }
+        // A wait continues a command that may have arrived before the gap.
+        let is_held =
+            self.gaps.hold_ms.is_some() && request.work == Work::Wait && request.may_write;
+        let stage = match self.open_link().filter(|_| !is_held) {
             Some(link) => {
                 out.push(Output::Up(link, Up::Request(self.last_request, request.clone())));
                 Stage::Sent
@@ -198,7 +212,8 @@ impl Gateway {
             None => Stage::Unsent,
         };
         let deadline_ms = (request.work != Work::Wait).then_some(now_ms + TIMEOUT_MS);
-        let pending = Pending { request, stage, deadline_ms, is_cancelled: false, lost_at: None };
+        let pending =
+            Pending { request, stage, deadline_ms, is_cancelled: false, is_held, lost_at: None };
         self.due_ms = self.due_ms.min(pending.due_ms());
         self.pending.insert(self.last_request, pending);
         self.last_request
@@ -233,10 +248,13 @@ impl Gateway {
         match message {
             Down::Welcome => {
                 // The other nodes have kept their leader, or have replaced this node. Any other change
-                // of the leader explains the silence, and pops outlive it.
+                // of the leader may explain the silence, and pops outlive it.
                 let earlier = std::mem::replace(&mut self.welcomed_by, self.leader);
-                if self.silence.end(now_ms) && [self.leader, Some(self.node)].contains(&earlier) {
+                let silent_ms = self.silence.end(now_ms);
+                if silent_ms >= CUT_OFF_MS && [self.leader, Some(self.node)].contains(&earlier) {
                     self.end_pops(|_| true, out);
+                } else {
+                    self.note_gap(silent_ms, now_ms, out);
                 }
                 self.link = self.link().map(|link| (link, true));
                 self.stranded_ms = None;
@@ -244,6 +262,15 @@ impl Gateway {
                     self.send(Up::Listen(*kind, name.clone(), *count), out);
                 }
                 self.send_unsent(out);
+            }
+            // Only a hold ends a wait that its client has not cancelled.
+            Down::Response(id, Response { replies, needed_bytes: None, .. })
+                if replies.is_empty()
+                    && self.pending.get(&id).is_some_and(|pending| {
+                        pending.request.work == Work::Wait && !pending.is_cancelled
+                    }) =>
+            {
+                self.receive(Down::Undone(id), now_ms, out);
             }
             Down::Response(id, response) => self.answer(id, response, out),
             // The next tick sends it, by when the log may have room again.
@@ -256,33 +283,17 @@ impl Gateway {
             }
             Down::Probe => self.send(Up::Alive, out),
             Down::Clock(reading) => {
-                if self.silence.end_with(reading.clock_ms, now_ms) {
-                    self.end_pops(|_| true, out);
+                let missed_ms = self.silence.missed_ms(reading.clock_ms, now_ms);
+                self.note_gap(missed_ms, now_ms, out);
+                // The welcome ends the silence before a new link.
+                if self.open_link().is_some() {
+                    match self.silence.end_with(reading.clock_ms, now_ms) {
+                        (_, true) => self.end_pops(|_| true, out),
+                        (silent_ms, false) => self.note_gap(silent_ms, now_ms, out),
+                    }
                 }
             }
         }
-    }
-
-    /// A partition hides that a client has left, for some time after it has healed. No pop that has
-    /// begun before may therefore take anything.
-    fn end_pops(&mut self, chosen: impl Fn(&Pending) -> bool, out: &mut Vec<Output>) {
-        if !self.rules.cut_off_gateway_ends_pops() {
-            return;
-        }
-        self.cut_offs += 1;
-        let link = self.open_link();
-        for (id, pending) in &mut self.pending {
-            if chosen(pending) && pending.may_pop() {
-                pending.is_cancelled = true;
-                out.extend(link.map(|link| Output::Up(link, Up::Cancel(*id))));
-            }
-        }
-    }
-
-    /// This node has lost the lead, perhaps in a partition. The others replace it only after an
-    /// election timeout, so younger requests have arrived over a working network.
-    pub(crate) fn deposed(&mut self, now_ms: u64, out: &mut Vec<Output>) {
-        self.end_pops(|pending| pending.is_older_than(CUT_OFF_MS, now_ms), out);
     }
 
     pub(crate) fn awaits(&self, id: u64) -> bool {
@@ -312,7 +323,8 @@ impl Gateway {
                 out.push(Output::Answer(pending.request.connection, Answer::NotRun));
                 return false;
             }
-            if let Some(link) = link.filter(|_| pending.stage == Stage::Unsent) {
+            if let Some(link) = link.filter(|_| pending.stage == Stage::Unsent && !pending.is_held)
+            {
                 out.push(Output::Up(link, Up::Request(*id, pending.request.clone())));
                 pending.stage = Stage::Sent;
             }
@@ -351,7 +363,7 @@ impl Gateway {
             self.silence.count(now_ms);
         } else {
             // An idle node expects no message.
-            self.silence.end(now_ms);
+            self.silence.reset(now_ms);
         }
 
         // Clients that wait without a limit must learn that this node is cut off, and go to another.
@@ -364,7 +376,7 @@ impl Gateway {
             self.fail(|pending| pending.deadline_ms.is_none(), out);
             out.push(Output::MessagesLost);
         }
-        if now_ms < self.due_ms {
+        if now_ms < self.due_ms && self.gaps.hold_ms.is_none() {
             return;
         }
 
@@ -378,6 +390,7 @@ impl Gateway {
             },
             out,
         );
+        self.end_hold(now_ms);
         self.send_unsent(out);
         self.due_ms = self.pending.values().map(Pending::due_ms).min().unwrap_or(u64::MAX);
     }

@@ -27,7 +27,8 @@
 //! 7. **An item is popped only for a gateway that has answered since its push.** The clients of a
 //!    dead node therefore take nothing that is pushed later. This needs feature level 6.
 //! 8. **A gateway that was cut off ends its pops** before it answers again. Their clients may have
-//!    left, which a partition hides for some time after it has healed.
+//!    left, which a partition hides for some time after it has healed. A gateway that may have been
+//!    cut off holds its pops back for that time.
 //!
 //! | file | contents |
 //! |---|---|
@@ -35,7 +36,7 @@
 //! | `gateway.rs`, `message.rs` | the requests of this node's clients, and the messages on a link |
 //! | `leader.rs`, `leader/` | batches, commands, transactions and blocked clients |
 //! | `state.rs`, `record.rs`, `snapshot.rs` | the replicated state, and its formats |
-//! | `silence.rs` | how a gateway notices that it was cut off |
+//! | `silence.rs`, `gateway/gaps.rs` | how a gateway notices that it was cut off, and what happens to its pops |
 //! | `clock.rs` | the clock by which keys expire |
 //! | `crossing.rs` | `MOVE` and `SWAPDB` in constant time, and the undo of all databases |
 //! | `digest.rs` | the digest by which replicas are compared |
@@ -80,7 +81,7 @@ synod_engine::rules! {
         fn retry_waits_for_fence;
         /// An item is popped only for a gateway that has answered since its push.
         fn pop_waits_for_gateway;
-        /// A gateway that was cut off ends the pops that it has begun before.
+        /// A gateway that was cut off ends or holds the pops that it has begun before.
         fn cut_off_gateway_ends_pops;
         /// A node that gets the leader's time late does not set its clock back.
         fn delayed_time_is_ignored;

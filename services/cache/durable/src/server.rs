@@ -86,15 +86,18 @@ impl Server {
         &self.state
     }
 
-    /// Sets the time of the following calls.
+    /// Sets the time of the following calls. A long step withdraws this node's pops, so
+    /// [take the outputs](Self::take_outputs) before the next message.
     pub fn set_time(&mut self, time: Time) {
         self.time = time;
+        self.gateway.set_time(time.elapsed_ms, &mut self.unrouted);
     }
 
     /// Reports that the cluster has feature level 6, so that every node can read its records,
     /// effects and messages. The level never falls.
     pub fn upgrade(&mut self) {
         self.state.upgrade();
+        self.gateway.gaps.is_enabled = true;
     }
 
     /// Whether [`upgrade`](Self::upgrade) was called.
@@ -162,6 +165,12 @@ impl Server {
     #[must_use]
     pub fn cut_offs(&self) -> u64 {
         self.gateway.cut_offs
+    }
+
+    /// A number that rises whenever this node may have missed packets of its clients.
+    #[must_use]
+    pub fn gaps(&self) -> u64 {
+        self.gateway.cut_offs + self.gateway.gaps.count
     }
 
     /// Ends a request's wait for a key, and its retries. Its answer still follows.
@@ -302,6 +311,7 @@ impl Server {
 
     /// Reports the end of an [`Output::Confirm`].
     pub fn confirmed(&mut self, ticket: Ticket, has_succeeded: bool) {
+        self.gateway.gaps.majority.end(ticket.batch, self.time.elapsed_ms);
         if self.catching_up.take_if(|awaited| *awaited == ticket.batch).is_none() {
             if has_succeeded {
                 self.lead(|leader, context| leader.complete(ticket.batch, context));
@@ -330,6 +340,10 @@ impl Server {
     /// instead of after some tens of milliseconds.
     pub fn tick(&mut self) -> bool {
         self.resume();
+        if self.leader.is_some() {
+            let batch = BatchId { leader: 0, number: self.next_number() };
+            self.gateway.check_majority(batch, self.time.elapsed_ms, &mut self.unrouted);
+        }
         self.gateway.tick(self.time.elapsed_ms, &mut self.unrouted);
         let is_busy = self.lead(Leader::tick).unwrap_or_else(|| {
             let keyspaces = self.state.databases_mut();

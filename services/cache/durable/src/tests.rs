@@ -3,6 +3,7 @@
 mod cluster;
 mod extremes;
 mod failovers;
+mod gaps;
 mod pipelines;
 mod pops;
 

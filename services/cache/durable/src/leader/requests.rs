@@ -45,6 +45,8 @@ impl Leader {
                     Peer { gateway, fence, is_fence_due: fence != 0, liveness, ..Peer::default() },
                 );
                 self.add_fences();
+                // The first reading lets the gateway notice a freeze before it sends its pops.
+                self.send_clock(link, context);
                 context.out.push(Output::Down(link, Down::Welcome));
                 self.send_clock(link, context);
             }

@@ -7,7 +7,9 @@ use synod_cache_scripts::{Limits, Scripts};
 use synod_engine::NodeId;
 
 use super::request;
-use crate::{Answer, Config, Down, Fate, LinkId, Output, Request, Server, State, Time, Up, Work};
+use crate::{
+    Answer, Config, Down, Fate, LinkId, Output, Request, Server, State, Ticket, Time, Up, Work,
+};
 
 const TICK_MS: u64 = 50;
 
@@ -27,6 +29,8 @@ pub(super) struct Node {
     pub is_stopped: bool,
     /// The time that inputs take to arrive.
     pub delay_ms: u64,
+    /// The time for which the node's clock has stood still.
+    pub frozen_ms: u64,
     wall_error_ms: u64,
 }
 
@@ -37,6 +41,10 @@ pub(super) struct Cluster {
     ends: BTreeMap<(usize, LinkId), (usize, LinkId)>,
     pub log: Vec<Bytes>,
     pub confirmations: usize,
+    /// The time that the leader's confirmations take.
+    pub confirmation_ms: u64,
+    /// The confirmations in flight, each with its start.
+    confirming: VecDeque<(u64, Ticket)>,
     pub probes: usize,
     pub now_ms: u64,
     leader: usize,
@@ -70,7 +78,15 @@ impl Cluster {
         let inputs =
             (1..).zip(&self.log).map(|(index, entry)| (0, Input::Entry(index, entry.clone())));
         let inputs = inputs.collect();
-        Node { server, scripts, inputs, is_stopped: false, delay_ms: 0, wall_error_ms: 0 }
+        Node {
+            server,
+            scripts,
+            inputs,
+            is_stopped: false,
+            delay_ms: 0,
+            frozen_ms: 0,
+            wall_error_ms: 0,
+        }
     }
 
     /// Restarts a follower with a wall clock that is ahead. It replays the log.
@@ -150,12 +166,21 @@ impl Cluster {
 
     /// Lets a node take its inputs. Returns whether it had inputs or outputs.
     fn step(&mut self, index: usize) -> bool {
-        let Node { server, scripts, inputs, is_stopped, delay_ms, wall_error_ms } =
-            &mut self.nodes[index];
+        let Node { server, is_stopped, frozen_ms, wall_error_ms, .. } = &mut self.nodes[index];
         if *is_stopped {
             return false;
         }
-        server.set_time(Time { elapsed_ms: self.now_ms, wall_ms: self.now_ms + *wall_error_ms });
+        let elapsed_ms = self.now_ms - *frozen_ms;
+        server.set_time(Time { elapsed_ms, wall_ms: self.now_ms + *wall_error_ms });
+        let is_due = |(sent_ms, _): &mut (u64, _)| *sent_ms + self.confirmation_ms <= self.now_ms;
+        while let Some((_, ticket)) =
+            self.confirming.pop_front_if(|next| index == self.leader && is_due(next))
+        {
+            server.confirmed(ticket, true);
+        }
+        let had_outputs = self.take_outputs(index);
+
+        let Node { server, scripts, inputs, delay_ms, .. } = &mut self.nodes[index];
         let count = inputs.len();
         while let Some((_, input)) =
             inputs.pop_front_if(|(sent_ms, _)| *sent_ms + *delay_ms <= self.now_ms)
@@ -169,7 +194,7 @@ impl Cluster {
                 Input::Closed(link) => server.closed(link),
             }
         }
-        (inputs.len() < count) | self.take_outputs(index)
+        (inputs.len() < count) | self.take_outputs(index) | had_outputs
     }
 
     fn take_outputs(&mut self, node: usize) -> bool {
@@ -199,6 +224,9 @@ impl Cluster {
                 }
                 self.nodes[node].server.apply(index, &entry).unwrap();
                 self.nodes[node].server.proposed(ticket, Fate::Applied);
+            }
+            Output::Confirm(ticket) if self.confirmation_ms > 0 => {
+                self.confirming.push_back((self.now_ms, ticket));
             }
             Output::Confirm(ticket) => {
                 self.confirmations += 1;

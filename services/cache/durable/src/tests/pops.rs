@@ -171,6 +171,7 @@ fn a_stall_of_either_node_or_one_lost_packet_ends_no_pop() {
         cluster.nodes[1].delay_ms = 0;
         cluster.pass(100);
         cluster.ask(0, "RPUSH jobs a");
+        cluster.pass(2_500);
         assert_eq!(cluster.replies(1), "*2 $4 jobs $1 a", "{stalled}");
     }
 }
@@ -253,7 +254,7 @@ fn a_short_partition_ends_the_pops_of_its_node_and_a_slow_election_does_not() {
         cluster.pass(400);
 
         cluster.elect(leader);
-        cluster.pass(100);
+        cluster.pass(800);
         cluster.send(node, 3, "LPOP mails");
         let expected = if is_cut_off { ["NotRun", "NotRun", "$-1"] } else { ["", "$-1", "$-1"] };
         assert_eq!([1, 2, 3].map(|client| cluster.replies(client)), expected, "{node}, {leader}");

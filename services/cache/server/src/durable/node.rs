@@ -210,6 +210,8 @@ impl Node {
             let scripts = scripts.get_or_insert_with(|| {
                 Scripts::new(inner.server.state().scripts().clone(), limits)
             });
+            // After a stall, this node's pops must be withdrawn before the step brings a push.
+            inner.server.take_outputs(scripts, &mut outputs);
             let result = step(&mut inner, scripts);
             inner.server.take_outputs(scripts, &mut outputs);
             result
@@ -241,7 +243,7 @@ impl Node {
             }
         }
         inner.outputs = outputs;
-        self.absence.note_cut_offs(inner.server.cut_offs());
+        self.absence.note_counts(inner.server.cut_offs(), inner.server.gaps());
         self.count_buffers(&mut inner);
         // The task runs after the connections that are ready now, so their requests share a batch.
         if inner.server.needs_flush() {

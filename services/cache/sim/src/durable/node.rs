@@ -210,6 +210,7 @@ impl Node {
             Output::Confirm(ticket) => (Asked::Read(()), ticket),
             Output::Open(link, leader) => {
                 self.observer.leader = Some(leader);
+                self.observer.is_welcomed = false;
                 return self.links.open(context, link, leader);
             }
             Output::Up(link, message) => {
@@ -322,6 +323,7 @@ impl<L: Wired> App<L> for Node {
 
     fn call(&mut self, context: &mut Context<'_, L>, _: Caller, packet: Packet) {
         self.set_time(context);
+        self.drive(context);
         let received = self.links.receive(context, packet, || self.server.borrow_mut().accept());
         let Some((link, is_accepted, messages)) = received else { return };
         for message in messages {

@@ -23,6 +23,9 @@ const DRIFT_MS: i64 = 200;
 
 /// The number of a node's ticks without a message that show a partition. Each takes 25 ms or more.
 const CUT_OFF_TICKS: u32 = 14;
+/// The number of such ticks that show a gap, and the time after it in which TCP may repeat a packet.
+const GAP_TICKS: u32 = 18;
+const RETRANSMISSION: Duration = Duration::from_millis(600);
 
 /// Facts about the whole cluster, which no single node has.
 #[derive(Default)]
@@ -31,6 +34,8 @@ pub(super) struct Overview {
     heard: BTreeMap<(NodeId, u32), Duration>,
     /// The last request that each gateway had sent before a partition ended.
     cut_off: BTreeMap<(NodeId, u32), u64>,
+    /// The last request that each gateway had sent before a gap ended, and that time, by the next leader.
+    gaps: BTreeMap<((NodeId, u32), NodeId), (u64, Duration)>,
     /// The number of elections that were won.
     term: u64,
     /// The term in which each reading of the clock was sent, by its encoding.
@@ -66,6 +71,7 @@ pub(super) struct Observer {
     /// The leader of the gateway's last link, and that of the last welcomed one.
     pub leader: Option<NodeId>,
     welcomed_by: Option<NodeId>,
+    pub is_welcomed: bool,
     /// The highest number of a request that the gateway has sent.
     pub last_request: u64,
     /// The ticks since the gateway's last message.
@@ -94,6 +100,7 @@ impl Observer {
             best_reading: None,
             leader: None,
             welcomed_by: None,
+            is_welcomed: false,
             last_request: 0,
             silent_ticks: 0,
         }
@@ -131,13 +138,20 @@ impl Observer {
         let gateway = (context.node(), context.start_count());
         overview.heard.insert(gateway, context.now());
 
-        // The leader is the same as before the silence, so no election explains that.
-        let was_silent = std::mem::take(&mut self.silent_ticks) >= CUT_OFF_TICKS;
         if *message == Down::Welcome
-            && std::mem::replace(&mut self.welcomed_by, self.leader) == self.leader
-            && was_silent
+            && let Some(leader) = self.leader
         {
-            overview.cut_off.insert(gateway, self.last_request);
+            self.is_welcomed = true;
+            // No election explains the silence if the leader is the same as before.
+            if self.welcomed_by.replace(leader) == self.leader && self.silent_ticks >= CUT_OFF_TICKS
+            {
+                overview.cut_off.insert(gateway, self.last_request);
+            } else if self.upgraded.is_some() && self.silent_ticks >= GAP_TICKS {
+                overview.gaps.insert((gateway, leader), (self.last_request, context.now()));
+            }
+        }
+        if self.is_welcomed {
+            self.silent_ticks = 0;
         }
 
         if let Down::Clock(reading) = message
@@ -161,7 +175,13 @@ impl Observer {
                 self.check_clock(context, reading.clock_ms);
             }
             (Down::Response(request, response), Some(gateway)) if has_job(&response.replies) => {
-                if self.shared.overview.borrow().cut_off.get(&gateway) >= Some(request) {
+                let gap =
+                    self.shared.overview.borrow().gaps.get(&(gateway, context.node())).copied();
+                let is_early = gap.is_some_and(|(last, ended)| {
+                    *request <= last && context.now() < ended + RETRANSMISSION
+                });
+                if is_early || self.shared.overview.borrow().cut_off.get(&gateway) >= Some(request)
+                {
                     let detail = format!("request {request} of node {} has got a job", gateway.0);
                     context.violated(POP_IS_RECENT, detail);
                 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use crate::connection::{departure, has_left};
 
 /// A tick that is late by this much shows that the data thread has not run.
-const MIN_STALL: Duration = Duration::from_millis(500);
+const MIN_STALL: Duration = Duration::from_millis(350);
 /// Time after a stall in which new connections may come from the listener's backlog.
 const BACKLOG_TIME: Duration = Duration::from_secs(1);
 /// Time for which a pop waits for the end of its connection, which follows a retransmitted request
@@ -35,6 +35,7 @@ struct Times {
 pub(in crate::durable) struct Absence {
     times: Mutex<Times>,
     cut_offs: AtomicU64,
+    gaps: AtomicU64,
 }
 
 impl Absence {
@@ -59,10 +60,11 @@ impl Absence {
         lock(&self.times).reconnection = Some(Instant::now());
     }
 
-    /// Takes the server's count, which also has the partitions that are too short to lose the leader.
-    pub(super) fn note_cut_offs(&self, count: u64) {
-        if self.cut_offs() != count {
-            self.cut_offs.store(count, Ordering::Relaxed);
+    /// Takes the server's counts, which also have the partitions that are too short to lose the leader.
+    pub(super) fn note_counts(&self, cut_offs: u64, gaps: u64) {
+        if self.gaps.load(Ordering::Relaxed) != gaps {
+            self.gaps.store(gaps, Ordering::Relaxed);
+            self.cut_offs.store(cut_offs, Ordering::Relaxed);
             self.note_leader_change();
         }
     }
