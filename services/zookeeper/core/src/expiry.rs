@@ -3,6 +3,9 @@
 //! Renewals go through the log, so a session is also silent while the log takes no writes. The leader
 //! therefore commits a probe after half the timeout, and counts the other half from then. That leaves
 //! the nodes time for their pending renewals, and a node that is cut off time to close its connections.
+//!
+//! A node ignores a probe that it applies within half the timeout after a renewal. The leader must not
+//! count that probe either, however late it applies it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
@@ -19,13 +22,15 @@ use crate::{Applied, Rules, Server};
 pub(crate) const GRACE_MS: u64 = 400;
 /// Time after which a proposal counts as lost.
 const RETRY: Duration = Duration::from_secs(1);
+/// Interval between the checks whether a read has confirmed the leader's copy.
+const CONFIRMATION_POLL: Duration = Duration::from_millis(50);
 
 /// A state machine that contains a [`Server`], which its driver shares with the connections.
 pub trait Replicated: StateMachine<Response = Applied> {
     /// The rules of the server.
     type Rules: Rules;
 
-    /// Runs `look` on the server.
+    /// Runs `look` on the server, whose [time](Server::set_time) must be current.
     fn with_server<T>(&self, look: impl FnOnce(&Server<Self::Rules>) -> T) -> T;
 }
 
@@ -41,6 +46,9 @@ pub enum Timer {
 /// The timeouts of all sessions. They start again with each leader.
 #[derive(Debug, Default)]
 pub struct Expiry {
+    /// The sessions that wait for a linearizable read, with the end of their first half on the
+    /// server's clock.
+    unconfirmed: BTreeMap<i64, u64>,
     /// The sessions that wait for a probe, with their timeouts.
     silent: BTreeMap<i64, i32>,
     /// The sessions in the second half of their timeout.
@@ -53,6 +61,7 @@ fn half(timeout_ms: i32) -> Duration {
 
 impl Expiry {
     fn forget(&mut self, session: i64) {
+        self.unconfirmed.remove(&session);
         self.silent.remove(&session);
         self.probed.remove(&session);
     }
@@ -123,6 +132,15 @@ impl<S: Replicated> Duties<S> for Expiry {
                 orders.set_timer(timer, RETRY);
             }
             Timer::Session(session) => {
+                // A leader that lags may still have to apply a probe from the first half. A read that
+                // began after that half shows that there is none.
+                let (now_ms, current_ms) =
+                    state.with_server(|server| (server.now_ms(), server.current_as_of_ms()));
+                if current_ms < *self.unconfirmed.entry(session).or_insert(now_ms) {
+                    return orders.set_timer(timer, CONFIRMATION_POLL);
+                }
+                self.unconfirmed.remove(&session);
+
                 // A probe serves all sessions that are silent when it is applied.
                 if self.silent.is_empty() {
                     orders.set_timer(Timer::Probe, Duration::ZERO);

@@ -275,7 +275,8 @@ impl<R: Rules> Server<R> {
     }
 
     /// Reports that a linearizable read has completed, which began at `started_ms`. Start one several
-    /// times in the shortest session timeout. Otherwise a slow disk closes connections.
+    /// times in the shortest session timeout. Otherwise a slow disk closes connections. After the
+    /// first report, a leader also needs these reads to expire sessions.
     pub fn confirm(&mut self, started_ms: u64) {
         if self.rules.reads_keep_connections() {
             self.confirmed_ms = self.confirmed_ms.max(Some(started_ms));

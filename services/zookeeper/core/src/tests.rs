@@ -1,6 +1,7 @@
 //! Tests of a server whose log commits at once. Simulations cover several, and tests of processes compare the
 //! answers with ZooKeeper's.
 
+mod expiry;
 mod extremes;
 
 use alloc::vec::Vec;

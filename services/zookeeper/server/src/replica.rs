@@ -230,6 +230,8 @@ impl Replicated for Replica {
     type Rules = Sound;
 
     fn with_server<T>(&self, look: impl FnOnce(&Server) -> T) -> T {
-        look(&self.shared.lock().server)
+        let server = &mut self.shared.lock().server;
+        server.set_time(self.shared.time());
+        look(server)
     }
 }

@@ -29,7 +29,7 @@ impl Lease {
 
     /// Records an applied probe.
     pub(super) fn probe(&mut self, now_ms: u64, confirmed_ms: u64) {
-        // An earlier probe is for other sessions.
+        // An earlier probe is for other sessions. `Expiry` does not count it, even if it lags.
         if now_ms >= self.renewed_ms + self.timeout_ms / 2 {
             self.probed_ms.get_or_insert(confirmed_ms);
         }

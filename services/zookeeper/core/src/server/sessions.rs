@@ -157,7 +157,11 @@ impl<R: Rules> Server<R> {
 
     /// A time before which all entries that are not applied yet were uncommitted. For a driver that
     /// confirms nothing, entries count as committed when they are applied.
-    pub(super) fn current_as_of_ms(&self) -> u64 {
+    pub(crate) fn current_as_of_ms(&self) -> u64 {
         self.confirmed_ms.unwrap_or(self.time.elapsed_ms)
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.time.elapsed_ms
     }
 }
