@@ -143,7 +143,8 @@ impl<L: ReplicatedLog> Workload<L, Node> for Clients {
             client.in_flight = 0;
         } else if self.stage == Stage::Stall {
             // As in ZooKeeper, a client pings only while it sends nothing else.
-            if id.0.is_multiple_of(2) && client.in_flight == 0 && world.rng().below(8) == 0 {
+            let is_ready = client.in_flight == 0 && client.link.can_wait(world.now());
+            if id.0.is_multiple_of(2) && is_ready && world.rng().below(8) == 0 {
                 self.send_calls(world, id);
             }
         } else if client.in_flight < WINDOW {

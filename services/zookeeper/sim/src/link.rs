@@ -106,6 +106,13 @@ impl<T> Link<T> {
         self.is_open
     }
 
+    /// Whether a request that is sent now leaves time for a ping and its answer. A request puts off
+    /// the next ping, and the client leaves a server that has been silent for two ping intervals.
+    pub(crate) fn can_wait(&self, now: Duration) -> bool {
+        let timeout_ms = self.client.handshake().timeout_ms.unsigned_abs();
+        now < self.heard + Duration::from_millis(timeout_ms.into()) / 6
+    }
+
     /// Leaves the connection without a word, as a crash or a partition would.
     pub(crate) fn disconnect(&mut self) {
         (self.socket, self.is_open) = (None, false);

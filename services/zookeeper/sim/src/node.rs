@@ -9,7 +9,7 @@ use bytes::Bytes;
 use synod_consensus::{
     Event, Index, Outcome, Output, ReplicatedLog, RestoreError, Role, StateMachine, Task,
 };
-use synod_engine::{Blob, Instant, TaskId, Violation, Without};
+use synod_engine::{Blob, Instant, NodeId, TaskId, Violation, Without};
 use synod_replica::{Action, Answer, Asked, Callers, Replica, Work};
 use synod_sim::{App, AppContext, Caller, ClientId};
 use synod_zookeeper_core::{
@@ -39,6 +39,7 @@ pub(crate) struct Witness {
 enum Purpose {
     Proposal(Ticket),
     Confirmation { started_ms: u64 },
+    Transfer,
 }
 
 type Context<'a, L> = AppContext<'a, L, Node>;
@@ -118,6 +119,21 @@ impl Node {
         self.replica.applied()
     }
 
+    pub(crate) fn is_leader(&self) -> bool {
+        self.role == Role::Leader
+    }
+
+    /// Asks the log to transfer the leadership to `successor`.
+    pub(crate) fn hand_over(
+        &mut self,
+        context: &mut Context<'_, impl ReplicatedLog>,
+        successor: NodeId,
+    ) {
+        let (token, request) =
+            self.callers.ask(Asked::Transfer(Some(successor)), Purpose::Transfer);
+        context.request(token, request);
+    }
+
     fn set_time(&mut self, context: &Context<'_, impl ReplicatedLog>) {
         let elapsed_ms = context.now().as_millis() as u64;
         self.server.0.borrow_mut().set_time(Time { elapsed_ms, wall_ms: elapsed_ms as i64 });
@@ -172,7 +188,7 @@ impl Node {
                 self.role = leadership.role;
                 self.replica.lead(leadership.leading_epoch());
             }
-            Action::Answer(Purpose::Confirmation { .. }, _)
+            Action::Answer(Purpose::Confirmation { .. } | Purpose::Transfer, _)
             | Action::Members(_)
             | Action::Nothing => {}
         }
@@ -321,7 +337,8 @@ impl<L: ReplicatedLog> App<L> for Node {
                 context.request(token, request);
             }
         });
-        if !self.sockets.is_empty() && context.now() >= self.next_read {
+        let needs_reads = !self.sockets.is_empty() || self.role == Role::Leader;
+        if needs_reads && context.now() >= self.next_read {
             self.next_read = context.now() + READ_INTERVAL;
             let started_ms = context.now().as_millis() as u64;
             let (token, request) =

@@ -29,6 +29,7 @@ pub const POINTS: &[&str] = &[
     "proposal of unknown fate",
     "proposal refused",
     "snapshot installed",
+    "leader changed during a stall",
 ];
 
 /// Invariant: only a lost majority ends the connection of a live client.
@@ -36,6 +37,8 @@ pub(crate) const STALL_KEEPS_CONNECTIONS: &str = "A Stalled Disk Ends No Connect
 
 /// Time in which every client must write again after the faults have stopped.
 const RECOVERY: Duration = Duration::from_secs(120);
+/// Time for a transfer of the leadership. An election timeout is longer.
+const TRANSFER: Duration = Duration::from_millis(200);
 
 type Cluster<L> = Sim<L, Node, Unchecked, Clients>;
 
@@ -137,7 +140,8 @@ fn simulate<L: Wired<Rules = Sound>>(plan: Plan, rules: Without) -> Run {
     sim.made()
 }
 
-/// Stalls some or all disks for longer than any timeout. No client may lose its connection.
+/// Stalls some or all disks for longer than any timeout, and changes the leader meanwhile if a majority
+/// of disks works. No client may lose its connection.
 fn stall_disks(sim: &mut Cluster<impl Wired>, random: &mut Rng) {
     sim.workload_mut().settle();
     sim.run_for(MAX_TIMEOUT);
@@ -149,9 +153,29 @@ fn stall_disks(sim: &mut Cluster<impl Wired>, random: &mut Rng) {
         nodes.remove(random.below(nodes.len() as u64) as usize);
     }
     nodes.iter().for_each(|node| sim.stall_disk(*node, length));
-    sim.run_for(length + MAX_TIMEOUT);
+    sim.run_for(length / 4);
+    let leads = |node: &&NodeId| sim.app(**node).is_some_and(Node::is_leader);
+    let leader = sim.nodes().iter().find(leads).copied();
+    let mut healthy = sim.nodes().iter().filter(|node| !nodes.contains(node)).copied();
+    if let Some(leader) = leader.filter(|_| 2 * nodes.len() < sim.nodes().len()) {
+        let successor = healthy.find(|node| *node != leader).expect("a majority has two nodes");
+        sim.with_app(leader, |node, context| node.hand_over(context, successor));
 
-    let after = sim.workload().connections();
+        // A failed transfer ends in an election, in which a stalled node may miss the winner.
+        let has_moved = |sim: &Cluster<_>| sim.app(successor).is_some_and(Node::is_leader);
+        if !sim.run_until(TRANSFER, has_moved) {
+            return sim.run_for(length + MAX_TIMEOUT);
+        }
+        sim.with_app(successor, |_, context| context.reached("leader changed during a stall"));
+    }
+    sim.run_for(length / 2);
+    let during = sim.workload().connections();
+
+    // The log here is so short that a node may need a snapshot afterwards, which closes connections.
+    let installs = |sim: &Cluster<_>| sim.report().sometimes.count("snapshot installed");
+    let installed = installs(sim);
+    sim.run_for(length / 4 + MAX_TIMEOUT);
+    let after = if installs(sim) == installed { sim.workload().connections() } else { during };
     if before.iter().zip(&after).any(|(before, after)| before.is_some() && before != after) {
         let detail =
             format!("{nodes:?} stalled for {length:?}; connections {before:?} became {after:?}");

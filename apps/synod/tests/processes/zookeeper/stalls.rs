@@ -14,6 +14,8 @@ use tokio::time::{sleep, timeout};
 use super::{EPHEMERAL, SERVICE, addresses, ask, children, client, create, exchange, word};
 use crate::cluster::{Cluster, TIMEOUT, steady, until};
 
+const ENGINES: [EngineName; 3] = [EngineName::Raft, EngineName::Paxos, EngineName::Zab];
+
 /// A session that never connects again.
 struct Session {
     stream: TcpStream,
@@ -55,19 +57,45 @@ impl Session {
     }
 }
 
-/// Lets the first `bad` of three disks hang. The leader is among them, unless there is only one.
-async fn sessions_outlast(engine: EngineName, bad: usize) {
-    let mut cluster = Cluster::make_on(engine, 3, &format!("{SERVICE}\n{}", steady(engine)));
-    let order = if bad == 1 { [2, 3, 1] } else { [1, 2, 3] };
-    for node in order {
-        if node == order[2] {
-            let first = super::address(&cluster.https[order[0] - 1]).await;
-            create(&client(&[first]), "/count", b"", 0).await;
-        }
+async fn leads(server: &str) -> bool {
+    word(server, "srvr").await.contains("Mode: leader")
+}
+
+async fn write(servers: &[String], count: usize) {
+    let writer = client(servers);
+    for _ in 0..count {
+        ask(&writer, &Request::SetData { path: "/count", data: None, version: -1 }).await.unwrap();
+    }
+}
+
+/// Starts three nodes with these settings of the log. Node 1 leads, and the first `bad` disks can hang.
+async fn start(engine: EngineName, bad: usize, settings: &str) -> (Cluster, Vec<String>) {
+    let settings = format!("{SERVICE}\n{}\n{settings}", steady(engine));
+    let mut cluster = Cluster::make_on(engine, 3, &settings);
+    for node in 1..=3 {
         if node <= bad { cluster.run_on_bad_disk(node) } else { cluster.run(node) }
     }
     cluster.ready().await;
     let servers = addresses(&cluster).await;
+    create(&client(&servers), "/count", b"", 0).await;
+    until("node 1 leads", async || {
+        cluster.synod_aside(&["members", "lead", "1"]).await;
+        leads(&servers[0]).await.then_some(())
+    })
+    .await;
+    (cluster, servers)
+}
+
+async fn await_handover(servers: &[String]) {
+    until("another node leads", async || {
+        (leads(&servers[1]).await || leads(&servers[2]).await).then_some(())
+    })
+    .await;
+}
+
+/// Lets the first `bad` of three disks hang. The leader is among them.
+async fn sessions_outlast(engine: EngineName, bad: usize) {
+    let (cluster, servers) = start(engine, bad, "").await;
     let paths = ["/1", "/2", "/3"];
     let mut sessions =
         join_all(servers.iter().zip(paths).map(|(server, path)| Session::open(server, path))).await;
@@ -75,13 +103,9 @@ async fn sessions_outlast(engine: EngineName, bad: usize) {
     cluster.set_hung(true);
     let others = async {
         if bad == 1 {
+            await_handover(&servers).await;
             // These writes exceed the usual limit on the messages that a follower has not acknowledged.
-            let writer = client(&servers[1..]);
-            for _ in 0..1_000 {
-                ask(&writer, &Request::SetData { path: "/count", data: None, version: -1 })
-                    .await
-                    .unwrap();
-            }
+            write(&servers[1..], 1_000).await;
         }
         let is_hung = async || {
             word(&servers[0], "srvr").await.contains("not currently serving").then_some(())
@@ -91,7 +115,7 @@ async fn sessions_outlast(engine: EngineName, bad: usize) {
         Handshake::default().write(&mut handshake);
         assert_eq!(exchange(&servers[0], &handshake).await, b"", "no new session opens");
 
-        // A leader that had handed over would have no successor, and its clients would be closed by now.
+        // A leader that had handed over without a majority of disks would have no successor, and its clients would be closed by now.
         sleep(Duration::from_secs(12)).await;
         cluster.set_hung(false);
         cluster.caught_up(1).await;
@@ -129,4 +153,39 @@ async fn sessions_outlast_hung_disks_on_paxos() {
 #[tokio::test]
 async fn sessions_outlast_hung_disks_on_zab() {
     sessions_outlast_any_disks(EngineName::Zab).await;
+}
+
+/// Node 3 needs old data from the leader's hung disk, and nothing is committed without node 3.
+async fn a_hung_leader_makes_way(engine: EngineName, settings: &str) {
+    let (mut cluster, mut servers) = start(engine, 1, settings).await;
+    cluster.kill(3);
+    write(&servers[..2], 200).await;
+
+    cluster.set_hung(true);
+    let writer = client(&servers[1..2]);
+    let blocked = create(&writer, "/after", b"", 0);
+    let restart = async {
+        // The leader's reads and snapshots wait only once an entry waits for its disk.
+        until("the disk counts as hung", async || {
+            word(&servers[0], "srvr").await.contains("not currently serving").then_some(())
+        })
+        .await;
+        cluster.run(3);
+    };
+    tokio::join!(blocked, restart);
+    servers[2] = super::address(&cluster.https[2]).await;
+    await_handover(&servers).await;
+    cluster.set_hung(false);
+}
+
+#[tokio::test]
+async fn a_hung_leader_hands_over_if_a_follower_needs_its_snapshot() {
+    let settings = "snapshot_every = 20\nsnapshot_growth = 1\nkeep_log_bytes = 1";
+    join_all(ENGINES.map(|engine| a_hung_leader_makes_way(engine, settings))).await;
+}
+
+#[tokio::test]
+async fn a_hung_leader_hands_over_if_a_follower_needs_its_old_log() {
+    let settings = "max_cached_log_bytes = 1";
+    join_all(ENGINES.map(|engine| a_hung_leader_makes_way(engine, settings))).await;
 }
