@@ -2,6 +2,8 @@
 //!
 //! The decisions are the real ones. The log is a model: a majority of its voters commits in one step.
 
+mod symmetry;
+
 use alloc::vec;
 use core::hash::{Hash, Hasher};
 
@@ -309,10 +311,7 @@ struct Explorer {
 
 impl Explorer {
     fn visit(&mut self, world: &World) -> Checked {
-        #[expect(deprecated, reason = "its successor is not in core")]
-        let mut hasher = core::hash::SipHasher::new();
-        world.hash(&mut hasher);
-        if !self.seen.insert(hasher.finish()) {
+        if !self.seen.insert(symmetry::fingerprint(&world.reduced())) {
             return Ok(());
         }
 
@@ -376,7 +375,7 @@ fn five_servers_converge_in_every_order() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes over a minute"]
 fn servers_converge_with_more_faults() {
     assert_sound(3, 3);
     assert_sound(5, 1);
