@@ -293,9 +293,7 @@ async fn a_running_ensemble_moves_to_a_login_one_server_at_a_time() {
     for server in 1..=3 {
         machines.logs(&[server], SERVES).await;
     }
-    for step in
-        ["enableSasl=true\n", "learnerRequireSasl=true\nquorum.auth.serverRequireSasl=true\n"]
-    {
+    for step in ["enableSasl=true\n", "learnerRequireSasl=true\n"] {
         lines = format!("{lines}quorum.auth.{step}");
         for server in 1..=3 {
             machines.serve(server, &lines, flags);

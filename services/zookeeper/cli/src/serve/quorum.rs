@@ -78,9 +78,18 @@ impl Translation {
         // Only Kerberos uses this, and a section that names Kerberos is refused.
         properties.take("quorum.auth.kerberos.servicePrincipal");
 
-        let [is_enabled, _, is_required] = is_on;
+        let [is_enabled, is_required, is_required_of_callers] = is_on;
         if self.is_standalone() || !is_enabled {
             return false;
+        }
+        // With learnerRequireSasl, ZooKeeper follows only a leader that knows the password. Here the
+        // leader may be the side that has dialled, so callers need the login too.
+        if is_required && !is_required_of_callers {
+            properties.warnings.push(
+                "quorum.auth.learnerRequireSasl also refuses callers without a login, as \
+                 serverRequireSasl does; every server needs quorum.auth.enableSasl"
+                    .into(),
+            );
         }
         self.settings.push(setting("quorum_login", if is_required { "require" } else { "accept" }));
         self.settings.push(setting("quorum_login_sections", sections.to_vec()));

@@ -29,6 +29,23 @@ fn a_file_is_read_as_java_reads_it() {
 }
 
 #[test]
+fn a_learner_that_requires_a_login_follows_no_server_without_one() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("myid"), "1").unwrap();
+    for (is_required, expected) in [(false, "accept"), (true, "require")] {
+        let mut properties = parsed(&format!(
+            "dataDir={}\nclientPort=2181\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n\
+             quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl={is_required}",
+            dir.path().display()
+        ));
+        let settings = Translation::of(&mut properties).unwrap().settings;
+        let mut entries = settings.iter().filter_map(|setting| setting.entry_of("zookeeper"));
+        let (_, login) = entries.find(|(key, _)| *key == "quorum_login").unwrap();
+        assert_eq!(login.as_str(), Some(expected));
+    }
+}
+
+#[test]
 fn tuning_passes_with_a_warning() {
     let mut properties =
         parsed("dataDir=/nonexistent\nclientPort=2181\ninitLimit=10\nautopurge.purgeInterval=1");
