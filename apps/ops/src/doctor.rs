@@ -7,6 +7,7 @@
 mod cluster;
 pub(crate) mod console;
 mod elections;
+mod ensemble;
 mod machines;
 mod majority;
 mod public;
@@ -36,6 +37,7 @@ use crate::args::NodesArgs;
 use crate::finding::Finding;
 use crate::http::{get_json, get_page};
 use crate::survey::{Node, Survey};
+use ensemble::Ensemble;
 use majority::LocalNodes;
 use report::Report;
 
@@ -77,6 +79,7 @@ struct Examined {
     uncompared: Vec<Finding>,
     /// The nodes on this machine. They are examined only if no majority is up.
     local: LocalNodes,
+    ensemble: Ensemble,
 }
 
 impl Examined {
@@ -118,7 +121,9 @@ pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
         examined.local = local();
     }
 
-    examined.uncompared = uncompared;
+    if !examined.ensemble.is_waiting(&examined.survey) {
+        examined.uncompared = uncompared;
+    }
     let report = Report::new(&examined, &[]);
     match args.json {
         true => report.checks.iter().for_each(|check| print_json(&json!(check))),
@@ -162,6 +167,7 @@ fn has_no_schedule(Examined { survey, healths, .. }: &Examined) -> bool {
 
 async fn examine(target: &Target) -> Result<Examined> {
     let mut examined = Examined { survey: Survey::of(target).await?, ..Examined::default() };
+    examined.ensemble = Ensemble::of(target, &examined.survey).await;
     let nodes = &examined.survey.nodes;
     for (node, host) in
         nodes.iter().zip(join_all(nodes.iter().map(|node| host(target, node))).await)

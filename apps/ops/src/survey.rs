@@ -94,6 +94,8 @@ pub(crate) struct Survey {
     pub(crate) nodes: Vec<Node>,
     /// The addresses that did not respond, each with the reason.
     pub(crate) silent: BTreeMap<String, String>,
+    /// Those of the silent addresses at which a node of another cluster has responded.
+    pub(crate) foreign: Vec<String>,
     /// The members, according to the best-informed node.
     pub(crate) members: Vec<Member>,
 }
@@ -137,6 +139,7 @@ impl Survey {
                 Ok(status) if cluster.is_some_and(|cluster| cluster != status.cluster) => {
                     let why =
                         format!("the node belongs to cluster {}", status.cluster.escape_debug());
+                    self.foreign.push(address.clone());
                     self.silent.insert(address, why);
                 }
                 // A node has several addresses.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use synod_engine::NodeId;
 
+use super::ensemble::{ADMIT, CONNECT, NO_MAJORITY, START};
 use super::report::{NO_LEADER, NODE_CUT_OFF, NODE_DOWN};
 use super::{Examined, majority};
 use crate::finding::{self, Finding};
@@ -11,7 +12,10 @@ use crate::survey::{Member, Node, Peer, Status, Survey};
 
 /// Every member responds, has the admitted incarnation, and hosts every service.
 pub(super) fn members(examined: &Examined) -> Vec<Finding> {
-    let survey = &examined.survey;
+    let Examined { survey, ensemble, .. } = examined;
+    if ensemble.is_waiting(survey) {
+        return statuses(survey).filter_map(|status| ensemble.waiting(status.node)).collect();
+    }
     if survey.members.is_empty() {
         let advice =
             "name members in --cluster; a node with `join = true` waits for `synod members add`";
@@ -23,7 +27,10 @@ pub(super) fn members(examined: &Examined) -> Vec<Finding> {
     let non_members = statuses(survey).filter(|node| !is_member(node));
     findings.extend(non_members.map(|node| {
         let what = format!("node {} is running but is not a member", node.node);
-        Finding::warning(what, "add it with `synod members add`, or stop it")
+        Finding::warning(
+            what,
+            ensemble.advice("add it with `synod members add`, or stop it", ADMIT),
+        )
     }));
     let voters = survey.members.iter().filter(|member| member.seat != "learner");
     findings.extend(finding::voters(voters.count()));
@@ -31,8 +38,11 @@ pub(super) fn members(examined: &Examined) -> Vec<Finding> {
 }
 
 fn member(examined: &Examined, member: &Member) -> Option<Finding> {
-    let Examined { survey, healths, local, .. } = examined;
+    let Examined { survey, healths, local, ensemble, .. } = examined;
     let id = member.node;
+    if let Some(waiting) = ensemble.waiting(id) {
+        return Some(waiting);
+    }
     let Some(status) = survey.node(id) else {
         let silence = member.http.as_ref().and_then(|address| survey.silent.get_key_value(address));
         let what = match silence {
@@ -56,20 +66,26 @@ fn member(examined: &Examined, member: &Member) -> Option<Finding> {
                 Some(damage) => {
                     Finding::problem(format!("node {id} is down: {damage}"), &no_majority(examined))
                 }
-                None => Finding::problem(what, "start it, in a local cluster with `synod up`"),
+                None => Finding::problem(
+                    what,
+                    ensemble.advice("start it, in a local cluster with `synod up`", START),
+                ),
             }
             .of_kind(NODE_DOWN),
             false => Finding::problem(
                 what,
-                "start it, in a local cluster with `synod up`; if it is lost for good, \
-                 `synod members replace` it",
+                ensemble.advice(
+                    "start it, in a local cluster with `synod up`; if it is lost for good, \
+                     `synod members replace` it",
+                    START,
+                ),
             )
             .of_kind(NODE_DOWN),
         });
     };
     if member.incarnation.as_ref().is_some_and(|admitted| *admitted != status.incarnation) {
         let what = format!("node {id} is refused: its directory is not the one that was admitted");
-        let advice = "admit it again with `synod members replace`";
+        let advice = ensemble.advice("admit it again with `synod members replace`", ADMIT);
         return Some(Finding::problem(what, advice).of_kind(NODE_CUT_OFF));
     }
     let lacking = survey.services().into_iter().find(|name| !status.services.contains_key(*name));
@@ -83,6 +99,9 @@ fn member(examined: &Examined, member: &Member) -> Option<Finding> {
 /// Every service has a leader.
 pub(super) fn leaders(examined: &Examined) -> Vec<Finding> {
     let survey = &examined.survey;
+    if examined.ensemble.is_waiting(survey) {
+        return Vec::new();
+    }
     let is_led = |name: &&str| {
         let leader = |status: &Status| status.services.get(*name)?.leader;
         statuses(survey).any(|status| leader(status).is_some())
@@ -97,13 +116,14 @@ pub(super) fn leaders(examined: &Examined) -> Vec<Finding> {
     problems.chain(super::elections::findings(examined)).collect()
 }
 
-fn no_majority(Examined { survey, local, .. }: &Examined) -> String {
+fn no_majority(Examined { survey, local, ensemble, .. }: &Examined) -> String {
     let arbiters = survey.members.iter().filter(|member| member.seat == "arbiter");
-    local.advice(&Vec::from_iter(arbiters.map(|member| member.node)))
+    let usual = local.advice(&Vec::from_iter(arbiters.map(|member| member.node)));
+    ensemble.advice(&usual, NO_MAJORITY).into()
 }
 
 /// Running nodes are connected to each other, and no node runs twice.
-pub(super) fn links(Examined { survey, .. }: &Examined) -> Vec<Finding> {
+pub(super) fn links(Examined { survey, ensemble, .. }: &Examined) -> Vec<Finding> {
     let (mut apart, mut doubled) = (BTreeSet::new(), BTreeSet::new());
     for status in statuses(survey) {
         for &Peer { node, connected, doubled: is_doubled } in &status.peers {
@@ -116,6 +136,7 @@ pub(super) fn links(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     let apart = apart.into_iter().map(|(one, other)| {
         let advice = "open the `peer` port between them; if one refuses the other, their logs say why, and one \
                       whose directory was emptied needs `join = true` and `synod members replace`";
+        let advice = ensemble.advice(advice, CONNECT);
         Finding::problem(format!("nodes {one} and {other} are running but not connected"), advice).of_kind(NODE_CUT_OFF)
     });
     let doubled = doubled.into_iter().map(|node| {

@@ -436,6 +436,12 @@ impl Identity {
         !self.is_repaired && !self.peers.is_empty()
     }
 
+    /// The peers that this directory has recorded.
+    #[doc(hidden)]
+    pub fn met_peers(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.keys().copied()
+    }
+
     /// The identity after a repair: a new incarnation without a log, with the same node, cluster
     /// and peers.
     pub(crate) fn repaired(&self, incarnation: Incarnation) -> Self {

@@ -2,10 +2,12 @@
 //!
 //! A server's quorum port becomes the node's peer port. Its election port serves synod's own commands
 //! and HTTP. `properties` reads the configuration, `settings` translates it, `takeover` checks the
-//! directories, and `membership` chooses the cluster and the directory of the node.
+//! directories, `moves` applies the addresses of `reconfig`, and `membership` chooses the cluster and the
+//! directory of the node.
 
 mod checks;
 mod membership;
+mod moves;
 mod properties;
 mod quorum;
 mod rest;
@@ -23,9 +25,11 @@ use std::path::Path;
 use synod_cli::LogFormat;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::cannot_start;
-use synod_cluster::config::{Cluster, Node, Setting};
+use synod_cluster::config::{Cluster, Node};
 use synod_io::file::{PRIVATE_MODE, Replacement, create_dir_durably};
-use synod_zookeeper_server::{CONFIG_VARIABLE, DECLARATION, WAITING_CLUSTER, pending_step};
+use synod_zookeeper_server::{
+    CONFIG_VARIABLE, DECLARATION, SERVERS_VARIABLE, TRIAL_VARIABLE, WAITING_CLUSTER, pending_step,
+};
 
 use properties::{Properties, Reading};
 use settings::Translation;
@@ -34,8 +38,6 @@ use settings::Translation;
 const NODE_DIR: &str = "synod";
 const NODE_FILE: &str = "synod-node.toml";
 const CLUSTER_FILE: &str = "synod-cluster.toml";
-/// ZooKeeper often has a small volume of its own.
-const DISK_RESERVE_BYTES: i64 = 64 << 20;
 
 fn unusable(why: impl std::fmt::Display) -> Failure {
     Failure::new(Exit::Data, format!("{why}; nothing was changed"))
@@ -50,6 +52,11 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     let (translation, mut properties) = translate(config, &flags).map_err(refused)?;
     let tls = translation.secure().map_err(refused)?;
 
+    // A running server asks whether it could restart.
+    if std::env::var_os(TRIAL_VARIABLE).is_some() {
+        return takeover::check(&translation, true).map(|_| Exit::Done);
+    }
+
     let data_dir = &translation.data_dir;
     let stored = membership::stored(data_dir).map_err(unusable)?;
     if stored.is_none() && !properties.objections.is_empty() {
@@ -61,9 +68,8 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     let directory = takeover::check(&translation, stored.is_some())?;
     let file = data_dir.join(NODE_FILE);
     let previous = Node::read(&file).ok().filter(|_| stored.is_some());
-    let mut node = membership::node(&translation, stored, previous.as_ref()).map_err(refused)?;
-    node.set(&Setting::new("limits", "disk_reserve_bytes", DISK_RESERVE_BYTES));
-    translation.settings.iter().for_each(|setting| node.set(setting));
+    let node = moves::node(&translation, stored, previous.as_ref(), &mut properties.warnings)
+        .map_err(refused)?;
     DECLARATION.check(&Node::of(&file, &node.to_toml())?).map_err(refused)?;
 
     let cluster =
@@ -95,6 +101,7 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     command.args(translation.overrides.iter().flat_map(|setting| ["--set", setting]));
     // The node runs this command again if it has to change its cluster.
     command.env(CONFIG_VARIABLE, config).env("SYNOD_LOG_FORMAT", log_format.name());
+    command.env(SERVERS_VARIABLE, translation.ensemble.to_string());
     Err(cannot_start(&command.exec()))
 }
 

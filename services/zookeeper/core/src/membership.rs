@@ -54,8 +54,8 @@ synod_engine::rules! {
 ///
 /// A founder that has never run has forgotten nothing, so it may vote at once, even without a leader.
 /// Only the server that began the founding, and those that copy its knowledge, are witnesses of that.
-/// A claim must reach every running witness. The knowledge is not stored, because a server misses
-/// claims while it is down.
+/// A claim must reach every running witness. A restart ends that role, because a server misses claims
+/// while it is down. It still knows that the seats of the servers that it has met are taken.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Seats {
     /// The first voters. Empty unless this server is a witness.

@@ -27,7 +27,7 @@ use synod_zookeeper_core::{Error, Import, Mode};
 
 use crate::adoption::{self, NotImported};
 use crate::host::Facts;
-use crate::placement::{self, SEAT, STANDING};
+use crate::placement::{self, PLACEMENT, SEAT, STANDING};
 use crate::{NAME, sources, words};
 
 const STATUS: &str = "/zookeeper/status";
@@ -64,7 +64,7 @@ impl Service for Routes {
     }
 
     fn ignores_faults(&self, path: &str) -> bool {
-        [STATUS, STANDING, SEAT, sources::ROUTE].contains(&path)
+        [STATUS, STANDING, PLACEMENT, SEAT, sources::ROUTE].contains(&path)
     }
 
     fn memory(&self) -> Option<MemoryQuota> {
@@ -92,6 +92,7 @@ impl Service for Routes {
         Router::new()
             .route("/status", get(status))
             .route("/standing", get(standing))
+            .route("/placement", get(own_placement))
             .route("/sources", get(own_sources))
             .route("/seat", post(claim_seat))
             .route("/import", post(import))
@@ -104,7 +105,7 @@ impl Service for Routes {
 
     /// Import and export pass by all ACLs.
     fn needs(&self, path: &str) -> Option<Needs> {
-        Some(if [STATUS, STANDING, sources::ROUTE].contains(&path) {
+        Some(if [STATUS, STANDING, PLACEMENT, sources::ROUTE].contains(&path) {
             Needs::User
         } else {
             Needs::Right(Kind::Admin)
@@ -136,6 +137,14 @@ async fn status(State(facts): State<Arc<Facts>>) -> impl IntoResponse {
 
 async fn standing(State(facts): State<Arc<Facts>>) -> String {
     json!(placement::standing(&facts, None)).to_string()
+}
+
+/// `doctor` asks this, because servers under `zoo.cfg` need other advice than nodes.
+async fn own_placement(State(facts): State<Arc<Facts>>) -> Response {
+    if facts.settings.ensemble().is_none() {
+        return refuse(StatusCode::NOT_FOUND, "this node does not run under `zookeeper serve`");
+    }
+    json!({ "node": facts.file.id, "waits": placement::waits(&facts) }).to_string().into_response()
 }
 
 async fn own_sources(Extension(caller): Extension<Caller>) -> String {
@@ -235,10 +244,11 @@ impl Lifecycle for Operations {
                 "remove the cause; the node tries again",
             ));
         }
-        if let Some(why) = lock(&facts.unmoved).as_ref() {
+        for unmoved in [&facts.unmoved, &facts.placement.unmoved] {
+            let Some(why) = lock(unmoved).clone() else { continue };
             let what =
                 format!("node {node} does not have the port that `reconfig` has listed: {why}");
-            let advice = "free the port, change the file, or list another port";
+            let advice = "remove the cause, and the server moves by itself; or list another port";
             health.problems.push(Problem::error("port_not_moved", what, advice));
         }
         // A server without a majority cannot have the first data either, so its obstacle is the cause.

@@ -10,6 +10,7 @@
 //! | `links`, `hosts`, `stores` | who may use the servers' ports; Java's key stores |
 //! | `words`, `admin`, `http` | four-letter words; the same over HTTP; the node's routes and lifecycle |
 //! | `placement` | whether a server founds a cluster, joins one or waits |
+//! | `moves` | the servers' ports after `reconfig` |
 //! | `members`, `publish`, `adoption` | the cluster's members; the list of servers; the data that ZooKeeper has left |
 
 mod access;
@@ -22,6 +23,7 @@ mod http;
 mod jaas;
 mod links;
 mod members;
+mod moves;
 mod placement;
 mod port;
 mod publish;
@@ -35,6 +37,10 @@ mod stores;
 mod words;
 
 pub use links::check_links;
+#[doc(hidden)]
+pub use moves::TRIAL_VARIABLE;
+#[doc(hidden)]
+pub use moves::record::{SERVERS_VARIABLE, check_ports, moved_servers};
 #[doc(hidden)]
 pub use placement::{CONFIG_VARIABLE, WAITING_CLUSTER, pending_step};
 pub use service::{DECLARATION, stored_cluster};

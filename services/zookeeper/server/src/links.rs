@@ -318,7 +318,7 @@ fn proof_seed(secret: &Secret, certificate: &[u8]) -> Secret {
 }
 
 /// A restart changes no file as a rule, so that it works on a full disk.
-fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
+pub(crate) fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
     if std::fs::read_to_string(path).is_ok_and(|old| old == text) {
         return Ok(());
     }

@@ -97,7 +97,7 @@ fn role_in_log(role: MemberRole) -> Role {
 }
 
 /// An operator whose time limit starts now.
-fn operator(host: &Host, ensemble: &Ensemble) -> Operator {
+pub(crate) fn operator(host: &Host, ensemble: &Ensemble) -> Operator {
     let others = ensemble.members.values().map(Member::election_address);
     let options = Options { timeout_ms: CHANGE_TIMEOUT_MS, ..client_options(host) };
     Operator::new([host.file.me().client.clone()].into_iter().chain(others), options)

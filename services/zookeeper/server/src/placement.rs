@@ -5,7 +5,7 @@
 //! process by `synod zookeeper serve`, which reads the step from the environment.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::Mutex;
@@ -38,6 +38,7 @@ pub const CONFIG_VARIABLE: &str = "_SYNOD_ZOOKEEPER_CONFIG";
 const STEP_VARIABLE: &str = "_SYNOD_ZOOKEEPER_STEP";
 
 pub(crate) const STANDING: &str = "/zookeeper/standing";
+pub(crate) const PLACEMENT: &str = "/zookeeper/placement";
 pub(crate) const SEAT: &str = "/zookeeper/seat";
 
 /// Interval between rounds of questions, while the server serves and while it does not.
@@ -60,9 +61,16 @@ pub(crate) struct Placement {
     /// Whether the others have been asked since the cluster has had its first data. By then this server
     /// has noticed a second tree, and has become a witness of the free seats.
     pub(crate) has_asked: AtomicBool,
+    /// The reason why the ports between servers are not where `reconfig` has put them, if any.
+    pub(crate) unmoved: Mutex<Option<String>>,
 }
 
 impl Placement {
+    /// Closes the seats of servers that have run in this cluster.
+    pub(crate) fn close_seats(&self, ids: impl Iterator<Item = u64>) {
+        lock(&self.seats).taken.extend(ids);
+    }
+
     pub(crate) fn is_split(&self) -> bool {
         matches!(*lock(&self.obstacle), Some(Obstacle::Split(_)))
     }
@@ -118,7 +126,7 @@ pub(crate) fn standing(facts: &Facts, claimant: Option<u64>) -> (u64, Standing) 
 }
 
 /// Never returns.
-pub(crate) async fn run(host: &Host, listed: &Ensemble) {
+pub(crate) async fn run(host: &Host, in_file: &Ensemble) {
     // The variable outlasts a restart after damage, which makes the node a newcomer.
     let (_, own) = standing(host, None);
     let is_newcomer = host.shared.log().status().incarnation.is_newcomer();
@@ -133,6 +141,13 @@ pub(crate) async fn run(host: &Host, listed: &Ensemble) {
         sleep(if is_serving { INTERVAL } else { FIRST_INTERVAL }).await;
         let status = host.shared.log().status();
         let is_connected = |id: &u64| members::is_connected(&status, node_id(*id));
+        let linked = status.peers.iter().filter(|peer| peer.version.is_some());
+        host.placement.close_seats(linked.map(|peer| peer.node.0));
+
+        // With `reconfig`, the file may still list servers that have moved, or serve another ensemble.
+        let stored = Ensemble::of(&host.shared.lock().server.state().tree);
+        let is_stored = host.settings.reconfig && !stored.members.is_empty();
+        let listed = if is_stored { &stored } else { in_file };
         if is_serving && listed.members.keys().all(is_connected) {
             lock(&host.placement.obstacle).take();
             lock(&host.placement.members).take();
@@ -199,9 +214,10 @@ async fn look(host: &Host, listed: &Ensemble, claimed: Option<u64>) -> View {
 
     // The own state is read last, so that a step rests on the newest one.
     let status = host.shared.log().status();
+    let voters = listed.voters().map(|id| node_id(id).0).collect();
     View {
         id: host.file.id,
-        own: standing(host, None).1,
+        own: Standing { voters, ..standing(host, None).1 },
         is_newcomer: status.incarnation.is_newcomer(),
         has_leader: status.log.leader.is_some() && status.log.members.contains(status.log.node),
         others,
@@ -258,22 +274,38 @@ async fn restart(step: Step) {
         _ => "has no data and no leader, and looks for its ensemble again",
     };
     tracing::info!("zookeeper: this server {what}");
-    let Some(config) = std::env::var_os(CONFIG_VARIABLE) else {
-        tracing::error!("zookeeper: start this server with `synod zookeeper serve`");
-        return sleep(Duration::MAX).await;
+    tracing::error!("zookeeper: cannot restart, and tries again: {}", exec(Some(step)));
+    sleep(10 * INTERVAL).await;
+}
+
+/// Replaces this process by `serve`. Returns only if that fails.
+pub(crate) fn exec(step: Option<Step>) -> io::Error {
+    let mut command = match serve_command(step) {
+        Ok(command) => command,
+        Err(error) => return error,
     };
     synod_logging::finish();
     synod_runtime::private::restore_umask();
+    let error = command.exec();
+    synod_runtime::private::restrict_umask();
+    error
+}
+
+pub(crate) fn serve_command(step: Option<Step>) -> io::Result<Command> {
+    let config = std::env::var_os(CONFIG_VARIABLE)
+        .ok_or_else(|| io::Error::other("start this server with `synod zookeeper serve`"))?;
 
     // After an upgrade of the package, the program's file is gone, and only Linux can still run it.
     let program = std::env::current_exe().ok().filter(|program| program.exists());
     let mut command = Command::new(program.unwrap_or("/proc/self/exe".into()));
-    command.args(["zookeeper", "serve", "--"]).arg(config);
-    let step = serde_json::to_string(&step).expect("a step has a form in JSON");
-    let error = command.env(STEP_VARIABLE, step).exec();
-    synod_runtime::private::restrict_umask();
-    tracing::error!("zookeeper: cannot restart, and tries again: {error}");
-    sleep(10 * INTERVAL).await;
+
+    // The step for which this process has started must not be repeated.
+    command.args(["zookeeper", "serve", "--"]).arg(config).env_remove(STEP_VARIABLE);
+    if let Some(step) = step {
+        command
+            .env(STEP_VARIABLE, serde_json::to_string(&step).expect("a step has a form in JSON"));
+    }
+    Ok(command)
 }
 
 /// Keeps the obstacle for `doctor`, and logs it once.
@@ -291,6 +323,26 @@ pub(crate) fn problem(facts: &Facts) -> Option<Problem> {
     let obstacle = (*lock(&facts.placement.obstacle))?;
     let (kind, why, advice) = explain(facts, obstacle);
     Some(Problem::error(kind, format!("node {} does not serve: {why}", facts.file.id), advice))
+}
+
+/// The reason why this server is no member yet, if it is none. Its node reports no problems then.
+pub(crate) fn waits(facts: &Facts) -> Option<Problem> {
+    if !facts.shared.log().status().log.members.is_empty() {
+        return None;
+    }
+    let (why, advice) = match facts.file.cluster {
+        WAITING_CLUSTER => (
+            "it is empty, and the answers of the other servers allow no step yet",
+            "ask again in 10 s; if this remains, start all listed servers, and run `synod doctor` on them",
+        ),
+        _ => (
+            "it is empty, and the leader has not admitted it yet",
+            "ask again in 10 s; if this remains, add its line to all files and restart the other servers \
+             one at a time, or use `reconfig -add`",
+        ),
+    };
+    let what = format!("node {} does not serve: {why}", facts.file.id);
+    Some(problem(facts).unwrap_or_else(|| Problem::error("awaits_servers", what, advice)))
 }
 
 /// The kind of a problem, its description, and the advice.

@@ -1,4 +1,5 @@
 //! Accepts clients at the main port, and moves that port when `reconfig` changes this server's line.
+//! The ports between servers move by a [`Mover`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use tokio::time::sleep;
 
 use crate::connection::Port;
 use crate::host::{Host, open};
+use crate::moves::Mover;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -22,16 +24,18 @@ pub(crate) async fn serve(host: Arc<Host>, listener: TcpListener) {
     let listed = host.settings.ensemble().filter(|_| host.settings.reconfig);
     let (Some(listed), Ok(mut bound)) = (listed, bound) else { return };
 
-    let Some(in_file) = own_line(&host, listed) else { return };
-    let mut current = in_file.client.clone();
+    let Some((id, at_start)) = own_line(&host, &listed) else { return };
+    let mut current = at_start.client.clone();
+    let mut mover = Mover::new(host.clone(), id, at_start);
     loop {
         sleep(CHECK_INTERVAL).await;
         // A server that replays its log passes through earlier lists.
         let is_serving = *host.mode.borrow() == Mode::Serving;
         let stored = Ensemble::of(&host.shared.lock().server.state().tree);
-        let Some(own) = own_line(&host, stored).filter(|_| is_serving) else { continue };
+        let Some((_, own)) = own_line(&host, &stored).filter(|_| is_serving) else { continue };
+        mover.follow(&stored, current.clone()).await;
         let Some(wanted) = own.client.as_ref().filter(|_| own.client != current) else {
-            report_servers_ports(&host, &in_file, &own);
+            lock(&host.unmoved).take();
             continue;
         };
 
@@ -74,22 +78,9 @@ pub(crate) async fn serve(host: Arc<Host>, listener: TcpListener) {
     }
 }
 
-/// The node opens the ports between servers only at its start.
-fn report_servers_ports(host: &Host, in_file: &Member, stored: &Member) {
-    let ports = |line: &Member| (line.quorum_port, line.election_port);
-    let why = (ports(in_file) != ports(stored)).then(|| {
-        format!(
-            "its quorum and election ports move only when it restarts with {stored} in its file"
-        )
-    });
-    let before = std::mem::replace(&mut *lock(&host.unmoved), why.clone());
-    if let Some(why) = why.filter(|why| before.as_ref() != Some(why)) {
-        tracing::error!("zookeeper: this server differs from the list of `reconfig`: {why}");
-    }
-}
-
-fn own_line(host: &Host, ensemble: Ensemble) -> Option<Member> {
-    ensemble.members.into_iter().find(|(id, _)| node_id(*id) == host.file.id()).map(|(_, own)| own)
+fn own_line(host: &Host, ensemble: &Ensemble) -> Option<(u64, Member)> {
+    let own = ensemble.members.iter().find(|(id, _)| node_id(**id) == host.file.id());
+    own.map(|(id, line)| (*id, line.clone()))
 }
 
 async fn listen(address: String) -> Result<TcpListener, String> {

@@ -79,6 +79,10 @@ impl Ensemble {
         format!("127.0.0.1:{}", self.ports[server - 1])
     }
 
+    pub(super) fn election_address(&self, server: usize) -> String {
+        format!("127.0.0.1:{}", self.ports[server - 1] + 2)
+    }
+
     pub(super) fn line(&self, server: usize, role: &str) -> String {
         let port = self.ports[server - 1];
         format!("server.{server}=127.0.0.1:{}:{}:{role};127.0.0.1:{port}", port + 1, port + 2)
@@ -139,6 +143,22 @@ impl Ensemble {
             modes.split(' ').any(|mode| answer.contains(&format!("Mode: {mode}"))).then_some(())
         })
         .await;
+    }
+
+    pub(super) async fn is_logged(&self, text: &str) {
+        let log = || fs::read_to_string(self.path("log")).unwrap();
+        until(text, async || log().contains(text).then_some(())).await;
+    }
+
+    /// Waits until `doctor` on a server's machine prints `text`. Returns its whole output.
+    pub(super) async fn is_diagnosed(&self, server: usize, text: &str) -> String {
+        until(&format!("doctor says {text}"), async || {
+            let mut doctor = synod(&self.data(server));
+            let ran =
+                crate::cluster::run(doctor.args(["doctor", "--cluster", "synod-cluster.toml"]));
+            ran.out.contains(text).then_some(ran.out)
+        })
+        .await
     }
 
     /// Runs `synod zookeeper WORDS` against a server, which must succeed.

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use synod_zookeeper_client::Request;
+
 use super::ensemble::{Ensemble, Program};
 use super::{client, create, read};
 use crate::cluster::{run, synod, until};
@@ -27,11 +29,6 @@ async fn has_data(ensemble: &Ensemble, server: usize, modes: &str) {
     assert_eq!(read(&client(&[ensemble.address(server)]), "/a").await.unwrap().0, b"v");
 }
 
-async fn is_logged(ensemble: &Ensemble, text: &str) {
-    let log = || fs::read_to_string(ensemble.path("log")).unwrap();
-    until(text, async || log().contains(text).then_some(())).await;
-}
-
 fn empty(ensemble: &mut Ensemble, server: usize) {
     ensemble.kill(server);
     fs::remove_dir_all(ensemble.data(server).join("synod")).unwrap();
@@ -43,9 +40,46 @@ async fn an_emptied_server_that_starts_first_is_taken_in() {
     (2..=3).for_each(|server| ensemble.kill(server));
     empty(&mut ensemble, 1);
     ensemble.start(1, Program::Synod);
-    is_logged(&ensemble, "reaches neither a server with data").await;
+    let report = ensemble.is_diagnosed(1, "reaches neither a server with data").await;
+    assert!(report.contains("start the other servers"), "{report}");
+    assert_eq!(report.matches("PROBLEM").count(), 1, "{report}");
     (2..=3).for_each(|server| ensemble.start(server, Program::Synod));
     has_data(&ensemble, 1, VOTER).await;
+
+    ensemble.kill(3);
+    ensemble.is_diagnosed(1, "start it with `synod zookeeper serve`").await;
+}
+
+#[tokio::test]
+async fn a_restarted_server_knows_that_the_seats_of_the_others_are_taken() {
+    let mut ensemble = founded(&[1, 2], "").await;
+    (1..=2).for_each(|server| ensemble.kill(server));
+    ensemble.start(2, Program::Synod);
+    ensemble.is_diagnosed(2, "node 1").await;
+    let standing = crate::serving::get(&ensemble.election_address(2), "/zookeeper/standing");
+    assert!(standing.contains(r#""taken":[1,2]"#), "{standing}");
+}
+
+#[tokio::test]
+async fn a_server_that_reconfig_has_removed_may_serve_another_ensemble() {
+    let mut ensemble = founded(&[1, 2, 3], "reconfigEnabled=true\nskipACL=yes").await;
+    let operator = client(&[ensemble.address(1)]);
+    let remove = Request::Reconfig { joining: "", leaving: "2,3", members: "", version: -1 };
+    until("the servers are unlisted", async || operator.call(&remove).await.ok()).await;
+    for server in 2..=3 {
+        ensemble.is_diagnosed(1, &format!("node {server} is running but is not a member")).await;
+    }
+    (2..=3).for_each(|server| ensemble.kill(server));
+    create(&client(&[ensemble.address(1)]), "/alone", b"", 0).await;
+    ensemble.kill(1);
+
+    // The file of server 1 still lists server 2, which now has a tree of its own.
+    fs::remove_dir_all(ensemble.data(2).join("synod")).unwrap();
+    ensemble.configure(2, &ensemble.lines([2]));
+    ensemble.start(2, Program::Synod);
+    create(&client(&[ensemble.address(2)]), "/other", b"", 0).await;
+    ensemble.start(1, Program::Synod);
+    has_data(&ensemble, 1, "leader standalone").await;
 }
 
 #[tokio::test]
@@ -65,7 +99,7 @@ async fn an_emptied_server_makes_no_majority_with_one_that_missed_its_writes() {
     ensemble.kill(1);
     empty(&mut ensemble, 3);
     (2..=3).for_each(|server| ensemble.start(server, Program::Synod));
-    is_logged(&ensemble, "no majority of the ensemble's voters").await;
+    ensemble.is_logged("no majority of the ensemble's voters").await;
 
     ensemble.start(1, Program::Synod);
     ensemble.wait_for(3, VOTER).await;
@@ -78,13 +112,11 @@ async fn the_steps_for_a_lost_majority_are_named_and_work() {
     (2..=3).for_each(|server| empty(&mut ensemble, server));
     (2..=3).for_each(|server| ensemble.start(server, Program::Synod));
     let (data, advice) = (ensemble.data(1), "synod recover dataDir/synod --accept-data-loss");
-    is_logged(&ensemble, advice).await;
-    until("doctor names the steps", async || {
-        let mut doctor = synod(&data);
-        let ran = run(doctor.args(["doctor", "--cluster", "synod-cluster.toml"]));
-        ran.out.contains(advice).then_some(())
-    })
-    .await;
+    ensemble.is_logged(advice).await;
+    for server in [1, 2] {
+        let report = ensemble.is_diagnosed(server, "node 2 does not serve: no majority").await;
+        assert!(report.contains(advice) && !report.contains("synod up"), "{report}");
+    }
 
     (1..=3).for_each(|server| ensemble.kill(server));
     let ran = run(synod(&data).arg("recover").arg(data.join("synod")).arg("--accept-data-loss"));
@@ -104,7 +136,7 @@ async fn an_ensemble_on_zab_refuses_another_log_and_admits_an_unlisted_observer(
     let lines = ensemble.lines(1..=3) + &ensemble.line(4, "observer");
     ensemble.configure(4, &lines);
     ensemble.start(4, Program::Synod);
-    is_logged(&ensemble, "it is set to run raft, and server 1 runs another log").await;
+    ensemble.is_logged("it is set to run raft, and server 1 runs another log").await;
     ensemble.kill(4);
     ensemble.configure(4, &format!("synod.engine=zab\n{lines}"));
     ensemble.start(4, Program::Synod);
@@ -118,7 +150,7 @@ async fn empty_servers_do_not_outvote_one_with_the_files_of_zookeeper() {
     (1..=3).for_each(|server| empty(&mut ensemble, server));
     fs::rename(ensemble.path("exported/version-2"), ensemble.data(3).join("version-2")).unwrap();
     ensemble.start(3, Program::Synod);
-    is_logged(&ensemble, "reaches neither a server with data").await;
+    ensemble.is_logged("reaches neither a server with data").await;
     (1..=2).for_each(|server| ensemble.start(server, Program::Synod));
     has_data(&ensemble, 1, VOTER).await;
 }
@@ -128,7 +160,7 @@ async fn a_directory_of_no_cluster_is_given_up_and_stays_on_its_disk() {
     let mut ensemble = Ensemble::new(2);
     (1..=2).for_each(|server| ensemble.configure(server, &ensemble.lines(1..=2)));
     ensemble.start(1, Program::Synod);
-    is_logged(&ensemble, "reaches neither a server with data").await;
+    ensemble.is_logged("reaches neither a server with data").await;
     ensemble.kill(1);
 
     // An earlier release joins the waiting servers as if they were a cluster, with such a directory.

@@ -1,5 +1,6 @@
-//! The ports for clients: where they are listed, how they move, and what they accept.
+//! The ports: where they are listed, how they move, and what they accept.
 
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
@@ -55,8 +56,7 @@ async fn a_single_server_is_listed_only_if_it_may_not_be_standalone() {
 #[tokio::test]
 async fn reconfig_moves_the_port_and_a_restart_keeps_it() {
     let mut ensemble = Ensemble::new(1);
-    let lines = "reconfigEnabled=true\nstandaloneEnabled=false\nskipACL=yes\n";
-    ensemble.configure(1, &format!("{lines}{}", ensemble.lines([1])));
+    ensemble.configure(1, &format!("{RECONFIG}{}", ensemble.lines([1])));
     ensemble.start(1, Program::Synod);
     let (old, new) = (ensemble.address(1), format!("127.0.0.1:{}", three_ports()));
     let operator = client(std::slice::from_ref(&old));
@@ -73,14 +73,97 @@ async fn reconfig_moves_the_port_and_a_restart_keeps_it() {
     ensemble.kill(1);
     ensemble.start(1, Program::Synod);
     until("the port has moved again", has_moved).await;
+}
 
-    let joining = format!("server.1=127.0.0.1:1:2;{new}");
-    let change = Request::Reconfig { joining: &joining, leaving: "", members: "", version: -1 };
-    let operator = client(std::slice::from_ref(&new));
-    until("the other ports are changed", async || operator.call(&change).await.ok()).await;
-    let log = || std::fs::read_to_string(ensemble.path("log")).unwrap();
-    until("the server asks for a restart", async || log().contains("move only when").then_some(()))
-        .await;
+const RECONFIG: &str = "reconfigEnabled=true\nstandaloneEnabled=false\nskipACL=yes\n";
+
+/// A server's line with the quorum port `port`, and the election port after it.
+fn line_at(ensemble: &Ensemble, server: usize, port: u16) -> String {
+    format!("server.{server}=127.0.0.1:{port}:{};{}", port + 1, ensemble.address(server))
+}
+
+async fn reconfigure(ensemble: &Ensemble, joining: &str) {
+    let operator = client(&[ensemble.address(1)]);
+    let change = Request::Reconfig { joining, leaving: "", members: "", version: -1 };
+    until("the lines are changed", async || operator.call(&change).await.ok()).await;
+}
+
+/// Waits until a server has the ports of [`line_at`], and serves `/a`.
+async fn serves_at(ensemble: &Ensemble, server: usize, port: u16) {
+    for port in [port, port + 1] {
+        until("the new port is open", async || TcpStream::connect(("127.0.0.1", port)).await.ok())
+            .await;
+    }
+    ensemble.wait_for(server, "leader follower standalone").await;
+    assert_eq!(read(&client(&[ensemble.address(server)]), "/a").await.unwrap().0, b"v");
+}
+
+#[tokio::test]
+async fn reconfig_moves_the_ports_between_all_servers_at_once() {
+    let mut ensemble = Ensemble::new(3);
+    for server in 1..=3 {
+        ensemble.configure(server, &format!("{RECONFIG}{}", ensemble.lines(1..=3)));
+        ensemble.start(server, Program::Synod);
+    }
+    for server in 1..=3 {
+        ensemble.wait_for(server, "leader follower").await;
+    }
+    create(&client(&[ensemble.address(1)]), "/a", b"v", 0).await;
+
+    // In the second round, server 3 is down, and its file and its log know none of the new ports.
+    let mut moved = Vec::new();
+    for is_third_down in [false, true] {
+        if is_third_down {
+            ensemble.kill(3);
+        }
+        moved = Vec::from_iter((1..=3).map(|server| (server, three_ports())));
+        let lines = moved.iter().map(|(server, port)| line_at(&ensemble, *server, *port));
+        reconfigure(&ensemble, &Vec::from_iter(lines).join(",")).await;
+        for (server, port) in &moved {
+            if is_third_down && *server == 3 {
+                ensemble.start(3, Program::Synod);
+            }
+            serves_at(&ensemble, *server, *port).await;
+        }
+    }
+    assert!(TcpStream::connect(ensemble.election_address(1)).await.is_err());
+    let report = ensemble.is_diagnosed(1, "ok       members").await;
+    assert!(!report.contains("cannot be reached"), "{report}");
+
+    // The files still have the first ports. A server that has lost its log finds the others too.
+    (1..=3).for_each(|server| ensemble.kill(server));
+    std::fs::remove_dir_all(ensemble.data(3).join("synod")).unwrap();
+    (1..=3).for_each(|server| ensemble.start(server, Program::Synod));
+    for (server, port) in moved {
+        serves_at(&ensemble, server, port).await;
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_cannot_move_keeps_serving_and_says_why() {
+    let mut ensemble = Ensemble::new(1);
+    let lines = format!("{RECONFIG}{}", ensemble.lines([1]));
+    ensemble.configure(1, &lines);
+    ensemble.start(1, Program::Synod);
+    create(&client(&[ensemble.address(1)]), "/a", b"v", 0).await;
+
+    let port = three_ports();
+    let in_the_way = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    reconfigure(&ensemble, &line_at(&ensemble, 1, port)).await;
+    ensemble.is_diagnosed(1, &format!("cannot listen on 127.0.0.1:{port}")).await;
+
+    ensemble.configure(1, &format!("{lines}clientPortt=1"));
+    drop(in_the_way);
+    ensemble.is_logged("it would not start again").await;
+    ensemble.configure(1, &lines);
+    serves_at(&ensemble, 1, port).await;
+
+    // A port that was taken while the server was down does not prevent its start.
+    ensemble.kill(1);
+    let _in_the_way = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    ensemble.start(1, Program::Synod);
+    ensemble.wait_for(1, "leader standalone").await;
+    ensemble.is_logged("starts at earlier ports").await;
 }
 
 #[tokio::test]

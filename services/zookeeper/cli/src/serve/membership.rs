@@ -73,13 +73,20 @@ fn empty(dir: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Builds the node's file. `stored` is the cluster of a directory that has run, and `previous` its file.
+pub(super) fn is_wildcard(host: &str) -> bool {
+    matches!(host, "0.0.0.0" | "[::]")
+}
+
+/// Builds the node's file for these servers, and this address for clients. `stored` is the cluster of a
+/// directory that has run, and `previous` its file.
 pub(super) fn node(
     translation: &Translation,
+    mut ensemble: Ensemble,
+    client: &str,
     stored: Option<u64>,
     previous: Option<&Node>,
 ) -> Result<Node, String> {
-    let (id, mut ensemble) = (translation.id, translation.ensemble.clone());
+    let id = translation.id;
     if ensemble.members.is_empty() {
         ensemble
             .members
@@ -87,7 +94,6 @@ pub(super) fn node(
     }
 
     // Containers list themselves under the wildcard. The others must be given an address that they can reach.
-    let is_wildcard = |host: &str| matches!(host, "0.0.0.0" | "[::]");
     let listed_host = ensemble.members[&id].host.clone();
     let outward = is_wildcard(&listed_host).then(|| outward_host(&ensemble, id));
     let own = ensemble.members.get_mut(&id).expect("the server is listed");
@@ -148,8 +154,7 @@ pub(super) fn node(
     };
     let lines = ensemble.members.iter().map(|(id, server)| format!("server.{id}={server}"));
     node.set(&setting("servers", Vec::from_iter(lines)));
-    let address =
-        ensemble::Member { client: Some(translation.client.clone()), ..own }.reachable_client();
+    let address = ensemble::Member { client: Some(client.into()), ..own }.reachable_client();
     node.set(&setting("address", address.unwrap_or_default()));
     Ok(node)
 }

@@ -21,6 +21,8 @@ pub(super) struct Translation {
     pub(super) id: u64,
     pub(super) ensemble: Ensemble,
     pub(super) listens_everywhere: bool,
+    /// Whether `reconfig` decides the list of servers.
+    pub(super) reconfigures: bool,
     /// The host that stands for all addresses of this machine.
     pub(super) wildcard: &'static str,
     pub(super) guards: Guards,
@@ -87,6 +89,7 @@ impl Translation {
         let mut translation = Self {
             id,
             listens_everywhere: properties.is_on("quorumListenOnAllIPs"),
+            reconfigures: false,
             wildcard: wildcard(properties),
             guards: Guards::take(properties),
             client: String::new(),
@@ -173,10 +176,9 @@ impl Translation {
         );
         self.set("enforce_quotas", properties.is_on("enforceQuota"));
         self.set("read_only_mode", properties.is_on("readonlymode.enabled"));
-        self.set(
-            "reconfig",
-            properties.is_on("reconfigEnabled") && !self.ensemble.members.is_empty(),
-        );
+        self.reconfigures =
+            properties.is_on("reconfigEnabled") && !self.ensemble.members.is_empty();
+        self.set("reconfig", self.reconfigures);
 
         // ZooKeeper ignores the line of a single server, unless this is switched off.
         let may_be_standalone = properties.switch("standaloneEnabled") != Some(false);
