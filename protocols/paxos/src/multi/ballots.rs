@@ -106,6 +106,9 @@ impl<R: Rules> MultiPaxos<R> {
 
         match &self.role {
             Role::Leader(_) => return None,
+            // The old leader goes on until it receives the successor's `Prepare`. A successor that
+            // returned to it would drop the promises, and leave the group without a leader.
+            Role::Candidate(candidate) if candidate.handover == Some(ballot) => return None,
             Role::Follower(follower) if follower.leader == Some(leader) => {}
             Role::Follower(_) | Role::Candidate(_) => {
                 self.become_(context, Becomes::Follower { leader: Some(leader) });

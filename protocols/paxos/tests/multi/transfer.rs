@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use synod_consensus::{Change, Event, Refusal, Role};
 use synod_engine::{NodeId, Token};
+use synod_log::Lease;
 use synod_paxos::multi::{Message, Timer};
 
-use crate::multi::cluster::{Cluster, Founded as _};
+use crate::multi::cluster::{Cluster, Envelope, Founded as _};
 
 #[test]
 fn a_successor_takes_over_and_waiting_proposals_are_redirected_to_it() {
@@ -61,6 +62,53 @@ fn a_take_over_is_ignored_after_more_values_were_sent() {
     cluster.network.push(late);
     cluster.settle();
     assert_eq!(cluster.leader(), Some(1));
+}
+
+/// The successor has not promised its own ballot yet, so the old leader's messages are still valid.
+#[test]
+fn a_heartbeat_that_crosses_the_prepare_does_not_end_a_transfer() {
+    let mut cluster = Cluster::with(3, |config| {
+        config.timing.lease = Some(Lease { max_drift_percent: 1 });
+    });
+    cluster.elect(1);
+    cluster.beat(1);
+    cluster.at(1, |node| node.transfer(1, 2));
+    // The read starts a round of heartbeats.
+    cluster.at(1, |node| node.read(2));
+    cluster.settle();
+    assert_eq!(cluster.leader(), Some(2), "no timeout is needed");
+    assert!(cluster.nodes[&1].events.contains(&Event::Transferred { token: Token(1) }));
+    cluster.assert_sound();
+}
+
+#[test]
+fn a_successor_that_reaches_no_acceptor_returns_to_the_leader() {
+    let mut cluster = Cluster::start(3);
+    cluster.elect(1);
+    cluster.at(1, |node| node.transfer(1, 2));
+    let is_prepare = |envelope: &Envelope| matches!(envelope.message, Message::Prepare { .. });
+    cluster.run_but(Duration::from_secs(10), is_prepare);
+    assert_eq!(cluster.node(2).view().leader, Some(NodeId(1)));
+    cluster.assert_sound();
+}
+
+/// A new leader proposes nothing of its own, so an idle group never overwrites such a value.
+#[test]
+fn a_former_leader_takes_over_although_it_has_a_value_that_no_other_node_accepted() {
+    let mut cluster = Cluster::start(3);
+    cluster.elect(1);
+    cluster.isolate(&[1]);
+    cluster.at(1, |node| node.propose(1, "x"));
+    cluster.settle();
+    cluster.elect(2);
+    cluster.heal();
+    assert!(cluster.run_until(|cluster| cluster.node(1).view().leader == Some(NodeId(2))));
+    assert_eq!(cluster.lasts(), [1, 0, 0]);
+
+    cluster.at(2, |node| node.transfer(2, 1));
+    cluster.settle();
+    assert_eq!(cluster.leader(), Some(1));
+    cluster.assert_sound();
 }
 
 #[test]

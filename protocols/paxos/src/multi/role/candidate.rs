@@ -24,7 +24,7 @@ use crate::multi::{Message, Rules, Timer};
 pub(crate) struct Candidate {
     pub(crate) ballot: Ballot,
     /// The old leader's ballot, if this is a leadership transfer.
-    handover: Option<Ballot>,
+    pub(crate) handover: Option<Ballot>,
     /// The first instance in the `Prepare`.
     from: Index,
     reports: BTreeMap<NodeId, Report>,

@@ -101,9 +101,12 @@ impl Follower {
         context.set_timer(Timer::Election, timeout);
     }
 
-    /// Whether this node has all values up to `last`, and none after it.
+    /// Whether this node has all values up to `last`, and no later one from its leader.
     pub(crate) fn has_exactly<R: Rules>(&self, state: &State<R>, last: Index) -> bool {
-        self.prefix == last && state.slots.last() == last
+        // Values of earlier ballots may lie beyond the leader's last instance. They stay there until
+        // the leader proposes as many, which never happens in an idle group.
+        let mut beyond = state.slots.range(last.next(), state.slots.last());
+        self.prefix == last && beyond.all(|run| run.epoch() < state.promised.epoch())
     }
 
     /// Records a message from the leader and resets the election timer.
