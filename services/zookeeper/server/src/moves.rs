@@ -161,11 +161,17 @@ impl Mover {
     fn has_turn(&mut self, stored: &Ensemble) -> bool {
         let log = self.host.shared.log();
         let status = log.status();
+        let started = self.host.settings.ensemble().unwrap_or_default();
         let has_moved = |(id, line): &(&u64, &Member)| {
             let node = node_id(**id);
-            let advertised = log.peer_address(node).zip(log.client_address(node));
+            let Some((peer, client)) = log.peer_address(node).zip(log.client_address(node)) else {
+                return false;
+            };
+            // A server may know itself under another name, so only a changed host is compared.
+            let keeps_host = started.members.get(*id).is_some_and(|old| old.host == line.host);
             members::is_connected(&status, node)
-                && advertised.is_some_and(|(peer, client)| has_ports([&peer, &client], line))
+                && has_ports([&peer, &client], line)
+                && (keeps_host || client == line.election_address())
         };
         let ahead = stored.members.range(..self.id).filter(|server| !has_moved(server)).count();
         self.waits_since.get_or_insert_with(Instant::now).elapsed() >= TURN_TIMEOUT * ahead as u32
