@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::cluster::{Cluster, run, synod};
+use crate::cluster::{Cluster, run, synod_of};
 
 /// A library whose syncs wait while the file `$HANG` exists.
 const HANGING_SYNCS: &str = r#"
@@ -29,7 +29,9 @@ impl Cluster {
     /// Starts a node whose syncs obey [`set_hung`](Self::set_hung).
     pub(crate) fn run_on_bad_disk(&mut self, node: usize) {
         let library = compile(&self.path(""), HANGING_SYNCS);
-        let mut command = synod(&self.path(""));
+        let program = std::env::var("SYNOD_TEST_PROGRAM");
+        let program = program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_synod"));
+        let mut command = synod_of(program.as_ref(), &self.path(""));
         command.env("LD_PRELOAD", library).env("HANG", self.path("hang"));
         self.run_command(node, command);
     }

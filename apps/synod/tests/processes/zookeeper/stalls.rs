@@ -63,8 +63,9 @@ async fn leads(server: &str) -> bool {
 
 async fn write(servers: &[String], count: usize) {
     let writer = client(servers);
+    let request = Request::SetData { path: "/count", data: Some(&[0; 4_096]), version: -1 };
     for _ in 0..count {
-        ask(&writer, &Request::SetData { path: "/count", data: None, version: -1 }).await.unwrap();
+        ask(&writer, &request).await.unwrap();
     }
 }
 
@@ -104,7 +105,8 @@ async fn sessions_outlast(engine: EngineName, bad: usize) {
     let others = async {
         if bad == 1 {
             await_handover(&servers).await;
-            // These writes exceed the usual limit on the messages that a follower has not acknowledged.
+            // These writes exceed one message, and the usual limit on the messages that a follower
+            // has not acknowledged.
             write(&servers[1..], 1_000).await;
         }
         let is_hung = async || {
