@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use synod_engine::{Incarnation, NodeId};
 use synod_runtime::DiskReserve;
+use synod_tasks_core::routes::CONFIRM_ATTRIBUTE;
 use synod_tasks_core::{
     AgentInfo, NODE_ATTRIBUTES, Policy, Resource, VOLUMES_ATTRIBUTE, check_name, node_attributes,
 };
@@ -76,6 +78,8 @@ pub(crate) struct Agent {
     listen: Option<IpAddr>,
     resources: BTreeMap<String, f64>,
     ports: Option<(u16, u16)>,
+    /// The port at which other machines ask which app has a port.
+    pub(crate) confirm_port: Option<NonZeroU16>,
     attributes: BTreeMap<String, String>,
     pub(crate) cgroups: Option<Vec<PathBuf>>,
     pub(crate) sandbox_bytes: u64,
@@ -97,6 +101,7 @@ impl Default for Agent {
             listen: None,
             resources: BTreeMap::new(),
             ports: None,
+            confirm_port: None,
             attributes: BTreeMap::new(),
             cgroups: None,
             sandbox_bytes: 1 << 30,
@@ -106,6 +111,13 @@ impl Default for Agent {
             keep_tasks: None,
         }
     }
+}
+
+/// The address of a host name that only this machine reaches.
+pub(crate) fn loopback(hostname: &str) -> Option<IpAddr> {
+    let host =
+        if hostname == "localhost" { "127.0.0.1" } else { hostname.trim_matches(['[', ']']) };
+    host.parse().ok().filter(IpAddr::is_loopback)
 }
 
 impl Config {
@@ -150,7 +162,7 @@ impl Config {
         for name in agent.resources.keys().chain(attributes).chain(&agent.hostname) {
             check_name("a name or an attribute", name)?;
         }
-        let mut reserved = NODE_ATTRIBUTES.iter().chain([&VOLUMES_ATTRIBUTE]);
+        let mut reserved = NODE_ATTRIBUTES.iter().chain([&VOLUMES_ATTRIBUTE, &CONFIRM_ATTRIBUTE]);
         if let Some(key) = reserved.find(|key| agent.attributes.contains_key(**key)) {
             return Err(format!("the attribute {key} is set by the node"));
         }
@@ -189,9 +201,7 @@ impl Config {
     /// The address of the fixed ports; `None` for all addresses. An agent whose tasks are published on
     /// loopback opens nothing to the network.
     pub(crate) fn listen(&self, hostname: &str) -> Option<IpAddr> {
-        let host =
-            if hostname == "localhost" { "127.0.0.1" } else { hostname.trim_matches(['[', ']']) };
-        self.agent.listen.or(host.parse().ok().filter(IpAddr::is_loopback))
+        self.agent.listen.or(loopback(hostname))
     }
 
     /// Whether a node runs an agent.

@@ -15,8 +15,9 @@ use synod_io::random;
 use synod_tasks_client::link::{Down, Piece, Up};
 use synod_tasks_client::now_ms;
 use synod_tasks_core::agent::{Agent, Effect, ExecutorCall, Input, PING_MS};
+use synod_tasks_core::routes::{CONFIRM_ATTRIBUTE, Table};
 use synod_tasks_core::{
-    Container, ExecutorId, FrameworkId, Resources, State, Status, Text, ToMaster,
+    BUILT_IN, Container, ExecutorId, FrameworkId, Resources, State, Status, Text, ToAgent, ToMaster,
 };
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -31,7 +32,9 @@ use crate::forward::Forwarder;
 use crate::journal::Journal;
 use crate::launch::Launch;
 use crate::uplink::{KnownMasters, LinkEvent, MAX_UNSENT, keep_connected};
-use crate::{Config, Placement, exec, logs, memory, node_fault, process, sandbox, usage};
+use crate::{
+    Config, Placement, confirm, exec, logs, memory, node_fault, process, routes, sandbox, usage,
+};
 
 /// Maximum wait of a stopping agent for its executors. They get their grace period plus one second.
 pub(crate) const STOP: Duration = Duration::from_secs(7);
@@ -77,8 +80,14 @@ pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::
     let cgroups = Cgroups::open(config.agent.cgroups.as_deref())?;
     let (journal, records) = Journal::open(&home)?;
     fs::create_dir_all(home.join("pids"))?;
-    let info = Arc::new(config.info(&placement, &cgroups)?);
+    let mut info = config.info(&placement, &cgroups)?;
+    let confirming = confirm::bind(&home, &info, config.agent.confirm_port)?;
+    info.attributes
+        .insert(CONFIRM_ATTRIBUTE.into(), confirming.local_addr()?.port().to_string().into());
+    let info = Arc::new(info);
     let agent = Agent::new(Sound, info.clone(), records, random::u64(), now_ms());
+    let listen = config.listen(&info.hostname);
+    let forwarder = Forwarder::start(listen, confirming, agent.holders(), &home)?;
     tracing::info!(agent = %agent.id(), pid = std::process::id(), resources = %info.resources, enforces = &*info.isolation, "the agent runs");
     let (port, sandbox_bytes) = (listener.local_addr()?.port(), config.agent.sandbox_bytes);
     let ((inputs, mut inbox), (events, link_events)) =
@@ -107,7 +116,7 @@ pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::
         journal,
         inputs,
         link: None,
-        forwarder: Forwarder::start(config.listen(&info.hostname))?,
+        forwarder,
         routed_link: None,
         last_disconnect: None,
         collecting: None,
@@ -237,9 +246,17 @@ impl Driver {
                 self.link = Some((number, sender));
                 self.step(Input::Connected);
             }
-            LinkEvent::Message(number, _) | LinkEvent::Closed(number)
+            LinkEvent::Message(number, _)
+            | LinkEvent::Table(number, _)
+            | LinkEvent::Closed(number)
                 if Some(number) != current => {}
-            LinkEvent::Message(_, Down::Message(message)) => self.step(Input::Master(message)),
+            LinkEvent::Message(_, Down::Message(message)) => {
+                // The saved routes are not for an agent that may no longer join the cluster.
+                if matches!(message, ToAgent::Refused(_)) && self.routed_link.is_none() {
+                    self.forwarder.routes.send_replace(Arc::default());
+                }
+                self.step(Input::Master(message));
+            }
             LinkEvent::Message(_, Down::Read(number, read)) => {
                 let machine = self.machine.clone();
                 let piece = spawn_blocking(move || logs::read(&machine.home, read));
@@ -266,13 +283,10 @@ impl Driver {
                     joined.map(|()| Piece::default()).map_err(|error| error.to_string())
                 });
             }
-            LinkEvent::Message(number, Down::Routes(routes)) => {
-                self.forwarder.routes.send_replace(routes);
-                // Later changes are reported when the forwarder has made them.
-                if self.routed_link.replace(number) != Some(number) {
-                    self.report_ports();
-                }
+            LinkEvent::Message(number, Down::Routes(bare)) => {
+                self.follow_routes(number, routes::unconfirmed(&bare).into());
             }
+            LinkEvent::Table(number, table) => self.follow_routes(number, table),
             LinkEvent::Message(_, Down::Masters(_)) => {
                 unreachable!("`receive_frames` handles these")
             }
@@ -297,6 +311,14 @@ impl Driver {
         );
     }
 
+    fn follow_routes(&mut self, link: u64, table: Arc<Table>) {
+        self.forwarder.routes.send_replace(table);
+        // Later changes are reported when the forwarder has made them.
+        if self.routed_link.replace(link) != Some(link) {
+            self.report_ports();
+        }
+    }
+
     fn report_ports(&self) {
         if let Some((_, sender)) =
             self.link.as_ref().filter(|(number, _)| Some(*number) == self.routed_link)
@@ -308,6 +330,9 @@ impl Driver {
     fn flush(&mut self) -> io::Result<()> {
         let (records, effects) = self.agent.take();
         self.journal.append(&records, || self.agent.checkpoint())?;
+        if !records.is_empty() {
+            self.forwarder.holders.send_replace(self.agent.holders());
+        }
         effects.into_iter().for_each(|effect| self.perform(effect));
         Ok(())
     }
@@ -316,7 +341,7 @@ impl Driver {
         match effect {
             Effect::Master(message) => {
                 let Some((_, sender)) = &self.link else { return };
-                let is_optional = matches!(message, ToMaster::Message { .. });
+                let is_optional = matches!(&message, ToMaster::Message { framework, .. } if &**framework != BUILT_IN);
                 if is_optional && MAX_UNSENT - sender.capacity() > MAX_UNSENT_MESSAGES {
                     return;
                 }

@@ -1,11 +1,12 @@
 //! Serves the fixed ports of apps, and forwards each connection to a ready instance on any machine.
 //!
 //! The master's list may be out of date, for example just after a machine has lost power. A connection
-//! therefore goes to the first instance that accepts it.
+//! therefore goes to the first instance that its agent confirms, and that accepts it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,13 +15,16 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use rustix::process::{Resource, getrlimit};
 use socket2::{SockRef, TcpKeepalive};
 use synod_io::sync::lock;
-use synod_tasks_client::hosts::Hosts;
-use synod_tasks_client::link::{PortStates, Routes};
+use synod_tasks_client::confirm::Connector;
+use synod_tasks_client::link::PortStates;
+use synod_tasks_core::routes::{Holders, Table, Target};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::{confirm, routes};
 
 /// Time after which another instance is tried beside those that have not answered yet.
 const NEXT_ATTEMPT: Duration = Duration::from_millis(250);
@@ -37,24 +41,36 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 /// Open files that are left for the agent's other work.
 const OTHER_FILES: u64 = 2_048;
 
-type Address = (String, u16);
-
 /// The agent's handle to the thread that forwards.
 pub(crate) struct Forwarder {
-    pub(crate) routes: watch::Sender<Arc<Routes>>,
+    pub(crate) routes: watch::Sender<Arc<Table>>,
+    pub(crate) holders: watch::Sender<Holders>,
     pub(crate) states: watch::Receiver<PortStates>,
 }
 
 impl Forwarder {
     /// Starts a thread, so that the syncs of the journal delay no connection. Ports are opened at
-    /// `listen`, or at all addresses.
-    pub(crate) fn start(listen: Option<IpAddr>) -> io::Result<Self> {
-        let (routes, wanted) = watch::channel(Arc::default());
+    /// `listen`, or at all addresses, and at first those that were saved in `home`. The thread also
+    /// answers at `confirming`.
+    pub(crate) fn start(
+        listen: Option<IpAddr>,
+        confirming: std::net::TcpListener,
+        holders: Holders,
+        home: &Path,
+    ) -> io::Result<Self> {
+        let (routes, wanted) = watch::channel(Arc::new(routes::load(home)));
+        let (holders, latest_holders) = watch::channel(holders);
         let (report, states) = watch::channel(PortStates::new());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.spawn(routes::keep_saved(home.to_owned(), wanted.clone()));
+        let confirming = {
+            let _entered = runtime.enter();
+            TcpListener::from_std(confirming)?
+        };
+        runtime.spawn(confirm::serve(confirming, latest_holders, wanted.clone()));
         let serve = move || runtime.block_on(follow(listen, wanted, report));
         std::thread::Builder::new().name("forward".into()).spawn(serve)?;
-        Ok(Self { routes, states })
+        Ok(Self { routes, holders, states })
     }
 }
 
@@ -73,21 +89,22 @@ impl Drop for Port {
 /// Keeps the open ports equal to the routes, until the agent ends.
 async fn follow(
     listen: Option<IpAddr>,
-    mut wanted: watch::Receiver<Arc<Routes>>,
+    mut wanted: watch::Receiver<Arc<Table>>,
     report: watch::Sender<PortStates>,
 ) {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(1 << 20);
     let slots = Arc::new(Semaphore::new((files.saturating_sub(OTHER_FILES) / 2).max(256) as usize));
-    let hosts = Arc::new(Hosts::default());
+    let connector = Arc::new(Connector::default());
     let mut ports = BTreeMap::<u16, Port>::new();
     loop {
         let routes = wanted.borrow_and_update().clone();
         ports.retain(|number, _| routes.contains_key(number));
         let mut states = PortStates::new();
-        for (number, addresses) in routes.iter() {
+        for (number, (_, addresses)) in routes.iter() {
             let opened = match ports.remove(number) {
                 Some(port) => Ok(port),
-                None => bind(listen, *number).map(|listener| Port::serve(listener, &hosts, &slots)),
+                None => bind(listen, *number, Sharing::OnLoopback)
+                    .map(|listener| Port::serve(listener, &connector, &slots)),
             };
             states.insert(*number, opened.as_ref().map(drop).map_err(io::Error::to_string));
             if let Ok(port) = opened {
@@ -105,12 +122,20 @@ async fn follow(
     }
 }
 
-fn bind(listen: Option<IpAddr>, port: u16) -> io::Result<TcpListener> {
+/// Whether other agents may listen on the same port.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Sharing {
+    /// The agents of `synod up` share the loopback address.
+    OnLoopback,
+    Never,
+}
+
+/// Listens at `listen`, or at all addresses.
+pub(crate) fn bind(listen: Option<IpAddr>, port: u16, sharing: Sharing) -> io::Result<TcpListener> {
     let bind = |ip: IpAddr| {
         let socket = if ip.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         socket.set_reuseaddr(true)?;
-        // The agents of `synod up` share the loopback address.
-        socket.set_reuseport(ip.is_loopback())?;
+        socket.set_reuseport(sharing == Sharing::OnLoopback && ip.is_loopback())?;
         if ip == Ipv6Addr::UNSPECIFIED {
             SockRef::from(&socket).set_only_v6(false)?;
         }
@@ -125,8 +150,9 @@ fn bind(listen: Option<IpAddr>, port: u16) -> io::Result<TcpListener> {
 }
 
 impl Port {
-    fn serve(listener: TcpListener, hosts: &Arc<Hosts>, slots: &Arc<Semaphore>) -> Self {
-        let instances = Arc::new(Instances { hosts: hosts.clone(), ..Instances::default() });
+    fn serve(listener: TcpListener, connector: &Arc<Connector>, slots: &Arc<Semaphore>) -> Self {
+        let instances =
+            Arc::new(Instances { connector: connector.clone(), ..Instances::default() });
         let (targets, slots) = (instances.clone(), slots.clone());
         let accepting = tokio::spawn(async move {
             loop {
@@ -167,15 +193,15 @@ fn reset(stream: &TcpStream) {
 /// The ready instances of one app.
 #[derive(Default)]
 struct Instances {
-    hosts: Arc<Hosts>,
-    addresses: Mutex<Arc<[Address]>>,
+    connector: Arc<Connector>,
+    addresses: Mutex<Arc<[Target]>>,
     /// The time until which each instance that has not answered is avoided.
-    avoided: Mutex<HashMap<Address, Instant>>,
+    avoided: Mutex<BTreeMap<Target, Instant>>,
     turn: AtomicUsize,
 }
 
 impl Instances {
-    fn replace(&self, addresses: &[Address]) {
+    fn replace(&self, addresses: &[Target]) {
         *lock(&self.addresses) = addresses.into();
         lock(&self.avoided).retain(|_, until| Instant::now() < *until);
     }
@@ -195,7 +221,7 @@ impl Instances {
         let addresses = lock(&self.addresses).clone();
         let first = self.turn.fetch_add(1, Relaxed) % addresses.len().max(1);
         let in_turn = || addresses[first..].iter().chain(&addresses[..first]);
-        let is_avoided = |address: &&Address| {
+        let is_avoided = |address: &&Target| {
             lock(&self.avoided).get(*address).is_some_and(|until| Instant::now() < *until)
         };
         let preferred = in_turn().filter(|address| !is_avoided(address));
@@ -217,8 +243,8 @@ impl Instances {
         }
     }
 
-    async fn attempt<'a>(&self, address: &'a Address) -> Result<TcpStream, &'a Address> {
-        let connected = timeout(CONNECT_TIMEOUT, self.hosts.connect(&address.0, address.1)).await;
+    async fn attempt<'a>(&self, address: &'a Target) -> Result<TcpStream, &'a Target> {
+        let connected = timeout(CONNECT_TIMEOUT, self.connector.connect(address)).await;
         connected.ok().and_then(Result::ok).ok_or(address)
     }
 }
@@ -227,8 +253,8 @@ impl Instances {
 mod tests {
     use super::*;
 
-    fn address(bound: io::Result<SocketAddr>) -> Address {
-        ("127.0.0.1".into(), bound.unwrap().port())
+    fn address(bound: io::Result<SocketAddr>) -> Target {
+        Target::unconfirmed("127.0.0.1".into(), bound.unwrap().port())
     }
 
     #[tokio::test]

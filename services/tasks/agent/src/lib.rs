@@ -16,11 +16,13 @@
 //! | path | contents |
 //! |---|---|
 //! | `cache/` | downloaded files, by their digest |
+//! | `confirm_port` | the port on which other machines ask which app has a port |
 //! | `journal` | the agent's id, tasks and updates; synced before they are reported |
 //! | `masters` | the HTTP addresses of the members, as the last master reported them |
 //! | `port` | the port on which executors reach the agent |
 //! | `pids/ID` | a container's first process and settings, written before the container may run |
 //! | `pids/ID.*` | the offsets of a container's logs, its running commands, its socket, and how it has ended |
+//! | `routes` | the fixed ports and their instances, as the last master reported them |
 //! | `sandboxes/ID/` | a container's working directory, with `stdout` and `stderr` |
 //! | `volumes/APP.INSTANCE/` | the folder that outlives the tasks of an instance |
 
@@ -29,6 +31,7 @@ mod api;
 mod capacity;
 mod cgroups;
 mod config;
+mod confirm;
 mod container;
 mod deprecated;
 mod driver;
@@ -45,6 +48,7 @@ mod node_fault;
 mod process;
 mod record;
 mod reserve;
+mod routes;
 mod sandbox;
 mod secrets;
 mod sockets;

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
 use synod_io::file::write_atomically;
 use synod_tasks_client::http::Masters;
-use synod_tasks_client::link::{self, Down, Reader, Up, Writer};
+use synod_tasks_client::link::{self, AgentFrame, Down, Reader, Up, Writer};
+use synod_tasks_core::routes::Table;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -21,6 +23,7 @@ pub(crate) const MAX_UNSENT: usize = 16_384;
 pub(crate) enum LinkEvent {
     Opened(u64, mpsc::Sender<Up>),
     Message(u64, Down),
+    Table(u64, Arc<Table>),
     Closed(u64),
 }
 
@@ -89,13 +92,16 @@ async fn receive_frames(
     known: &mut KnownMasters,
 ) -> io::Result<()> {
     loop {
-        match reader.receive().await? {
-            Down::Masters(members) => known.follow(members),
-            message => {
-                if events.send(LinkEvent::Message(number, message)).await.is_err() {
-                    return Ok(());
-                }
+        let event = match reader.receive_frame().await? {
+            AgentFrame::Down(Down::Masters(members)) => {
+                known.follow(members);
+                continue;
             }
+            AgentFrame::Down(message) => LinkEvent::Message(number, message),
+            AgentFrame::Table(table) => LinkEvent::Table(number, table),
+        };
+        if events.send(event).await.is_err() {
+            return Ok(());
         }
     }
 }

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode, frame};
 use synod_io::random;
 use synod_net::Framed;
+use synod_tasks_core::routes::Table;
 use synod_tasks_core::{ContainerId, ToAgent, ToMaster};
 use tokio::io::{ReadHalf, WriteHalf};
 
@@ -26,6 +27,8 @@ pub const PROTOCOL: &str = "synod-tasks/1";
 /// The query of an agent that understands [`Down::Masters`]. Older masters ignore it.
 pub const FOLLOWS_MASTERS: &str = "follows=masters";
 const MAX_FRAME_BYTES: usize = 32 << 20;
+/// The kind of a frame with a [`Table`]. All other frames have kind 0.
+const TABLE_KIND: u8 = 1;
 
 /// The ready instances behind each fixed port, as host and port.
 pub type Routes = BTreeMap<u16, Vec<(String, u16)>>;
@@ -58,6 +61,15 @@ pub enum Down {
     Measure(u64),
     /// A numbered request to join the [session](crate::exec) with this ticket to a container.
     Exec(u64, ContainerId, u64),
+}
+
+/// A frame to an agent that confirms its ports.
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum AgentFrame {
+    Down(Down),
+    /// Replaces [`Down::Routes`] from feature level 6.
+    Table(Arc<Table>),
 }
 
 /// A request for part of a log.
@@ -123,6 +135,17 @@ impl Reader {
         let frame = self.0.receive(|buffer| frame::read(buffer, MAX_FRAME_BYTES)).await?;
         decode(&frame.payload).map_err(io::Error::other)
     }
+
+    /// The next frame from the master.
+    #[doc(hidden)]
+    pub async fn receive_frame(&mut self) -> io::Result<AgentFrame> {
+        let frame = self.0.receive(|buffer| frame::read(buffer, MAX_FRAME_BYTES)).await?;
+        let decoded = match frame.kind {
+            TABLE_KIND => decode(&frame.payload).map(AgentFrame::Table),
+            _ => decode(&frame.payload).map(AgentFrame::Down),
+        };
+        decoded.map_err(io::Error::other)
+    }
 }
 
 impl Writer {
@@ -130,6 +153,12 @@ impl Writer {
     pub fn push(&mut self, message: &impl Serialize) -> bool {
         frame::write(0, 0, &mut self.1, |out| encode(message, out));
         self.1.len() < 64 << 10
+    }
+
+    /// Adds the routes for an agent that confirms its ports.
+    #[doc(hidden)]
+    pub fn push_table(&mut self, table: &Table) {
+        frame::write(TABLE_KIND, 0, &mut self.1, |out| encode(table, out));
     }
 
     /// Sends the buffered messages.

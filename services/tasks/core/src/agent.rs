@@ -6,6 +6,7 @@
 
 mod executors;
 mod journal;
+mod ports;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -24,6 +25,7 @@ use executors::Run;
 pub use executors::{GRACE_MS, SUBSCRIBE_MS};
 pub use journal::Record;
 use journal::{Change, DurableState, TaskState};
+pub(crate) use ports::START_RESTING;
 
 /// Interval between pings to the master.
 pub const PING_MS: u64 = 1_000;
@@ -101,6 +103,8 @@ pub struct Agent<R = Sound> {
     now_ms: u64,
     state: DurableState,
     runs: BTreeMap<ContainerId, Run>,
+    /// The end of the rest of each freed port, from the first tick of that rest.
+    rest_ends_ms: BTreeMap<u32, u64>,
     connections: u64,
     /// Time of the last message from the master; `None` without a link.
     last_received_ms: Option<u64>,
@@ -129,6 +133,7 @@ impl<R: Rules> Agent<R> {
             now_ms,
             state: DurableState::default(),
             runs: BTreeMap::new(),
+            rest_ends_ms: BTreeMap::new(),
             connections: 0,
             last_received_ms: None,
             ping_ms: now_ms,
@@ -187,7 +192,11 @@ impl<R: Rules> Agent<R> {
 
     /// Returns a record that replaces all earlier ones.
     pub fn checkpoint(&self) -> Record {
-        Record(Change::Checkpoint(Arc::new(self.state.clone())))
+        let state = Arc::new(self.state.clone());
+        Record(match self.state.resting.clone() {
+            Some(resting) => Change::RestingCheckpoint(state, resting),
+            None => Change::Checkpoint(state),
+        })
     }
 
     /// Takes the records to make durable, and the effects to perform afterwards.
@@ -242,6 +251,7 @@ impl<R: Rules> Agent<R> {
         if self.now_ms >= self.ping_ms {
             self.ping();
         }
+        self.watch_rests();
         self.watch_executors();
     }
 
@@ -274,6 +284,7 @@ impl<R: Rules> Agent<R> {
                 .filter(|container| container.executor.kind != ExecutorKind::Command)
                 .collect(),
         })));
+        self.report_all_rests();
         for report in reports.into_iter().filter(|pending| pending.pending.is_some()) {
             self.send_to_master(ToMaster::Report(report));
         }
@@ -308,6 +319,7 @@ impl<R: Rules> Agent<R> {
                 let cause = ("REASON_FRAMEWORK_REMOVED", "its framework was removed".into());
                 self.shut_down_all(|container| container.framework == framework, &cause);
             }
+            ToAgent::Message { container: START_RESTING, .. } => self.start_resting(),
             ToAgent::Message { container, data } => {
                 self.send_to_executor(container, ToExecutor::Message(data));
             }
@@ -321,6 +333,10 @@ impl<R: Rules> Agent<R> {
             Some(trouble) => Some(("REASON_CONTAINER_LAUNCH_FAILED", trouble.clone())),
             None => (!is_open).then(|| ("REASON_EXECUTOR_TERMINATED", "its executor ends".into())),
         };
+        let obstacle = obstacle.or_else(|| {
+            // The master must learn of the rest before it tries again.
+            self.resting_obstacle(launch).inspect(|_| self.report_all_rests())
+        });
         let is_started = launch.is_new && obstacle.is_none();
         self.record(Change::Launched { launch: launch.clone(), at_ms: self.now_ms, is_started });
         let Some(cause) = obstacle else {
@@ -358,6 +374,8 @@ impl<R: Rules> Agent<R> {
     fn update(&mut self, key: &TaskKey, status: Status) {
         let uuid = status.uuid.expect("every update has a uuid");
         self.record(Change::Updated(key.clone(), Arc::new(status)));
+        // Before the report, upon which the master would hand the ports out.
+        self.rest_ports_of(key);
         self.send_to_master(ToMaster::Report(self.state.tasks[key].report()));
         if !self.rules.updates_are_kept() {
             self.acknowledge(key.clone(), uuid);

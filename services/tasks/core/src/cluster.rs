@@ -62,11 +62,21 @@ pub struct AgentView {
     pub(crate) stopping: BTreeSet<TaskKey>,
     /// The time since which each healthy task of an app has been reported healthy.
     pub(crate) healthy_since_ms: BTreeMap<TaskKey, u64>,
+    /// The ports that only their last app may get, each with that app and the end of the rest.
+    pub(crate) resting: BTreeMap<u32, (AppName, u64)>,
     /// The agent's contribution to the cluster's totals.
     pub(crate) counted: (Resources, Holdings),
 }
 
 impl AgentView {
+    /// The free resources that `role` may use, without the ports that rest for another app than `app`.
+    pub(crate) fn free_for(&self, role: &Role, app: Option<&AppName>) -> Resources {
+        let mut usable = self.free.usable_by(role);
+        let of_others = self.resting.iter().filter(|(_, (owner, _))| Some(owner) != app);
+        usable.remove_ports(of_others.map(|(port, _)| *port));
+        usable
+    }
+
     /// The resources used by tasks and executors, with their role and framework.
     pub fn uses(&self) -> impl Iterator<Item = (&Role, &FrameworkId, &Resources)> {
         let tasks =

@@ -10,7 +10,8 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use crate::{
-    AgentId, AgentInfo, AppSpec, Cluster, FrameworkId, Resource, Resources, Role, Slot, Text,
+    AgentId, AgentInfo, AppName, AppSpec, Cluster, FrameworkId, Resource, Resources, Role, Slot,
+    Text,
 };
 
 /// Maximum outstanding offers per framework.
@@ -99,7 +100,7 @@ impl Cluster {
         let is_enough =
             |free: &Resources| LEAST.iter().any(|(name, least)| free.scalar(name) >= *least);
         let resources =
-            self.available(role, agent, |free| is_enough(free).then(|| free.clone()))?;
+            self.available(role, None, agent, |free| is_enough(free).then(|| free.clone()))?;
         match self.frameworks[id].filters.get(&(agent.clone(), role.clone())) {
             Some((until_ms, declined))
                 if *until_ms > self.now_ms && declined.contains(&resources) =>
@@ -124,7 +125,7 @@ impl Cluster {
     pub(crate) fn placeable(&self, app: &AppSpec, agent: &AgentId) -> Result<Resources, Obstacle> {
         self.check_suitable(app, agent)?;
         let penalty = self.penalty(&app.name, agent);
-        self.available(&app.role, agent, |free| match penalty {
+        self.available(&app.role, Some(&app.name), agent, |free| match penalty {
             Some(penalty) => penalty.pick(free, app),
             None => free.pick(&app.resources, app.ports),
         })
@@ -174,10 +175,11 @@ impl Cluster {
         }
     }
 
-    /// Applies `pick` to the resources that `role` may use on this agent.
+    /// Applies `pick` to the resources that `role`, and `app` if it asks, may use on this agent.
     fn available(
         &self,
         role: &Role,
+        app: Option<&AppName>,
         agent: &AgentId,
         pick: impl Fn(&Resources) -> Option<Resources>,
     ) -> Result<Resources, Obstacle> {
@@ -192,8 +194,12 @@ impl Cluster {
         {
             return Err(Obstacle::Crowded);
         }
-        let mut usable = agent.free.usable_by(role);
+        let mut usable = agent.free_for(role, app);
         let Some(mut picked) = pick(&usable) else {
+            if !agent.resting.is_empty() && pick(&agent.free.usable_by(role)).is_some() {
+                let why = "the free ports still rest after tasks of other apps";
+                return Err(Obstacle::Trouble(why.into()));
+            }
             agent.offers.values().for_each(|offer| usable.add(&offer.resources.usable_by(role)));
             return Err(match (pick(&usable), pick(&agent.free)) {
                 (Some(_), _) => Obstacle::Offered,

@@ -27,6 +27,8 @@
 //!    [`unlist_ms`](UpdateSettings::unlist_ms) before it is killed.
 //! 9. One broken machine does not fail the update to a good version.
 //! 10. A scheduled time starts at most one run of a periodic app.
+//! 11. A connection to a confirmed address reaches the intended app or nothing, however old the
+//!     route is.
 //!
 //! All but the first span several machines; the crate `synod-tasks-sim` checks them.
 //!
@@ -57,7 +59,8 @@ mod options;
 mod penalties;
 mod registry;
 mod resources;
-mod routes;
+#[doc(hidden)]
+pub mod routes;
 mod spread;
 mod task;
 mod update_problems;
@@ -113,5 +116,9 @@ synod_engine::rules! {
         fn unlisting_precedes_term;
         /// A new task avoids the machines on which its app has just failed.
         fn failed_machines_are_avoided;
+        /// An address is used only if its agent confirms that the port belongs to the app.
+        fn addresses_are_confirmed;
+        /// A freed port goes to another app only after all confirmations have expired.
+        fn freed_ports_rest;
     }
 }

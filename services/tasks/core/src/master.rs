@@ -2,7 +2,7 @@
 //!
 //! There is one module per party (`agents`, `frameworks`, `operators`) and one per activity
 //! (`allocator`, `launch`, `reconcile`, `apps`, `updates`, `instances`, `stops`, `drain`, `runs`,
-//! `volumes`).
+//! `volumes`, `ports`).
 
 mod agents;
 mod allocator;
@@ -14,6 +14,7 @@ mod inverse_offers;
 mod launch;
 mod maintenance;
 mod operators;
+mod ports;
 mod reconcile;
 mod runs;
 mod stops;
@@ -284,6 +285,7 @@ impl<R: Rules> Master<R> {
     fn tick(&mut self) {
         self.tick_ms = self.cluster.now_ms + TICK_MS;
         self.watch_agents();
+        self.watch_rests();
         // Before the drain, so that a kill and its cap reach an executor in different ticks.
         self.watch_maintenance();
         self.drain();

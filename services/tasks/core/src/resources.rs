@@ -142,6 +142,18 @@ impl Resources {
         self.0.retain(|resource| !resource.is_empty());
     }
 
+    /// Takes these ports away, reserved or not.
+    pub(crate) fn remove_ports(&mut self, ports: impl IntoIterator<Item = u32>) {
+        for port in ports {
+            for resource in self.0.iter_mut().filter(|resource| &*resource.name == "ports") {
+                if let Amount::Ranges(ranges) = &mut resource.amount {
+                    cut(ranges, port, port);
+                }
+            }
+        }
+        self.0.retain(|resource| !resource.is_empty());
+    }
+
     /// The remainder after subtracting `less`.
     #[must_use]
     pub fn without(&self, less: &Self) -> Self {

@@ -15,6 +15,7 @@ use axum::response::{IntoResponse, Response};
 use synod_http::{Caller, refuse, serve_upgraded};
 use synod_io::random;
 use synod_io::sync::lock;
+use synod_lifecycle::FeatureLevel;
 use synod_tasks_client::link::{
     Down, FOLLOWS_MASTERS, PROTOCOL, Piece, Read, Reader, Up, Writer, halves,
 };
@@ -23,6 +24,7 @@ use synod_tasks_core::{AgentId, ContainerId, Link, ToAgent, ToMaster};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
+use crate::forwarding::bare_addresses;
 use crate::pump::{Front, Session};
 use crate::request::AtMaster;
 
@@ -171,7 +173,7 @@ pub(crate) async fn upgrade(
         let (link, pending, (sender, reads)) =
             (session.link, PendingReads::default(), mpsc::channel(1));
         let _registration = front.readers.register(link, sender);
-        let wants = Wants { masters: follows, routes: AtomicBool::new(false) };
+        let wants = Wants { masters: follows, ..Wants::default() };
         let ended = tokio::select! {
             ended = receive_frames(&front, link, caller.address(), reader, &pending, &wants) => ended,
             ended = send_frames(&front, &mut session, writer, reads, &pending, &wants) => ended,
@@ -184,10 +186,13 @@ pub(crate) async fn upgrade(
 }
 
 /// The lists that an agent understands.
+#[derive(Default)]
 struct Wants {
     masters: bool,
     /// Known from the agent's registration.
     routes: AtomicBool,
+    /// Whether the agent has addresses confirmed before it uses them.
+    table: AtomicBool,
 }
 
 async fn receive_frames(
@@ -205,6 +210,7 @@ async fn receive_frames(
                 if let ToMaster::Register(agent) = &message {
                     recorded_ip.get_or_insert_with(|| front.agent_ips.record(&agent.id, link, ip));
                     wants.routes.store(agent.info.has_level_5(), Relaxed);
+                    wants.table.store(agent.info.confirm_port().is_some(), Relaxed);
                 }
                 front.send(Input::Agent(link, message)).await;
             }
@@ -226,6 +232,8 @@ async fn send_frames(
         (front.masters.subscribe(), front.forwarding.routes.subscribe());
     masters.mark_changed();
     routes.mark_changed();
+    let mut cluster = front.cluster.subscribe();
+    let mut has_level_6 = cluster.borrow_and_update().level >= FeatureLevel::DISCOVERY;
     // An agent that is refused, as one of another cluster is, must open no port.
     let mut is_admitted = false;
     loop {
@@ -241,7 +249,17 @@ async fn send_frames(
             Ok(()) = masters.changed(), if wants.masters => Down::Masters(masters.borrow().clone()),
             Ok(()) = routes.changed(), if is_admitted && wants.routes.load(Relaxed) => {
                 let Some(routes) = routes.borrow().clone() else { continue };
-                Down::Routes(routes)
+                if has_level_6 && wants.table.load(Relaxed) {
+                    writer.push_table(&routes);
+                    writer.flush().await?;
+                    continue;
+                }
+                Down::Routes(bare_addresses(&routes).into())
+            }
+            Ok(()) = cluster.changed(), if !has_level_6 => {
+                has_level_6 = cluster.borrow().level >= FeatureLevel::DISCOVERY;
+                routes.mark_changed();
+                continue;
             }
         };
         if !writer.push(&message) || !session.has_more() {

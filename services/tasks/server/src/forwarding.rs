@@ -7,13 +7,14 @@ use std::sync::{Arc, Mutex};
 use synod_io::sync::lock;
 use synod_lifecycle::Problem;
 use synod_tasks_client::link::{PortStates, Routes};
+use synod_tasks_core::routes::{Table, Target};
 use synod_tasks_core::{App, Cluster, Link, Registry};
 use tokio::sync::watch;
 
 #[derive(Default)]
 pub(crate) struct Forwarding {
     /// `None` until this node, as the master, has read the registry. An empty table would close all ports.
-    pub(crate) routes: watch::Sender<Option<Arc<Routes>>>,
+    pub(crate) routes: watch::Sender<Option<Arc<Table>>>,
     /// The latest report on each link.
     states: Mutex<HashMap<u64, PortStates>>,
 }
@@ -27,14 +28,18 @@ pub(crate) struct PortReport {
     pub(crate) failures: Vec<String>,
 }
 
+/// The routes in the form of feature level 5.
+pub(crate) fn bare_addresses(table: &Table) -> Routes {
+    let address = |target: &Target| (target.host.to_string(), target.claim.port);
+    table
+        .iter()
+        .map(|(port, (_, targets))| (*port, targets.iter().map(address).collect()))
+        .collect()
+}
+
 impl Forwarding {
     pub(crate) fn follow(&self, registry: &Registry) {
-        let route = |app: &Arc<App>| {
-            let port = app.options().port.filter(|_| app.instances > 0)?;
-            let addresses = registry.ready_addresses(app).into_iter();
-            Some((port, addresses.map(|(host, port)| (host.to_string(), port)).collect()))
-        };
-        let routes = Some(Arc::new(registry.apps.values().filter_map(route).collect()));
+        let routes = Some(Arc::new(registry.routes()));
         self.routes.send_if_modified(|sent| std::mem::replace(sent, routes) != *sent);
     }
 

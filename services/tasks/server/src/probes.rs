@@ -1,14 +1,14 @@
 //! Finds out whether an address accepts connections now. That shows a dead machine long before the master
 //! may call its agent unreachable. Only addresses that somebody asks for are probed.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_io::sync::lock;
-use synod_tasks_client::hosts::Hosts;
-use synod_tasks_core::Text;
+use synod_tasks_client::confirm::Connector;
+use synod_tasks_core::routes::Target;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -26,21 +26,21 @@ type Outcome = watch::Receiver<Option<Option<IpAddr>>>;
 
 #[derive(Default)]
 pub(crate) struct Probes {
-    hosts: Arc<Hosts>,
-    latest: Mutex<HashMap<(Text, u16), (Instant, Outcome)>>,
+    connector: Arc<Connector>,
+    latest: Mutex<BTreeMap<Target, (Instant, Outcome)>>,
 }
 
 impl Probes {
-    /// The address of `host` that accepts connections at `port`, if one does.
-    pub(crate) async fn reach(&self, host: &Text, port: u16) -> Option<IpAddr> {
-        let mut outcome = self.outcome(host, port);
+    /// The address at which `target` is confirmed and accepts connections, if there is one.
+    pub(crate) async fn reach(&self, target: &Target) -> Option<IpAddr> {
+        let mut outcome = self.outcome(target);
         let reached = outcome.wait_for(Option::is_some).await;
         reached.ok().and_then(|reached| reached.flatten())
     }
 
-    fn outcome(&self, host: &Text, port: u16) -> Outcome {
-        let (mut latest, key) = (lock(&self.latest), (host.clone(), port));
-        let was_dead = match latest.get(&key) {
+    fn outcome(&self, target: &Target) -> Outcome {
+        let mut latest = lock(&self.latest);
+        let was_dead = match latest.get(target) {
             Some((since, outcome)) if since.elapsed() < LIFETIME => return outcome.clone(),
             Some((since, outcome)) => {
                 since.elapsed() < DEAD_LIFETIME && *outcome.borrow() == Some(None)
@@ -52,11 +52,11 @@ impl Probes {
         }
 
         let (sender, outcome) = watch::channel(was_dead.then_some(None));
-        latest.insert(key, (Instant::now(), outcome.clone()));
-        let (hosts, host) = (self.hosts.clone(), host.clone());
+        latest.insert(target.clone(), (Instant::now(), outcome.clone()));
+        let (connector, target) = (self.connector.clone(), target.clone());
         synod_io::task::spawn(async move {
             let stream =
-                timeout(TIMEOUT, hosts.connect(&host, port)).await.ok().and_then(Result::ok);
+                timeout(TIMEOUT, connector.connect(&target)).await.ok().and_then(Result::ok);
             sender
                 .send_replace(Some(stream.and_then(|stream| Some(stream.peer_addr().ok()?.ip()))));
         });

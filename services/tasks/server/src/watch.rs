@@ -9,7 +9,9 @@ use axum::http::Uri;
 use futures_util::future::join_all;
 use serde_json::json;
 use synod_auth_core::Kind;
+use synod_lifecycle::FeatureLevel;
 use synod_tasks_core::Cluster;
+use synod_tasks_core::routes::Target;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep};
 
@@ -61,7 +63,7 @@ pub(crate) async fn addresses(
     let listed = overview::listed(cluster, access, name);
     // A silent agent may only be restarting, or looking for a new master. Its task decides.
     let answers = async |Listed { host, port, is_silent }: &Listed| {
-        !is_silent || front.probes.reach(host, *port).await.is_some()
+        !is_silent || front.probes.reach(&Target::unconfirmed(host.clone(), *port)).await.is_some()
     };
     let answering = join_all(listed.iter().map(answers)).await;
 
@@ -84,7 +86,12 @@ pub(crate) async fn watch(master: AtMaster, access: Access, uri: Uri) -> Answer 
         addresses.hash(&mut hasher);
         let digest = format!("{:016x}", hasher.finish());
         if seen.as_ref() != Some(&digest) || permit.is_err() || begin.elapsed() >= HOLD {
-            return Ok(json(&json!({ "addresses": addresses, "digest": digest })));
+            // With these, a client that loses the master can ask the agents about its list.
+            let has_level_6 = cluster.nodes.level >= FeatureLevel::DISCOVERY;
+            let targets: Vec<_> = cluster.listed_targets(&name).filter(|_| has_level_6).collect();
+            return Ok(json(
+                &json!({ "addresses": addresses, "digest": digest, "targets": targets }),
+            ));
         }
         since = Instant::now();
         sleep(INTERVAL).await;

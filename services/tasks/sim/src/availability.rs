@@ -51,7 +51,7 @@ fn allowance(app: &App, registry: &Registry) -> usize {
 }
 
 impl Availability {
-    fn registry(&self) -> &Registry {
+    pub(crate) fn registry(&self) -> &Registry {
         self.committed.registry()
     }
 

@@ -12,6 +12,7 @@ use synod_tasks_core::{
 
 use crate::Machine;
 use crate::availability::Availability;
+use crate::unattended::Unattended;
 
 pub(crate) const RESOURCES_USED_ONCE: &str = "no resource is allocated twice";
 const DROPPED_NEVER_RAN: &str = "a task that is reported dropped never runs";
@@ -37,6 +38,7 @@ pub(crate) struct Checker {
     /// tasks overlap with their replacements.
     pub(crate) drained: BTreeSet<usize>,
     pub(crate) availability: Availability,
+    pub(crate) unattended: Unattended,
 }
 
 pub(crate) fn require(

@@ -11,6 +11,8 @@
 //! | `master` | the master's duties on a replica, and the log |
 //! | `machine`, `scheduler` | models of the programs that users bring: executors and schedulers |
 //! | `program`, `operator` | the programs of apps, and an operator who updates and drains them |
+//! | `unattended` | an app with a volume and a periodic one, with their invariants |
+//! | `clients` | connections to the addresses of apps, along routes of any age |
 //! | `checker`, `availability` | the invariants of [`synod_tasks_core`] |
 //!
 //! The log is modelled by its contract: a proposal is committed late, out of order, after the next
@@ -19,6 +21,7 @@
 
 mod availability;
 mod checker;
+mod clients;
 mod lab;
 mod machine;
 mod master;
@@ -29,6 +32,7 @@ mod program;
 mod scheduler;
 mod simulation;
 mod trial;
+mod unattended;
 mod world;
 
 pub use lab::LAB;

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use synod_engine::{Incarnation, NodeId};
 use synod_tasks_core::agent::{Effect, ExecutorCall, Input};
+use synod_tasks_core::routes::CONFIRM_ATTRIBUTE;
 use synod_tasks_core::{
     AgentId, AgentInfo, Container, ContainerId, Link, Resource, Resources, Source, State, Status,
     Task, TaskId, ToExecutor, node_attributes,
 };
 
 use crate::Program;
+use crate::clients::Clients;
 use crate::node::Request;
 use crate::world::{EXECUTOR_ALARM, Host, World};
 
@@ -30,7 +32,8 @@ pub struct Machine {
     pub fault: Option<Program>,
     /// Ports that other processes hold. A program that gets one crashes.
     pub occupied_ports: BTreeSet<u32>,
-    info: Arc<AgentInfo>,
+    pub(crate) info: Arc<AgentInfo>,
+    pub(crate) clients: Clients,
     /// All containers that were ever started. A real agent keeps a pid file for each.
     started: BTreeSet<ContainerId>,
     pub(crate) executors: BTreeMap<ContainerId, Executor>,
@@ -80,6 +83,7 @@ impl Machine {
                 .into_iter()
                 .chain([("rack".into(), number.to_string().into())])
                 .chain([(synod_tasks_core::VOLUMES_ATTRIBUTE.into(), format!("v{number}").into())])
+                .chain([(CONFIRM_ATTRIBUTE.into(), "101".into())])
                 .collect(),
             isolation: "users".into(),
         };
@@ -89,6 +93,7 @@ impl Machine {
             fault: None,
             occupied_ports: BTreeSet::new(),
             info: Arc::new(info),
+            clients: Clients::default(),
             started: BTreeSet::new(),
             executors: BTreeMap::new(),
             in_flight: VecDeque::new(),
@@ -185,6 +190,9 @@ impl Host<'_, '_> {
         if std::mem::replace(&mut self.world.machines[machine].is_disk_full, is_full) != is_full {
             let trouble = is_full.then(|| "the disk is full".into());
             self.request(Request::Agent(Input::Trouble(trouble)));
+        }
+        if self.world.is_random {
+            self.tick_clients(machine);
         }
         if self.chance(2) {
             // The second request abandons a connection whose registration is still in flight.
@@ -343,6 +351,7 @@ impl Host<'_, '_> {
         executor.unacknowledged_tasks.insert(task.key.1.clone());
         executor.running.insert(task.key.1.clone(), task.clone());
         let result = checker.task_started(&task.key, agent, machine, machines);
+        let result = result.and(self.check_unattended(machine, task));
         self.check(result);
         self.context.narrate(format_args!("started {}", task.key.1));
         // Some tasks do not report at once that they run.

@@ -183,6 +183,8 @@ impl Host<'_, '_> {
         if let Some(run) = self.master().run.filter(|_| self.chance(1)) {
             self.master().replica.restart_duties(run);
         }
+        inputs
+            .extend(self.unattended_orders().into_iter().map(|order| Input::Order(Link(0), order)));
         // Each order is its own batch, so that the checker sees the registry between them.
         for input in inputs {
             self.send_to_master(vec![input]);
@@ -336,6 +338,8 @@ impl Host<'_, '_> {
             Ok(true) => self.context.reached("an old task stopped first to make room"),
             result => self.check(result.map(drop)),
         }
+        let result = self.check_runs();
+        self.check(result);
     }
 
     /// Completes the linearizable read for which the outputs of the duties wait.

@@ -18,6 +18,7 @@ use synod_engine::{
     Without,
 };
 use synod_tasks_core::agent::{self, Agent, Effect};
+use synod_tasks_core::routes::{Claim, Table};
 use synod_tasks_core::{AgentId, AgentInfo, Link, master};
 
 const AGENT_TICK: Duration = Duration::from_millis(200);
@@ -65,6 +66,12 @@ pub(crate) enum Request {
     Agent(agent::Input),
     /// Makes the agent abandon its connection and open a new one at once.
     Reconnect,
+    /// Asks the agent, whose routes are `table`, which of these claims it confirms.
+    Confirm {
+        claims: Vec<Claim>,
+        table: Arc<Table>,
+        asked_ms: u64,
+    },
 }
 
 #[derive(Clone, Debug)]
@@ -74,6 +81,8 @@ pub(crate) enum Event {
     Disconnected(NodeId),
     /// An effect of the agent on its executors.
     Agent(AgentId, Effect),
+    /// The claims that the agent has confirmed, and the time of the question.
+    Confirmed(Vec<Claim>, u64),
 }
 
 macro_rules! display_as_debug {
@@ -207,6 +216,11 @@ impl Node {
                 context.set_timer((), AGENT_TICK / 4);
             }
             Request::Agent(input) => self.step_agent(context, input),
+            Request::Confirm { mut claims, table, asked_ms } => {
+                let holders = self.agent.as_ref().map(Agent::holders).unwrap_or_default();
+                claims.retain(|claim| holders.confirms(claim, &table));
+                context.emit(Event::Confirmed(claims, asked_ms));
+            }
             Request::Reconnect => {
                 let master = self.master();
                 self.close(context);

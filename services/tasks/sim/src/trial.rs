@@ -1,4 +1,4 @@
-//! The run of one seed: two master nodes, three machines, two frameworks and two apps.
+//! The run of one seed: two master nodes, three machines, two frameworks and four apps.
 //!
 //! The plan's mix breaks nodes, disks and links. The models add elections, drains, reboots, and
 //! executors and schedulers that die. An operator updates, scales and rolls back one of the apps.
@@ -14,6 +14,7 @@ use synod_tasks_core::{BUILT_IN, Cluster, MaintenanceOrder, Order, Policy, Rollo
 
 use crate::checker::require;
 use crate::operator::{SERVICE, SERVICE_INSTANCES, service};
+use crate::unattended::{DATABASE, PERIODIC};
 use crate::world::SCHEDULERS;
 use crate::{Program, Simulation, app, resources, settings};
 
@@ -42,6 +43,10 @@ pub const POINTS: &[&str] = &[
     "a failed update was rolled back",
     "a new master continued an update",
     "an old task stopped first to make room",
+    "a connection reached its app",
+    "an old route named the port of another app",
+    "an instance returned to its volume",
+    "a periodic app ran",
     "a deposed leader received an input",
     "a proposal was committed under a later leader",
     "crash between write and sync",
@@ -141,7 +146,9 @@ impl Simulation {
         self.wait(2);
         self.check_updates();
         let (world, mut running) = (self.world(), self.running());
-        running.retain(|task| !task.starts_with(APP) && !task.starts_with(SERVICE));
+        running.retain(|task| {
+            ![APP, SERVICE, DATABASE, PERIODIC].iter().any(|app| task.starts_with(app))
+        });
         let live = world.frameworks.iter().flat_map(|framework| framework.live.keys());
         let mut live: Vec<_> = live.map(ToString::to_string).collect();
         live.sort();
@@ -169,7 +176,9 @@ impl Simulation {
             self.kill_agent(0);
             self.start_agent(0);
         }
-        for order in [Order::Run(app(APP, INSTANCES).into()), Order::Scale(APP.into(), INSTANCES)] {
+        let stops = [DATABASE, PERIODIC].map(|name| Order::Scale(name.into(), 0));
+        let starts = [Order::Run(app(APP, INSTANCES).into()), Order::Scale(APP.into(), INSTANCES)];
+        for order in stops.into_iter().chain(starts) {
             self.ask(&|link| Input::Order(link, order.clone()));
         }
         let mut result = Ok(());

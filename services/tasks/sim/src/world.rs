@@ -132,6 +132,9 @@ impl App<Node> for Process {
             (Role::Machine(machine), Event::Agent(agent, effect)) => {
                 host.perform(machine, &agent, effect);
             }
+            (Role::Machine(machine), Event::Confirmed(claims, asked_ms)) => {
+                host.note_confirmed(machine, claims, asked_ms);
+            }
             (Role::Master, Event::Received(from, Packet::ToMaster(_, input))) => {
                 host.master_receives(from, input);
             }

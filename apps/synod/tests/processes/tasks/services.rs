@@ -258,3 +258,54 @@ async fn a_periodic_app_runs_once_for_each_time_while_masters_are_killed() {
     done(&cluster, "restart web", "");
     until("it runs on request", async || (runs() == before + 1).then_some(())).await;
 }
+
+#[tokio::test]
+async fn without_a_majority_unconfirmed_records_expire_and_a_restarted_agent_serves_its_port() {
+    if !has_python() {
+        return;
+    }
+    let (port, dns) = (three_ports(), three_ports());
+    let mut cluster = start(2, &own_ports()).await;
+    assert_eq!(apply(&cluster, &server("", &format!("port = {port}"))).code, Some(0));
+    let agent_file = |node, name| cluster.path(&format!("node{node}/agent/{name}"));
+    let has_task = |node| fs::read_dir(agent_file(node, "pids")).unwrap().next().is_some();
+    let (worker, other) = if has_task(1) { (1, 2) } else { (2, 1) };
+    let routes = agent_file(worker, "routes");
+    let is_saved = || fs::read_to_string(&routes).is_ok_and(|text| text.contains("127.0.0.1"));
+    until("the route is saved", async || is_saved().then_some(())).await;
+
+    let settings = cluster.path(&format!("node{other}/tasks.toml"));
+    let before = fs::read_to_string(&settings).unwrap();
+    fs::write(settings, format!("{before}\n[dns]\nlisten = '127.0.0.1:{dns}'")).unwrap();
+    cluster.kill(other);
+    cluster.run(other);
+    cluster.ready().await;
+    let records = || resolve(dns, "web.synod", 33).1;
+    until("the instance has a record", async || (records() == 1).then_some(())).await;
+
+    // The task still accepts connections, but so would another app that had got its port.
+    cluster.kill(worker);
+    until("the record has expired", async || (records() == 0).then_some(())).await;
+
+    cluster.kill(other);
+    cluster.run(worker);
+    assert!(until("the port serves", async || ask(port).ok()).await.starts_with("web.0."));
+}
+
+#[tokio::test]
+async fn a_hung_instance_is_unlisted_before_its_check_times_out_and_is_not_killed_for_it() {
+    let cluster = start(1, "").await;
+    let hangs = cluster.path("hangs");
+    let check = format!("health_command = 'while test -e {}; do sleep 0.1; done'", hangs.display());
+    let lines = "command = 'sleep 600'\nports = 1\nhealth_interval = '100ms'\nhealth_failures = 1";
+    assert_eq!(apply(&cluster, &format!("{lines}\n{check}")).code, Some(0));
+
+    // A check that timed out would kill the task, and its successor would have another id.
+    let is_listed = || tasks(&cluster, "address web", "").code == Some(0);
+    fs::write(&hangs, "").unwrap();
+    until("it is unlisted", async || (!is_listed()).then_some(())).await;
+    fs::remove_file(&hangs).unwrap();
+    until("it is listed again", async || is_listed().then_some(())).await;
+    let ids: Vec<_> = json(&cluster, "ps web").iter().map(|task| task["id"].clone()).collect();
+    assert_eq!(ids, ["web.0.1"]);
+}

@@ -2,6 +2,8 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::pin::pin;
+use std::time::Duration;
 
 use synod_tasks_client::command::{HealthCheck, Probe};
 use synod_tasks_client::hosts::Hosts;
@@ -14,6 +16,12 @@ use super::task::TaskContext;
 pub(super) const REASON: &str = "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED";
 /// An address of every Linux machine that only a server which listens on all addresses answers at.
 const OTHER_LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
+
+/// The timeout of a check that names none.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
+/// Least time after which a check without an answer takes an app's task off the address list. With the
+/// default interval of 2 s, a hung task is off the list after 4 s.
+const MIN_STALL: Duration = Duration::from_secs(2);
 
 /// A failed check.
 enum Failure {
@@ -46,11 +54,32 @@ pub(super) async fn until_failed(task: &TaskContext, check: Option<&HealthCheck>
     let (begin, needed) = (Instant::now(), task.app.health_successes.unwrap_or(1));
     let (mut failures, mut successes, mut has_passed) = (0, 0_u32, false);
     let (mut is_healthy, mut address) = (false, None);
+    // A timeout that the user has chosen says how slow a healthy task may be. Frameworks have no list.
+    let reports_stalls = check.timeout == DEFAULT_TIMEOUT && task.host().is_some();
+    let mut stall = MIN_STALL;
     sleep(check.delay).await;
     loop {
-        let probed = timeout(check.timeout, probe(task, &check.probe, &mut address)).await;
+        let started = Instant::now();
+        // The block ends a check that has timed out before the next interval begins.
+        let probed = {
+            let mut probing = pin!(timeout(check.timeout, probe(task, &check.probe, &mut address)));
+            match timeout(stall, &mut probing).await {
+                Ok(probed) => probed,
+                Err(_) => {
+                    // A stall is no failure. Only the check's own timeout counts towards a kill.
+                    if reports_stalls && std::mem::take(&mut is_healthy) {
+                        successes = 0;
+                        let why = format!("it has not answered for {:.1} s", stall.as_secs_f64());
+                        task.report_health(Err(why)).await;
+                    }
+                    probing.await
+                }
+            }
+        };
         match probed.unwrap_or_else(|error| Err(Failure::Other(error.into()))) {
             Ok(()) => {
+                // A check that is always slow must not take its task off the list each time.
+                stall = MIN_STALL.max(2 * started.elapsed()).max(stall * 3 / 4);
                 (has_passed, failures, successes) = (true, 0, successes.saturating_add(1));
                 if !is_healthy && successes >= needed {
                     is_healthy = true;

@@ -2,9 +2,11 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::ports::Resting;
 use crate::{
     AgentId, Container, ContainerId, Json, Launch, Report, Source, State, Status, Task, TaskId,
     TaskKey,
@@ -34,6 +36,12 @@ pub(super) enum Change {
     Acknowledged(TaskKey),
     Killed(TaskKey, Option<u64>),
     Exited(ContainerId),
+    /// Freed ports rest from now on. This record and those below need feature level 6.
+    StartResting,
+    /// The rest of these ports is over.
+    Rested(Vec<u32>),
+    /// A `Checkpoint` with the field that its encoding skips.
+    RestingCheckpoint(Arc<DurableState>, Resting),
 }
 
 /// A task, until its end is acknowledged.
@@ -69,6 +77,9 @@ pub(super) struct DurableState {
     /// The containers, each with its `FrameworkInfo`.
     pub(super) containers: BTreeMap<ContainerId, (Arc<Container>, Json)>,
     pub(super) tasks: BTreeMap<TaskKey, TaskState>,
+    /// `None` below feature level 6.
+    #[serde(skip)]
+    pub(super) resting: Option<Resting>,
 }
 
 impl DurableState {
@@ -76,7 +87,8 @@ impl DurableState {
         match change {
             Change::Checkpoint(state) => *self = Arc::unwrap_or_clone(state),
             Change::Named(id) => {
-                *self = Self { id: Some(id), starts: self.starts, ..Self::default() }
+                let resting = self.resting.take();
+                *self = Self { id: Some(id), starts: self.starts, resting, ..Self::default() };
             }
             Change::Started => self.starts += 1,
             Change::Admitted(cluster) => self.cluster = Some(cluster),
@@ -105,6 +117,9 @@ impl DurableState {
                 entry.seen.push_front(status.uuid.unwrap_or_default());
                 entry.status = Arc::new(status.brief());
                 entry.pending.push_back(status);
+                if let Some(resting) = &mut self.resting {
+                    resting.extend(entry.freed_ports());
+                }
             }
             Change::Acknowledged(key) => {
                 let Some(entry) = self.tasks.get_mut(&key) else { return };
@@ -117,6 +132,14 @@ impl DurableState {
                 self.tasks.entry(key).and_modify(|entry| entry.kill = Some(grace_ms));
             }
             Change::Exited(container) => drop(self.containers.remove(&container)),
+            Change::StartResting => self.resting = Some(Resting::new()),
+            Change::Rested(ports) => {
+                let Some(resting) = &mut self.resting else { return };
+                ports.iter().for_each(|port| drop(resting.remove(port)));
+            }
+            Change::RestingCheckpoint(state, resting) => {
+                *self = Self { resting: Some(resting), ..Arc::unwrap_or_clone(state) };
+            }
         }
     }
 

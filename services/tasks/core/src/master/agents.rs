@@ -91,6 +91,9 @@ impl<R: Rules> Master<R> {
                     );
                 }
             }
+            ToMaster::Message { framework, executor, data } if &**framework == BUILT_IN => {
+                self.note_rests(&id, executor, data);
+            }
             ToMaster::Message { framework, executor, data } => {
                 let (executor, data) = (executor.clone(), data.clone());
                 self.send_to_scheduler(framework, Event::Message { agent: id, executor, data });
@@ -180,6 +183,7 @@ impl<R: Rules> Master<R> {
         let cluster =
             self.cluster.registry.cluster.expect("a master records the cluster id when it starts");
         self.send(link, Output::Agent(ToAgent::Registered { cluster }));
+        self.start_resting(id);
         self.take_over(registration, standing == Some(Standing::Unreachable));
     }
 

@@ -42,6 +42,8 @@ impl<R: Rules> Master<R> {
             free.subtract(&resources);
             held.insert((role.clone(), framework.clone()), resources.quantities());
         }
+        // The agent itself listens on this port, which may be one of its range.
+        free.remove_ports(admission.info.confirm_port().map(u32::from));
         agent.free = free;
         let total = agent.link.map_or_else(Resources::default, |_| agent.total.quantities());
         self.cluster.total.add(&total);

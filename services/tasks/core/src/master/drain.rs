@@ -15,7 +15,10 @@ use crate::{BUILT_IN, Nodes, Rules, Standing, ToAgent};
 
 impl<R: Rules> Master<R> {
     pub(super) fn follow_nodes(&mut self, nodes: &Arc<Nodes>) {
-        self.cluster.nodes = nodes.clone();
+        if core::mem::replace(&mut self.cluster.nodes, nodes.clone()).level < nodes.level {
+            let agents: Vec<_> = self.cluster.agents.keys().cloned().collect();
+            agents.iter().for_each(|id| self.start_resting(id));
+        }
         if nodes.level >= FeatureLevel::LEASES && !self.cluster.registry.is_extended {
             self.record(Change::Extend);
             // Until now, only this master knew the phases and previous tasks of instances.

@@ -3,7 +3,7 @@
 //! | name | type | data |
 //! |---|---|---|
 //! | `APP.DOMAIN` | A, AAAA | machines that accept connections at the app's fixed port, or else at an instance's port |
-//! | `APP.DOMAIN`, `_APP._tcp.DOMAIN` | SRV | the ready instances that accept connections |
+//! | `APP.DOMAIN`, `_APP._tcp.DOMAIN` | SRV | the ready instances that their agents confirm, and that accept connections |
 //! | `HEX.addr.DOMAIN` | A, AAAA | the address with these hexadecimal digits, as the target of an SRV record |
 
 use std::collections::BTreeSet;
@@ -16,6 +16,7 @@ use simple_dns::{
 };
 use synod_io::random;
 use synod_runtime::{Handle, Oneshot};
+use synod_tasks_core::routes::Target;
 use synod_tasks_core::{App, Registry, Replicated, Standing, Text};
 
 use crate::probes::Probes;
@@ -135,7 +136,7 @@ impl Zone {
 
         match kind {
             QTYPE::TYPE(TYPE::SRV) => {
-                for (ip, port) in self.answering(registry.ready_addresses(app)).await {
+                for (ip, port) in self.answering(registry.ready_targets(app).collect()).await {
                     let target = Name::new_unchecked(&format!("{}.addr.{}", hex(ip), self.domain))
                         .into_owned();
                     let service = SRV { priority: 1, weight: 1, port, target: target.clone() };
@@ -163,27 +164,31 @@ impl Zone {
 
     /// The machines to which the clients of an app should connect.
     async fn machines(&self, registry: &Registry, app: &App) -> Vec<(IpAddr, u16)> {
-        let instances = registry.ready_addresses(app);
+        let instances: Vec<_> = registry.ready_targets(app).collect();
         let Some(port) = app.options().port else { return self.answering(instances).await };
+        let fixed_port = |host: &Text| Target::unconfirmed(host.clone(), port);
         // The machines of instances come first, because a drained machine has none and may be switched off.
-        let hosts: BTreeSet<_> = instances.into_iter().map(|(host, _)| (host, port)).collect();
+        let hosts: BTreeSet<_> = instances.iter().map(|target| fixed_port(&target.host)).collect();
         let found = self.answering(hosts.into_iter().collect()).await;
         if !found.is_empty() {
             return found;
         }
         // Any agent holds a connection until an instance is ready.
         let agents = registry.agents.values().filter(|agent| agent.standing == Standing::Admitted);
-        self.answering(agents.map(|agent| (agent.info.hostname.clone(), port)).collect()).await
+        self.answering(agents.map(|agent| fixed_port(&agent.info.hostname)).collect()).await
     }
 
     /// Returns the addresses that accept connections, in a random order.
-    async fn answering(&self, mut addresses: Vec<(Text, u16)>) -> Vec<(IpAddr, u16)> {
+    ///
+    /// This node's registry may be of any age, so each agent that can must confirm its addresses. That
+    /// does not depend on the feature level, which a node that starts without a majority does not know.
+    async fn answering(&self, mut addresses: Vec<Target>) -> Vec<(IpAddr, u16)> {
         let first = random::u64() as usize % addresses.len().max(1);
         addresses.rotate_left(first);
         addresses.truncate(MAX_ADDRESSES);
         let probes = addresses
             .iter()
-            .map(async |(host, port)| Some((self.probes.reach(host, *port).await?, *port)));
+            .map(async |target| Some((self.probes.reach(target).await?, target.claim.port)));
         join_all(probes).await.into_iter().flatten().collect()
     }
 

@@ -1,5 +1,6 @@
-//! Resource allocation, and the output of `explain` when nothing is allocated.
+//! Resource allocation, the rest of freed ports, and the output of `explain` when nothing is allocated.
 
+use synod_tasks_core::routes::REST_MS;
 use synod_tasks_core::{AppSpec, Call, Operation, Order, Refusal, Resource, Resources};
 use synod_tasks_sim::{POLICY, Simulation, app, resources};
 
@@ -144,4 +145,77 @@ fn ranges_are_united_and_cut() {
         "ports:[1-2, 26-29]"
     );
     assert!(all.contains(&ports(&[(12, 12), (20, 21)])) && !all.contains(&ports(&[(12, 13)])));
+}
+
+/// Runs an app with this many ports, and stops it.
+fn free_ports(sim: &mut Simulation, ports: u32) {
+    sim.order(&Order::Run(AppSpec { ports, ..app("shop", 1) }.into())).unwrap();
+    sim.pass(2_000);
+    sim.order(&Order::Scale("shop".into(), 0)).unwrap();
+    while !sim.running().is_empty() {
+        sim.pass(50);
+    }
+    sim.pass(250);
+}
+
+fn first_ports(sim: &Simulation) -> Vec<u32> {
+    sim.world().machines[0].running().filter_map(|task| task.resources.ports().next()).collect()
+}
+
+#[test]
+fn scarce_ports_rest_in_full_through_a_change_of_master_and_a_restart_of_the_agent() {
+    let mut sim = Simulation::new(&[resources(4, 4_000)]);
+    free_ports(&mut sim, 100);
+    sim.order(&Order::Run(app("internal", 1).into())).unwrap();
+    assert!(sim.explain("internal").contains("the free ports still rest"));
+
+    sim.change_master();
+    sim.pass(2_000);
+    sim.kill_agent(0);
+    sim.change_master();
+    sim.start_agent(0);
+    sim.pass(REST_MS - 100);
+    assert_eq!(sim.launch_count(), 1);
+    sim.pass(4_000);
+    assert_eq!(first_ports(&sim), [1]);
+}
+
+#[test]
+fn a_resting_port_delays_neither_its_own_app_nor_one_that_can_get_another() {
+    let mut sim = Simulation::new(&[resources(4, 4_000)]);
+    free_ports(&mut sim, 99);
+    sim.change_master();
+    sim.pass(1_000);
+    sim.order(&Order::Run(app("internal", 1).into())).unwrap();
+    sim.pass(1_000);
+    assert_eq!(first_ports(&sim), [100]);
+    sim.order(&Order::Scale("shop".into(), 1)).unwrap();
+    sim.pass(1_000);
+    assert_eq!(sim.running().len(), 2);
+}
+
+#[test]
+fn frameworks_are_offered_a_port_only_after_its_rest() {
+    let mut sim = Simulation::new(&[resources(4, 4_000)]);
+    free_ports(&mut sim, 1);
+    sim.add_framework("*", None);
+    let is_offered = |sim: &Simulation| {
+        let offers = &sim.world().schedulers[0].offers;
+        offers.iter().any(|offer| offer.resources.ports().any(|port| port == 1))
+    };
+    assert!(!sim.world().schedulers[0].offers.is_empty() && !is_offered(&sim));
+    sim.pass(REST_MS);
+    assert!((0..40).any(|_| {
+        sim.pass(250);
+        is_offered(&sim)
+    }));
+}
+
+#[test]
+fn no_port_rests_while_a_master_of_an_earlier_release_may_follow() {
+    let mut sim = Simulation::with_old_members(&[resources(4, 4_000)]);
+    free_ports(&mut sim, 100);
+    sim.order(&Order::Run(app("internal", 1).into())).unwrap();
+    sim.pass(1_000);
+    assert_eq!(first_ports(&sim), [1]);
 }

@@ -69,6 +69,8 @@ fn each_missing_rule_is_found() {
         ),
         ("unlisting_precedes_term", "a task leaves the address list before it gets TERM"),
         ("failed_machines_are_avoided", "one broken machine does not fail an update"),
+        ("addresses_are_confirmed", "no connection reaches another app"),
+        ("freed_ports_rest", "no connection reaches another app"),
     ];
     assert_eq!(bugs.map(|(rule, _)| rule), RULES);
     for (rule, invariant) in bugs {

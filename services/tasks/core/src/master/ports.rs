@@ -1,0 +1,50 @@
+//! Keeps resting ports out of offers and placements. The agents own the rests, and report them to
+//! each master.
+
+use alloc::vec::Vec;
+
+use synod_lifecycle::FeatureLevel;
+
+use super::Master;
+use crate::agent::START_RESTING;
+use crate::{AgentId, Rules, ToAgent};
+
+impl<R: Rules> Master<R> {
+    /// Makes the freed ports of an agent rest, once no master can follow that would not avoid them.
+    pub(super) fn start_resting(&mut self, id: &AgentId) {
+        if self.cluster.nodes.level >= FeatureLevel::DISCOVERY
+            && self.cluster.admission(id).info.confirm_port().is_some()
+        {
+            self.send_to_agent(id, ToAgent::Message { container: START_RESTING, data: "".into() });
+        }
+    }
+
+    /// Handles an agent's list of the ports that rest for `app`.
+    pub(super) fn note_rests(&mut self, id: &AgentId, app: &str, words: &str) {
+        let now_ms = self.cluster.now_ms;
+        let rest = |word: &str| {
+            let (port, left_ms) = word.split_once(':')?;
+            Some((port.parse().ok()?, (app.into(), now_ms.saturating_add(left_ms.parse().ok()?))))
+        };
+        let agent = self.agent(id);
+        agent.resting.extend(words.split(' ').filter_map(rest));
+
+        // The list follows the registration, and an offer may have been made between them.
+        let mut offered = agent.offers.values().flat_map(|offer| offer.resources.ports());
+        let is_offered = offered.any(|port| agent.resting.contains_key(&port));
+        drop(offered);
+        if is_offered {
+            self.rescind_at(id);
+        }
+    }
+
+    pub(super) fn watch_rests(&mut self) {
+        let now_ms = self.cluster.now_ms;
+        let agents = self.cluster.agents.iter();
+        let due =
+            agents.filter(|(_, agent)| agent.resting.values().any(|(_, end_ms)| *end_ms <= now_ms));
+        for id in due.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.agent(&id).resting.retain(|_, (_, end_ms)| *end_ms > now_ms);
+        }
+    }
+}
