@@ -16,7 +16,7 @@ use std::process::{Child, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use synod::network::{LinkState, Network};
 use tempfile::TempDir;
@@ -256,39 +256,28 @@ async fn the_command_of_a_leader_that_is_killed_stopped_or_cut_off_ends_before_t
     assert_one_at_a_time(&nodes.written());
 }
 
-/// A paused machine stops the node, the watchdog and the command together. After the pause, the
-/// command writes in its old epoch before it can be stopped. Epochs exist to fence such writes.
+/// Neither the node nor its watchdog can act, so only the kernel can end the command.
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn a_paused_command_has_a_lower_epoch_than_its_successor() {
+async fn the_command_ends_in_time_although_its_node_and_its_watchdog_stall() {
     let nodes = Nodes::start("raft");
-    let (old, sleeper, [watchdog, command]) = nodes.tenure(0).await;
-    // The node and the watchdog react to each other's silence, so all get the signal before any wait.
-    kill_process_group(command, Signal::STOP).unwrap();
+    let (old, stalled, [watchdog, _]) = nodes.tenure(0).await;
+    // The node and the watchdog react to each other's silence, so both get the signal before any wait.
     kill_process(watchdog, Signal::STOP).unwrap();
-    nodes.signal(sleeper, Signal::STOP);
-    signals::send(watchdog, Signal::STOP).unwrap();
-    let others: Vec<_> = (1..=NODES).filter(|node| *node != sleeper).collect();
+    nodes.signal(stalled, Signal::STOP);
+    let others: Vec<_> = (1..=NODES).filter(|node| *node != stalled).collect();
     let (new, _) = nodes.active(&others, old).await;
+    until("the successor has written for a while", async || {
+        (nodes.written().iter().filter(|(epoch, _)| *epoch >= new).count() > 20).then_some(())
+    })
+    .await;
 
-    kill_process_group(command, Signal::CONT).unwrap();
-    until("the sleeper writes again", async || {
-        let written = nodes.written();
-        let first = written.iter().position(|(epoch, _)| *epoch == new)?;
-        // A store that keeps the highest epoch refuses this.
-        written[first..].contains(&(old, sleeper)).then_some(())
+    nodes.signal(stalled, Signal::CONT);
+    until("the old leader finds itself replaced", async || {
+        nodes.led(stalled).filter(|(epoch, _)| *epoch >= new)
     })
     .await;
-    kill_process(watchdog, Signal::CONT).unwrap();
-    until("the watchdog has stopped it", async || {
-        kill_process_group(command, Signal::CONT).is_err().then_some(())
-    })
-    .await;
-    nodes.signal(sleeper, Signal::CONT);
-    until("it finds itself replaced", async || {
-        nodes.led(sleeper).filter(|(epoch, _)| *epoch >= new)
-    })
-    .await;
+    assert_one_at_a_time(&nodes.written());
 }
 
 /// The bully algorithm treats unreachable nodes as dead, which gives the two leaders that `--help`
@@ -439,7 +428,8 @@ fn what_cannot_work_is_refused_before_anybody_votes() {
         ("--algorithm ring --join", "--join needs --algorithm raft"),
         ("--algorithm zab --address 192.0.2.1", "--address needs the lease"),
         ("--algorithm zab --planned-stop-ms 900 --exec true", "--planned-stop-ms needs the lease"),
-        ("--address 2001:db8::1", "IPv6"),
+        ("--address fe80::1", "link-local"),
+        ("--address 2001:db8::1,2001:db8::1", "an address twice"),
         ("--address 127.0.0.9", "--address 127.0.0.9"),
         ("--planned-stop-ms 1 --exec true", "at least --stop-ms"),
         ("--stay", "--stay needs a command"),

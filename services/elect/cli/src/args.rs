@@ -1,7 +1,7 @@
 //! The arguments of `synod elect`.
 
 use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -84,10 +84,10 @@ pub struct ElectArgs {
     /// keeps its lease meanwhile
     #[arg(long)]
     pub(crate) planned_stop_ms: Option<u64>,
-    /// A floating IPv4 address that the leader holds. It is announced by gratuitous ARP
-    #[arg(long, value_name = "IP", value_parser = read_address)]
-    pub(crate) address: Option<Ipv4Addr>,
-    /// The interface for --address [default: the one in its subnet]
+    /// Floating IPv4 or IPv6 addresses that the leader holds and announces. May be repeated
+    #[arg(long, value_name = "IP,...", value_delimiter = ',', value_parser = read_address)]
+    pub(crate) address: Vec<IpAddr>,
+    /// The interface for every --address [default: the one in each address's subnet]
     #[arg(long, value_name = "NAME", requires = "address")]
     pub(crate) interface: Option<String>,
     /// A health check that runs all the time. While it fails, this node does not work as the leader
@@ -169,14 +169,11 @@ pub(crate) struct LocalNode {
     pub(crate) json: bool,
 }
 
-fn read_address(text: &str) -> Result<Ipv4Addr, &'static str> {
+fn read_address(text: &str) -> Result<IpAddr, &'static str> {
     let (ip, prefix) = text.split_once('/').map_or((text, None), |(ip, bits)| (ip, Some(bits)));
     match (ip.parse(), prefix) {
-        (Ok(IpAddr::V4(ip)), None) => Ok(ip),
-        (Ok(IpAddr::V4(_)), Some(_)) => {
-            Err("leave out the prefix length: the address adds no route")
-        }
-        (Ok(IpAddr::V6(_)), _) => Err("a floating IPv6 address is not supported"),
-        (Err(_), _) => Err("expected an IPv4 address, such as 192.0.2.10"),
+        (Ok(ip), None) => Ok(ip),
+        (Ok(_), Some(_)) => Err("leave out the prefix length: the address adds no route"),
+        (Err(_), _) => Err("expected an IP address, such as 192.0.2.10 or 2001:db8::10"),
     }
 }

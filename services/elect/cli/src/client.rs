@@ -41,7 +41,9 @@ fn describe_leader(status: &Status) -> String {
 }
 
 fn print_status(status: &Status) {
-    let activity = match (status.active, status.stopping, &status.address) {
+    // A node of an earlier version reports only `address`.
+    let all = Some(status.addresses.join(", ")).filter(|all| !all.is_empty());
+    let activity = match (status.active, status.stopping, all.or(status.address.clone())) {
         (false, ..) => String::new(),
         (true, true, _) => " and is stopping its work".to_owned(),
         (true, false, Some(address)) => format!(" and is active on {address}"),

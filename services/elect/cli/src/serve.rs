@@ -4,7 +4,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{make_nonblocking, start_logging};
 use synod_cli::{LogFormat, block_on, note, outln};
-use synod_elect_server::{Config, Error, Event, FloatingAddress, KeyFile, Options, watchdog};
+use synod_elect_server::{Config, Error, Event, FloatingAddresses, KeyFile, Options, watchdog};
 use synod_io::clock::now_us;
 
 use crate::args::ElectArgs;
@@ -65,10 +65,11 @@ fn options(args: &ElectArgs) -> Result<Options> {
     checks.count = args.check_count.unwrap_or(checks.count);
     checks.start_ms = args.start_ms.unwrap_or(checks.start_ms);
 
-    if let Some(ip) = args.address {
-        let mut address = FloatingAddress::new(ip, watchdog::this_program().map_err(cannot_run)?);
-        address.interface.clone_from(&args.interface);
-        options.address = Some(address);
+    if !args.address.is_empty() {
+        let synod = watchdog::this_program().map_err(cannot_run)?;
+        let mut addresses = FloatingAddresses::new(args.address.iter().copied(), synod);
+        addresses.interface.clone_from(&args.interface);
+        options.addresses = Some(addresses);
     }
     Ok(options)
 }

@@ -1,7 +1,7 @@
 //! `synod watchdog`, which a node starts to supervise its command and hold its address.
 
 use std::ffi::OsString;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
@@ -25,12 +25,12 @@ pub struct WatchdogArgs {
     /// Become the command when standard input ends, and die with this process, the parent
     #[arg(long)]
     parent: Option<i32>,
-    /// The floating address to hold
+    /// A floating address to hold
     #[arg(long, requires = "interface", conflicts_with = "parent")]
-    address: Option<Ipv4Addr>,
-    /// The interface on which the address is announced
+    address: Vec<IpAddr>,
+    /// The interface on which an address is announced; one for each address
     #[arg(long, requires = "address")]
-    interface: Option<String>,
+    interface: Vec<String>,
     #[arg(
         required_unless_present = "address",
         trailing_var_arg = true,
@@ -56,10 +56,13 @@ pub fn watch(args: &WatchdogArgs) -> Result<Exit> {
     // command properly.
     #[cfg(target_os = "linux")]
     rustix::thread::set_name(c"watchdog").map_err(|error| cannot_run(error.into()))?;
+    if args.address.len() != args.interface.len() {
+        return Err(Failure::usage("each --address needs its --interface"));
+    }
+    let addresses: Vec<_> = args.address.iter().copied().zip(args.interface.clone()).collect();
     block_on(async {
-        let address = args.address.zip(args.interface.as_deref());
         let watched =
-            watchdog::watch_with_address(args.until, args.stop_ms, &args.command, address);
+            watchdog::watch_with_addresses(args.until, args.stop_ms, &args.command, &addresses);
         watched.await.map_err(cannot_run)?;
         Ok(Exit::Done)
     })

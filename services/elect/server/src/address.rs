@@ -1,8 +1,9 @@
-//! The floating address: an IPv4 address that the leader's watchdog holds and announces.
+//! The floating addresses, which the leader's watchdog holds and announces.
 //!
-//! The address is not put on the Ethernet interface, where it would outlive the watchdog. It is put
+//! An address is not put on the Ethernet interface, where it would outlive the watchdog. It is put
 //! on a TUN device, which Linux removes as soon as its owner dies. Linux answers ARP requests and
 //! accepts packets for a local address on any interface. No packet passes through the device.
+//! Linux does not do so for IPv6's neighbour solicitations, which the watchdog answers itself.
 
 #[cfg(target_os = "linux")]
 mod device;
@@ -10,30 +11,30 @@ mod device;
 mod held;
 #[cfg(target_os = "linux")]
 mod interface;
+#[cfg(target_os = "linux")]
+mod neighbours;
 
 #[cfg(target_os = "linux")]
-pub(crate) use held::{HeldAddress, prepare};
+pub(crate) use held::{HeldAddresses, prepare};
 #[cfg(target_os = "linux")]
-pub(crate) use interface::{has_link, is_present};
+pub(crate) use interface::{has_link, missing};
 #[cfg(not(target_os = "linux"))]
-pub(crate) use unsupported::{HeldAddress, has_link, is_present, prepare};
+pub(crate) use unsupported::{HeldAddresses, has_link, missing, prepare};
 
 /// Refuses floating addresses on other systems.
 #[cfg(not(target_os = "linux"))]
 mod unsupported {
     use std::io;
-    use std::net::Ipv4Addr;
+    use std::net::IpAddr;
     use std::time::Instant;
 
-    use crate::options::FloatingAddress;
-
-    pub(crate) enum HeldAddress {}
+    pub(crate) enum HeldAddresses {}
 
     fn refusal() -> io::Error {
         io::Error::new(io::ErrorKind::Unsupported, "a floating address needs Linux")
     }
 
-    pub(crate) fn prepare(_: &FloatingAddress) -> io::Result<String> {
+    pub(crate) fn prepare(_: IpAddr, _: Option<&str>) -> io::Result<String> {
         Err(refusal())
     }
 
@@ -41,12 +42,12 @@ mod unsupported {
         false
     }
 
-    pub(crate) fn is_present(_: Ipv4Addr) -> bool {
-        false
+    pub(crate) fn missing(_: &[(IpAddr, String)]) -> Option<IpAddr> {
+        None
     }
 
-    impl HeldAddress {
-        pub(crate) fn take(_: Ipv4Addr, _: &str, _: Instant) -> io::Result<Self> {
+    impl HeldAddresses {
+        pub(crate) fn take(_: &[(IpAddr, String)], _: Instant) -> io::Result<Self> {
             Err(refusal())
         }
 
@@ -54,11 +55,11 @@ mod unsupported {
             match *self {}
         }
 
-        pub(crate) fn next_announcement(&self) -> Instant {
+        pub(crate) async fn message_due(&mut self) {
             match *self {}
         }
 
-        pub(crate) fn announce(&mut self) {
+        pub(crate) fn send_due(&mut self) {
             match *self {}
         }
     }

@@ -18,7 +18,7 @@ use crate::group::Group;
 use crate::options::CampaignOptions;
 use crate::successor::candidates;
 
-/// Maximum time that a resigning leader waits for its successor.
+/// Maximum time that a leader which leaves the election waits for its successor.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The current leadership, as far as this node knows.
@@ -38,6 +38,8 @@ pub struct Campaign {
     ended: watch::Receiver<Option<StopReason>>,
     /// Whether a command may be running. The leadership is then never handed over.
     is_lease_in_use: Arc<AtomicBool>,
+    /// Whether a request for a new leadership is queued or in progress.
+    is_reelecting: Arc<AtomicBool>,
     /// The highest offset of epochs that this node or a peer has.
     pub(crate) epochs_above: Arc<AtomicU64>,
     /// The replicated log, if the algorithm has one.
@@ -82,6 +84,8 @@ impl Campaign {
         let is_lease_in_use = Arc::new(AtomicBool::new(false));
         let in_use = is_lease_in_use.clone();
         let may_hand_over = move || !in_use.load(Ordering::SeqCst);
+        let is_reelecting = Arc::new(AtomicBool::new(false));
+        let reelecting = is_reelecting.clone();
         synod_io::task::spawn(async move {
             let leave = |election: E, successor| {
                 // A node that is dropped or panics has not waited for its command.
@@ -102,6 +106,7 @@ impl Campaign {
                             if is_current && may_hand_over() {
                                 election.reelect(successor).await;
                             }
+                            reelecting.store(false, Ordering::SeqCst);
                         }
                         Some(Control::Stop(successor)) => break leave(election, successor).await,
                         None => break leave(election, None).await,
@@ -111,7 +116,15 @@ impl Campaign {
             };
             stop_reason.send_replace(Some(reason));
         });
-        Self { standing, controls, ended, is_lease_in_use, epochs_above, group: None }
+        Self {
+            standing,
+            controls,
+            ended,
+            is_lease_in_use,
+            is_reelecting,
+            epochs_above,
+            group: None,
+        }
     }
 
     /// Sets whether a command may be running, which forbids handovers.
@@ -124,10 +137,12 @@ impl Campaign {
         self.reelect_to(leadership, None);
     }
 
-    /// Like [`reelect`](Self::reelect), but a replicated log hands over to `successor`.
-    pub(crate) fn reelect_to(&self, leadership: Leadership, successor: Option<u64>) {
-        // A full queue means that a request is already pending, which is enough.
-        self.controls.try_send(Control::Reelect(leadership, successor.map(NodeId))).ok();
+    /// Like [`reelect`](Self::reelect), but a replicated log hands over to `successor`. Returns
+    /// false, and does nothing, while an earlier request is in progress.
+    pub(crate) fn reelect_to(&self, leadership: Leadership, successor: Option<u64>) -> bool {
+        // The send fails only if the election is ending.
+        let request = Control::Reelect(leadership, successor.map(NodeId));
+        !self.is_reelecting.swap(true, Ordering::SeqCst) && self.controls.try_send(request).is_ok()
     }
 
     /// Waits for the election to end, and returns the reason.
@@ -191,8 +206,18 @@ struct LogElection {
     group: Group,
     /// The last epoch in which this node began a transfer.
     resigned_epoch: Arc<AtomicU64>,
+    leader_timeout: Duration,
     /// Dropping this sender ends the publication of the leadership.
     _alive: oneshot::Sender<()>,
+}
+
+impl LogElection {
+    /// The transfer is refused if no node can take over. This node then keeps leading.
+    async fn transfer(&self, successor: Option<NodeId>, limit: Duration) {
+        let handle = &self.group.handle;
+        self.resigned_epoch.store(handle.status().log.epoch.0, Ordering::SeqCst);
+        timeout(limit, handle.operate(Operation::Transfer(successor))).await.ok();
+    }
 }
 
 impl Election for LogElection {
@@ -202,14 +227,12 @@ impl Election for LogElection {
                 candidates(&self.group.handle.status(), &self.group.state.borrow(), |_| false);
             ranked.first().map(|candidate| NodeId(candidate.node))
         };
-        self.hand_over(successor.or_else(best)).await;
+        // The log gives a transfer up after one leader timeout, and refuses the next until then.
+        self.transfer(successor.or_else(best), self.leader_timeout + HANDOVER_TIMEOUT).await;
     }
 
-    /// The transfer is refused if no node can take over. This node then keeps leading.
     async fn hand_over(&self, successor: Option<NodeId>) {
-        let handle = &self.group.handle;
-        self.resigned_epoch.store(handle.status().log.epoch.0, Ordering::SeqCst);
-        timeout(HANDOVER_TIMEOUT, handle.operate(Operation::Transfer(successor))).await.ok();
+        self.transfer(successor, HANDOVER_TIMEOUT).await;
     }
 
     async fn stopped(&self) -> StopReason {
@@ -225,11 +248,13 @@ impl Election for LogElection {
 mod tests {
     use super::*;
 
-    /// An election that records whether it was asked to hand over.
+    /// An election that records whether it was asked to hand over, and never ends a transfer.
     struct Recorder(Arc<AtomicBool>);
 
     impl Election for Recorder {
-        async fn reelect(&self, _: Option<NodeId>) {}
+        async fn reelect(&self, _: Option<NodeId>) {
+            std::future::pending::<()>().await;
+        }
 
         async fn hand_over(&self, _: Option<NodeId>) {
             self.0.store(true, Ordering::SeqCst);
@@ -242,6 +267,19 @@ mod tests {
         async fn leave(self) -> StopReason {
             StopReason::Shutdown
         }
+    }
+
+    #[tokio::test]
+    async fn no_second_successor_is_queued_behind_a_transfer() {
+        let leadership = Leadership { epoch: synod_consensus::Epoch(1), leader: NodeId(1) };
+        let (_publisher, standing) =
+            watch::channel(LeaderStatus { reign: Some(leadership), until: None });
+        let campaign = Campaign::supervise(standing, Recorder(Arc::default()), Arc::default());
+        assert!(campaign.reelect_to(leadership, Some(2)));
+        while campaign.controls.capacity() == 0 {
+            tokio::task::yield_now().await;
+        }
+        assert!(!campaign.reelect_to(leadership, Some(3)));
     }
 
     #[tokio::test]

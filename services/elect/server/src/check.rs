@@ -8,6 +8,7 @@ use synod_sandbox::descendants::KillOnDrop;
 use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
+use tracing::warn;
 
 use crate::options::Checks;
 use crate::orphans;
@@ -36,11 +37,23 @@ impl Check {
         let grace_end = Instant::now() + grace;
         let mut tally = Tally { verdict: Verdict::Pending, contrary: 0, count: settings.count };
         let (sender, verdict) = watch::channel(Verdict::Pending);
+        let script = script.to_owned();
+        let no_result = format!("no result within {} ms", settings.interval_ms);
         synod_io::task::spawn(async move {
             let repeat = async {
+                let mut was_hung = false;
                 loop {
                     let started = Instant::now();
                     let result = run_once(&mut command, interval).await;
+
+                    // A hang is named at once, although it may never change the verdict.
+                    let is_hung = result.is_none();
+                    if is_hung && !was_hung {
+                        warn!("the check `{script}` was killed: {no_result}");
+                    }
+                    was_hung = is_hung;
+
+                    let result = result.unwrap_or_else(|| Err(no_result.clone()));
                     tally.record(result, Instant::now() >= grace_end);
                     if *sender.borrow() != tally.verdict {
                         sender.send_replace(tally.verdict.clone());
@@ -71,18 +84,23 @@ pub(crate) async fn changed(check: &mut Option<Check>) {
     std::future::pending::<()>().await;
 }
 
-/// Runs the check once. Dropping the child kills what remains of its process group.
-async fn run_once(command: &mut Command, limit: Duration) -> Result<(), String> {
+/// Runs the check once. Returns `None` if it exceeds the `limit`. Dropping the child kills what
+/// remains of its process group.
+async fn run_once(command: &mut Command, limit: Duration) -> Option<Result<(), String>> {
     let spawned = orphans::spawn_owned(|| Child::spawn_group(command), |child| Some(child.pid()));
-    let (mut child, _owned) = spawned.map_err(|error| format!("it cannot be started: {error}"))?;
+    let (mut child, _owned) = match spawned {
+        Ok(spawned) => spawned,
+        Err(error) => return Some(Err(format!("it cannot be started: {error}"))),
+    };
     // Programs such as `timeout` start a process group of their own.
     let mut descendants = KillOnDrop::below(child.pid());
-    match timeout(limit, child.wait()).await.inspect(|_| descendants.disarm()) {
-        Ok(Ok(status)) if status.success() => Ok(()),
-        Ok(Ok(status)) => Err(describe_exit(status)),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no result within {} ms", limit.as_millis())),
-    }
+    let exited = timeout(limit, child.wait()).await.ok()?;
+    descendants.disarm();
+    Some(match exited {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(describe_exit(status)),
+        Err(error) => Err(error.to_string()),
+    })
 }
 
 /// Counts results, so that a single outlier does not move the leadership.

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
@@ -24,14 +24,17 @@ use crate::{orphans, watchdog};
 /// Time past the command's deadline after which the watchdog is considered stalled.
 const LATE: Duration = Duration::from_millis(100);
 
+/// Time after SIGKILL for which the node waits for a process to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The work of a leader: a command, a floating address, or both.
 pub(crate) struct Duty<'a> {
     /// The path of the `synod` binary, for the watchdog.
     pub(crate) synod: &'a Path,
     /// The command. Empty if there is none.
     pub(crate) words: &'a [OsString],
-    /// The floating address, and its interface.
-    pub(crate) address: Option<(Ipv4Addr, &'a str)>,
+    /// The floating addresses, and their interfaces.
+    pub(crate) addresses: &'a [(IpAddr, String)],
 }
 
 /// The command's deadline, and whether the command should begin to stop.
@@ -65,7 +68,8 @@ pub(crate) struct RunningCommand {
     group: Option<u32>,
     status: Option<ExitStatus>,
     was_stopped: bool,
-    was_killed: bool,
+    /// When this node first killed the watchdog and the command.
+    killed: Option<Instant>,
     is_unstoppable: bool,
 }
 
@@ -95,7 +99,7 @@ impl RunningCommand {
         let mut command = Command::new(what.synod);
         command
             .arg0("synod")
-            .args(watchdog::arguments(MonotonicTime::of(until), config.stop_ms, what.address))
+            .args(watchdog::arguments(MonotonicTime::of(until), config.stop_ms, what.addresses))
             .args(what.words)
             .env("SYNOD_EPOCH", epoch.to_string())
             .env("SYNOD_NODE", config.id.to_string())
@@ -126,7 +130,7 @@ impl RunningCommand {
             group: None,
             status: None,
             was_stopped: false,
-            was_killed: false,
+            killed: None,
             is_unstoppable: false,
         })
     }
@@ -200,14 +204,15 @@ impl RunningCommand {
                 },
                 // This node may be the one that stalled, so the loop still reads the watchdog's
                 // pending messages.
-                () = sleep_until(deadline.into()), if !self.was_killed => self.kill(),
+                () = sleep_until(deadline.into()), if self.killed.is_none() => self.kill(),
             }
         }
         self.kill();
         self.watchdog.wait().await.ok();
 
         // Only a watchdog that reported the end has seen all processes of the command exit.
-        if self.status.is_none() && !orphans::kill_all(&self.unrelated).await {
+        let give_up = self.killed.expect("it was set above") + EXIT_TIMEOUT;
+        if self.status.is_none() && !orphans::kill_all(&self.unrelated, give_up).await {
             self.is_unstoppable = true;
         }
         match self.status {
@@ -221,7 +226,7 @@ impl RunningCommand {
     /// Kills any remaining processes. The watchdog goes first, or it would report that the command
     /// ended by itself.
     fn kill(&mut self) {
-        self.was_killed = true;
+        self.killed.get_or_insert_with(Instant::now);
         self.watchdog.start_kill().ok();
         if let Some(group) = self.group.take() {
             signal_group(group, Signal::KILL).ok();
@@ -295,7 +300,7 @@ mod tests {
             group: None,
             status: None,
             was_stopped: false,
-            was_killed: false,
+            killed: None,
             is_unstoppable: false,
         }
     }

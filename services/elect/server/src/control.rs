@@ -43,8 +43,11 @@ pub struct Status {
     pub active: bool,
     /// Whether this node is stopping the command.
     pub stopping: bool,
-    /// The floating address, if the node has one configured.
+    /// The first floating address, if the node has one configured.
     pub address: Option<String>,
+    /// All floating addresses. Empty for a node of a version that has only one.
+    #[serde(default)]
+    pub addresses: Vec<String>,
     /// The reason why the node is sick.
     pub problem: Option<String>,
     /// The incarnation to pass to [`replace`], while the node waits to be admitted.

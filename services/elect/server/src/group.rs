@@ -20,7 +20,8 @@ use tokio::time::timeout;
 pub(crate) enum Health {
     /// The node's check fails, or its network link is down.
     Sick,
-    /// The node's command failed recently. The node leads only if no healthy node can.
+    /// The node's command failed recently, or has not been shown to work since it failed. The node
+    /// leads only if no healthy node can.
     Recovering,
     #[default]
     Healthy,

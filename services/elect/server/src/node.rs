@@ -8,6 +8,7 @@ mod leading;
 mod participation;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -18,7 +19,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use crate::campaign::LeaderStatus;
-use crate::check::{self, Check};
+use crate::check::{self, Check, Verdict};
 use crate::command::{Duty, Ended, RunningCommand};
 use crate::config::{Config, Error};
 use crate::control::{NodeView, Server};
@@ -27,7 +28,7 @@ use crate::group::{Health, Report};
 use crate::notes::Note;
 use crate::options::Options;
 use crate::{address, backoff, orphans};
-use fitness::Fitness;
+use fitness::{Failure, Fitness};
 use leading::Term;
 use participation::Participation;
 
@@ -59,7 +60,7 @@ pub async fn run_with<T>(
 ) -> Result<Option<T>, Error> {
     config.check()?;
     options.check(config)?;
-    let interface = prepare_address(options)?;
+    let addresses = prepare_addresses(options)?;
     tokio::pin!(stop_request);
 
     let delay = backoff::remaining(config);
@@ -74,7 +75,7 @@ pub async fn run_with<T>(
         }
     }
 
-    let mut node = Node::start(config, options, interface, report)?;
+    let mut node = Node::start(config, options, addresses, report)?;
     let mut stopped_by = None;
     loop {
         if node.is_exiting && node.running.is_none() {
@@ -106,11 +107,14 @@ pub async fn run_with<T>(
     }
 }
 
-/// Checks the floating address before this node can be elected. Returns its interface.
-fn prepare_address(options: &Options) -> Result<Option<String>, Error> {
-    let Some(floating) = &options.address else { return Ok(None) };
-    let refuse = |error| Error::Senseless(format!("--address {}: {error}", floating.ip));
-    address::prepare(floating).map(Some).map_err(refuse)
+/// Checks the floating addresses before this node can be elected. Returns each with its interface.
+fn prepare_addresses(options: &Options) -> Result<Vec<(IpAddr, String)>, Error> {
+    let Some(floating) = options.floating() else { return Ok(Vec::new()) };
+    let prepare = |ip: &IpAddr| match address::prepare(*ip, floating.interface.as_deref()) {
+        Ok(interface) => Ok((*ip, interface)),
+        Err(error) => Err(Error::Senseless(format!("--address {ip}: {error}"))),
+    };
+    floating.ips.iter().map(prepare).collect()
 }
 
 /// Waits for the command to end. Never completes if none is running.
@@ -155,7 +159,7 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
     fn start(
         config: &'a Config,
         options: &'a Options,
-        interface: Option<String>,
+        addresses: Vec<(IpAddr, String)>,
         report: F,
     ) -> Result<Self, Error> {
         let health = if options.checks.node.is_some() { Health::Sick } else { Health::Healthy };
@@ -175,7 +179,7 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
             term: None,
             running: None,
             command_check: None,
-            fitness: Fitness::start(config, options, interface),
+            fitness: Fitness::start(config, options, addresses),
             own,
             handed_to: BTreeMap::new(),
             started: Instant::now(),
@@ -215,7 +219,19 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
         }
     }
 
+    /// Whether the running command has shown that it works: by its check, or else by lasting.
+    fn is_command_proven(&self) -> bool {
+        let running = self.running.as_ref().filter(|running| !running.is_stopping());
+        running.is_some_and(|running| match &self.command_check {
+            Some(check) => check.verdict() == Verdict::Passing,
+            None => !backoff::is_early(self.config, running.started.elapsed()),
+        })
+    }
+
     fn update_health(&mut self) {
+        if self.is_command_proven() {
+            self.fitness.record_evidence();
+        }
         let health = self.fitness.health();
         self.own.send_if_modified(|own| std::mem::replace(&mut own.health, health) != health);
 
@@ -286,19 +302,19 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
 
     /// Whether a leader has a command to run or an address to hold.
     fn has_duty(&self) -> bool {
-        self.config.command.is_some() || self.options.address.is_some()
+        self.config.command.is_some() || !self.fitness.addresses.is_empty()
     }
 
     /// Starts the command and takes the address, as far as the node has them.
     fn begin(&mut self, leadership: Leadership, until: Instant) -> Result<(), Error> {
         let command = self.config.command.as_ref();
-        let address = self.options.address.as_ref();
-        let synod = command.map(|command| &command.synod).or(address.map(|address| &address.synod));
+        let of_addresses = || self.options.floating().map(|floating| floating.synod);
+        let synod = command.map(|command| command.synod.clone()).or_else(of_addresses);
         let Some(synod) = synod else { return Ok(()) };
         let duty = Duty {
-            synod,
+            synod: &synod,
             words: command.map_or(&[], |command| &command.words),
-            address: address.map(|address| address.ip).zip(self.fitness.interface.as_deref()),
+            addresses: &self.fitness.addresses,
         };
 
         let epoch = self.epoch(leadership);
@@ -360,12 +376,12 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
         backoff::record(self.config, ended, ran);
 
         // A watchdog that cannot take the address exits. It must not be restarted in a tight loop.
-        let lost_address = matches!(ended, Ended::Killed) && self.options.address.is_some();
+        let lost_address = matches!(ended, Ended::Killed) && !self.fitness.addresses.is_empty();
         if lost_address {
             warn!("the floating address was given up: its watchdog died or stalled");
         }
         if ended.is_by_itself() || lost_address {
-            self.fitness.record_failure(self.config, ran);
+            self.fitness.record_failure(self.config, Failure::Ended, ran);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The optional features of a node, beyond its [`Config`].
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
 use synod_key::KeyFile;
@@ -12,6 +12,9 @@ pub(crate) const DEFAULT_PRIORITY: u8 = 100;
 
 /// The longest interval or timeout of an option: one day.
 const MAX_MS: u64 = 86_400_000;
+
+/// Maximum number of floating addresses. The watchdog must remove them within a few milliseconds.
+const MAX_ADDRESSES: usize = 32;
 
 /// The options of a [`Campaign`](crate::Campaign).
 #[derive(Clone, Debug, Default)]
@@ -47,6 +50,8 @@ pub struct Options {
     pub planned_stop_ms: Option<u64>,
     /// The address that the leader holds. Needs Raft or Paxos, on Linux.
     pub address: Option<FloatingAddress>,
+    /// In place of `address`: several addresses, also of IPv6.
+    pub addresses: Option<FloatingAddresses>,
 }
 
 /// Health checks: shell commands that exit with 0 while all is well.
@@ -92,6 +97,26 @@ impl FloatingAddress {
     }
 }
 
+/// IPv4 and IPv6 addresses that move together with the leadership.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FloatingAddresses {
+    /// The addresses: at least one, and at most 32.
+    pub ips: Vec<IpAddr>,
+    /// The Ethernet interface on which all are announced. The default for each address is the one
+    /// whose subnet contains it.
+    pub interface: Option<String>,
+    /// The path of the `synod` binary, whose `watchdog` subcommand holds the addresses.
+    pub synod: PathBuf,
+}
+
+impl FloatingAddresses {
+    /// Creates addresses that are announced on the interfaces of their subnets.
+    pub fn new(ips: impl IntoIterator<Item = IpAddr>, synod: impl Into<PathBuf>) -> Self {
+        Self { ips: ips.into_iter().collect(), interface: None, synod: synod.into() }
+    }
+}
+
 impl Algorithm {
     /// Whether the nodes share a replicated log. In the other algorithms, the highest id wins.
     pub(crate) fn has_log(self) -> bool {
@@ -131,6 +156,14 @@ impl CampaignOptions {
 }
 
 impl Options {
+    /// The floating addresses, from whichever field has them.
+    pub(crate) fn floating(&self) -> Option<FloatingAddresses> {
+        let single = self.address.clone().map(|FloatingAddress { ip, interface, synod }| {
+            FloatingAddresses { ips: vec![ip.into()], interface, synod }
+        });
+        single.or_else(|| self.addresses.clone())
+    }
+
     /// Rejects options that the algorithm cannot support, or that would have no effect.
     pub(crate) fn check(&self, config: &Config) -> Result<(), Error> {
         self.campaign.check(config)?;
@@ -146,7 +179,7 @@ impl Options {
         }
 
         let with_lease = [
-            (self.address.is_some(), "--address"),
+            (self.floating().is_some(), "--address"),
             (self.planned_stop_ms.is_some(), "--planned-stop-ms"),
         ];
         let flag = first(with_lease).filter(|_| !algorithm.has_lease())?;
@@ -169,7 +202,15 @@ impl Options {
 
         let is_blank = |check: &String| check.trim().is_empty();
         let planned_stop_ms = self.planned_stop_ms.unwrap_or(config.stop_ms);
+        let ips = self.addresses.as_ref().map(|addresses| &addresses.ips);
+        let repeats = |ips: &Vec<IpAddr>| (1..ips.len()).any(|at| ips[..at].contains(&ips[at]));
         let faults = [
+            (ips.is_some() && self.address.is_some(), "set either `address` or `addresses`"),
+            (
+                ips.is_some_and(|ips| !(1..=MAX_ADDRESSES).contains(&ips.len())),
+                "--address takes from 1 to 32 addresses",
+            ),
+            (ips.is_some_and(repeats), "--address names an address twice"),
             (node.iter().chain(command).any(is_blank), "a health check must not be empty"),
             (!(10..=MAX_MS).contains(interval_ms), "--check-ms must be from 10 ms to one day"),
             (*count == 0, "--check-count must be at least 1"),

@@ -5,11 +5,13 @@
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use synod_io::sync::lock;
+use synod_sandbox::descendants::KillOnDrop;
+use tracing::warn;
 
 /// Interval between checks for remaining processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -83,25 +85,51 @@ pub(crate) fn children() -> Vec<Pid> {
     children
 }
 
-/// Kills and reaps all children except the `unrelated` ones, if orphans are adopted. Returns false
-/// if one belongs to another user and survives. Safe to cancel.
-pub(crate) async fn kill_all(unrelated: &[Pid]) -> bool {
-    if !ARE_ADOPTED.load(Ordering::Relaxed) {
-        return true;
-    }
+/// Kills and reaps all children except the `unrelated` ones, if orphans are adopted. Stops waiting
+/// for them at `give_up`. Returns false if one belongs to another user and survives. Safe to cancel.
+pub(crate) async fn kill_all(unrelated: &[Pid], give_up: Instant) -> bool {
+    let orphans = || unowned().into_iter().filter(|pid| !unrelated.contains(pid)).collect();
+    !ARE_ADOPTED.load(Ordering::Relaxed) || kill_listed(orphans, give_up).await
+}
+
+async fn kill_listed(list: impl Fn() -> Vec<Pid>, give_up: Instant) -> bool {
     // The children of each killed process are adopted in turn, so one pass is not enough.
     loop {
-        let orphans: Vec<_> =
-            unowned().into_iter().filter(|pid| !unrelated.contains(pid)).collect();
+        let orphans = list();
         let mut survivors = 0;
+        let mut has_reaped = false;
         for &orphan in &orphans {
             let is_refused = kill_process(orphan, Signal::KILL) == Err(Errno::PERM);
             let is_reaped = matches!(waitpid(Some(orphan), WaitOptions::NOHANG), Ok(Some(_)));
             survivors += usize::from(is_refused && !is_reaped);
+            has_reaped |= is_reaped;
         }
         if survivors == orphans.len() {
             return survivors == 0;
         }
+
+        // A killed process can hang in the kernel, but never runs its program again. Waiting for it
+        // would keep all other nodes from working.
+        if !has_reaped && Instant::now() >= give_up {
+            for orphan in orphans {
+                // Its children are not adopted while it exists.
+                drop(KillOnDrop::below(orphan.as_raw_pid().unsigned_abs()));
+                warn!("process {orphan} of the command was killed, but does not exit: going on");
+            }
+            return survivors == 0;
+        }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_killed_process_that_never_exits_is_given_up() {
+        // No process can have this id.
+        let hung = || vec![Pid::from_raw(i32::MAX).unwrap()];
+        assert!(kill_listed(hung, Instant::now() + 5 * POLL_INTERVAL).await);
     }
 }

@@ -2,16 +2,19 @@
 //! stalls.
 //!
 //! The node sends the watchdog the command's deadline. If the node dies, the watchdog stops the
-//! command. The watchdog also holds the floating address, which ends with it at the latest.
-//! It exits when all processes of the command have exited. A node starts it as
-//! `synod watchdog`; it is not meant to be run by hand.
+//! command. If the watchdog misses the deadline, Linux kills it, and the command with it. The
+//! watchdog also holds the floating addresses, which end with it at the latest. It exits when all
+//! processes of the command have exited. A node starts it as `synod watchdog`; it is not meant to
+//! be run by hand.
 
 #[cfg(target_os = "linux")]
 mod group_guard;
+#[cfg(target_os = "linux")]
+mod kill_timer;
 
 use std::ffi::OsString;
 use std::io::Write;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -27,15 +30,18 @@ use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until};
 
-use crate::address::HeldAddress;
+use crate::address::HeldAddresses;
 use crate::orphans::children;
 use crate::protocol::{MonotonicTime, Notice, Order, Receiver, Sender, split};
 
 /// Time reserved before the deadline for signal delivery.
-const MARGIN: Duration = Duration::from_millis(10);
+const MARGIN: Duration = Duration::from_millis(20);
 
-/// Minimum time reserved before the deadline for the removal of the address.
+/// Minimum time reserved before the deadline for the removal of the addresses.
 const ADDRESS_MARGIN: Duration = Duration::from_millis(50);
+
+/// Time after SIGKILL for which the watchdog waits for the command's processes to exit.
+const REAP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Interval between checks for remaining processes of a command.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -53,11 +59,11 @@ pub fn this_program() -> std::io::Result<PathBuf> {
 pub(crate) fn arguments(
     until: MonotonicTime,
     stop_ms: u64,
-    address: Option<(Ipv4Addr, &str)>,
+    addresses: &[(IpAddr, String)],
 ) -> Vec<String> {
     let words = ["watchdog", "--until", &until.0.to_string(), "--stop-ms", &stop_ms.to_string()];
     let mut words = words.map(str::to_owned).to_vec();
-    if let Some((ip, interface)) = address {
+    for (ip, interface) in addresses {
         words.extend([format!("--address={ip}"), format!("--interface={interface}")]);
     }
     words.push("--".to_owned());
@@ -69,11 +75,12 @@ pub(crate) fn arguments(
 /// `until_ns` is the command's initial deadline, in nanoseconds of the clock that both processes
 /// share. `stop_ms` is the time that the command may take to stop. `synod watchdog --parent PID --
 /// COMMAND` must exec the command when its standard input closes, and must die with this process.
+/// Linux kills this process if it has not stopped the command by the deadline.
 ///
 /// # Errors
 /// If the command cannot be started.
 pub async fn watch(until_ns: u64, stop_ms: u64, words: &[OsString]) -> std::io::Result<()> {
-    watch_with_address(until_ns, stop_ms, words, None).await
+    watch_with_addresses(until_ns, stop_ms, words, &[]).await
 }
 
 /// Like [`watch`], and also holds an address, which is announced on the named interface. With an
@@ -87,6 +94,20 @@ pub async fn watch_with_address(
     words: &[OsString],
     address: Option<(Ipv4Addr, &str)>,
 ) -> std::io::Result<()> {
+    let address = address.map(|(ip, interface)| (ip.into(), interface.to_owned()));
+    watch_with_addresses(until_ns, stop_ms, words, address.as_slice()).await
+}
+
+/// Like [`watch_with_address`], for any number of IPv4 and IPv6 addresses.
+///
+/// # Errors
+/// If an address cannot be taken, or the command cannot be started.
+pub async fn watch_with_addresses(
+    until_ns: u64,
+    stop_ms: u64,
+    words: &[OsString],
+    addresses: &[(IpAddr, String)],
+) -> std::io::Result<()> {
     let signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
     // Ignore SIGHUP from here on. The node decides how to react to it.
     drop(signal(SignalKind::hangup())?);
@@ -99,13 +120,18 @@ pub async fn watch_with_address(
         return Ok(());
     }
 
-    // The address comes first, so that the command can listen on it.
-    let address = address.map(|(ip, interface)| HeldAddress::take(ip, interface, until));
+    // The kernel's deadline comes before everything that it must end.
+    let mut backstop = Backstop::create(until);
+    backstop.set(until, !addresses.is_empty());
+
+    // The addresses come before the command, so that it can listen on them.
+    let held = (!addresses.is_empty()).then(|| HeldAddresses::take(addresses, until));
     let mut supervision = Supervision {
         group: None,
         #[cfg(target_os = "linux")]
-        _group_guard: None,
-        address: address.transpose()?,
+        guard: None,
+        addresses: held.transpose()?,
+        backstop,
         until,
         stop: Duration::from_millis(stop_ms),
         phase: Phase::Running,
@@ -145,6 +171,50 @@ fn kill_strays() {
     }
 }
 
+/// The kernel's deadline for this process. It has no effect on other systems than Linux.
+struct Backstop {
+    #[cfg(target_os = "linux")]
+    timer: Option<kill_timer::KillTimer>,
+    /// The watchdog's own latest deadline.
+    until: Instant,
+}
+
+impl Backstop {
+    fn create(until: Instant) -> Self {
+        // Some sandboxes lack the call. The watchdog and the node then still guard each other.
+        #[cfg(target_os = "linux")]
+        let timer = kill_timer::KillTimer::create().inspect_err(|error| {
+            writeln!(std::io::stderr(), "the kernel cannot enforce the deadline: {error}").ok();
+        });
+        Self {
+            #[cfg(target_os = "linux")]
+            timer: timer.ok(),
+            until,
+        }
+    }
+
+    /// Extends the deadline to `until`. A stop that ends earlier is left to the watchdog.
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+    fn set(&mut self, until: Instant, holds_addresses: bool) {
+        self.until = self.until.max(until);
+
+        // The watchdog gets the first half of each margin to act, and the kernel the second.
+        #[cfg(target_os = "linux")]
+        if let Some(timer) = &self.timer {
+            let removal = self.until - ADDRESS_MARGIN / 2;
+            timer.set(if holds_addresses { removal } else { self.until + MARGIN / 2 });
+        }
+    }
+}
+
+/// Waits until the addresses have something to send. Never completes if there are none.
+async fn message_due(addresses: &mut Option<HeldAddresses>) {
+    match addresses {
+        Some(addresses) => addresses.message_due().await,
+        None => std::future::pending().await,
+    }
+}
+
 /// The progress of stopping the command.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
@@ -163,8 +233,9 @@ struct Supervision {
     /// The process group of the command and its descendants, if there is a command.
     group: Option<Pid>,
     #[cfg(target_os = "linux")]
-    _group_guard: Option<group_guard::GroupGuard>,
-    address: Option<HeldAddress>,
+    guard: Option<group_guard::CommandGuard>,
+    addresses: Option<HeldAddresses>,
+    backstop: Backstop,
     until: Instant,
     /// The time that the command is given to stop.
     stop: Duration,
@@ -187,7 +258,7 @@ impl Supervision {
         // Some sandboxes lack these calls. The node still kills the group if the watchdog dies.
         #[cfg(target_os = "linux")]
         {
-            self._group_guard = group_guard::GroupGuard::arm(group).ok();
+            self.guard = group_guard::CommandGuard::arm(group).ok();
         }
         self.to_node.send(Notice::Running(child.id())).await;
         // Let the command start only now: if this process fails, the node must know which group to
@@ -206,17 +277,15 @@ impl Supervision {
         let mut status = None;
         let mut is_alone = self.group.is_none();
         loop {
-            let announcement = self.address.as_ref().map(HeldAddress::next_announcement);
+            let next = self.next();
             tokio::select! {
                 order = orders.next(), if self.phase < Phase::Stopping => self.obey(order).await,
                 _ = terminate.recv() => self.stop().await,
                 _ = interrupt.recv() => self.stop().await,
-                () = sleep_until(self.next().into()), if self.phase < Phase::Killed => {
+                () = sleep_until(next.into()), if self.phase < Phase::Killed => {
                     self.escalate().await;
                 }
-                () = sleep_until(announcement.unwrap_or(self.until).into()), if announcement.is_some() => {
-                    self.announce().await;
-                }
+                () = message_due(&mut self.addresses) => self.announce().await,
                 end = ends.recv(), if !is_alone => match end {
                     Some(end) => status = Some(end),
                     None => is_alone = true,
@@ -231,8 +300,8 @@ impl Supervision {
                 None => (self.phase > Phase::Running).then_some(0),
             };
             if let Some(status) = ended {
-                // The node hands over on this notice, so the address must be gone first.
-                self.address = None;
+                // The node hands over on this notice, so the addresses must be gone first.
+                self.addresses = None;
                 self.to_node.send(Notice::Ended(status)).await;
                 return;
             }
@@ -257,21 +326,26 @@ impl Supervision {
             }
             None => return self.stop().await,
         }
+        self.set_backstop();
 
-        // A leader without its address serves no client, so another node should take over.
+        // A leader without its addresses serves no client, so another node should take over.
         let until = self.until;
-        if let Some(Err(error)) = self.address.as_mut().map(|address| address.extend(until)) {
+        if let Some(Err(error)) = self.addresses.as_mut().map(|held| held.extend(until)) {
             self.stop().await;
             writeln!(std::io::stderr(), "the floating address cannot be kept: {error}").ok();
         }
     }
 
-    /// Announces the address, unless this process has stalled beyond its deadline.
+    fn set_backstop(&mut self) {
+        self.backstop.set(self.until, self.addresses.is_some());
+    }
+
+    /// Announces the addresses, unless this process has stalled beyond its deadline.
     async fn announce(&mut self) {
         if Instant::now() >= self.next() {
             self.stop().await;
-        } else if let Some(address) = &mut self.address {
-            address.announce();
+        } else if let Some(addresses) = &mut self.addresses {
+            addresses.send_due();
         }
     }
 
@@ -280,7 +354,7 @@ impl Supervision {
         if self.phase >= Phase::Stopping {
             return self.until;
         }
-        let margin = if self.address.is_some() { ADDRESS_MARGIN } else { Duration::ZERO };
+        let margin = if self.addresses.is_some() { ADDRESS_MARGIN } else { Duration::ZERO };
         self.until - self.stop.max(margin)
     }
 
@@ -291,6 +365,15 @@ impl Supervision {
         }
         self.phase = Phase::Killed;
         self.signal(Signal::KILL).await;
+        #[cfg(target_os = "linux")]
+        {
+            self.guard = None;
+        }
+
+        // The deadline is met, and this process now kills and reaps what remains. If that never
+        // ends, its death makes the node name the processes that hang.
+        self.until = Instant::now() + REAP_TIMEOUT;
+        self.set_backstop();
     }
 
     /// Notifies the node and begins to stop the command.
@@ -301,7 +384,7 @@ impl Supervision {
         self.terminate().await;
     }
 
-    /// Removes the address, fixes the deadline, and sends SIGTERM unless that was done before.
+    /// Removes the addresses, fixes the deadline, and sends SIGTERM unless that was done before.
     async fn terminate(&mut self) {
         if self.phase >= Phase::Stopping {
             return;
@@ -310,7 +393,8 @@ impl Supervision {
         if std::mem::replace(&mut self.phase, Phase::Stopping) == Phase::Running {
             self.signal(Signal::TERM).await;
         }
-        self.address = None;
+        self.addresses = None;
+        self.set_backstop();
     }
 
     async fn signal(&mut self, signal: Signal) {

@@ -56,7 +56,8 @@ async fn a_leader_whose_command_hangs_steps_aside_and_stays_in_the_group() {
         group.written().pop().filter(|(later, node)| *later > epoch && *node != hung)
     })
     .await;
-    assert!(group.read(&format!("log{hung}")).contains("no result within 1000 ms"));
+    let named = format!("the check `{check}` was killed: no result within 1000 ms");
+    assert!(group.read(&format!("log{hung}")).contains(&named));
     group.status(hung, all("connected", true)).await;
 }
 
@@ -90,6 +91,35 @@ async fn the_highest_priority_leads_and_preempts_unless_it_should_not() {
     group.start(3, "--priority 20", COMMAND);
     group.started_on(3, epoch).await;
     assert!(group.written().iter().all(|(_, node)| *node != 1));
+}
+
+#[tokio::test]
+async fn a_preferred_node_that_failed_its_check_returns_only_once_the_check_has_passed() {
+    let mut group = Group::new();
+    for (node, priority) in [(1, "200"), (2, "100"), (3, "50")] {
+        let flags = ["--priority", priority, "--timeout-ms", "600", "--check-command", CHECK];
+        group.start_with(
+            node,
+            &[&flags[..], &["--check-count", "1", "--start-ms", "0"]].concat(),
+            COMMAND,
+        );
+    }
+    let epoch = group.started_on(1, 0).await;
+    touch(&group, "sick1");
+    let epoch = group.started_on(2, epoch).await;
+
+    // Seven timeouts cover the first recovery and a preemption.
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    assert!(!group.read("log2").contains("higher priority"));
+    group.status(2, |status| status["members"][0]["health"] == "recovering").await;
+
+    remove(&group, "sick1");
+    until("the handover succeeds", async || {
+        (group.ask(2, "handover --to 1").code == Some(0)).then_some(())
+    })
+    .await;
+    group.started_on(1, epoch).await;
+    group.status(2, all("health", "healthy")).await;
 }
 
 #[tokio::test]
@@ -157,6 +187,36 @@ async fn the_children_of_a_command_die_if_the_node_and_the_watchdog_do() {
     let watchdog = group.event(1, "started").await["watchdog"].as_i64().unwrap();
     crate::signals::send(Pid::from_child(&group.running[&1]), Signal::STOP).unwrap();
     kill_process(Pid::from_raw(watchdog as i32).unwrap(), Signal::KILL).unwrap();
+    let lock = std::fs::File::open(group.path("lock")).unwrap();
+    until("no process holds the lock", async || lock.try_lock().ok()).await;
+}
+
+/// The daemon holds a lock. It has neither the command's process group nor its parent.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_daemon_of_the_command_dies_if_the_node_and_the_watchdog_stall() {
+    let script = r#"exec 9> lock; flock 9; setsid sh -c 'sleep 600 &'
+        echo "$SYNOD_EPOCH 1" >> written; exec sleep 600"#;
+    let mut group = Group::new();
+    group.peers = group.peers.split(',').next().unwrap().to_owned();
+    group.start(1, "--algorithm bully --timeout-ms 3000", script);
+    group.started(0).await;
+    let watchdog = group.event(1, "started").await["watchdog"].as_i64().unwrap();
+
+    // Each guarded group takes two descriptors, whose flags include `O_ASYNC`.
+    let is_guard = |entry: &std::fs::DirEntry| {
+        let info = std::fs::read_to_string(entry.path()).unwrap_or_default();
+        let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
+        flags.is_some_and(|flags| u32::from_str_radix(flags.trim(), 8).unwrap() & 0o20000 != 0)
+    };
+    until("the watchdog has found the daemon", async || {
+        let open = std::fs::read_dir(format!("/proc/{watchdog}/fdinfo")).unwrap();
+        (open.flatten().filter(is_guard).count() >= 4).then_some(())
+    })
+    .await;
+
+    kill_process(Pid::from_raw(watchdog as i32).unwrap(), Signal::STOP).unwrap();
+    crate::signals::send(Pid::from_child(&group.running[&1]), Signal::STOP).unwrap();
     let lock = std::fs::File::open(group.path("lock")).unwrap();
     until("no process holds the lock", async || lock.try_lock().ok()).await;
 }

@@ -1,10 +1,10 @@
-//! A TUN device that carries one address, and the netlink requests that configure it. See
+//! A TUN device that carries the addresses, and the netlink requests that configure it. See
 //! rtnetlink(7) for their layout.
 
 use std::ffi::CStr;
 use std::fs::File;
 use std::io::{self, Read};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 
 use socket2::{Domain, Protocol, Socket, Type};
@@ -58,22 +58,30 @@ impl Device {
         Ok(device)
     }
 
-    /// Adds or renews the address. The kernel removes it after `lifetime_s` seconds.
-    pub(super) fn set_address(&self, ip: Ipv4Addr, lifetime_s: u32) -> io::Result<()> {
+    /// Adds or renews an address. The kernel removes it after `lifetime_s` seconds.
+    pub(super) fn set_address(&self, ip: IpAddr, lifetime_s: u32) -> io::Result<()> {
+        // An IPv6 address that is not preferred never becomes the source of a new connection.
+        let preferred_s = if ip.is_ipv4() { lifetime_s } else { 0 };
+
         // A `struct ifa_cacheinfo`: the preferred and valid lifetimes, and two unused timestamps.
-        let lifetimes = [lifetime_s, lifetime_s, 0, 0].map(u32::to_ne_bytes).concat();
+        let lifetimes = [preferred_s, lifetime_s, 0, 0].map(u32::to_ne_bytes).concat();
         let body = [self.address_message(ip), attribute(libc::IFA_CACHEINFO, &lifetimes)].concat();
         self.request(libc::RTM_NEWADDR, libc::NLM_F_CREATE | libc::NLM_F_REPLACE, &body)
     }
 
-    pub(super) fn remove_address(&self, ip: Ipv4Addr) -> io::Result<()> {
+    pub(super) fn remove_address(&self, ip: IpAddr) -> io::Result<()> {
         self.request(libc::RTM_DELADDR, 0, &self.address_message(ip))
     }
 
-    /// A `struct ifaddrmsg` and its address. A prefix of 32 bits adds no route through the device.
-    fn address_message(&self, ip: Ipv4Addr) -> Vec<u8> {
-        let fields = [libc::AF_INET as u8, 32, 0, libc::RT_SCOPE_UNIVERSE];
-        [&fields[..], &self.index.to_ne_bytes(), &attribute(libc::IFA_LOCAL, &ip.octets())].concat()
+    /// A `struct ifaddrmsg` and its address. The full prefix adds no route to a subnet.
+    fn address_message(&self, ip: IpAddr) -> Vec<u8> {
+        // The lease rules out a second holder, so duplicate address detection would only delay.
+        let (family, prefix_bits, flags, octets) = match ip {
+            IpAddr::V4(ip) => (libc::AF_INET, 32, 0, ip.octets().to_vec()),
+            IpAddr::V6(ip) => (libc::AF_INET6, 128, libc::IFA_F_NODAD, ip.octets().to_vec()),
+        };
+        let fields = [family as u8, prefix_bits, flags as u8, libc::RT_SCOPE_UNIVERSE];
+        [&fields[..], &self.index.to_ne_bytes(), &attribute(libc::IFA_LOCAL, &octets)].concat()
     }
 
     /// Sends a request and reads its acknowledgement, which the kernel queues during the send.

@@ -1,14 +1,17 @@
-//! Takes, renews, announces and removes the floating address.
+//! Takes, renews, announces and removes the floating addresses.
 
+use std::future::poll_fn;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use socket2::{Domain, Socket, Type};
+use tokio::time::timeout_at;
 
 use super::device::Device;
 use super::interface;
-use crate::options::FloatingAddress;
+use super::neighbours::Advertiser;
 
 /// The interval between the first two announcements. It doubles up to the maximum.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
@@ -17,8 +20,8 @@ const MIN_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks that this machine could hold the address, and returns the name of its interface.
-pub(crate) fn prepare(address: &FloatingAddress) -> io::Result<String> {
-    let name = interface::choose(address.ip, address.interface.as_deref())?;
+pub(crate) fn prepare(ip: IpAddr, interface: Option<&str>) -> io::Result<String> {
+    let name = interface::choose(ip, interface)?;
     open()?;
     Ok(name)
 }
@@ -35,21 +38,23 @@ fn open() -> io::Result<(Device, Socket)> {
     Ok((device, packets.map_err(|error| explain("CAP_NET_RAW", error))?))
 }
 
-/// An address that this machine has until the value is dropped or the process dies.
-pub(crate) struct HeldAddress {
-    ip: Ipv4Addr,
-    interface: String,
+/// Addresses that this machine has until the value is dropped or the process dies.
+pub(crate) struct HeldAddresses {
+    /// Each address, and the interface on which it is announced.
+    addresses: Vec<(IpAddr, String)>,
+    /// One for each IPv6 address.
+    advertisers: Vec<Advertiser>,
     device: Device,
     packets: Socket,
-    /// The time before which the kernel does not remove the address.
+    /// The time before which the kernel does not remove the addresses.
     valid_until: Instant,
     next_announcement: Instant,
     interval: Duration,
 }
 
-impl HeldAddress {
-    /// Takes the address, which the lease allows `until` some time.
-    pub(crate) fn take(ip: Ipv4Addr, interface: &str, until: Instant) -> io::Result<Self> {
+impl HeldAddresses {
+    /// Takes all addresses or none. The lease allows them `until` some time.
+    pub(crate) fn take(addresses: &[(IpAddr, String)], until: Instant) -> io::Result<Self> {
         let (device, packets) = open()?;
         let now = Instant::now();
         if now >= until {
@@ -57,8 +62,8 @@ impl HeldAddress {
         }
 
         let mut held = Self {
-            ip,
-            interface: interface.to_owned(),
+            addresses: addresses.to_vec(),
+            advertisers: Vec::new(),
             device,
             packets,
             valid_until: now,
@@ -66,13 +71,18 @@ impl HeldAddress {
             interval: MIN_INTERVAL,
         };
         held.extend(until)?;
+        for (ip, interface) in addresses {
+            if let IpAddr::V6(ip) = ip {
+                held.advertisers.push(Advertiser::open(*ip, interface)?);
+            }
+        }
         Ok(held)
     }
 
-    /// Makes the address last at least `until` some time.
+    /// Makes the addresses last at least `until` some time.
     ///
-    /// The lifetime matters only if the watchdog and the node both stall. The kernel counts it in
-    /// whole seconds and may act a second late, so it could not end the address with the lease.
+    /// The lifetime matters only if the watchdog stalls and the kernel cannot kill it. The kernel
+    /// counts whole seconds and may act a second late, so a lifetime could not end with the lease.
     pub(crate) fn extend(&mut self, until: Instant) -> io::Result<()> {
         let now = Instant::now();
         if until <= self.valid_until.max(now) {
@@ -82,26 +92,56 @@ impl HeldAddress {
         // The lifetime is rounded up, plus a second to space out renewals. Each renewal wakes every
         // program that watches the machine's addresses.
         let lifetime_s = (until - now).as_secs() + 2;
-        self.device.set_address(self.ip, lifetime_s.try_into().map_err(io::Error::other)?)?;
+        for (ip, _) in &self.addresses {
+            self.device.set_address(*ip, lifetime_s.try_into().map_err(io::Error::other)?)?;
+        }
         self.valid_until = now + Duration::from_secs(lifetime_s);
         Ok(())
     }
 
-    pub(crate) fn next_announcement(&self) -> Instant {
-        self.next_announcement
+    /// Waits until an announcement is due, or a neighbour has asked for an address. Safe to cancel.
+    pub(crate) async fn message_due(&mut self) {
+        let solicited = poll_fn(|context| {
+            // All sockets are read, so that a busy one does not starve the others.
+            let mut poll = Poll::Pending;
+            for advertiser in &mut self.advertisers {
+                if advertiser.poll_solicited(context).is_ready() {
+                    poll = Poll::Ready(());
+                }
+            }
+            poll
+        });
+        timeout_at(self.next_announcement.into(), solicited).await.ok();
     }
 
-    pub(crate) fn announce(&mut self) {
-        // The send fails if the link is down. The node notices that itself, and hands over.
-        interface::announce(&self.packets, &self.interface, self.ip).ok();
+    /// Sends the answers and announcements that are due.
+    pub(crate) fn send_due(&mut self) {
+        // A send fails if the link is down. The node notices that itself, and hands over.
+        for advertiser in &mut self.advertisers {
+            advertiser.answer().ok();
+        }
+        if Instant::now() < self.next_announcement {
+            return;
+        }
+
+        for (ip, interface) in &self.addresses {
+            if let IpAddr::V4(ip) = ip {
+                interface::announce(&self.packets, interface, *ip).ok();
+            }
+        }
+        for advertiser in &self.advertisers {
+            advertiser.announce().ok();
+        }
         self.next_announcement = Instant::now() + self.interval;
         self.interval = (self.interval * 2).min(MAX_INTERVAL);
     }
 }
 
-impl Drop for HeldAddress {
+impl Drop for HeldAddresses {
     fn drop(&mut self) {
-        // Closing the device removes the address too, but takes some milliseconds longer.
-        self.device.remove_address(self.ip).ok();
+        // Closing the device removes the addresses too, but takes some milliseconds longer.
+        for (ip, _) in &self.addresses {
+            self.device.remove_address(*ip).ok();
+        }
     }
 }

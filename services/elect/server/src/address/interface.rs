@@ -1,7 +1,7 @@
-//! The Ethernet interface on which clients reach the floating address.
+//! The Ethernet interface on which clients reach a floating address.
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsRawFd;
 
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
@@ -17,30 +17,36 @@ pub(crate) fn has_link(name: &str) -> bool {
     getifaddrs().is_ok_and(|mut entries| entries.any(is_running))
 }
 
-/// Whether this machine has `ip`. True if that cannot be determined.
-pub(crate) fn is_present(ip: Ipv4Addr) -> bool {
-    let has_ip = |entry: InterfaceAddress| subnet(&entry).is_some_and(|(own, _)| own == ip);
-    getifaddrs().map_or(true, |mut entries| entries.any(has_ip))
+/// The first of the `addresses` that this machine lacks. `None` if that cannot be determined.
+pub(crate) fn missing(addresses: &[(IpAddr, String)]) -> Option<IpAddr> {
+    let own: Vec<_> = getifaddrs().ok()?.filter_map(|entry| Some(subnet(&entry)?.0)).collect();
+    addresses.iter().map(|(ip, _)| *ip).find(|ip| !own.contains(ip))
 }
 
 /// Chooses the interface for `ip`, unless one is `named`, and checks that it can serve the address.
-pub(super) fn choose(ip: Ipv4Addr, named: Option<&str>) -> io::Result<String> {
+pub(super) fn choose(ip: IpAddr, named: Option<&str>) -> io::Result<String> {
     let refuse = |why: String| Err(io::Error::other(why));
-    if ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() || ip.is_broadcast() {
+    let is_special = ip == Ipv4Addr::BROADCAST || ip != ip.to_canonical();
+    if ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() || is_special {
         return refuse("it is not the address of a host".into());
+    }
+    // Linux accepts packets for such an address only on the device that has it.
+    if matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()) {
+        return refuse("a link-local IPv6 address cannot float".into());
     }
 
     let mut found = None;
     for entry in getifaddrs()? {
-        let Some((own, mask)) = subnet(&entry) else { continue };
+        let Some((own, host_mask)) = subnet(&entry) else { continue };
         if own == ip {
             return refuse(format!("{} already has it; remove it there", entry.interface_name));
         }
-        if own & mask != ip & mask {
+        if own.is_ipv4() != ip.is_ipv4() || bits(own) | host_mask != bits(ip) | host_mask {
             continue;
         }
-        // A subnet of 31 bits has no reserved addresses (RFC 3021).
-        if mask.to_bits().count_zeros() > 1 && (ip == own & mask || ip == own | !mask) {
+        // A subnet of two addresses has no reserved ones (RFC 3021, RFC 6164).
+        let host = bits(ip) & host_mask;
+        if host_mask > 1 && (host == 0 || ip.is_ipv4() && host == host_mask) {
             return refuse("it is the network or broadcast address of its subnet".into());
         }
         // An address with a label is listed as `interface:label`.
@@ -53,25 +59,47 @@ pub(super) fn choose(ip: Ipv4Addr, named: Option<&str>) -> io::Result<String> {
 
     // The higher of both settings applies. With 1, 2 or 8, Linux does not answer for an address of
     // another device.
-    let setting = |scope: &str| {
-        let text = std::fs::read_to_string(format!("/proc/sys/net/ipv4/conf/{scope}/arp_ignore"));
-        text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
-    };
-    if matches!(setting("all").max(setting(&name)), 1 | 2 | 8) {
+    let arp_ignore = |scope| setting("ipv4", scope, "arp_ignore");
+    if ip.is_ipv4() && matches!(arp_ignore("all").max(arp_ignore(&name)), 1 | 2 | 8) {
         return refuse(format!("the sysctl arp_ignore must be 0 for {name} and for all"));
+    }
+
+    // The device that carries the address gets the default settings.
+    let is_disabled = |scope| setting("ipv6", scope, "disable_ipv6") != 0;
+    if ip.is_ipv6() && (is_disabled("default") || is_disabled(&name)) {
+        return refuse(format!("the sysctl disable_ipv6 must be 0 for {name} and for default"));
     }
     Ok(name)
 }
 
-/// The IPv4 address and mask of an entry.
-fn subnet(entry: &InterfaceAddress) -> Option<(Ipv4Addr, Ipv4Addr)> {
-    let address = entry.address.as_ref()?.as_sockaddr_in()?;
-    let mask = entry.netmask.as_ref()?.as_sockaddr_in()?;
-    Some((address.ip(), mask.ip()))
+/// The value of a network sysctl, or 0 if it cannot be read.
+pub(super) fn setting(family: &str, scope: &str, name: &str) -> i32 {
+    let text = std::fs::read_to_string(format!("/proc/sys/net/{family}/conf/{scope}/{name}"));
+    text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
+}
+
+/// The IP address of an entry, and the bits that distinguish the hosts of its subnet.
+fn subnet(entry: &InterfaceAddress) -> Option<(IpAddr, u128)> {
+    let address = entry.address.as_ref()?;
+    let mask = entry.netmask.as_ref()?;
+    match address.as_sockaddr_in() {
+        Some(own) => Some((own.ip().into(), (!mask.as_sockaddr_in()?.ip()).to_bits().into())),
+        None => {
+            let own = address.as_sockaddr_in6()?;
+            Some((own.ip().into(), (!mask.as_sockaddr_in6()?.ip()).to_bits()))
+        }
+    }
+}
+
+fn bits(ip: IpAddr) -> u128 {
+    match ip {
+        IpAddr::V4(ip) => ip.to_bits().into(),
+        IpAddr::V6(ip) => ip.to_bits(),
+    }
 }
 
 /// The link-layer address of an Ethernet interface, and the MAC address in it.
-fn ethernet(name: &str) -> io::Result<(nix::sys::socket::LinkAddr, [u8; 6])> {
+pub(super) fn ethernet(name: &str) -> io::Result<(nix::sys::socket::LinkAddr, [u8; 6])> {
     let mut entries = getifaddrs()?.filter(|entry| entry.interface_name == name);
     let link = entries.find_map(|entry| entry.address?.as_link_addr().copied());
     let link = link.filter(|link| link.hatype() == libc::ARPHRD_ETHER);

@@ -187,8 +187,13 @@ impl NodeSetup {
             synod_io::task::spawn(hasten_leases(group.clone(), standing.clone(), *node));
         }
 
-        let election =
-            LogElection { node: running, group: group.clone(), resigned_epoch, _alive: alive };
+        let election = LogElection {
+            node: running,
+            group: group.clone(),
+            resigned_epoch,
+            leader_timeout: *leader_timeout,
+            _alive: alive,
+        };
         let mut campaign = Campaign::supervise(standing, election, self.epochs_above.clone());
         campaign.group = Some(group);
         Ok(campaign)

@@ -39,10 +39,17 @@ pub(super) async fn handover(shared: &Shared, to: Option<u64>) -> Result<(), Con
     }
 
     let new_leader = || shared.view.borrow().leader.map(|(id, _)| id).filter(|id| *id != leader);
-    wait_until(shared.request_timeout, || new_leader().is_some()).await;
+
+    // A request applies to one epoch, so it is void once the old leader has been elected again.
+    let leads_again = || {
+        let log = group.handle.status().log;
+        log.leader == Some(NodeId(leader)) && log.epoch.0 > request.epoch
+    };
+    wait_until(shared.request_timeout, || new_leader().is_some() || leads_again()).await;
     match new_leader() {
         Some(new) if new == to => Ok(()),
         Some(new) => Err(Unknown(format!("node {new} leads instead of node {to}"))),
+        None if leads_again() => Err(Unknown(format!("node {leader} leads again, not node {to}"))),
         None => Err(Unknown(format!(
             "node {to} does not lead yet; see the log of node {leader}, which may also need an upgrade"
         ))),

@@ -41,7 +41,7 @@ pub(crate) struct NodeView {
 /// The state that all requests share.
 pub(super) struct Shared {
     pub(super) config: Config,
-    address: Option<String>,
+    addresses: Vec<String>,
     /// The longest time that a handover or a replacement is awaited.
     pub(super) request_timeout: Duration,
     pub(super) view: watch::Sender<NodeView>,
@@ -59,9 +59,10 @@ impl Server {
     /// Starts to listen. The caller must hold the lock of the directory.
     pub(crate) fn start(config: &Config, options: &Options) -> Self {
         let stop = Duration::from_millis(options.planned_stop_ms.unwrap_or(config.stop_ms));
+        let ips = options.floating().map(|floating| floating.ips).unwrap_or_default();
         let shared = Arc::new(Shared {
             config: config.clone(),
-            address: options.address.as_ref().map(|address| address.ip.to_string()),
+            addresses: ips.iter().map(ToString::to_string).collect(),
             request_timeout: Duration::from_secs(20) + config.timeout() * 10 + stop,
             view: watch::Sender::default(),
             local_handover: watch::Sender::default(),
@@ -151,7 +152,8 @@ impl Shared {
             epoch: view.leader.map(|(_, epoch)| epoch),
             active: view.is_stopping.is_some(),
             stopping: view.is_stopping == Some(true),
-            address: self.address.clone(),
+            address: self.addresses.first().cloned(),
+            addresses: self.addresses.clone(),
             problem: view.sickness.clone(),
             awaits_admission: waiting.map(|status| format!("{:016x}", status.incarnation.0)),
             members: self.config.peers.iter().map(member).collect(),

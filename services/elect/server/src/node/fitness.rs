@@ -1,5 +1,7 @@
-//! This node's fitness to lead, from its check, its network link and the failures of its command.
+//! This node's fitness to lead, from its check, its network links and the failures of its command.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use tracing::warn;
@@ -13,12 +15,28 @@ use crate::{address, backoff};
 /// Minimum interval between looks at the network link.
 const LINK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The number of consecutive early failures after which time alone no longer ends the recovery.
+const MAX_FAILURES: u64 = 2;
+
+/// The way in which the leader's work failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Failure {
+    /// The command ran, but failed its check.
+    Check,
+    /// The command exited, or an address was lost.
+    Ended,
+}
+
 pub(super) struct Fitness {
     pub(super) check: Option<Check>,
-    /// The interface of the floating address.
-    pub(super) interface: Option<String>,
-    /// Whether the interface had a link, and when that was read.
-    link: Option<(bool, Instant)>,
+    /// The floating addresses, and their interfaces.
+    pub(super) addresses: Vec<(IpAddr, String)>,
+    /// An interface that had no link, and when that was read.
+    link: Option<(Option<String>, Instant)>,
+    /// Whether the last verdict of the node's check was a failure.
+    has_check_failed: bool,
+    /// Whether the recovery lasts until there is evidence that the command works.
+    needs_evidence: bool,
     /// The reason why the node is sick, as last logged.
     pub(super) sickness: Option<String>,
     /// Number of consecutive runs that failed soon after their start.
@@ -28,15 +46,28 @@ pub(super) struct Fitness {
 }
 
 impl Fitness {
-    pub(super) fn start(config: &Config, options: &Options, interface: Option<String>) -> Self {
+    pub(super) fn start(
+        config: &Config,
+        options: &Options,
+        addresses: Vec<(IpAddr, String)>,
+    ) -> Self {
         let start = |script| Check::start(script, &options.checks, config.id, Duration::ZERO);
-        let check = options.checks.node.as_deref().map(start);
-        Self { check, interface, link: None, sickness: None, failures: 0, recovery: None }
+        Self {
+            check: options.checks.node.as_deref().map(start),
+            addresses,
+            link: None,
+            has_check_failed: false,
+            needs_evidence: false,
+            sickness: None,
+            failures: 0,
+            recovery: None,
+        }
     }
 
     /// Determines the node's health, and logs a change of it.
     pub(super) fn health(&mut self) -> Health {
         let verdict = self.check.as_ref().map_or(Verdict::Passing, Check::verdict);
+        self.record_verdict(&verdict);
         let sickness = match verdict {
             Verdict::Pending => return Health::Sick,
             Verdict::Failing(why) => Some(format!("--check-node fails: {why}")),
@@ -50,33 +81,108 @@ impl Fitness {
             self.sickness = sickness;
         }
 
+        let is_resting = self.recovery.is_some_and(|(_, end)| Instant::now() < end);
         if self.sickness.is_some() {
             Health::Sick
-        } else if self.recovery.is_some_and(|(_, end)| Instant::now() < end) {
+        } else if self.needs_evidence || is_resting {
             Health::Recovering
         } else {
             Health::Healthy
         }
     }
 
-    /// The name of the floating address's interface, if clients cannot reach it.
-    fn lost_link(&mut self) -> Option<&str> {
-        let name = self.interface.as_deref()?;
-        let fresh = self.link.filter(|(_, read)| read.elapsed() < LINK_INTERVAL);
-        let link = fresh.unwrap_or_else(|| (address::has_link(name), Instant::now()));
-        self.link = Some(link);
-        (!link.0).then_some(name)
+    /// Takes the node's check as evidence once it passes again. A check that has passed all along
+    /// does not see the command's fault.
+    fn record_verdict(&mut self, verdict: &Verdict) {
+        match verdict {
+            Verdict::Failing(_) => self.has_check_failed = true,
+            Verdict::Passing if self.has_check_failed => {
+                self.has_check_failed = false;
+                self.record_evidence();
+            }
+            Verdict::Passing | Verdict::Pending => {}
+        }
     }
 
-    /// Records that the command failed after it `ran` for some time.
-    pub(super) fn record_failure(&mut self, config: &Config, ran: Duration) {
+    /// The name of a floating address's interface that clients cannot reach.
+    fn lost_link(&mut self) -> Option<&str> {
+        if self.link.as_ref().is_none_or(|(_, read)| read.elapsed() >= LINK_INTERVAL) {
+            let names: BTreeSet<_> = self.addresses.iter().map(|(_, name)| name).collect();
+            let lost = names.into_iter().find(|name| !address::has_link(name));
+            self.link = Some((lost.cloned(), Instant::now()));
+        }
+        self.link.as_ref()?.0.as_deref()
+    }
+
+    /// Records that the work failed after it `ran` for some time.
+    pub(super) fn record_failure(&mut self, config: &Config, failure: Failure, ran: Duration) {
         self.failures = if backoff::is_early(config, ran) { self.failures + 1 } else { 1 };
         let now = Instant::now();
         self.recovery = Some((now, now + backoff::recovery(config, self.failures)));
+
+        // Each further attempt would stop a healthy leader. A single exit is often an accident.
+        // Without a log, a recovering node leaves the election, and could not replace a lost leader.
+        let is_lasting = failure == Failure::Check || self.failures >= MAX_FAILURES;
+        if is_lasting && config.algorithm.has_log() && !self.needs_evidence {
+            self.needs_evidence = true;
+            warn!(
+                "this node will not take over from a healthy leader; once it is repaired, restart \
+                 it or run `synod elect handover --to {}`",
+                config.id
+            );
+        }
+    }
+
+    /// Records evidence that the command works on this node.
+    pub(super) fn record_evidence(&mut self) {
+        self.needs_evidence = false;
     }
 
     /// Whether the command failed within the last `period`.
     pub(super) fn failed_within(&self, period: Duration) -> bool {
         self.recovery.is_some_and(|(failed, _)| failed.elapsed() < period)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Algorithm;
+
+    fn start(algorithm: Algorithm) -> (Config, Fitness) {
+        let config = Config { algorithm, ..Config::new(2, [(1, "a:1"), (2, "b:1")]) };
+        let fitness = Fitness::start(&config, &Options::default(), Vec::new());
+        (config, fitness)
+    }
+
+    fn health_long_after(failure: Failure, config: &Config, fitness: &mut Fitness) -> Health {
+        fitness.record_failure(config, failure, Duration::ZERO);
+        fitness.recovery = None;
+        fitness.health()
+    }
+
+    #[test]
+    fn after_a_failed_check_only_evidence_ends_the_recovery() {
+        let (config, mut fitness) = start(Algorithm::Raft);
+        assert_eq!(health_long_after(Failure::Check, &config, &mut fitness), Health::Recovering);
+        fitness.record_verdict(&Verdict::Passing);
+        assert_eq!(fitness.health(), Health::Recovering, "the node's check has never failed");
+
+        fitness.record_verdict(&Verdict::Failing(String::new()));
+        fitness.record_verdict(&Verdict::Passing);
+        assert_eq!(fitness.health(), Health::Healthy);
+    }
+
+    #[test]
+    fn a_command_that_exits_gets_one_more_attempt() {
+        let (config, mut fitness) = start(Algorithm::Paxos);
+        assert_eq!(health_long_after(Failure::Ended, &config, &mut fitness), Health::Healthy);
+        assert_eq!(health_long_after(Failure::Ended, &config, &mut fitness), Health::Recovering);
+    }
+
+    #[test]
+    fn without_a_log_a_node_returns_to_the_election() {
+        let (config, mut fitness) = start(Algorithm::Bully);
+        assert_eq!(health_long_after(Failure::Check, &config, &mut fitness), Health::Healthy);
     }
 }

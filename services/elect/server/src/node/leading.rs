@@ -12,14 +12,16 @@
 use std::time::{Duration, Instant};
 
 use synod_election::Leadership;
+use synod_runtime::Disk;
 use tracing::warn;
 
 use super::Node;
+use super::fitness::Failure;
 use crate::address;
 use crate::check::{Check, Verdict};
 use crate::config::Error;
 use crate::event::Event;
-use crate::group::Handover;
+use crate::group::{Handover, Health};
 use crate::successor::{Candidate, Reach, candidates};
 
 /// Leader timeouts for which a better node must be ready before it preempts a working leader.
@@ -231,7 +233,10 @@ impl<F: FnMut(Event)> Node<'_, F> {
             let may_answer = other.reach > Reach::Silent || Some(other.node) != previous;
             other.report.outranks(own) && !other.was_tried && may_answer
         };
-        term.since.elapsed() < timeout / 5 && candidates.iter().any(is_expected)
+
+        // A command that has failed here would probably fail again, so a longer wait is worthwhile.
+        let limit = if own.health == Health::Recovering { timeout } else { timeout / 5 };
+        term.since.elapsed() < limit && candidates.iter().any(is_expected)
     }
 
     /// Hands over if the lease stays too short for the command. Followers promise only their own
@@ -251,9 +256,9 @@ impl<F: FnMut(Event)> Node<'_, F> {
 
     /// Decides whether a working leader goes on.
     fn work(&mut self, term: &mut Term) {
-        if let (Some(fault), Some(running)) = (self.fault(term), &mut self.running) {
-            warn!("stepping aside, because {fault}");
-            self.fitness.record_failure(self.config, running.started.elapsed());
+        if let (Some((failure, why)), Some(running)) = (self.fault(term), &mut self.running) {
+            warn!("stepping aside, because {why}");
+            self.fitness.record_failure(self.config, failure, running.started.elapsed());
             running.stop();
         }
 
@@ -265,20 +270,21 @@ impl<F: FnMut(Event)> Node<'_, F> {
     }
 
     /// The reason why the running work is useless, if there is one.
-    fn fault(&self, term: &mut Term) -> Option<String> {
+    fn fault(&self, term: &mut Term) -> Option<(Failure, String)> {
         let running = self.running.as_ref().filter(|running| !running.is_stopping())?;
         if let Some(Verdict::Failing(why)) = self.command_check.as_ref().map(Check::verdict) {
-            return Some(format!("--check-command fails: {why}"));
+            return Some((Failure::Check, format!("--check-command fails: {why}")));
         }
 
-        // The address expires if the watchdog stalls, although the lease goes on.
-        let ip = self.options.address.as_ref()?.ip;
-        let has_started = running.started.elapsed() >= ADDRESS_START;
+        // Another program may remove an address, although the lease goes on.
+        let addresses = &self.fitness.addresses;
+        let has_started = !addresses.is_empty() && running.started.elapsed() >= ADDRESS_START;
         if !has_started || term.address_checked.elapsed() < ADDRESS_INTERVAL {
             return None;
         }
         term.address_checked = Instant::now();
-        (!address::is_present(ip)).then(|| format!("{ip} is no longer on this machine"))
+        let ip = address::missing(addresses)?;
+        Some((Failure::Ended, format!("{ip} is no longer on this machine")))
     }
 
     /// Whether a node of higher priority has been ready for long enough to take over.
@@ -319,12 +325,30 @@ impl<F: FnMut(Event)> Node<'_, F> {
         if term.attempted.is_some_and(|at| at.elapsed() < self.config.timeout() / 2) {
             return;
         }
-        let best = || self.candidates().first().map(|candidate| candidate.node);
-        let successor = term.successor.take().or_else(best);
-        if let Some(campaign) = self.participation.campaign() {
-            campaign.reelect_to(term.leadership, successor);
+
+        // A successor that still saw this node as healthy would hand back. A transfer takes no
+        // writes, so the report must be in the log first.
+        if !self.is_report_shared() && term.since.elapsed() < self.config.timeout() / 2 {
+            return;
         }
-        term.attempted = Some(Instant::now());
-        self.handed_to.extend(successor.zip(term.attempted));
+
+        // The next successor is chosen only after the last attempt has ended. A choice made earlier
+        // could name the node that has just failed to take over.
+        let best = || self.candidates().first().map(|candidate| candidate.node);
+        let successor = term.successor.or_else(best);
+        let campaign = self.participation.campaign();
+        if campaign.is_some_and(|campaign| campaign.reelect_to(term.leadership, successor)) {
+            term.successor = None;
+            term.attempted = Some(Instant::now());
+            self.handed_to.extend(successor.zip(term.attempted));
+        }
+    }
+
+    /// Whether the log has this node's report. True if there is no log that could take it.
+    fn is_report_shared(&self) -> bool {
+        self.participation.group().is_none_or(|group| {
+            let is_writable = group.handle.status().disk == Disk::Ample;
+            !is_writable || group.state.borrow().report(self.config.id) == *self.own.borrow()
+        })
     }
 }
