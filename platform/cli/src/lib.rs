@@ -19,6 +19,7 @@
 pub mod absent;
 #[doc(hidden)]
 pub mod allocator;
+pub mod backlog;
 mod deprecated;
 pub mod exit;
 pub mod footprint;

@@ -11,6 +11,7 @@ use comfy_table::{Attribute, Cell, Table, presets};
 use serde_json::{Value, json};
 use synod_logging::{BackgroundWriter, Format};
 
+use crate::backlog;
 #[allow(deprecated)]
 pub use crate::deprecated::{never_wait, shown, tell};
 use crate::exit::{Exit, Failure, Result};
@@ -128,8 +129,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Makes later lines to standard output non-blocking, for commands that other processes depend on.
 pub fn make_nonblocking() -> Result<()> {
     let write = |lines: &[u8]| {
-        let mut out = anstream::stdout().lock();
-        let result = out.write_all(lines).and_then(|()| out.flush());
+        let result = backlog::write(&mut anstream::stdout().lock(), lines);
         let kind = result.as_ref().err().map(std::io::Error::kind);
         record_result(result);
         kind.map_or(Ok(lines.len()), |kind| Err(kind.into()))
@@ -177,7 +177,11 @@ fn record_result(result: std::io::Result<()>) {
 /// Writes a line.
 pub fn write_line(line: std::fmt::Arguments<'_>) {
     match BACKGROUND.get() {
-        Some(writer) => writer.put(format!("{line}\n").as_bytes(), false),
+        Some(writer) => {
+            let line = format!("{line}\n");
+            backlog::add(line.len());
+            writer.put(line.as_bytes(), false);
+        }
         None => record_result(writeln!(anstream::stdout().lock(), "{line}")),
     }
 }

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
-use std::process::Child;
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
@@ -236,6 +236,51 @@ fn a_handler_gets_every_change_as_data_and_a_dead_member_can_be_forgotten() {
     has_event(&format!("left {name}"));
     assert_eq!(a.ask("members --json").out.lines().count(), 1);
     assert!(!a.dir.path().join("x").exists());
+}
+
+#[test]
+fn a_member_joins_with_the_facts_of_its_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let handler = dir.path().join("handler");
+    let script = "#!/bin/sh\n[ $SYNOD_GOSSIP_NAME = a ] || cat >>events\n";
+    fs::write(&handler, script).unwrap();
+    fs::set_permissions(&handler, fs::Permissions::from_mode(0o755)).unwrap();
+    let a = Running::start(&format!("join --port 0 --name a --handler {}", handler.display()));
+    File::options().create(true).append(true).open(a.dir.path().join("events")).unwrap();
+
+    let (mut port, mut seen) = (0, 0);
+    for (flags, facts) in [
+        (" --set role=web --set zone=1", r#"{"role":"web","zone":"1"}"#),
+        (" --set role=db", r#"{"role":"db"}"#),
+        ("", "{}"),
+    ] {
+        let mut b = Running::start(&format!("join {} --port {port} --name b{flags}", a.address()));
+        port = b.address().port();
+        let has = |event| a.wait_for("events", |text| text[seen..].find(event));
+        has(r#""event":"joined""#);
+        b.signal(Signal::TERM);
+        b.child.wait().unwrap();
+        has(r#""event":"left""#);
+
+        let events = fs::read_to_string(a.dir.path().join("events")).unwrap();
+        let ending = format!(r#""facts":{facts}}}"#);
+        assert!(events[seen..].lines().all(|line| line.ends_with(&ending)), "{events}");
+        seen = events.len();
+    }
+}
+
+#[test]
+fn a_member_whose_output_nobody_reads_leaves_after_the_limit() {
+    let a = Running::first();
+    // One line with these facts is more than a pipe holds.
+    let facts = (0..100).map(|key| format!("--set={key}={}", "x".repeat(700)));
+    let mut b = synod(a.dir.path());
+    b.args(["gossip", "join", "--port=0", "--name=b", "--stall-timeout=2s"]).args(facts);
+    b.arg(a.address().to_string()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut b = b.spawn().unwrap();
+    let _unread = b.stdout.take();
+    let ran = Ran::of(b.wait_with_output().unwrap());
+    assert!(ran.code == Some(11) && ran.err.contains("took nothing for 2s"), "{ran:?}");
 }
 
 #[test]

@@ -123,6 +123,10 @@ pub(crate) struct JoinArgs {
     /// Kill the handler after this long
     #[arg(long, value_name = "DURATION", default_value = "30s", requires = "handler", value_parser = duration::parse_nonzero)]
     pub(crate) handler_timeout: Duration,
+    /// Drop a `watch` that takes nothing for this long, and leave if the reader of this output does
+    /// [default: only warn]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_nonzero)]
+    pub(crate) stall_timeout: Option<Duration>,
 }
 
 fn fact(typed: &str) -> Result<(String, String), &'static str> {

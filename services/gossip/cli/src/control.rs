@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use synod_cli::backlog::WARN_AFTER;
 use synod_gossip_server::{KeyFile, Member, Mesh};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::tcp::WriteHalf;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
@@ -68,7 +70,12 @@ fn check_token(key: Option<&KeyFile>, token: Option<[u8; 32]>) -> io::Result<()>
     Err(io::Error::other(format!("{fault}; nothing was changed")))
 }
 
-pub(crate) async fn serve(listener: TcpListener, mesh: Mesh, key: Option<KeyFile>) {
+pub(crate) async fn serve(
+    listener: TcpListener,
+    mesh: Mesh,
+    key: Option<KeyFile>,
+    stall_timeout: Option<Duration>,
+) {
     let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let (mut stream, _) = synod_net::accept(&listener).await;
@@ -76,15 +83,15 @@ pub(crate) async fn serve(listener: TcpListener, mesh: Mesh, key: Option<KeyFile
         let key = key.clone();
         tokio::spawn(async move {
             let answered = match &permit {
-                Ok(_) => answer(&mut stream, &mesh, key.as_ref()).await,
+                Ok(_) => answer(&mut stream, &mesh, key.as_ref(), stall_timeout).await,
                 Err(_) => Err(io::Error::other(format!(
                     "{MAX_CONNECTIONS} commands are connected already; try again"
                 ))),
             };
             let last =
                 answered.map_or_else(|error| Reply::Refused(error.to_string()), |()| Reply::Done);
-            // The client may have gone.
-            stream.write_all(&line(&last)).await.ok();
+            // The client may have gone, or may not be reading.
+            tokio::time::timeout(TIMEOUT, stream.write_all(&line(&last))).await.ok();
         });
     }
 }
@@ -95,7 +102,12 @@ async fn read_request(reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Re
     Ok(serde_json::from_str(&line)?)
 }
 
-async fn answer(stream: &mut TcpStream, mesh: &Mesh, key: Option<&KeyFile>) -> io::Result<()> {
+async fn answer(
+    stream: &mut TcpStream,
+    mesh: &Mesh,
+    key: Option<&KeyFile>,
+    stall_timeout: Option<Duration>,
+) -> io::Result<()> {
     let (reader, mut writer) = stream.split();
     let mut reader = BufReader::new(reader.take(MAX_REQUEST_BYTES));
     let (token, request) = match read_request(&mut reader).await? {
@@ -121,19 +133,75 @@ async fn answer(stream: &mut TcpStream, mesh: &Mesh, key: Option<&KeyFile>) -> i
         }
         Request::Members => {
             for member in mesh.members().await.map_err(io::Error::other)? {
-                writer.write_all(&line(&Reply::Member(member))).await?;
+                send(&mut writer, member, stall_timeout).await?;
             }
             Ok(())
         }
         Request::Watch => {
-            let mut watch = mesh.watch().await.map_err(io::Error::other)?;
+            let mut watch = mesh.watch_complete().await.map_err(io::Error::other)?;
             loop {
                 let member = tokio::select! {
                     member = watch.next() => member.map_err(io::Error::other)?,
                     _ = reader.read_u8() => return Ok(()),
                 };
-                writer.write_all(&line(&Reply::Member(member))).await?;
+                send(&mut writer, member, stall_timeout).await?;
             }
         }
+    }
+}
+
+/// Sends a member to a command. Names a command that takes nothing, and fails after `stall_timeout`.
+async fn send(
+    writer: &mut WriteHalf<'_>,
+    member: Member,
+    stall_timeout: Option<Duration>,
+) -> io::Result<()> {
+    let line = line(&Reply::Member(member));
+    let mut rest = &line[..];
+    let mut stalled = Duration::ZERO;
+    while !rest.is_empty() {
+        let wait = stall_timeout.map_or(WARN_AFTER, |limit| (limit - stalled).min(WARN_AFTER));
+        if let Ok(written) = tokio::time::timeout(wait, writer.write(rest)).await {
+            rest = &rest[written?..];
+            stalled = Duration::ZERO;
+            continue;
+        }
+
+        stalled += wait;
+        let reader = writer.peer_addr()?;
+        if Some(stalled) == stall_timeout {
+            let what = format!("took nothing for {stalled:?}, and was dropped (--stall-timeout)");
+            tracing::warn!("the command at {reader} {what}");
+            return Err(io::Error::other(format!("this command {what}")));
+        }
+        if stalled == WARN_AFTER {
+            tracing::warn!("the command at {reader} has taken nothing for {stalled:?}");
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_command_that_takes_nothing_is_dropped() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _unread = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let facts = json!({ "long": "x".repeat(100_000) });
+        let fields = json!({ "name": "a", "address": "127.0.0.1:1", "health": "alive", "incarnation": 0, "facts": facts });
+        let member: Member = serde_json::from_value(fields).unwrap();
+
+        let timeout = Some(Duration::from_millis(50));
+        let error = loop {
+            if let Err(error) = send(&mut stream.split().1, member.clone(), timeout).await {
+                break error;
+            }
+        };
+        assert!(error.to_string().contains("took nothing for 50ms"), "{error}");
     }
 }

@@ -78,7 +78,7 @@ impl Events {
         let is_full = self.queue.len() >= MAX_QUEUED;
         let number = self.last_waiting.get(&member.name);
         match number.map(|number| &mut self.queue[number - self.popped]) {
-            // Facts arrive one by one. A handler that has not yet started gets them together.
+            // A handler that has not yet started gets only the latest facts.
             Some(waiting) if kind == Kind::Changed => waiting.member = member,
             Some(waiting) if is_full => *waiting = Event { kind, member },
             _ => {

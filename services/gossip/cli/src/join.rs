@@ -4,10 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use synod_cli::LogFormat;
-use synod_cli::exit::Result;
+use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_cli::output::{make_nonblocking, start_logging};
+use synod_cli::output::{is_lost, make_nonblocking, start_logging};
+use synod_cli::{LogFormat, backlog};
 use synod_gossip_server::{Config, Error, KeyFile, Mesh, Options};
 use tokio::net::TcpListener;
 
@@ -46,12 +46,12 @@ pub(crate) async fn run(
     }
     let (mesh, listener, port) = started.map_err(failure)?;
 
-    let mut watch = mesh.watch().await.map_err(failure)?;
+    let mut watch = mesh.watch_complete().await.map_err(failure)?;
     if let Some(program) = args.handler {
         let handler = Handler { program, timeout: args.handler_timeout, port, key_file };
-        tokio::spawn(handler.follow(mesh.watch().await.map_err(failure)?));
+        tokio::spawn(handler.follow(mesh.watch_complete().await.map_err(failure)?));
     }
-    tokio::spawn(control::serve(listener, mesh.clone(), key));
+    tokio::spawn(control::serve(listener, mesh.clone(), key, args.stall_timeout));
     for (seed, why) in seeds.faults() {
         tracing::warn!("the seed {seed:?} {why}; using the other seeds, and trying it again later");
     }
@@ -60,16 +60,26 @@ pub(crate) async fn run(
         tokio::spawn(warn_if_alone(mesh.clone(), Duration::from_millis(10 * args.period_ms)));
     }
     synod_cli::footprint::release_file_pages();
-    loop {
+    let mut stalled = std::pin::pin!(backlog::stalled(args.stall_timeout));
+    let ended = loop {
         tokio::select! {
             member = watch.next() => show::line(&member.map_err(failure)?, json),
-            () = stop.requested() => break,
+            failure = &mut stalled => break Err(failure),
+            () = stop.requested() => break Ok(()),
         }
-    }
+    };
     tokio::select! {
-        left = mesh.leave() => left.map_err(failure),
-        () = stop.requested() => Ok(()),
+        left = mesh.leave() => left.map_err(failure)?,
+        () = stop.requested() => {}
     }
+    ended?;
+
+    // `is_lost` gives the reader a last second. The caller reports errors of the device.
+    if !is_lost() && backlog::bytes() > 0 {
+        let what = "lines are lost, because the reader of standard output did not take them";
+        return Err(Failure::new(Exit::Untold, what));
+    }
+    Ok(())
 }
 
 /// Returns the member, its control socket, and the port of both.

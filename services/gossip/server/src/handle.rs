@@ -6,8 +6,10 @@ use std::sync::{Arc, OnceLock};
 use synod_key::Guard;
 use tokio::net::UdpSocket;
 use tokio::sync::{broadcast, mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
 
-use crate::node::Node;
+use crate::complete::Filter;
+use crate::node::{Change, Node};
 use crate::task::{self, Call};
 use crate::{Config, Error, Member, Options};
 
@@ -107,10 +109,29 @@ impl Mesh {
     }
 
     /// Yields every member as it is now, and again whenever its health, address or facts change.
+    ///
+    /// Facts arrive one by one, and apart from health. To act on them, use [`watch_complete`](Self::watch_complete).
     pub async fn watch(&self) -> Result<Watch, Error> {
-        let (present, changes) =
-            self.call(|node| (node.members(), node.changes.subscribe())).await?;
-        Ok(Watch { mesh: self.clone(), present: present.into_iter(), changes })
+        Ok(Watch { changes: self.subscribe().await?, filter: None })
+    }
+
+    /// Like [`watch`](Self::watch), but yields only sets of facts that the member really had.
+    ///
+    /// A member that joins, returns or moves is yielded when the facts of that process are complete. If it
+    /// departs first, or after 50 periods, it is yielded without facts. The facts of a member of
+    /// release 0.1.3 or earlier cannot be verified, and are yielded after a delay.
+    pub async fn watch_complete(&self) -> Result<Watch, Error> {
+        let filter = Filter::new(self.call(|node| node.period()).await?);
+        Ok(Watch { changes: self.subscribe().await?, filter: Some(filter) })
+    }
+
+    async fn subscribe(&self) -> Result<Changes, Error> {
+        let subscribe = |node: &mut Node| {
+            let present = node.members().into_iter().map(|member| node.as_change(member));
+            (Vec::from_iter(present), node.changes.subscribe())
+        };
+        let (present, later) = self.call(subscribe).await?;
+        Ok(Changes { mesh: self.clone(), present: present.into_iter(), later })
     }
 
     /// Announces that this member leaves, and stops it. Takes a period or two.
@@ -144,9 +165,15 @@ impl Mesh {
 /// The members of a group as they change: see [`Mesh::watch`].
 #[derive(Debug)]
 pub struct Watch {
+    changes: Changes,
+    filter: Option<Filter>,
+}
+
+#[derive(Debug)]
+struct Changes {
     mesh: Mesh,
-    present: std::vec::IntoIter<Member>,
-    changes: broadcast::Receiver<Member>,
+    present: std::vec::IntoIter<Change>,
+    later: broadcast::Receiver<Change>,
 }
 
 impl Watch {
@@ -155,16 +182,46 @@ impl Watch {
     /// A slow reader does not delay the member. When it is 256 changes behind, it skips them and
     /// gets the current state of every member.
     pub async fn next(&mut self) -> Result<Member, Error> {
+        let Some(filter) = &mut self.filter else {
+            loop {
+                let change = self.changes.next().await?;
+                if !change.is_repeat {
+                    return Ok(change.member);
+                }
+            }
+        };
         loop {
-            if let Some(member) = self.present.next() {
+            if let Some(member) = filter.ready.pop_front() {
                 return Ok(member);
             }
-            if let Ok(member) = self.changes.recv().await {
-                return Ok(member);
+            let deadline = filter.deadline();
+            tokio::select! {
+                // After a pause of the reader, the awaited facts may be among the waiting changes.
+                biased;
+                change = self.changes.next() => {
+                    let Change { member, facts, .. } = change?;
+                    filter.push(Instant::now(), member, facts);
+                }
+                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                    filter.expire(Instant::now());
+                }
+            }
+        }
+    }
+}
+
+impl Changes {
+    async fn next(&mut self) -> Result<Change, Error> {
+        loop {
+            if let Some(change) = self.present.next() {
+                return Ok(change);
+            }
+            if let Ok(change) = self.later.recv().await {
+                return Ok(change);
             }
             // A closed channel remembers the gap, in case this call is cancelled before the new watch is there.
-            self.changes = broadcast::channel(1).1;
-            *self = self.mesh.watch().await?;
+            self.later = broadcast::channel(1).1;
+            *self = self.mesh.subscribe().await?;
         }
     }
 }

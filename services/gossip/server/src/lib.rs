@@ -26,6 +26,7 @@
 //!
 //! Read on: [`Config`], [`Mesh`], then `task.rs` (the socket), `node.rs` (the two engines) and `wire.rs`.
 
+mod complete;
 mod config;
 mod error;
 mod handle;

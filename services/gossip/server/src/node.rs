@@ -19,6 +19,7 @@ use synod_io::clock;
 use synod_runtime::host::Host;
 use tokio::sync::broadcast;
 
+use crate::complete::Facts;
 use crate::wire::{Body, Datagram, node_id, qualify, split};
 use crate::{Config, Error, Member};
 use outlets::Gathered;
@@ -32,6 +33,15 @@ const MOVE_PERIODS: u64 = 20;
 const FLAP_SUSPICIONS: u64 = 3;
 const FLAP_PERIODS: u64 = 25;
 
+/// A state of a member, for watchers.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Change {
+    pub(crate) member: Member,
+    pub(crate) facts: Facts,
+    /// Whether only `facts` differs from the previous change of this member.
+    pub(crate) is_repeat: bool,
+}
+
 pub(crate) struct Node {
     /// The settings. Their `facts` are kept current, and are the authoritative copy of this
     /// member's facts.
@@ -39,6 +49,9 @@ pub(crate) struct Node {
     id: NodeId,
     started: std::time::Instant,
     run: Run,
+    /// The incarnation in this member's published digest, and the earliest time to renew it.
+    digest_incarnation: u64,
+    next_renewal: Instant,
     swim: Host<Swim>,
     replica: Host<Replica>,
     /// The name of a seed is unknown, so the detector knows it by an id made from its address.
@@ -60,7 +73,7 @@ pub(crate) struct Node {
     /// the member list.
     caller: Option<(NodeId, SocketAddr)>,
     outbox: Vec<(SocketAddr, Datagram)>,
-    pub(crate) changes: broadcast::Sender<Member>,
+    pub(crate) changes: broadcast::Sender<Change>,
     pub(crate) ended: Option<Error>,
 }
 
@@ -90,6 +103,8 @@ impl Node {
             id,
             started: std::time::Instant::now(),
             run: Run { address, started_us: clock::now_us() },
+            digest_incarnation: 0,
+            next_renewal: Instant::START,
             swim: Host::new(id, Vec::new(), Swim::new(swim), random.fork()),
             replica: Host::new(id, Vec::new(), Replica::new(replica), random),
             seeds,
@@ -109,6 +124,7 @@ impl Node {
         node.step_swim(Some(Input::Start));
         node.step_replica(Some(Input::Start));
         node.publish_run();
+        node.publish_digest();
         facts.iter().try_for_each(|(key, value)| node.publish(key, Some(value)))?;
         Ok(node)
     }
@@ -159,6 +175,7 @@ impl Node {
     /// Runs the timers that are due. Returns the time until the next one.
     pub(crate) fn tick(&mut self) -> Duration {
         self.step_swim(None);
+        self.renew_digest();
         self.step_replica(None);
         self.end_moves();
         self.warn_if_flapping();
@@ -216,6 +233,16 @@ impl Node {
         members
     }
 
+    pub(crate) fn period(&self) -> Duration {
+        Duration::from_millis(self.config.period_ms)
+    }
+
+    pub(crate) fn as_change(&self, member: Member) -> Change {
+        let facts =
+            self.published.get(&member.name).map_or(Facts::Unknown, |all| all.check(&member));
+        Change { member, facts, is_repeat: false }
+    }
+
     fn describe(&self, member: &synod_detector::Member) -> Option<Member> {
         if self.forgotten.contains(&member.node) {
             return None;
@@ -245,7 +272,7 @@ impl Node {
             && let Some(member) = self.describe(member)
         {
             // The last watcher may just have gone.
-            self.changes.send(member).ok();
+            self.changes.send(self.as_change(member)).ok();
         }
     }
 

@@ -207,3 +207,42 @@ async fn only_members_with_the_key_join_a_closed_group() {
         assert_eq!(outsider.members().await.unwrap().len(), 1);
     }
 }
+
+#[tokio::test]
+async fn a_complete_watch_shows_each_run_with_exactly_its_facts() {
+    // The long period keeps a busy machine from reaching the limit of the wait for facts.
+    let config = |name, seeds: &[&Mesh]| Config { period_ms: 200, ..config(name, seeds) };
+    let a = Mesh::join(config("a", &[])).await.unwrap();
+    let mut watch = a.watch_complete().await.unwrap();
+    let mut listen = config("b", &[]).listen;
+    // The runs after the first have its address. Forty long facts need many datagrams.
+    for keys in [0..40, 20..60, 0..0] {
+        let value = format!("{keys:?}").repeat(100);
+        let facts = keys.map(|key| (key.to_string(), value.clone())).collect();
+        let run = Config { listen, facts, ..config("b", &[&a]) };
+        let b = soon(async {
+            loop {
+                match Mesh::join(run.clone()).await {
+                    Err(Error::Listen(..)) => tokio::time::sleep(Duration::from_millis(5)).await,
+                    mesh => return mesh.unwrap(),
+                }
+            }
+        });
+        let b = b.await;
+        listen = b.address();
+
+        let mut has_joined = false;
+        loop {
+            let seen = soon(watch.next()).await.unwrap();
+            if seen.name != "b" || !has_joined && !seen.health.is_live() {
+                continue;
+            }
+            assert!(seen.facts == run.facts, "{} with {:?}", seen.health, seen.facts.keys());
+            if seen.health == Health::Left {
+                break;
+            }
+            has_joined = true;
+            soon(b.leave()).await.ok();
+        }
+    }
+}

@@ -10,10 +10,14 @@ use synod_engine::Input;
 use synod_gossip::anti_entropy::{Entry, Event, Refusal, Replica, Request};
 use synod_io::clock;
 
-use super::published::{FORGOTTEN_KEY, RUN_KEY};
-use super::{Gathered, Node, request};
+use super::published::{DIGEST_KEY, RUN_KEY, digest, is_internal};
+use super::{Change, Gathered, Node, request};
 use crate::wire::{Body, node_id, qualify, split};
 use crate::{Error, Health, MAX_FACTS, check_fact};
+
+/// Minimum number of periods between renewals of the digest. Each is mailed to all members, and an
+/// overloaded group refutes many suspicions.
+const RENEWAL_PERIODS: u32 = 25;
 
 impl Node {
     /// Sets a fact of this member, or withdraws it.
@@ -33,7 +37,27 @@ impl Node {
             Some(value) => self.config.facts.insert(key.into(), value.into()),
             None => self.config.facts.remove(key),
         };
+        self.publish_digest();
         Ok(())
+    }
+
+    pub(super) fn publish_digest(&mut self) {
+        self.digest_incarnation = self.incarnation();
+        let digest = digest(self.run.address, &self.config.facts);
+        let value = format!("{} {digest}", self.digest_incarnation);
+        self.step_replica(self.write(&self.config.name, DIGEST_KEY, Some(&value)));
+    }
+
+    /// Confirms the facts for a new incarnation, which the others cannot distinguish from a restart.
+    pub(super) fn renew_digest(&mut self) {
+        if self.incarnation() > self.digest_incarnation && self.now() >= self.next_renewal {
+            self.next_renewal = self.now() + self.period() * RENEWAL_PERIODS;
+            self.publish_digest();
+        }
+    }
+
+    fn incarnation(&self) -> u64 {
+        self.swim.engine().member(self.id).map_or(0, |own| own.incarnation)
     }
 
     pub(super) fn publish_run(&mut self) {
@@ -77,6 +101,9 @@ impl Node {
             Some((name, key, _)) if name == self.config.name && key == RUN_KEY => {
                 self.publish_run();
             }
+            Some((name, key, _)) if name == self.config.name && key == DIGEST_KEY => {
+                self.publish_digest();
+            }
             Some((name, key, received)) if name == self.config.name => {
                 let truth = self.config.facts.get(&key).map(String::as_str);
                 if truth != received {
@@ -89,7 +116,10 @@ impl Node {
 
     fn index(&mut self, entry: &Entry) {
         let Some((name, key, value)) = fact(entry) else { return };
-        let describe = |node: &Self| node.describe(node.swim.engine().member(node_id(name))?);
+        let describe = |node: &Self| {
+            let member = node.describe(node.swim.engine().member(node_id(name))?)?;
+            Some(node.as_change(member))
+        };
         let before = (self.changes.receiver_count() > 0).then(|| describe(self));
         let published = &mut self.published.entry(name.into()).or_default().0;
         match value {
@@ -100,10 +130,11 @@ impl Node {
             self.published.remove(name);
         }
         if let Some(before) = before
-            && let Some(member) = describe(self).filter(|member| Some(member) != before.as_ref())
+            && let Some(change) = describe(self).filter(|change| Some(change) != before.as_ref())
         {
+            let is_repeat = before.is_some_and(|before| before.member == change.member);
             // The last watcher may just have gone.
-            self.changes.send(member).ok();
+            self.changes.send(Change { is_repeat, ..change }).ok();
         }
         self.apply_forgetting(node_id(name));
     }
@@ -120,12 +151,10 @@ impl Node {
     }
 }
 
-/// The member, key and value of an entry, if it is a valid fact, a run or a request to forget.
+/// The member, key and value of an entry, if it is a valid fact or has an internal key.
 fn fact(entry: &Entry) -> Option<(&str, String, Option<&str>)> {
     let (name, key) = split::<String>(&entry.key)?;
     let value = entry.value().map(|value| str::from_utf8(value)).transpose().ok()?;
-    let is_valid = key == RUN_KEY
-        || key == FORGOTTEN_KEY
-        || check_fact(&key, value.unwrap_or_default()).is_ok();
+    let is_valid = is_internal(&key) || check_fact(&key, value.unwrap_or_default()).is_ok();
     is_valid.then_some((name, key, value))
 }

@@ -43,7 +43,7 @@ impl Node {
 
         // A dead member may return, so watchers get one last report that this one is gone for good.
         if let Some(last) = self.describe(member).filter(|last| last.health == Health::Dead) {
-            self.changes.send(Member { health: Health::Left, ..last }).ok();
+            self.changes.send(self.as_change(Member { health: Health::Left, ..last })).ok();
         }
         // The set outlasts the request, which is swept with the member's facts.
         self.forgotten.insert(node);
