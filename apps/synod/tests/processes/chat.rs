@@ -1,7 +1,7 @@
 //! `synod chat`: processes that talk over a bad network, and see the same.
 
 use std::fs::File;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::UdpSocket;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -227,6 +227,36 @@ async fn a_paused_process_reports_how_many_lines_it_missed() {
         "{report}"
     );
     assert_eq!(talk.ends(0).await["held"], true);
+}
+
+#[tokio::test]
+async fn a_process_whose_output_nobody_reads_ends_and_the_others_continue() {
+    for flags in [&["--stall-timeout", "1s"][..], &[]] {
+        let mut talk = Talk::start("total", GOOD, "").await;
+        talk.ends(2).await;
+        let (mut unread, output) = std::io::pipe().unwrap();
+        let mut command = talk.command(2, GOOD, "config.toml");
+        command.args(flags).stdin(Stdio::piped()).stdout(output).stderr(Stdio::null());
+        let mut child = command.spawn().unwrap();
+        let input = child.stdin.take().unwrap();
+        talk.running[2] = Some((child, input));
+        talk.types(2, "hello");
+        talk.shows(0, "2 hello").await;
+        unread.read_exact(&mut [0]).unwrap();
+
+        // The lines are more than a pipe holds.
+        (0..200).for_each(|_| talk.types(0, &"x".repeat(1_000)));
+        talk.types(0, "last");
+        talk.shows(1, "0 last").await;
+        if flags.is_empty() {
+            talk.signal(2, Signal::TERM);
+        }
+        let (child, _) = talk.running[2].as_mut().unwrap();
+        assert_eq!(until("it ends", async || child.try_wait().unwrap()).await.code(), Some(11));
+        talk.running[2] = None;
+        talk.types(1, "later");
+        talk.shows(0, "1 later").await;
+    }
 }
 
 #[tokio::test]

@@ -14,10 +14,19 @@ use synod_cast_server::{Config, Error, Faults, JoinOptions, KeyFile};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_bytes;
 use synod_cli::interrupt::Stop;
-use synod_cli::output::{escape_for_terminal, print_json, start_logging};
-use synod_cli::{LogFormat, block_on, note, outln};
+use synod_cli::output::{escape_for_terminal, make_nonblocking, print_json, start_logging};
+use synod_cli::{LogFormat, backlog, block_on, note, outln};
 
 use self::lines::Lines;
+
+/// While this much output waits for its reader, no further lines are taken from the group.
+const MAX_BACKLOG_BYTES: usize = 256 << 10;
+
+/// Interval between checks of a backlog.
+const BACKLOG_INTERVAL: Duration = Duration::from_millis(5);
+
+/// After an interrupt, the process ends once its reader has taken nothing for this long.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 const USAGE: &str = "\
 synod chat PROCESS_ID [DELAY [DROP_RATE]] [--config FILE] [--key-file FILE]
@@ -66,6 +75,9 @@ pub struct ChatArgs {
     /// Run N processes with automatic messages, by default with DELAY 0.2 and DROP_RATE 0.3
     #[arg(long, value_name = "N")]
     demo: Option<String>,
+    /// Exit if the reader of the output takes nothing for this long [default: only warn]
+    #[arg(long, value_name = "DURATION", conflicts_with = "demo", value_parser = synod_io::duration::parse_nonzero)]
+    stall_timeout: Option<Duration>,
     /// Print one JSON object per line, for programs
     #[arg(long)]
     json: bool,
@@ -118,9 +130,38 @@ async fn talk(args: &ChatArgs) -> Result<Exit> {
     config.silence = plan.silence.unwrap_or(config.silence);
     let mut chat = Chat::join_with(plan.ordering, config, &args.options()?).map_err(failure)?;
     note!("process {member} of {count}, {} order; /who, /quit", plan.ordering);
-    let earlier = exchange_lines(&mut chat, args.json).await?;
+
+    // A process that is blocked in a write could neither report that nor be interrupted.
+    make_nonblocking()?;
+    let mut stop = Stop::listen()?;
+    let interrupted = async {
+        stop.requested().await;
+        while backlog::stalled_for() < STOP_TIMEOUT {
+            tokio::time::sleep(BACKLOG_INTERVAL).await;
+        }
+    };
+    let printed = async {
+        let ended = take_part(&mut chat, args.json).await;
+        while backlog::bytes() > 0 {
+            tokio::time::sleep(BACKLOG_INTERVAL).await;
+        }
+        ended
+    };
+    tokio::select! {
+        ended = printed => ended,
+        failure = backlog::stalled(args.stall_timeout) => Err(failure),
+        () = interrupted => {
+            let what = "lines are lost, because the reader of standard output did not take them";
+            Err(Failure::new(Exit::Untold, what))
+        }
+    }
+}
+
+/// Exchanges lines until this process leaves, and prints its report.
+async fn take_part(chat: &mut Chat, json: bool) -> Result<Exit> {
+    let earlier = exchange_lines(chat, json).await?;
     let report = chat.report();
-    if args.json {
+    if json {
         print_json(&as_json(&report, earlier, chat.missed_lines()));
     } else if earlier > 0 {
         outln!("{report}; {earlier} earlier lines were shown outside any order");
@@ -140,8 +181,11 @@ async fn exchange_lines(chat: &mut Chat, json: bool) -> Result<u64> {
     let (mut lines, mut stop) = (Lines::read()?, Stop::listen()?);
     let (mut has_more, mut earlier, mut has_met) = (true, 0, false);
     loop {
+        // The output queue drops lines when it is full. Waiting here slows the group down instead.
+        let can_print = backlog::bytes() < MAX_BACKLOG_BYTES;
         tokio::select! {
-            line = lines.next(), if has_more && chat.has_room() => match line.as_deref() {
+            () = tokio::time::sleep(BACKLOG_INTERVAL), if !can_print => {}
+            line = lines.next(), if can_print && has_more && chat.has_room() => match line.as_deref() {
                 Some("/who") => show_who(chat, json),
                 Some("/quit") | None => {
                     has_more = false;
@@ -150,7 +194,7 @@ async fn exchange_lines(chat: &mut Chat, json: bool) -> Result<u64> {
                 Some(line) if line.starts_with("//") => chat.send_line(&line[1..]),
                 Some(line) => chat.send_line(line),
             },
-            update = chat.next_update() => match update.map_err(failure)? {
+            update = chat.next_update(), if can_print => match update.map_err(failure)? {
                 Some(Update::Shown(event)) => {
                     earlier += u64::from(matches!(event, Shown::Earlier { .. }));
                     has_met |= matches!(event, Shown::Changed { .. });
