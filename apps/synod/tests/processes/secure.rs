@@ -8,6 +8,7 @@ mod forgery;
 mod jobs;
 mod matrix;
 mod mvcc;
+mod owners;
 mod plain_port;
 mod queues;
 mod removed_user;

@@ -6,6 +6,7 @@ mod apply;
 mod files;
 mod lifecycle;
 mod mesos;
+mod outages;
 pub(crate) mod programs;
 mod services;
 
@@ -109,9 +110,9 @@ async fn a_task_keeps_its_process_while_all_nodes_and_agents_are_killed() {
     fs::remove_file(cluster.path("end")).unwrap();
     cluster.run_all();
     let again = async || {
-        json(&cluster, "ps web")
-            .into_iter()
-            .find(|it| it["id"] == "web.0.2" && it["state"] == "running")
+        // If the election takes long, the agent restarts the task by itself.
+        let is_new = |task: &Value| task["id"] == "web.0.2" || task["restarts"] == 1;
+        json(&cluster, "ps web").into_iter().find(|task| is_new(task) && task["state"] == "running")
     };
     until("its end was heard, and it is started again", again).await;
 

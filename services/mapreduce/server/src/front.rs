@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use synod_engine::NodeId;
+use synod_http::Security;
 use synod_io::sync::lock;
 use synod_io::{clock, random};
 use synod_mapreduce_client::link::{self, Down, Up};
@@ -32,6 +33,8 @@ pub(crate) struct Front {
     /// The reason why some member may not enforce a job's trust yet, if there is one.
     pub(crate) why_trust_is_unsafe: Mutex<Option<String>>,
     pub(crate) link_permits: Arc<Semaphore>,
+    /// Knows the users. Set before the node serves requests.
+    pub(crate) security: OnceLock<Arc<Security>>,
     /// The current run of the duties, if this node leads.
     run: Mutex<Option<Arc<Run>>>,
 }
@@ -48,10 +51,19 @@ impl Front {
         addresses: BTreeMap<NodeId, String>,
         group: Handle<Jobs, Oneshot<Jobs>>,
     ) -> Arc<Self> {
-        let (draining, run) = Default::default();
+        let (draining, security, run) = Default::default();
         let link_permits = Arc::new(Semaphore::new(MAX_LINKS));
         let why_trust_is_unsafe = Mutex::new(Some("the feature level is not known yet".into()));
-        Arc::new(Self { me, addresses, group, draining, why_trust_is_unsafe, link_permits, run })
+        Arc::new(Self {
+            me,
+            addresses,
+            group,
+            draining,
+            why_trust_is_unsafe,
+            link_permits,
+            security,
+            run,
+        })
     }
 
     /// The HTTP address of a node.

@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `routes`, `access` | the requests of commands and of the console, at any node; who may make them |
+//! | `owners` | cancels the jobs of removed users |
 //! | `front` | the links of workers, at the leader, and their connection to its duties |
 //! | [`worker`] | a worker, in a node or alone: its link, its child processes, and the shuffle |
 //! | `lifecycle`, `config` | the service's part in operating a cluster; `jobs.toml` |
@@ -11,6 +12,7 @@ mod access;
 mod config;
 mod front;
 mod lifecycle;
+mod owners;
 mod routes;
 mod service;
 pub mod worker;

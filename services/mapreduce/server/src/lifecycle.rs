@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use synod_engine::{ClusterId, NodeId};
@@ -22,17 +22,20 @@ const MEASURE_PAUSE_FACTOR: u32 = 50;
 
 /// The [`Lifecycle`] of the coordinator and the worker on one node.
 pub struct JobsLifecycle {
-    front: Arc<Front>,
+    pub(crate) front: Arc<Front>,
     worker_dir: PathBuf,
     /// The size of that directory, and the time of the next measurement. `None` while one runs.
     measured: Arc<Mutex<(u64, Option<Instant>)>>,
     worker_error: Arc<Mutex<Option<String>>>,
+    /// The reason why the node's worker does not isolate programs, although it is configured to.
+    pub(crate) why_not_isolated: Arc<OnceLock<String>>,
 }
 
 impl JobsLifecycle {
     pub(crate) fn new(front: Arc<Front>, worker_dir: PathBuf) -> Self {
         let measured = Arc::new(Mutex::new((0, Some(Instant::now()))));
-        Self { front, worker_dir, measured, worker_error: Arc::default() }
+        let (worker_error, why_not_isolated) = Default::default();
+        Self { front, worker_dir, measured, worker_error, why_not_isolated }
     }
 
     /// The place for the reason why the node's worker does not run.
@@ -78,6 +81,16 @@ impl Lifecycle for JobsLifecycle {
             let what = format!("the worker of node {} does not run: {why}", self.front.me.0);
             Problem::error("worker_fails", what, "the node tries again every ten seconds")
         }));
+        health.problems.extend(self.why_not_isolated.get().map(|why| {
+            let what = format!(
+                "jobs are not isolated on node {}, because {why}: their programs can read the \
+                 node's data and key",
+                self.front.me.0
+            );
+            let advice = "run the unit synod-job-worker.service, and set `worker = false` in the \
+                          node's jobs.toml; `switch_user = false` there accepts the risk";
+            Problem::warning("not_isolated", what, advice)
+        }));
         let Some((workers, running)) = self.look().await else { return health };
         health.gauge("running", "Jobs that run or wait", running);
         health.gauge("workers", "Live workers", workers.len() as u64);
@@ -111,6 +124,7 @@ impl Lifecycle for JobsLifecycle {
         self.front.draining.send_if_modified(|nodes| {
             std::mem::replace(nodes, cluster.draining.clone()) != cluster.draining
         });
+        self.front.cancel_jobs_of_removed_users().await;
     }
 
     async fn disk_usage(&self) -> DiskUsage {

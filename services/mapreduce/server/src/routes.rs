@@ -86,7 +86,7 @@ async fn submit(
     let trust = access::trust(&caller, has_programs).map_err(IntoResponse::into_response)?;
     let submission: Submission = parse(&headers, &body)?;
     submission.check().map_err(bad)?;
-    let grant = authorize(&caller, &submission.paths, trust)?;
+    let grant = front.mark_owner(authorize(&caller, &submission.paths, trust)?);
     require_enforcement(&front, &grant)?;
     write(&front, SUBMIT, &Command::Submit { submission, grant, now_ms: clock::now_ms() }).await
 }
@@ -108,12 +108,15 @@ async fn resume(
     if !is_own {
         caller.may(Kind::Admin.on(SERVICE, Names::All)).map_err(IntoResponse::into_response)?;
     }
-    let mut grant = authorize(&caller, &view.paths, trust)?;
+    let mut grant = front.mark_owner(authorize(&caller, &view.paths, trust)?);
     if !is_own {
         // The plan of a submitter with narrow rights must not gain those of an administrator.
         let first = access::grants(&front).await.into_iter().find(|(id, _)| *id == job);
         let (_, first) = first.ok_or_else(|| bad(format!("there is no job {job}")))?;
         if first.trust() != Trust::Full {
+            if front.is_owner_removed(&first) {
+                return Err(bad(format!("the user of job {job} was removed; submit it again")));
+            }
             grant = Grant::clone(&first);
         }
     }

@@ -1,7 +1,7 @@
 //! MapReduce in a node: the coordinator, and a worker on a thread of its own.
 
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use synod_engine::NodeId;
@@ -10,7 +10,7 @@ use synod_io::sync::lock;
 use synod_mapreduce_core::cluster::{Duty, Jobs};
 use synod_runtime::{AnySeed, Handle, Oneshot};
 use synod_service::backup::{StateBackup, load};
-use synod_service::{Base, Front, Node, Offline, Profile, Service};
+use synod_service::{Attachment, Base, Front, Node, Offline, Profile, Service};
 use synod_tls::Connector;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
@@ -69,9 +69,10 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
             let port = Port { default: default_port(file), announced: announced.clone() };
             let (error, mut runtime) =
                 (lifecycle.worker_error(), tokio::runtime::Builder::new_current_thread());
+            let exposure = lifecycle.why_not_isolated.clone();
             let runtime = runtime.enable_all().build().map_err(|error| error.to_string())?;
             let thread = std::thread::Builder::new().name("job-worker".into()).spawn(move || {
-                runtime.block_on(run_worker(jobs, options, &port, &error, stopped));
+                runtime.block_on(run_worker(jobs, options, &port, &error, &exposure, stopped));
                 drop(running);
             });
             thread.map_err(|error| format!("cannot start the worker: {error}"))?;
@@ -80,9 +81,13 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
             drop(stop);
             ended.await.ok();
         };
+        let front = lifecycle.front.clone();
+        let attach = move |node: &Attachment<'_>| {
+            front.security.get_or_init(|| node.http.security().clone());
+        };
         let shown = Hosted::new(shown).with_lifecycle(lifecycle);
         let shown = shown.with_ports(move || Vec::from_iter(lock(&announced).clone()));
-        Ok(Front { shown: Some(shown), stop: Some(Box::pin(stop)), attach: None })
+        Ok(Front { shown: Some(shown), stop: Some(Box::pin(stop)), attach: Some(Box::new(attach)) })
     });
     Ok(vec![seed])
 }
@@ -124,6 +129,7 @@ async fn run_worker(
     options: Options,
     port: &Port,
     error: &Mutex<Option<String>>,
+    why_not_isolated: &OnceLock<String>,
     mut stopped: watch::Receiver<()>,
 ) {
     let mut changes = jobs.changes();
@@ -143,6 +149,9 @@ async fn run_worker(
                 *lock(error) = None;
                 if let Some(why) = worker.why_not_isolated() {
                     tracing::info!("the programs of jobs run as this node's user, because {why}");
+                    if options.switch_user {
+                        why_not_isolated.get_or_init(|| why.into());
+                    }
                 }
                 let address = worker.info().address.clone();
                 *lock(&port.announced) = Some(AnnouncedPort::for_nodes(SERVICE, address));

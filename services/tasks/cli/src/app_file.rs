@@ -17,7 +17,7 @@ use toml::de::{DeString, DeTable, DeValue, ValueDeserializer};
 use crate::definition::{self, Definition, Program, RESTART_POLICIES, milliseconds};
 use crate::files::FileSpec;
 
-const KEYS: [&str; 29] = [
+const KEYS: [&str; 30] = [
     "name",
     "command",
     "instances",
@@ -30,6 +30,7 @@ const KEYS: [&str; 29] = [
     "replace_after",
     "schedule",
     "time_zone",
+    "time_limit",
     "role",
     "on",
     "env",
@@ -141,6 +142,7 @@ impl AppFile {
                 "replace_after" => app.replace_after = Some(entry.parsed(up_to_a_day)?),
                 "schedule" => app.schedule = Some(entry.string()?),
                 "time_zone" => app.time_zone = Some(entry.string()?),
+                "time_limit" => app.time_limit = Some(entry.parsed(duration::parse_nonzero)?),
                 "secrets" => app.secrets = entry.pairs(label)?,
                 "secret_files" => app.secret_files = entry.pairs(label)?,
                 "volume" => app.volume = Some(entry.volume()?),

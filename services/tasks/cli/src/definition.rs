@@ -51,6 +51,9 @@ pub(crate) struct Definition {
     /// The schedule's time zone, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "NAME", requires = "schedule")]
     pub(crate) time_zone: Option<String>,
+    /// Time after which a scheduled run is stopped [default: no limit]
+    #[arg(long, value_name = "DURATION", requires = "schedule", value_parser = duration::parse_nonzero)]
+    pub(crate) time_limit: Option<Duration>,
     /// The role whose share and quota the app counts against
     #[arg(long, default_value = "*")]
     pub(crate) role: String,
@@ -94,7 +97,8 @@ pub(crate) struct Definition {
     /// Passed checks in a row that put the task on the address list [default: 1]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub(crate) health_successes: Option<u32>,
-    /// Time after which a check has failed [default: 20s]
+    /// Time after which a check has failed [default: 20s; an instance leaves the address list after 2s
+    /// without an answer]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_nonzero)]
     pub(crate) health_timeout: Option<Duration>,
     /// Interval between health checks. A new instance has thirty times as long to pass its first
@@ -156,6 +160,7 @@ impl Definition {
             "replace_after_ms": self.replace_after.map(milliseconds),
             "schedule": self.schedule,
             "time_zone": self.time_zone,
+            "time_limit_ms": self.time_limit.map(milliseconds),
             "attributes": Value::from_iter(self.on.iter().cloned()),
             "task": sparse(json!({ "command": command, "kill_policy": policy, "health_check": check, "synod": own })),
         }))
@@ -186,6 +191,9 @@ impl Definition {
                 "the thresholds of a health check need health_http, health_tcp or health_command",
             ));
         }
+        if self.time_limit.is_some() && self.schedule.is_none() {
+            return Err(Failure::usage("time_limit needs a schedule"));
+        }
         let task = self.app_task();
         let has_options =
             self.port.is_some() || self.replace_after.is_some() || self.schedule.is_some();
@@ -196,7 +204,12 @@ impl Definition {
         // An earlier master would ignore the settings. This one passes only if none can follow it.
         let mut trial = self.body(name, program, Vec::new());
         trial["dry_run"] = true.into();
-        if master.post("apply", &trial).await?["knows_options"] != true {
+        let plan = master.post("apply", &trial).await?;
+        if self.time_limit.is_some() && plan["knows_time_limit"] != true {
+            let why = "the master is too old for time limits; upgrade the cluster";
+            return Err(Failure::new(Exit::NotDone, why));
+        }
+        if plan["knows_options"] != true {
             let why = "the master is too old for fixed ports, secrets, volumes and schedules; upgrade the cluster";
             return Err(Failure::new(Exit::NotDone, why));
         }

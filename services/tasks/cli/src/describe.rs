@@ -6,7 +6,7 @@ use synod_cli::outln;
 use synod_cli::output::{print_json, table};
 
 use crate::master::Master;
-use crate::show::{age, list, size, state, summary, text};
+use crate::show::{age, list, message, size, state, summary, text};
 
 pub(crate) async fn describe(master: &mut Master, name: &str, json: bool) -> Result<Exit> {
     let shown = master.about("show", name).await?;
@@ -17,6 +17,10 @@ pub(crate) async fn describe(master: &mut Master, name: &str, json: bool) -> Res
 
     let app = &shown["apps"][0];
     outln!("{}", summary(app));
+    if app["owner"].is_string() {
+        let mark = if app["is_owner_removed"] == true { " (removed)" } else { "" };
+        outln!("owner: {}{mark}", text(&app["owner"]));
+    }
     list(&app["port"]["failures"])
         .iter()
         .for_each(|failure| outln!("cannot serve {}", text(failure)));
@@ -56,8 +60,8 @@ fn print_uses(tasks: &[Value]) {
             Some(used) => format!("{} of {}", format(used), format(&task["resources"][name])),
             None => String::new(),
         };
-        let [id, agent, message] = ["id", "agent_name", "message"].map(|key| text(&task[key]));
-        table.add_row([id, state(task), agent, of("cpus", text), of("mem", size), message]);
+        let [id, agent] = ["id", "agent_name"].map(|key| text(&task[key]));
+        table.add_row([id, state(task), agent, of("cpus", text), of("mem", size), message(task)]);
     }
     if !tasks.is_empty() {
         outln!("\n{table}");

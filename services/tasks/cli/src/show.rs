@@ -57,6 +57,14 @@ pub(crate) fn state(task: &Value) -> String {
     }
 }
 
+/// A task's message, and the number of restarts by its agent.
+pub(crate) fn message(task: &Value) -> String {
+    let restarts = task["restarts"].as_u64().filter(|count| *count > 0);
+    let restarts = restarts.map(|count| format!("restarts without a master: {count}"));
+    let message = Some(text(&task["message"])).filter(|message| !message.is_empty());
+    Vec::from_iter(message.into_iter().chain(restarts)).join("; ")
+}
+
 pub(crate) fn tasks(tasks: &[&Value], json: bool) {
     if json {
         return print_json_list(&json!(tasks), "task");
@@ -73,7 +81,7 @@ pub(crate) fn tasks(tasks: &[&Value], json: bool) {
             text(&task["resources"]["cpus"]),
             size(&task["resources"]["mem"]),
             text(&task["addresses"]),
-            text(&task["message"]),
+            message(task),
         ]);
     }
     outln!("{table}");
@@ -102,7 +110,11 @@ pub(crate) fn rollout(app: &Value) -> String {
         let next = app["schedule"]["next"]
             .as_str()
             .map_or("stopped".into(), |at| format!("next run at {at}"));
-        return format!("{name}: version {version}, {next}");
+        let last = match app["schedule"]["has_timed_out"] == true {
+            true => "; the last run reached its time limit",
+            false => "",
+        };
+        return format!("{name}: version {version}, {next}{last}");
     }
     let (applied, reason) = (&rollout["version"], text(&rollout["reason"]));
     let ready = rollout.get("updated").unwrap_or(&app["tasks"]);
@@ -161,6 +173,12 @@ pub(crate) fn ps(overview: &Value, all: bool, json: bool) -> Exit {
         .iter()
         .filter(|task| all || task["has_ended"] == false || goes_on(task));
     tasks(&shown.collect::<Vec<_>>(), json);
+    for app in list(&overview["apps"]).iter().filter(|_| all && !json) {
+        if app["is_owner_removed"] == true && app["instances"] == 0 {
+            let [name, owner] = ["name", "owner"].map(|key| text(&app[key]));
+            note!("{name} is stopped, and its owner {owner} was removed; `scale` takes it over");
+        }
+    }
     apps.iter().filter(|_| !json).for_each(|app| note_events(app, list(&overview["tasks"])));
     for app in apps.iter().filter(|each| {
         !json && each["schedule"].is_null() && each["tasks"].as_u64() < each["instances"].as_u64()

@@ -320,6 +320,10 @@ impl<R: Rules> Agent<R> {
                 self.shut_down_all(|container| container.framework == framework, &cause);
             }
             ToAgent::Message { container: START_RESTING, .. } => self.start_resting(),
+            // The scheduler of an app is the master, whose messages are for the agent itself.
+            ToAgent::Message { container, data } if self.runs_app(container) => {
+                self.receive_permit(container, data);
+            }
             ToAgent::Message { container, data } => {
                 self.send_to_executor(container, ToExecutor::Message(data));
             }

@@ -21,7 +21,7 @@ use synod_replica::{Duties, InteractiveDuties, Orders};
 
 use crate::deprecated::{TurnAnswer, TurnQuery};
 use crate::master::{Input, Master, Output};
-use crate::registry::{AllExtras, Change, Extension};
+use crate::registry::{AllExtras, AllLimits, Change, Extension};
 use crate::{App, Cluster, FileCommand, FileStore, Link, PieceStorage, Registry, Rules};
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -202,6 +202,7 @@ impl<R: Rules> StateMachine for Replicated<R> {
         encode(&(epoch, mark, registry), &mut bytes);
         registry.extension().iter().for_each(|extension| encode(extension, &mut bytes));
         registry.extras().iter().for_each(|extras| encode(extras, &mut bytes));
+        registry.limits().iter().for_each(|limits| encode(limits, &mut bytes));
         let mut rest = Bytes::from(bytes);
         files.chunks().chain(core::iter::from_fn(move || {
             (!rest.is_empty()).then(|| rest.split_to(rest.len().min(CHUNK_BYTES)))
@@ -222,13 +223,15 @@ impl<R: Rules> StateMachine for Replicated<R> {
     }
 }
 
-/// Decodes a snapshot of feature level 5, of level 2, or of the first release.
+/// Decodes a snapshot of feature level 6, 5 or 2, or of the first release.
 fn decode_snapshot(bytes: &[u8]) -> Result<(Epoch, Mark, Arc<Registry>), Malformed> {
-    if let Ok((epoch, mark, mut registry, extension, extras)) =
-        decode::<(_, _, Registry, Extension, AllExtras)>(bytes)
-    {
+    type Level5 = (Epoch, Mark, Registry, Extension, AllExtras);
+    let decoded = decode::<(Level5, AllLimits)>(bytes)
+        .or_else(|_| decode(bytes).map(|level_5| (level_5, Vec::new())));
+    if let Ok(((epoch, mark, mut registry, extension, extras), limits)) = decoded {
         registry.restore_extension(extension);
         registry.restore_extras(extras);
+        limits.into_iter().for_each(|(name, limits)| registry.apply(Change::Limits(name, limits)));
         return Ok((epoch, mark, Arc::new(registry)));
     }
     decode(bytes).or_else(|_| {

@@ -16,7 +16,8 @@
 //! # Invariants
 //!
 //! 1. No resource of an agent is in two offers or tasks at once ([`Cluster::check`]).
-//! 2. A task is handed to an executor at most once.
+//! 2. A task is handed to an executor at most once. Only the task of an app is launched again, by its
+//!    agent, after an end of which no master knows.
 //! 3. Each update reaches the scheduler at least once, in order, and always with the same uuid.
 //! 4. A task that is killed, or whose framework is removed, ends once its agent can be reached.
 //! 5. A scheduler that was replaced changes nothing.

@@ -308,8 +308,10 @@ impl<R: Rules> Master<R> {
             let (mut changes, mut bytes) = (Vec::new(), Vec::new());
             // Options stay with the change that creates their app. Without its schedule, the next
             // master would run the app at once.
-            while let Some(change) = rest
-                .next_if(|next| bytes.len() < PROPOSAL_BYTES || matches!(next, Change::Options(..)))
+            let is_option =
+                |next: &Change| matches!(next, Change::Options(..) | Change::Limits(..));
+            while let Some(change) =
+                rest.next_if(|next| bytes.len() < PROPOSAL_BYTES || is_option(next))
             {
                 encode(&change, &mut bytes);
                 changes.push(change);

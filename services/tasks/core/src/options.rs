@@ -24,6 +24,29 @@ pub struct AppOptions {
     pub replace_after_ms: Option<u64>,
     /// The times at which a periodic app runs.
     pub schedule: Option<Schedule>,
+    /// Time after which the tasks of a periodic run are stopped. Needs feature level 6.
+    #[serde(skip)]
+    pub time_limit_ms: Option<u64>,
+    /// The user whose removal stops the app, as the server identifies users. Needs feature level 6.
+    #[serde(skip)]
+    pub owner: Option<Text>,
+}
+
+/// The start of a run that has a time limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct TimedRun {
+    /// The run's [number](Runs::count).
+    pub(crate) number: u64,
+    pub(crate) since_ms: u64,
+    pub(crate) has_timed_out: bool,
+}
+
+/// The fields of [`Extras`] that came with feature level 6, and that its encoding skips.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Limits {
+    pub(crate) time_limit_ms: Option<u64>,
+    pub(crate) owner: Option<Text>,
+    pub(crate) timed_run: Option<TimedRun>,
 }
 
 /// The schedule of a periodic app. The server evaluates it, because that needs the time zone database.
@@ -70,9 +93,22 @@ pub(crate) struct Extras {
     pub(crate) homes: BTreeMap<u32, Home>,
     /// The latest update first.
     pub(crate) history: VecDeque<PastVersion>,
+    #[serde(skip)]
+    pub(crate) timed_run: Option<TimedRun>,
 }
 
 impl Extras {
+    pub(crate) fn limits(&self) -> Limits {
+        let AppOptions { time_limit_ms, owner, .. } = self.options.clone();
+        Limits { time_limit_ms, owner, timed_run: self.timed_run }
+    }
+
+    pub(crate) fn set_limits(&mut self, limits: Limits) {
+        self.options.time_limit_ms = limits.time_limit_ms;
+        self.options.owner = limits.owner;
+        self.timed_run = limits.timed_run;
+    }
+
     /// Updates the history with the latest state of an update.
     pub(crate) fn note(&mut self, deployment: &Deployment) {
         let (version, state) = (deployment.applied, deployment.state);
@@ -120,6 +156,17 @@ impl App {
         self.is_periodic().then_some(self.extras.runs)
     }
 
+    /// Whether the latest run was stopped at its time limit.
+    #[must_use]
+    pub fn has_timed_out(&self) -> bool {
+        self.timed_run().is_some_and(|run| run.has_timed_out)
+    }
+
+    /// The start of the latest run, if that was recorded.
+    pub(crate) fn timed_run(&self) -> Option<TimedRun> {
+        self.extras.timed_run.filter(|run| run.number == self.extras.runs.count)
+    }
+
     /// The latest updates, the last one first.
     pub fn history(&self) -> impl Iterator<Item = &PastVersion> {
         self.extras.history.iter()
@@ -143,15 +190,22 @@ impl Cluster {
         spec: &AppSpec,
         options: &AppOptions,
     ) -> Result<(), Refusal> {
+        let mut cluster = ClusterState::default();
+        cluster.level = self.nodes.level;
+        let require =
+            |level| cluster.require(level).map_err(|why| Refusal::Conflict(format!("{why}")));
+        if options.time_limit_ms.is_some() || options.owner.is_some() {
+            require(FeatureLevel::DISCOVERY)?;
+        }
         if (*options != AppOptions::default() || spec.needs_level_5()) && !self.registry.has_extras
         {
-            let mut cluster = ClusterState::default();
-            cluster.level = self.nodes.level;
-            let level = cluster.require(FeatureLevel::OBJECTS);
-            level.map_err(|why| Refusal::Conflict(format!("{why}")))?;
+            require(FeatureLevel::OBJECTS)?;
         }
 
         let invalid = |why: &str| Err(Refusal::Invalid(why.into()));
+        if options.time_limit_ms.is_some_and(|ms| ms == 0 || options.schedule.is_none()) {
+            return invalid("time_limit must be above 0, and needs a schedule");
+        }
         if options.schedule.is_some() && (spec.restart == Restart::Always || options.port.is_some())
         {
             return invalid(

@@ -3,7 +3,8 @@
 //! The master decides and validates. A `Change` is only applied, without checks.
 //!
 //! The encoding of `Registry` is that of the first release. Fields that came with feature level 2
-//! are skipped in it. They follow it in a snapshot, as an `Extension`. Those of level 5 come last.
+//! are skipped in it. They follow it in a snapshot, as an `Extension`. Those of levels 5 and 6
+//! come last.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::app::Phase;
 use crate::deployment::Deployment;
 use crate::maintenance::MaintenanceChange;
-use crate::options::Extras;
+use crate::options::{Extras, Limits};
 use crate::volumes::Home;
 use crate::{
     AgentId, App, AppName, AppOptions, AppSpec, FrameworkId, Json, Maintenance, Resources, Role,
@@ -180,10 +181,14 @@ pub(crate) enum Change {
     /// Also forgets the tasks of the last run, which makes each instance due.
     StartRun(AppName, Runs),
     Home(AppName, u32, Option<Home>),
+    /// Needs feature level 6.
+    Limits(AppName, Limits),
 }
 
 /// The part of a snapshot that came with feature level 5.
 pub(crate) type AllExtras = Vec<(AppName, Arc<Extras>)>;
+/// The part of a snapshot that came with feature level 6.
+pub(crate) type AllLimits = Vec<(AppName, Limits)>;
 
 impl Registry {
     /// An estimate of the memory. Descriptions count twice, because a snapshot is built in memory.
@@ -259,8 +264,14 @@ impl Registry {
                 if extras.options.schedule != options.schedule {
                     extras.runs.handled_ms = extras.runs.handled_ms.max(at_ms);
                 }
+                // The encoding of the change skips the limits, so the master's copy must too.
+                let limits = extras.limits();
                 extras.options = options;
+                extras.set_limits(limits);
             }),
+            Change::Limits(name, limits) => {
+                self.change_extras(&name, |extras| extras.set_limits(limits));
+            }
             Change::Runs(name, runs) => self.change_extras(&name, |extras| extras.runs = runs),
             Change::StartRun(name, runs) => {
                 self.change_extras(&name, |extras| extras.runs = runs);
@@ -313,6 +324,13 @@ impl Registry {
                 None => drop(self.left_volumes.insert(name, saved)),
             }
         }
+    }
+
+    /// `None` if no app has any, as below feature level 6.
+    pub(crate) fn limits(&self) -> Option<AllLimits> {
+        let all = self.apps.iter().map(|(name, app)| (name.clone(), app.extras.limits()));
+        let all: Vec<_> = all.filter(|(_, limits)| *limits != Limits::default()).collect();
+        (!all.is_empty()).then_some(all)
     }
 
     /// The changes that restore the skipped fields of all apps.

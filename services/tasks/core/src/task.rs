@@ -7,13 +7,20 @@
 //!  Error | Dropped        Unreachable ─▶ GoneByOperator                          from the master
 //! ```
 
+use alloc::format;
 use alloc::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AgentId, ContainerId, ExecutorId, FrameworkId, Json, Resources, Role, TaskId, TaskKey, Text,
+    AgentId, BUILT_IN, ContainerId, ExecutorId, FrameworkId, Json, Resources, Restart, Role,
+    TaskId, TaskKey, Text,
 };
+
+/// The text around the count of restarts in [`Status::more`]. It is a label of Mesos, which every
+/// client can parse.
+const RESTARTS_LABEL: (&str, &str) =
+    (r#"{"labels":{"labels":[{"key":"synod.restarts","value":""#, r#""}]}}"#);
 
 /// The state of a task. Frameworks that are not partition-aware receive [`Lost`](Self::Lost) for
 /// all variants after it.
@@ -88,9 +95,55 @@ impl Status {
         Self { reason: Some(reason.into()), message: Some(message.into()), ..self }
     }
 
-    /// A copy without `uuid` and `more`, which only the update itself carries.
+    /// Number of times that the task's agent has restarted it while no master answered.
+    #[must_use]
+    pub fn restarts(&self) -> u32 {
+        let (start, end) = RESTARTS_LABEL;
+        let count = || self.more.as_ref()?.strip_prefix(start)?.strip_suffix(end)?.parse().ok();
+        count().unwrap_or(0)
+    }
+
+    pub(crate) fn with_restarts(self, count: u32) -> Self {
+        let (start, end) = RESTARTS_LABEL;
+        Self { more: (count > 0).then(|| format!("{start}{count}{end}").into()), ..self }
+    }
+
+    /// A copy without `uuid` and the executor's `more`, which only the update itself carries.
     pub(crate) fn brief(&self) -> Self {
-        Self { uuid: None, more: None, ..self.clone() }
+        Self { uuid: None, ..self.clone() }.with_restarts(self.restarts())
+    }
+}
+
+/// The master's permission for an agent to restart the task of an app while no master answers. It
+/// travels as a message to the task's container.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct RestartPermit {
+    pub(crate) restart: Restart,
+    /// Time from the agent's last contact with a master after which the task may have been replaced.
+    pub(crate) within_ms: Option<u64>,
+}
+
+impl RestartPermit {
+    pub(crate) fn json(self) -> Json {
+        let restart = self.restart.name();
+        match self.within_ms {
+            Some(ms) => format!(r#"{{"restart":"{restart}","within_ms":{ms}}}"#).into(),
+            None => format!(r#"{{"restart":"{restart}"}}"#).into(),
+        }
+    }
+
+    /// The permit that is stored for a container, if it allows any restart.
+    pub(crate) fn of(container: &Container, json: &str) -> Option<Self> {
+        // A framework writes its own `FrameworkInfo`.
+        let rest = json.strip_prefix(r#"{"restart":""#).filter(|_| container.is_of_app())?;
+        let (name, rest) = rest.strip_suffix('}')?.split_once('"')?;
+        let mut policies = [Restart::Always, Restart::OnFailure].into_iter();
+        let restart = policies.find(|policy| policy.name() == name)?;
+        let within_ms = match rest {
+            "" => None,
+            _ => Some(rest.strip_prefix(r#","within_ms":"#)?.parse().ok()?),
+        };
+        Some(Self { restart, within_ms })
     }
 }
 
@@ -148,6 +201,12 @@ pub struct Container {
     pub role: Role,
     /// The executor that runs in the container.
     pub executor: ExecutorSpec,
+}
+
+impl Container {
+    pub(crate) fn is_of_app(&self) -> bool {
+        &*self.framework == BUILT_IN
+    }
 }
 
 /// A task that was launched.

@@ -11,7 +11,7 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use serde_json::Value;
-use synod_auth_core::{KV, Kind, Names, Need, Permission};
+use synod_auth_core::{KV, Kind, NODE, Names, Need, Permission, ROOT};
 use synod_http::{Caller, refuse};
 use synod_tasks_client::app_task::AppTask;
 use synod_tasks_client::exec;
@@ -101,6 +101,11 @@ impl Access {
 
     pub(crate) fn has(&self, kind: Kind, app: &str) -> bool {
         self.is_granted(kind.on(SERVICE, Names::One(app.as_bytes())))
+    }
+
+    /// The caller's name, unless the caller is anonymous, root or a node.
+    pub(crate) fn removable_user(&self) -> Option<&str> {
+        self.caller.name().filter(|name| ![ROOT, NODE].contains(name))
     }
 
     /// Whether the caller may see agents, frameworks and all tasks.

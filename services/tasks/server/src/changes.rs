@@ -9,6 +9,8 @@ use synod_tasks_client::read::Field;
 use synod_tasks_client::write::units;
 use synod_tasks_core::{App, AppOptions, AppSpec, UpdateSettings};
 
+use crate::owners::name_of;
+
 /// Number of hexadecimal digits that are shown of a file's digest.
 const DIGEST_DIGITS: usize = 12;
 
@@ -21,11 +23,17 @@ pub(crate) fn changes(
     settings: UpdateSettings,
     options: &AppOptions,
 ) -> Value {
-    let old = match app {
+    let mut old = match app {
         Some(app) => describe(&app.spec, app.instances, app.settings(), app.options()),
         None => describe_settings(UpdateSettings::default()),
     };
-    let new = describe(spec, spec.instances, settings, options);
+    let mut new = describe(spec, spec.instances, settings, options);
+    // The owner is no key of the file, but whoever applies the file becomes the owner.
+    if let Some(app) = app {
+        let owner = |options: &AppOptions| Some(name_of(options.owner.as_ref()?).to_owned());
+        old.extend(owner(app.options()).map(|name| ("owner".into(), name)));
+        new.extend(owner(options).map(|name| ("owner".into(), name)));
+    }
     let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
     keys.into_iter()
         .filter(|key| old.get(*key) != new.get(*key))
@@ -80,6 +88,7 @@ pub(crate) fn describe(
         ("port", options.port.map(|port| port.to_string())),
         ("replace_after", options.replace_after_ms.map(seconds)),
         ("schedule", quoted(&json!(schedule.map(|schedule| &schedule.cron)))),
+        ("time_limit", options.time_limit_ms.map(seconds)),
         ("time_zone", quoted(&json!(schedule.map(|schedule| &schedule.time_zone)))),
     ];
     let mut keys = describe_settings(settings);

@@ -11,7 +11,7 @@
 //!
 //! Every route is on the node's HTTP port. A node that does not lead redirects to the leader
 //! (`request`). Responses are rendered from a copy of the master's view, on other threads (`state`,
-//! `overview`). `access` checks the permissions on apps. `leader` follows the registry for fixed ports and
+//! `overview`). `access` checks the permissions on apps, and `owners` stops those of removed users. `leader` follows the registry for fixed ports and
 //! schedules, and `dns` serves the names of apps at a port of its own.
 
 mod access;
@@ -28,6 +28,7 @@ mod lifecycle;
 mod maintenance;
 mod operator;
 mod overview;
+mod owners;
 mod people;
 mod periodic;
 mod piece_folder;

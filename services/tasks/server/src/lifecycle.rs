@@ -25,7 +25,7 @@ const MEASURE_PAUSE_FACTOR: u32 = 50;
 
 /// The [`Lifecycle`] of the master and the agent on one node.
 pub struct TasksLifecycle {
-    front: Arc<Front>,
+    pub(crate) front: Arc<Front>,
     dir: PathBuf,
     failures: Failures,
     usage: watch::Sender<DiskUsage>,
@@ -89,7 +89,11 @@ impl Lifecycle for TasksLifecycle {
         let front = self.front.clone();
         let health = self.look(move |cluster| {
             let mut health = cluster.health();
-            let own = [front.forwarding.problem(cluster), periodic::problem(cluster)];
+            let own = [
+                front.forwarding.problem(cluster),
+                periodic::problem(cluster),
+                periodic::timeouts(cluster),
+            ];
             health.problems.extend(own.into_iter().filter(|problem| problem.affected_count > 0));
             health
         });
@@ -108,6 +112,7 @@ impl Lifecycle for TasksLifecycle {
     async fn follow(&self, cluster: &ClusterState) {
         self.front.cluster.send_replace(cluster.clone());
         self.front.update_masters();
+        self.front.stop_removed_owners().await;
     }
 
     async fn disk_usage(&self) -> DiskUsage {

@@ -11,6 +11,7 @@ use synod_tasks_core::{
 };
 
 use crate::access::Access;
+use crate::owners::name_of;
 use crate::periodic::next_run;
 use crate::pump::Front;
 use crate::state::{flat, used};
@@ -127,6 +128,7 @@ fn task(cluster: &Cluster, names: &Names<'_>, agent: &AgentId, report: &Report) 
         "is_latest": slot.is_some_and(|slot| slot.task.key == task.key),
         "is_stopping": report.is_live() && cluster.is_stopping(agent, &task.key),
         "healthy": status.healthy,
+        "restarts": status.restarts(),
         "reason": status.reason,
         "message": status.message,
         "age_s": cluster.now_ms.saturating_sub(status.at_ms) / 1_000,
@@ -146,6 +148,7 @@ fn app(cluster: &Cluster, front: &Front, app: &App) -> Value {
             "time_zone": schedule.time_zone,
             "runs": runs.count,
             "is_idle": app.is_idle(),
+            "has_timed_out": app.has_timed_out(),
             "next": next_run(app).map(|(_, text)| text),
         })
     });
@@ -161,8 +164,11 @@ fn app(cluster: &Cluster, front: &Front, app: &App) -> Value {
             "can_roll_back": app.specs().count() > 1,
         })
     });
+    let owner = app.options().owner.as_deref();
     json!({
         "name": app.spec.name,
+        "owner": owner.map(name_of),
+        "is_owner_removed": owner.is_some_and(|owner| front.is_removed(owner)),
         "role": app.spec.role,
         "instances": app.instances,
         "tasks": app.slots.values().filter(|slot| slot.end.is_none()).count(),

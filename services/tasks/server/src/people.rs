@@ -89,7 +89,7 @@ pub(crate) async fn log(master: AtMaster, access: Access, uri: Uri) -> Answer {
 }
 
 pub(crate) async fn run(master: AtMaster, access: Access, request: Request) -> Answer {
-    let Submission { spec, options, .. } = Submission::read(&access, request).await?;
+    let Submission { spec, options, .. } = Submission::read(&master, &access, request).await?;
     let _memory = master.reserve(&spec.json)?;
     master.change(|reply| Input::Order(reply, Order::Submit(spec, None, options))).await?;
     Ok(json(&json!({})))
@@ -97,7 +97,11 @@ pub(crate) async fn run(master: AtMaster, access: Access, request: Request) -> A
 
 pub(crate) async fn scale(master: AtMaster, access: Access, request: Request) -> Answer {
     let (name, body) = posted_app(&access, request).await?;
-    let order = Order::Scale(name, Field("call", &body).at("instances").count().map_err(bad)?);
+    let instances = Field("call", &body).at("instances").count().map_err(bad)?;
+    if instances > 0 {
+        master.adopt(&access, &name).await?;
+    }
+    let order = Order::Scale(name, instances);
     master.change(|reply| Input::Order(reply, order)).await?;
     Ok(json(&json!({})))
 }
@@ -125,12 +129,13 @@ pub(crate) struct Submission {
 }
 
 impl Submission {
-    pub(crate) async fn read(access: &Access, request: Request) -> Answer<Self> {
+    pub(crate) async fn read(master: &AtMaster, access: &Access, request: Request) -> Answer<Self> {
         let (_, mut body) = posted_app(access, request).await?;
         access.confine(&mut body)?;
         let app = Field("app", &body);
-        let (spec, options) = (read_app(app).map_err(bad)?, read_options(app).map_err(bad)?);
+        let (spec, mut options) = (read_app(app).map_err(bad)?, read_options(app).map_err(bad)?);
         access.require_secrets(&AppTask::read(app.at("task")).map_err(bad)?)?;
+        options.owner = master.app_owner(access).await;
         Ok(Self { body, spec: spec.into(), options })
     }
 }
@@ -139,6 +144,7 @@ fn read_options(app: Field<'_>) -> Result<AppOptions> {
     let mut options = AppOptions::default();
     options.port = app.at("port").maybe(Field::count)?;
     options.replace_after_ms = app.at("replace_after_ms").maybe(Field::count)?;
+    options.time_limit_ms = app.at("time_limit_ms").maybe(Field::count)?;
     options.schedule =
         match (app.at("schedule").maybe(Field::text)?, app.at("time_zone").maybe(Field::name)?) {
             (None, None) => None,

@@ -87,6 +87,16 @@ pub(crate) fn problem(cluster: &Cluster) -> Problem {
         .affecting(late.len() as u64, late)
 }
 
+/// The periodic apps whose latest run was stopped at its time limit.
+pub(crate) fn timeouts(cluster: &Cluster) -> Problem {
+    let apps = cluster.registry.apps.values();
+    let apps = apps.filter(|app| app.instances > 0 && app.has_timed_out());
+    let names: Vec<_> = apps.map(|app| app.spec.name.to_string()).collect();
+    let advice = "see `synod tasks logs APP`, or raise time_limit";
+    Problem::warning("runs_timed_out", "runs of periodic apps reached their time limit", advice)
+        .affecting(names.len() as u64, names)
+}
+
 /// The next time of each periodic app, which is computed again only when the app has changed.
 #[derive(Default)]
 pub(crate) struct Calendar(BTreeMap<AppName, (Arc<App>, Option<u64>)>);

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use synod_engine::NodeId;
+use synod_http::Security;
 use synod_io::random;
 use synod_io::sync::lock;
 use synod_lifecycle::ClusterState;
@@ -47,6 +48,8 @@ pub(crate) struct Front {
     pub(crate) masters: watch::Sender<Vec<String>>,
     /// Whether this node runs the master.
     pub(crate) leading: watch::Sender<bool>,
+    /// Knows the users. Set before the node serves requests.
+    pub(crate) security: OnceLock<Arc<Security>>,
     inbox: mpsc::Sender<Input>,
     outlets: Mutex<HashMap<u64, Outlet>>,
     pub(crate) readers: Readers,
@@ -94,6 +97,7 @@ impl Front {
             cluster: watch::Sender::default(),
             masters: watch::Sender::default(),
             leading: watch::Sender::new(false),
+            security: OnceLock::new(),
             inbox,
             outlets: Mutex::default(),
             readers: Readers::default(),

@@ -18,6 +18,7 @@ use synod_tasks_core::{Call, Event, FrameworkId, Link, Offer, Operation, Subscri
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
+use crate::access::Access;
 use crate::maintenance::{write_inverse_offer, write_unavailability};
 use crate::pump::Front;
 use crate::request::{Answer, AtMaster, HEARTBEAT, bad, closing, posted};
@@ -59,12 +60,15 @@ impl Paces {
     }
 }
 
-pub(crate) async fn call(master: AtMaster, request: Request) -> Response {
-    closing(answer(master, request).await)
+pub(crate) async fn call(master: AtMaster, access: Access, request: Request) -> Response {
+    closing(answer(master, &access, request).await)
 }
 
-async fn answer(master: AtMaster, request: Request) -> Answer {
-    let (headers, body) = posted(request).await?;
+async fn answer(master: AtMaster, access: &Access, request: Request) -> Answer {
+    let (headers, mut body) = posted(request).await?;
+    for path in ["/subscribe/framework_info", "/update_framework/framework_info"] {
+        body.pointer_mut(path).into_iter().for_each(|info| master.0.label_framework(access, info));
+    }
     let (body, stream) = (Field("call", &body), headers.get(STREAM_ID));
     let kind = body.at("type").text().map_err(bad)?;
     let stream = match (kind, stream) {

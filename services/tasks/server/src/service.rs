@@ -8,7 +8,7 @@ use synod_http::Hosted;
 use synod_io::task::{next_tick, spawn_blocking};
 use synod_runtime::{AnySeed, DiskReserve, Handle, Oneshot};
 use synod_service::backup::{Facts, StateBackup, load};
-use synod_service::{Base, Front, Offline, Profile, Service};
+use synod_service::{Attachment, Base, Front, Offline, Profile, Service};
 use synod_tasks_agent::{Config, Failures, Placement, Stop, Supervisor};
 use synod_tasks_core::{Duty, Replicated};
 use tokio::signal::unix::{SignalKind, signal};
@@ -85,8 +85,12 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
                 agent.await.expect("the supervisor does not panic");
             }
         };
+        let front = lifecycle.front.clone();
+        let attach = move |node: &Attachment<'_>| {
+            front.security.get_or_init(|| node.http.security().clone());
+        };
         let shown = Hosted::new(shown).with_lifecycle(lifecycle);
-        Ok(Front { shown: Some(shown), stop: Some(Box::pin(stop)), attach: None })
+        Ok(Front { shown: Some(shown), stop: Some(Box::pin(stop)), attach: Some(Box::new(attach)) })
     });
     Ok(vec![seed])
 }

@@ -23,7 +23,7 @@ use crate::request::{Answer, AtMaster, bad, json, refused};
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Waits until the cluster can store updates and drains. If it cannot, the master refuses them.
-async fn await_level(master: &AtMaster) {
+pub(crate) async fn await_level(master: &AtMaster) {
     let mut cluster = master.0.cluster.subscribe();
     let reached = cluster.wait_for(|cluster| cluster.require(FeatureLevel::LEASES).is_ok());
     timeout(LEVEL_TIMEOUT, reached).await.ok();
@@ -48,7 +48,7 @@ fn read_settings(update: Field<'_>) -> Result<UpdateSettings> {
 
 /// Creates or updates an app. Responds with the changes, and the version that the app should run.
 pub(crate) async fn apply(master: AtMaster, access: Access, request: Request) -> Answer {
-    let Submission { body, spec, options } = Submission::read(&access, request).await?;
+    let Submission { body, spec, options } = Submission::read(&master, &access, request).await?;
     let body = Field("app", &body);
     let settings = read_settings(body.at("update")).map_err(bad)?;
     let is_dry_run = body.at("dry_run").flag(false).map_err(bad)?;
@@ -69,6 +69,7 @@ pub(crate) async fn apply(master: AtMaster, access: Access, request: Request) ->
             "version": version,
             "changes": changes(app, &planned, settings, &planned_options),
             "knows_options": true,
+            "knows_time_limit": true,
             "dry_run": is_dry_run,
         }))
     };
@@ -87,6 +88,7 @@ pub(crate) async fn apply(master: AtMaster, access: Access, request: Request) ->
 /// Returns an app to its last good version, and responds with that version.
 pub(crate) async fn rollback(master: AtMaster, access: Access, request: Request) -> Answer {
     let (name, _) = posted_app(&access, request).await?;
+    master.adopt(&access, &name).await?;
     master.change(|reply| Input::Order(reply, Order::Rollback(name.clone()))).await?;
     outcome(&master, name, "rollback").await
 }
@@ -104,6 +106,7 @@ pub(crate) async fn restart(master: AtMaster, access: Access, request: Request) 
     };
     let generation = generation.unwrap_or(master.look(current).await?);
 
+    master.adopt(&access, &name).await?;
     let order = Order::Restart { name: name.clone(), generation, abandons_volumes };
     master.change(|reply| Input::Order(reply, order)).await?;
     outcome(&master, name, "restart").await

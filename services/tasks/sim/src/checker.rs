@@ -7,7 +7,8 @@ use std::fmt::Debug;
 use synod_engine::Violation;
 use synod_tasks_core::master::Output;
 use synod_tasks_core::{
-    AgentId, BUILT_IN, Event, FrameworkId, Link, Registry, Standing, State, Status, TaskId, TaskKey,
+    AgentId, BUILT_IN, Event, FrameworkId, Link, Registry, Source, Standing, State, Status, Task,
+    TaskId, TaskKey,
 };
 
 use crate::Machine;
@@ -15,6 +16,7 @@ use crate::availability::Availability;
 use crate::unattended::Unattended;
 
 pub(crate) const RESOURCES_USED_ONCE: &str = "no resource is allocated twice";
+const LAUNCHED_ONCE: &str = "a task is launched at most once";
 const DROPPED_NEVER_RAN: &str = "a task that is reported dropped never runs";
 const UPDATES_IN_ORDER: &str = "updates arrive in order";
 
@@ -105,7 +107,7 @@ impl Checker {
         machines: &[Machine],
     ) -> Result<(), Violation> {
         let is_first = self.launched.insert(key.clone(), agent.clone()).is_none();
-        require(is_first, "a task is launched at most once", key)?;
+        require(is_first, LAUNCHED_ONCE, key)?;
         require(!self.dropped.contains(key), DROPPED_NEVER_RAN, key)?;
         require(!machines[machine].is_overbooked(), RESOURCES_USED_ONCE, agent)?;
         if &*key.0 != BUILT_IN {
@@ -121,6 +123,26 @@ impl Checker {
             .filter(|task| !self.availability.overlapping.contains(&task.key))
             .filter(|task| !self.gone.contains(&self.launched[&task.key]));
         require(copies.count() <= 1, "an instance has at most one task", key)
+    }
+
+    /// Whether an app's task that an executor receives now was launched before.
+    pub(crate) fn is_restart(&self, key: &TaskKey) -> bool {
+        &*key.0 == BUILT_IN && self.launched.contains_key(key)
+    }
+
+    /// Checks that an agent may launch a task again, and lets it count as a first launch.
+    pub(crate) fn task_restarts(&mut self, task: &Task, is_running: bool) -> Result<(), Violation> {
+        let key = &task.key;
+        require(!is_running, LAUNCHED_ONCE, key)?;
+        let app = self.availability.registry().apps.get(&(*task.name).into());
+        let slot = app.and_then(|app| app.slots.values().find(|slot| slot.task.key == *key));
+        let end = slot.and_then(|slot| slot.end.as_ref());
+        let is_hidden = end.is_none_or(|end| end.source == Source::Master);
+        require(is_hidden, "a task whose end was reported is not restarted", key)?;
+
+        self.launched.remove(key);
+        self.availability.have_failed.insert(key.clone());
+        Ok(())
     }
 
     /// Records an update that an agent has acknowledged to its executor.

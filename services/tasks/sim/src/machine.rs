@@ -349,8 +349,14 @@ impl Host<'_, '_> {
         let executor = machines[machine].subscriber(link).expect("the launch came on this link");
         executor.program = program.map(|program| fault.unwrap_or(program));
         executor.unacknowledged_tasks.insert(task.key.1.clone());
-        executor.running.insert(task.key.1.clone(), task.clone());
-        let result = checker.task_started(&task.key, agent, machine, machines);
+        executor.is_healthy = false;
+        let is_running = executor.running.insert(task.key.1.clone(), task.clone()).is_some();
+        let mut result = Ok(());
+        if checker.is_restart(&task.key) {
+            self.context.reached("an agent restarted a task without a master");
+            result = checker.task_restarts(task, is_running);
+        }
+        let result = result.and(checker.task_started(&task.key, agent, machine, machines));
         let result = result.and(self.check_unattended(machine, task));
         self.check(result);
         self.context.narrate(format_args!("started {}", task.key.1));

@@ -35,6 +35,7 @@ pub const POINTS: &[&str] = &[
     "a task was gone with its agent",
     "a replaced scheduler was refused",
     "an update was repeated",
+    "an agent restarted a task without a master",
     "a reboot ended executors",
     "a node drained",
     "an agent was drained by request",

@@ -171,6 +171,12 @@ impl<R> Jobs<R> {
         self.contents.jobs.iter().map(|(id, job)| (*id, &job.grant))
     }
 
+    /// Like [`grants`](Self::grants), for the jobs that run or wait.
+    #[doc(hidden)]
+    pub fn running_grants(&self) -> impl Iterator<Item = (JobId, &Arc<Grant>)> {
+        self.grants().filter(|(id, _)| self.contents.jobs[id].stage == Stage::Running)
+    }
+
     /// The committed tasks of the jobs that are not released.
     pub fn tasks(&self) -> impl Iterator<Item = (JobId, &Tasks)> {
         let jobs = self.contents.jobs.iter();

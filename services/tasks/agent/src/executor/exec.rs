@@ -27,6 +27,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) fn listen(shared: &Shared) -> Option<UnixListener> {
     shared.setup.host.as_ref()?;
     let (_folder, path) = crate::exec::socket_path(&shared.home, shared.id).ok()?;
+    // A task that its agent has restarted finds the socket of its last start.
+    std::fs::remove_file(&path).ok();
     UnixListener::bind(path).ok()
 }
 

@@ -5,6 +5,7 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use serde_json::Value;
 use synod_tasks_client::command;
@@ -27,6 +28,8 @@ pub(crate) struct Shared {
     pub(crate) port: u16,
     pub(crate) setup: Setup,
     pub(super) secrets: Vec<Revealed>,
+    /// Whether the files of an app's task are in the sandbox.
+    pub(super) has_app_files: AtomicBool,
     pub(super) children: Arc<Children>,
     /// The outermost directory above the sandbox that the tasks' user may not pass through.
     closed: Option<PathBuf>,
@@ -61,6 +64,7 @@ impl Shared {
                 mask,
             )?,
             secrets,
+            has_app_files: AtomicBool::new(false),
             children: Arc::default(),
             home,
             id,

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -129,7 +130,11 @@ pub(super) async fn run(
     let run = async {
         // The lock lasts until all processes of the task have ended.
         let _lock = lock_volume(&shared, &mut killed).await?;
-        fetch_files(&shared, task, &mut killed).await?;
+        // The agent launches the task of an app again while there is no master to serve its files.
+        if !shared.has_app_files.load(Relaxed) {
+            fetch_files(&shared, task, &mut killed).await?;
+            shared.has_app_files.store(shared.setup.host.is_some(), Relaxed);
+        }
         let started = start(&shared, &id, task, changes.clone());
         let (context, group) =
             started.map_err(|why| status(State::Failed).because(FAILED, &why))?;

@@ -1,6 +1,8 @@
 //! The agent's handling of executors: start, subscription, updates, shutdown and forced
 //! termination.
 
+mod restarts;
+
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
@@ -8,9 +10,10 @@ use alloc::vec::Vec;
 use super::journal::{Change, TaskState};
 use super::{Agent, Cause, Effect, ExecutorCall};
 use crate::{
-    Container, ContainerId, ExecutorId, ExecutorKind, FrameworkId, Json, Link, Refusal, Rules,
-    State, Status, TaskId, TaskKey, ToExecutor, ToMaster,
+    BUILT_IN, Container, ContainerId, ExecutorId, ExecutorKind, FrameworkId, Json, Link, Refusal,
+    Rules, State, Status, TaskId, TaskKey, ToExecutor, ToMaster,
 };
+use restarts::Restarts;
 
 /// Time without a stream after which an executor is ended. pymesos pauses up to 15 s between
 /// attempts.
@@ -35,6 +38,7 @@ pub(super) struct Run {
     is_shut_down: bool,
     /// The deadline for each task that the executor was asked to kill.
     kills: BTreeMap<TaskKey, u64>,
+    restarts: Restarts,
 }
 
 impl Run {
@@ -51,6 +55,7 @@ impl<R: Rules> Agent<R> {
             end: None,
             is_shut_down: false,
             kills: BTreeMap::new(),
+            restarts: Restarts::default(),
         };
         self.runs.entry(id).or_insert(run);
         let container = self.state.containers[&id].0.clone();
@@ -120,6 +125,8 @@ impl<R: Rules> Agent<R> {
         let is_open = run.takes_tasks();
         let (container, framework) = self.state.containers[&id].clone();
         self.send_to_executor(id, ToExecutor::Subscribed { container, framework });
+        let ends = updates.iter().filter(|(_, status)| status.state.is_terminal());
+        let ended: Vec<_> = ends.map(|(task, _)| task.clone()).collect();
         for (task, status) in updates {
             // A refused update is not acknowledged, so the executor sends it again.
             self.accept_update(id, task, status).ok();
@@ -129,9 +136,12 @@ impl<R: Rules> Agent<R> {
         }
         // An executor lists a task until one of its updates is acknowledged, and by then that
         // update is on disk here. A staging task that is not listed therefore never reached the
-        // executor.
+        // executor. Nor did a restart, if the executor still repeats the end before it.
+        let holds_end = self.runs[&id].restarts.holds_end();
         let is_known = |entry: &TaskState| {
-            known.contains(&entry.task.key.1) && self.rules.known_tasks_are_not_launched()
+            let task = &entry.task.key.1;
+            let is_listed = known.contains(task) && !ended.contains(task);
+            holds_end || is_listed && self.rules.known_tasks_are_not_launched()
         };
         let mut launches = BTreeMap::<_, Vec<_>>::new();
         for entry in self
@@ -173,16 +183,35 @@ impl<R: Rules> Agent<R> {
         let is_new = |entry: &&TaskState| {
             entry.task.container == id && entry.is_live() && !entry.seen.contains(&uuid)
         };
-        if let Some(entry) = self.state.tasks.get(&key).filter(is_new) {
-            if entry.pending.len() >= MAX_PENDING && !status.state.is_terminal() {
-                return Err(Refusal::Conflict(format!(
-                    "{MAX_PENDING} updates wait for the scheduler"
-                )));
-            }
-            self.update(&key, status);
+        let Some(entry) = self.state.tasks.get(&key).filter(is_new) else {
+            self.send_to_executor(id, ToExecutor::Acknowledged { task: key.1, uuid });
+            return Ok(());
+        };
+        let is_full = entry.pending.len() >= MAX_PENDING && &*key.0 != BUILT_IN;
+        if is_full && !status.state.is_terminal() {
+            return Err(Refusal::Conflict(format!("{MAX_PENDING} updates wait for the scheduler")));
         }
-        self.send_to_executor(id, ToExecutor::Acknowledged { task: key.1, uuid });
+        if !self.hold_end(id, &key, &status) {
+            self.record_update(id, &key, status);
+        }
         Ok(())
+    }
+
+    /// Records a new update of a live task, and acknowledges it to the executor.
+    fn record_update(&mut self, id: ContainerId, key: &TaskKey, mut status: Status) {
+        let uuid = status.uuid.expect("every update has a uuid");
+        if &*key.0 == BUILT_IN {
+            let entry = &self.state.tasks[key];
+            let restarts = status.restarts().max(entry.status.restarts());
+            status = status.with_restarts(restarts);
+            // The master needs only the latest status of an app's task, and an outage may last for
+            // any number of restarts.
+            if entry.pending.len() >= MAX_PENDING {
+                self.record(Change::Acknowledged(key.clone()));
+            }
+        }
+        self.update(key, status);
+        self.send_to_executor(id, ToExecutor::Acknowledged { task: key.1.clone(), uuid });
     }
 
     /// A framework's executor cannot subscribe before its files have arrived, and cannot be asked to
@@ -245,6 +274,7 @@ impl<R: Rules> Agent<R> {
     }
 
     pub(super) fn watch_executors(&mut self) {
+        self.watch_restarts();
         let (now_ms, tasks) = (self.now_ms, &self.state.tasks);
         let mut overdue = Vec::new();
         for (id, run) in &mut self.runs {
@@ -286,6 +316,7 @@ impl<R: Rules> Agent<R> {
     }
 
     pub(super) fn exited(&mut self, id: ContainerId, status: i32, cause: Option<Cause>) {
+        self.release_end(id);
         let Some(run) = self.runs.remove(&id) else { return };
         self.effects.extend(run.link.map(Effect::Close));
         let is_shut_down = run.is_shut_down;

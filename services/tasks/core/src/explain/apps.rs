@@ -24,6 +24,7 @@ impl Cluster {
             ),
             None => format!("{name}: {live} of {} instances have a task", app.instances),
         }]);
+        lines.extend(app.has_timed_out().then(|| "the last run reached its time_limit".into()));
         lines.extend(self.explain_rollout(app));
         lines.extend(self.explain_unreachable(app));
         lines.extend(self.explain_spread(app));

@@ -6,12 +6,16 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use synod_lifecycle::FeatureLevel;
+
 use super::Master;
 use crate::app::Phase;
+use crate::options::Limits;
 use crate::registry::Change;
+use crate::task::RestartPermit;
 use crate::{
-    AgentId, App, AppName, AppOptions, AppSpec, BUILT_IN, Refusal, Resources, Rules, Slot, State,
-    Status, TaskKey, TaskSpec,
+    AgentId, App, AppName, AppOptions, AppSpec, BUILT_IN, Refusal, Resources, Restart, Rules, Slot,
+    State, Status, TaskKey, TaskSpec, ToAgent,
 };
 
 /// The instances of each app that need a task now.
@@ -30,9 +34,11 @@ impl<R: Rules> Master<R> {
             // The client has repeated its request.
             Some(app) if app.spec == *spec => Ok(()),
             Some(app) if !app.is_over() => {
+                // Any user may repeat a `run`, and it keeps its owner.
+                let owner = app.options().owner.clone();
                 let is_same = app.spec.has_same_tasks(spec)
                     && app.instances == spec.instances
-                    && app.options() == options;
+                    && *app.options() == AppOptions { owner, ..options.clone() };
                 is_same.then_some(()).ok_or_else(|| {
                     Refusal::Conflict(format!("{} runs already; stop it first", spec.name))
                 })
@@ -57,9 +63,43 @@ impl<R: Rules> Master<R> {
     }
 
     pub(super) fn set_options(&mut self, name: &AppName, options: &AppOptions) {
-        if self.cluster.registry.apps[name].options() != options {
-            self.record(Change::Options(name.clone(), options.clone(), self.cluster.now_ms));
+        let app = self.cluster.registry.apps[name].clone();
+        if app.options() == options {
+            return;
         }
+        self.record(Change::Options(name.clone(), options.clone(), self.cluster.now_ms));
+        let AppOptions { time_limit_ms, owner, .. } = options.clone();
+        let limits = Limits { time_limit_ms, owner, ..app.extras.limits() };
+        if limits != app.extras.limits() {
+            self.record(Change::Limits(name.clone(), limits));
+        }
+        self.send_permits(&app);
+    }
+
+    pub(super) fn send_permits(&mut self, app: &App) {
+        for slot in (0..app.instances).flat_map(|instance| app.tasks_of(instance)) {
+            self.send_permit(&slot.agent, &slot.task.key);
+        }
+    }
+
+    /// Sends an agent the conditions under which it may restart a task without a master. The
+    /// message also shows the agent that it has a master now.
+    fn send_permit(&mut self, agent: &AgentId, key: &TaskKey) {
+        let cluster = &self.cluster;
+        let report = cluster.agents.get(agent).and_then(|view| view.tasks.get(key));
+        let Some(report) = report.filter(|_| cluster.nodes.level >= FeatureLevel::DISCOVERY) else {
+            return;
+        };
+        let app = cluster.wanted_slot(key).and(cluster.instance_of(key)).map(|(app, _)| app);
+        // Only a master enforces the time limit of a run, so no agent may prolong that run.
+        let app = app.filter(|app| app.options().time_limit_ms.is_none());
+        let replace_after_ms = app.and_then(|app| app.options().replace_after_ms);
+        let permit = RestartPermit {
+            restart: app.map_or(Restart::Never, |app| app.spec.restart),
+            within_ms: replace_after_ms.map(|ms| ms.saturating_add(cluster.policy.unreachable_ms)),
+        };
+        let message = ToAgent::Message { container: report.task.container, data: permit.json() };
+        self.send_to_agent(agent, message);
     }
 
     pub(super) fn forget_app(&mut self, name: &AppName) -> Result<(), Refusal> {
@@ -140,6 +180,9 @@ impl<R: Rules> Master<R> {
     /// if it is not wanted.
     pub(super) fn handle_app_status(&mut self, agent: &AgentId, key: &TaskKey, status: &Status) {
         let is_over = status.state.is_terminal();
+        if !is_over {
+            self.send_permit(agent, key);
+        }
         if !is_over && self.cluster.wanted_slot(key).is_none() {
             if !self.adopt(agent, key) {
                 self.stop_task(agent, key);
@@ -224,6 +267,7 @@ impl<R: Rules> Master<R> {
             !penalties.is_empty()
         });
         for name in self.cluster.registry.apps.keys().cloned().collect::<Vec<_>>() {
+            self.watch_time_limit(&name);
             self.advance_instances(&name);
             self.watch_rollout(&name);
             self.serve_bound_instances(&name);

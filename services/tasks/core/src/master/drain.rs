@@ -18,6 +18,7 @@ impl<R: Rules> Master<R> {
         if core::mem::replace(&mut self.cluster.nodes, nodes.clone()).level < nodes.level {
             let agents: Vec<_> = self.cluster.agents.keys().cloned().collect();
             agents.iter().for_each(|id| self.start_resting(id));
+            self.cluster.registry.apps.clone().values().for_each(|app| self.send_permits(app));
         }
         if nodes.level >= FeatureLevel::LEASES && !self.cluster.registry.is_extended {
             self.record(Change::Extend);

@@ -1,10 +1,13 @@
 //! Starts apps again: the runs of periodic apps, restarts on request, and services that have finished.
+//! Also stops a run at its time limit.
 
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::Master;
+use crate::app::Phase;
+use crate::options::{Limits, TimedRun};
 use crate::registry::Change;
 use crate::{AppName, AppSpec, Refusal, Restart, Rules, Runs, Slot, State, Status};
 
@@ -28,6 +31,40 @@ impl<R: Rules> Master<R> {
         let runs = Runs { count: runs.count + 1, instances: app.instances, ..runs };
         self.record(Change::StartRun(name.clone(), runs));
         Ok(())
+    }
+
+    /// Stops a run that has reached its time limit. The limit covers the wait for an agent, and all
+    /// repetitions of failed tasks.
+    pub(super) fn watch_time_limit(&mut self, name: &AppName) {
+        let (app, now_ms) = (&self.cluster.registry.apps[name], self.cluster.now_ms);
+        let Some(limit_ms) = app.options().time_limit_ms.filter(|_| !app.is_idle()) else { return };
+        // A new master knows nothing yet of the tasks that have ended in time during an outage.
+        let is_unknown = |slot: &Slot| slot.is_wanted() && self.cluster.awaits(&slot.agent);
+        if app.timed_run().is_some() && app.slots.values().any(is_unknown) {
+            return;
+        }
+
+        // The start is in the log, so a new master does not prolong the run.
+        let (app, runs) = (app.clone(), app.extras.runs);
+        let started = TimedRun { number: runs.count, since_ms: now_ms, has_timed_out: false };
+        let mut run = app.timed_run().unwrap_or(started);
+        run.has_timed_out |= now_ms >= run.since_ms.saturating_add(limit_ms);
+        if app.timed_run() != Some(run) {
+            let limits = Limits { timed_run: Some(run), ..app.extras.limits() };
+            self.record(Change::Limits(name.clone(), limits));
+        }
+        if !run.has_timed_out {
+            return;
+        }
+
+        if runs.instances > 0 {
+            // No instance of this run is due again, whatever the restart policy.
+            self.record(Change::Runs(name.clone(), Runs { instances: 0, ..runs }));
+        }
+        for (instance, slot) in app.slots.iter().filter(|(_, slot)| slot.is_wanted()) {
+            let stopping = Slot { phase: Phase::Stopping, ..slot.clone() };
+            self.set_instance(name, *instance, stopping, None);
+        }
     }
 
     /// Keeps a change of the count from starting tasks outside the schedule.

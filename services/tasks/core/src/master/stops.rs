@@ -21,7 +21,8 @@ impl<R: Rules> Master<R> {
             return;
         }
         let has_address = report.task.resources.ports().next().is_some();
-        let may_have_clients = has_address && report.status.state != State::Staging;
+        let has_run = report.status.state != State::Staging || report.status.restarts() > 0;
+        let may_have_clients = has_address && has_run;
         let app = self.cluster.instance_of(key);
         let settings = app.map_or_else(UpdateSettings::default, |(app, _)| app.settings());
         self.agent(agent).stopping.insert(key.clone());

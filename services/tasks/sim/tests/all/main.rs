@@ -11,6 +11,7 @@ mod files;
 mod lab;
 mod lifecycle;
 mod maintenance;
+mod outages;
 mod partitions;
 mod placement;
 mod recovery;

@@ -1,0 +1,67 @@
+//! The apps, schedules, frameworks and jobs of a removed user end.
+
+use std::process::Stdio;
+
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::Secure;
+use crate::cluster::until;
+
+#[tokio::test]
+async fn all_that_a_removed_user_has_started_ends_although_her_name_returns() {
+    let secure = Secure::start(1, r#""kv", "fs", "jobs", "tasks""#).await;
+    for words in
+        ["roles grant all read,write *", "users add ann --role all", "users add bo --role all"]
+    {
+        secure.done(words);
+    }
+    let put = async || secure.with(&[], "fs put - /in", "a\n").code;
+    until("files can be written", async || (put().await == Some(0)).then_some(())).await;
+    for (user, flags) in [("ann", "web"), ("ann", "report --schedule @yearly"), ("bo", "kept")] {
+        let words = format!("tasks run --mem 16M --name {flags} -- sleep 600");
+        let ran = secure.with(&[("SYNOD_CERT", &format!("certs/{user}.pem"))], &words, "");
+        assert_eq!(ran.code, Some(0), "{ran:?}");
+    }
+    let words = ["job", "run", "--map", "sleep 600", "-i", "synod:///in", "-o", "synod:///out"];
+    let mut command = secure.0.command(&words);
+    command.args(["--run-on", "cluster"]).env("SYNOD_CERT", "certs/ann.pem");
+    let mut client = command.stderr(Stdio::null()).spawn().unwrap();
+    let has_job = || secure.with(&[], "job list --json --run-on cluster", "").out.contains("ann");
+    until("the job runs", async || has_job().then_some(())).await;
+    client.kill().unwrap();
+    client.wait().unwrap();
+
+    let info = json!({ "name": "hers", "user": "", "failover_timeout": 86_400 });
+    let body = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } }).to_string();
+    let head =
+        "POST /api/v1/scheduler HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json";
+    let request = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    let mut stream = secure.user("ann").connect(secure.0.https[0].as_str()).await.unwrap();
+    stream.write_all(request.as_bytes()).await.unwrap();
+    stream.flush().await.unwrap();
+    stream.read_u8().await.unwrap();
+
+    // The instances of each app, the number of frameworks, and the job's stage.
+    let state = async || {
+        let (_, overview) = secure.http(&secure.user("root"), "GET /tasks/overview", "").await;
+        let overview: Value = serde_json::from_str(&overview).unwrap();
+        let job = secure.done("job status 1 --json --run-on cluster");
+        let job: Value = serde_json::from_str(&job).unwrap();
+        let instances = [0, 1, 2].map(|number| &overview["apps"][number]["instances"]);
+        json!([instances, overview["frameworks"].as_array().map(Vec::len), job["stage"]])
+    };
+    assert_eq!(state().await, json!([[1, 1, 1], 1, "running"]));
+    secure.done("users remove ann");
+    secure.done("users add ann --role all");
+    let ended = json!([[1, 0, 0], 0, "cancelled"]);
+    until("only bo's app is left", async || (state().await == ended).then_some(())).await;
+    assert!(secure.done("tasks show web").contains("owner: ann (removed)"));
+
+    let ran = secure.with(&[("SYNOD_CERT", "certs/bo.pem")], "tasks scale web 1", "");
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert!(secure.done("tasks show web").contains("owner: bo\n"));
+    for name in ["web", "kept"] {
+        secure.done(&format!("tasks stop {name}"));
+    }
+}

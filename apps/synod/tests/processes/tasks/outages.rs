@@ -1,0 +1,65 @@
+//! Tasks that crash while there is no majority, and runs with a time limit.
+
+use std::fs;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{done, json, start, tasks};
+use crate::cluster::{Cluster, until};
+
+#[tokio::test]
+async fn a_crashed_task_gets_its_secret_and_files_again_without_a_majority() {
+    let mut cluster = start(3, "").await;
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "key", "password"]).code, Some(0));
+    fs::write(cluster.path("shipped"), "contents").unwrap();
+    let path = cluster.path("starts");
+    let script = format!("echo $$ $P $(cat shipped) >>{}; exec sleep 600", path.display());
+    done(&cluster, "run --name web --on synod.node=1 --secret P=key --file shipped", &script);
+    let start = async |number: usize| {
+        let line = async || Some(fs::read_to_string(&path).ok()?.lines().nth(number)?.to_owned());
+        let line = until("the task starts", line).await;
+        let pid = line.strip_suffix(" password contents").expect(&line);
+        Pid::from_raw(pid.parse().unwrap()).unwrap()
+    };
+    let first = start(0).await;
+    let running = async |cluster: &Cluster| {
+        json(cluster, "ps web").into_iter().find(|task| task["state"] == "running")
+    };
+    until("the master knows the task", async || running(&cluster).await).await;
+
+    cluster.kill(2);
+    cluster.kill(3);
+    kill_process(first, Signal::KILL).unwrap();
+    start(1).await;
+
+    cluster.run(2);
+    cluster.run(3);
+    let task = until("the master knows the task again", async || running(&cluster).await).await;
+    assert!(task["id"] == "web.0.1" && task["restarts"] == 1, "{task}");
+    assert!(done(&cluster, "ps web", "").contains("restarts without a master: 1"));
+    assert_eq!(done(&cluster, "exec web", "cat shipped"), "contents");
+    done(&cluster, "stop web", "");
+}
+
+#[tokio::test]
+async fn a_run_is_stopped_at_its_time_limit_and_reported() {
+    let cluster = start(1, "").await;
+    let file = "name = 'report'\ncommand = 'exec sleep 600'\ntime_limit = '1s'";
+    fs::write(cluster.path("app.toml"), file).unwrap();
+    assert!(tasks(&cluster, "apply app.toml", "").err.contains("time_limit needs a schedule"));
+    fs::write(cluster.path("app.toml"), format!("{file}\nschedule = '@yearly'")).unwrap();
+    done(&cluster, "apply app.toml", "");
+    done(&cluster, "restart report", "");
+
+    let is_killed = || json(&cluster, "status report").iter().any(|task| task["state"] == "killed");
+    until("the run is stopped", async || is_killed().then_some(())).await;
+    let shown = done(&cluster, "show report", "");
+    assert!(
+        shown.contains("reached its time limit") && shown.contains("time_limit = 1s"),
+        "{shown}"
+    );
+    assert!(cluster.synod(&["doctor"]).out.contains("reached their time limit"));
+
+    done(&cluster, "run --name other --schedule @yearly --time-limit 2m", "true");
+    assert!(done(&cluster, "show other", "").contains("time_limit = 120s"));
+}

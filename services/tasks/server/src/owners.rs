@@ -1,0 +1,142 @@
+//! Stops the apps and frameworks of users who were removed.
+//!
+//! An owner is recorded as `NAME:MARK`. The mark is a hash of the user's secret key, so a new user
+//! with the same name owns nothing. Root and nodes cannot be removed, and are not recorded.
+
+#![allow(clippy::result_large_err, reason = "the error is the response, and is moved once")]
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use synod_auth_core::{Proof, Rights};
+use synod_http::Gate;
+use synod_lifecycle::FeatureLevel;
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{AppName, AppSpec, Cluster, FrameworkInfo, Order, Replicated, Text};
+
+use crate::access::Access;
+use crate::pump::Front;
+use crate::request::{Answer, AtMaster};
+use crate::updates::await_level;
+
+/// The label of a `FrameworkInfo` with its owner.
+const LABEL: &str = "synod.owner";
+
+/// The user's name in the record of an owner.
+pub(crate) fn name_of(owner: &str) -> &str {
+    owner.rsplit_once(':').map_or(owner, |(name, _)| name)
+}
+
+fn record_of(gate: &dyn Gate, rights: &Rights, name: &str) -> Option<Text> {
+    let key = rights.standing(name, &Proof::Certificate)?.key?;
+    Some(format!("{name}:{:08x}", gate.keyed_hash(&key, b"owner")).into())
+}
+
+fn owner_in(info: &FrameworkInfo) -> Option<Text> {
+    let info: Value = serde_json::from_str(&info.json).ok()?;
+    let labels = info["labels"]["labels"].as_array()?;
+    labels.iter().find(|label| label["key"] == LABEL)?["value"].as_str().map(Text::from)
+}
+
+impl Front {
+    fn gate(&self) -> Option<&Arc<dyn Gate>> {
+        self.security.get()?.gate()
+    }
+
+    /// The caller as an owner; `None` if the caller cannot be removed.
+    fn owner(&self, access: &Access) -> Option<Text> {
+        let (gate, name) = (self.gate()?, access.removable_user()?);
+        let record = record_of(&**gate, &gate.rights().borrow().clone().unwrap_or_default(), name);
+        // A user who was removed during this request must not leave something without an owner.
+        Some(record.unwrap_or_else(|| name.into()))
+    }
+
+    /// Whether an owner was removed, as far as this node knows.
+    pub(crate) fn is_removed(&self, owner: &str) -> bool {
+        let Some(gate) = self.gate() else { return false };
+        // A node has no rights until it has caught up with them.
+        let Some(rights) = gate.rights().borrow().clone() else { return false };
+        record_of(&**gate, &rights, name_of(owner)).as_deref() != Some(owner)
+    }
+
+    /// Makes the caller the owner of a `FrameworkInfo`.
+    pub(crate) fn label_framework(&self, access: &Access, info: &mut Value) {
+        let Some(info) = info.as_object_mut() else { return };
+        let given = info.get("labels").and_then(|labels| labels["labels"].as_array());
+        let given = given.cloned().unwrap_or_default();
+        let mut labels = given.clone();
+        labels.retain(|label| label["key"] != LABEL);
+        labels.extend(self.owner(access).map(|owner| json!({ "key": LABEL, "value": owner })));
+        if labels != given {
+            info.insert("labels".into(), json!({ "labels": labels }));
+        }
+    }
+
+    /// Stops what removed users have left running, if this node is the master.
+    pub(crate) async fn stop_removed_owners(self: &Arc<Self>) {
+        if self.gate().is_none() || !*self.leading.borrow() {
+            return;
+        }
+        let orders = self.orders_for_removed_owners().await;
+        // This node may lag behind the creation of a user, who would then seem removed.
+        let accounts = self.gate().and_then(|gate| gate.accounts());
+        let Some(accounts) = accounts.filter(|_| !orders.is_empty()) else { return };
+        if !accounts.catch_up().await {
+            return;
+        }
+
+        for (owner, what, order) in orders.into_iter().filter(|(owner, ..)| self.is_removed(owner))
+        {
+            // After a failure, the next round tries again.
+            if let Some(Output::Reply(Ok(()))) = self.ask(|reply| Input::Order(reply, order)).await
+            {
+                let user = name_of(&owner);
+                tracing::info!(target: "audit", user, "{what} is stopped: its owner was removed");
+            }
+        }
+    }
+
+    /// The orders that stop the work of owners who seem removed, each with the owner and a description.
+    async fn orders_for_removed_owners(&self) -> Vec<(Text, String, Order)> {
+        let Some(registry) = self.group.look(Replicated::shared_registry).await else {
+            return Vec::new();
+        };
+        let apps = registry.apps.values().filter(|app| app.instances > 0 && !app.is_over());
+        let apps = apps.filter_map(|app| {
+            let (name, owner) = (&app.spec.name, app.options().owner.clone()?);
+            Some((owner, format!("the app {name}"), Order::Scale(name.clone(), 0)))
+        });
+        let frameworks = registry.frameworks.iter().filter_map(|(id, info)| {
+            Some((owner_in(info)?, format!("the framework {id}"), Order::Teardown(id.clone())))
+        });
+        apps.chain(frameworks).filter(|(owner, ..)| self.is_removed(owner)).collect()
+    }
+}
+
+impl AtMaster {
+    /// The caller as the owner of an app. Members below feature level 6 could not read that.
+    pub(crate) async fn app_owner(&self, access: &Access) -> Option<Text> {
+        let owner = self.0.owner(access)?;
+        await_level(self).await;
+        self.0.cluster.borrow().require(FeatureLevel::DISCOVERY).is_ok().then_some(owner)
+    }
+
+    /// Makes the caller the owner of an app whose owner was removed. Otherwise an order that starts
+    /// the app would be undone a moment later.
+    pub(crate) async fn adopt(&self, access: &Access, name: &AppName) -> Answer<()> {
+        if self.0.gate().is_none() {
+            return Ok(());
+        }
+        let name = name.clone();
+        let app = self.look(move |cluster: &Cluster| cluster.registry.apps.get(&name).cloned());
+        let Some(app) = app.await? else { return Ok(()) };
+        let mut options = app.options().clone();
+        if !options.owner.as_ref().is_some_and(|owner| self.0.is_removed(owner)) {
+            return Ok(());
+        }
+        options.owner = self.app_owner(access).await;
+        let spec = AppSpec { instances: app.instances, ..(*app.spec).clone() };
+        let order = Order::Submit(spec.into(), Some(app.settings()), options);
+        self.change(|reply| Input::Order(reply, order)).await
+    }
+}
