@@ -8,7 +8,8 @@ use super::run::{output, run};
 use super::{Outcome, Release, write};
 use crate::site::copy_files;
 
-const UNITS: [&str; 3] = ["synod.service", "synod-elect@.service", "synod-vm@.service"];
+const UNITS: [&str; 4] =
+    ["synod.service", "synod-job-worker.service", "synod-elect@.service", "synod-vm@.service"];
 
 /// Builds the package from the archive's `tree`, and returns its name.
 pub(super) fn pack(release: &Release<'_>, tree: &Path) -> Outcome<String> {
