@@ -1,6 +1,7 @@
 //! The arguments of `synod job`, and their conversion to a job specification.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use synod_cli::exit::{Failure, Result};
@@ -18,9 +19,15 @@ pub struct Common {
     /// A new folder for the result [default: standard output]
     #[arg(long, short)]
     output: Option<PathBuf>,
-    /// Number of reduce tasks and output files [default: one per worker]
+    /// Number of reduce tasks and output files [default: one task per worker; a sort's files are joined into at most ten]
     #[arg(long, alias = "reducers", value_name = "N")]
     reduces: Option<u32>,
+    /// Name the files mr-out-00000 and so on, which list in order at any number; none are joined
+    #[arg(long, requires = "output")]
+    pad_names: bool,
+    /// Repeat a task that reads and prints nothing for this long, such as 10m [default: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = synod_io::duration::parse_nonzero)]
+    task_timeout: Option<Duration>,
     /// Number of worker processes; by default one per core
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_024))]
     workers: Option<u32>,
@@ -102,7 +109,7 @@ pub enum BuiltIn {
     /// The sum is exact. The mean is rounded to 15 significant digits. Empty and null values are not counted.
     #[command(after_help = "Example: synod job sum --value amount --by city sales.csv")]
     Sum(SumArgs),
-    /// Sort all lines; the output files continue each other in order
+    /// Sort all lines, or the records of .csv and .tsv files; the output files continue each other
     Sort(SortArgs),
     /// Print the lines that match a pattern
     Grep {
@@ -189,6 +196,9 @@ pub struct SortArgs {
         conflicts_with = "field"
     )]
     column: Vec<String>,
+    /// Sort plain lines, even those of a .csv or .tsv file
+    #[arg(long)]
+    lines: bool,
     /// Sort numerically
     #[arg(long, short = 'n')]
     numeric: bool,
@@ -212,6 +222,8 @@ impl Common {
         spec.input_paths = inputs.into_iter().chain(self.input).collect();
         (spec.reduces, spec.workers) = (self.reduces, self.workers);
         (spec.memory_bytes, spec.split_bytes) = (self.memory, self.split);
+        spec.pads_names = self.pad_names;
+        spec.timeout_ms = self.task_timeout.map(|timeout| timeout.as_millis().max(1) as u64);
         (spec, self.json)
     }
 
@@ -257,7 +269,7 @@ impl RunArgs {
         let needs_sorting = reduce.is_some() || self.combine.is_some();
         let code = Code::Programs { map, combine: self.combine, reduce };
         let (mut spec, json) = self.common.spec(code, Vec::new());
-        let reduces_flag = spec.reduces;
+        let (reduces_flag, timeout_flag) = (spec.reduces, spec.timeout_ms);
         (spec.whole_files, spec.max_attempts) = (self.whole_files, self.max_attempts);
         (spec.skip_records, spec.backups) = (self.skip_bad_records, !self.no_backups);
         spec.may_be_empty = self.allow_empty;
@@ -272,6 +284,7 @@ impl RunArgs {
         spec.partition_fields = self.partition_fields.or(spec.partition_fields);
         spec.separator = self.separator.unwrap_or(spec.separator);
         // As in Hadoop, the flag wins over the setting.
+        spec.timeout_ms = timeout_flag.or(spec.timeout_ms);
         spec.reduces = match reduces_flag.or(spec.reduces) {
             _ if has_no_reduce_phase => Some(0),
             None if !needs_sorting => Some(spec.arranges_keys().into()),
@@ -302,6 +315,9 @@ impl ItemArgs {
 impl SortArgs {
     fn spec(self) -> Result<(Spec, bool)> {
         let (field, separator, options) = match self.table.select(self.field, self.column)? {
+            Selection::Table(_) if self.lines => {
+                return Err(Failure::usage("--lines does not read tables; nothing was changed"));
+            }
             Selection::Table(options) => (None, None, Some(self.numbers.apply(options))),
             Selection::Text(..) if self.numbers.is_given() => {
                 let what = "--decimal-mark and --missing need --column; nothing was changed";
@@ -311,7 +327,10 @@ impl SortArgs {
         };
         let (is_numeric, is_reversed, is_unique) = (self.numeric, self.reverse, self.unique);
         let order = Order { field, separator, is_numeric, is_reversed, is_unique };
-        Ok(self.common.built_in(Code::Sort(order), self.inputs, &self.table, options))
+        let (mut spec, json) =
+            self.common.built_in(Code::Sort(order), self.inputs, &self.table, options);
+        spec.sorts_lines = self.lines;
+        Ok((spec, json))
     }
 }
 

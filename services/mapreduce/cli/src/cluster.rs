@@ -72,7 +72,7 @@ fn manage(place: &PlaceArgs, job: Job) -> Result<Exit> {
 
 /// Runs a job to its end.
 pub(crate) fn start(place: &PlaceArgs, spec: Spec, json: bool) -> Result<Exit> {
-    let (mut progress, prints_status) = (Progress::new(json), json && !spec.json_results);
+    let (mut progress, prints_status) = (Progress::of(&spec, json), json && !spec.json_results);
     let hosts = hosts_in(&spec).map(str::to_owned);
     let ended = connect(place, hosts.as_deref()).and_then(|cluster| {
         stdin::with_copy(spec, |spec| {

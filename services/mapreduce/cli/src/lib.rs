@@ -195,7 +195,7 @@ fn run_locally(job: Job) -> Result<Exit> {
 }
 
 fn start(spec: Spec, json: bool) -> Result<Exit> {
-    let mut progress = progress::Progress::new(json);
+    let mut progress = progress::Progress::of(&spec, json);
     let prints_status = json && !spec.json_results;
     let ended = stdin::with_copy(spec, |spec| {
         let status = launch(Jobs::default())?.run(spec, &mut |status| progress.show(status));

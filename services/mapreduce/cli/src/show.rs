@@ -77,11 +77,8 @@ pub(super) fn one(status: &Status, json: bool) -> Exit {
     if let Some(local) = status.local_maps {
         outln!("{local} of {} finished maps ran on a host of their input", status.maps.done);
     }
-    for (index, worker) in status.workers.iter().enumerate() {
-        let attempt = worker.attempt.as_deref().unwrap_or("nothing");
-        let process = || format!("worker {} (process {})", worker.number, worker.pid);
-        let name = status.worker_names.get(index).cloned().unwrap_or_else(process);
-        outln!("{name}: {attempt}, {} %", worker.percent);
+    for index in 0..status.workers.len() {
+        outln!("{}", worker(status, index));
     }
     for failed in &status.failures {
         outln!("{} failed: {}", failed.attempt, failed.why.trim_end());
@@ -93,6 +90,19 @@ pub(super) fn one(status: &Status, json: bool) -> Exit {
         outln!("`synod job resume {}{}` continues it", status.id, place_flag(status));
     }
     Exit::Done
+}
+
+/// Describes a worker and its attempt.
+pub(super) fn worker(status: &Status, index: usize) -> String {
+    let worker = &status.workers[index];
+    let process = || format!("worker {} (process {})", worker.number, worker.pid);
+    let name = status.worker_names.get(index).cloned().unwrap_or_else(process);
+    let Some(attempt) = &worker.attempt else { return format!("{name}: nothing, 0 %") };
+    let line = format!("{name}: {attempt}, {} %", worker.percent);
+    match status.stalled_ms.get(attempt) {
+        Some(stalled_ms) => format!("{line}, unchanged for {}", duration(*stalled_ms)),
+        None => format!("{line} after {}", duration(worker.elapsed_ms)),
+    }
 }
 
 /// The flag that other commands need to find this job.

@@ -30,7 +30,7 @@ pub(super) fn run(master: &str, job: Job) -> Result<Exit> {
         job => return super::run_locally(job),
     };
     let submitted = connect(master, &spec).and_then(|spark| {
-        let (mut progress, prints_status) = (Progress::new(json), json && !spec.json_results);
+        let (mut progress, prints_status) = (Progress::of(&spec, json), json && !spec.json_results);
         stdin::with_copy(spec, |spec| {
             interrupt::listen()?;
             let status = spark.run(&Jobs::default(), spec, &mut progress);

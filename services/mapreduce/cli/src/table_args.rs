@@ -13,6 +13,12 @@ enum Format {
     Text,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum SelectBy {
+    Position,
+    Name,
+}
+
 #[derive(Args, Debug)]
 pub struct TableArgs {
     /// The table's format [default: recognized]. `text` has no quotes, and a header only with
@@ -31,7 +37,16 @@ pub struct TableArgs {
     /// The field separator; by default white space in text, and recognized in CSV (, ; | or tab)
     #[arg(long, alias = "delimiter", value_name = "CHARACTER", value_parser = super::args::byte, help_heading = HEADING)]
     separator: Option<u8>,
-    /// The first record names the columns; the default for CSV
+    /// The character before a quote inside quotes: `"` or `\` [default: recognized]
+    #[arg(long, value_name = "CHARACTER", value_parser = super::args::byte, help_heading = HEADING)]
+    escape: Option<u8>,
+    /// Remove the white space around the values of CSV
+    #[arg(long, help_heading = HEADING)]
+    trim: bool,
+    /// The meaning of a column that is given as a number, if the header has such names
+    #[arg(long, value_enum, help_heading = HEADING)]
+    select_by: Option<SelectBy>,
+    /// The first record names the columns; the default for CSV, unless it looks like data
     #[arg(long, help_heading = HEADING)]
     header: bool,
     /// The first record is data; columns are numbered from 1
@@ -72,6 +87,9 @@ impl TableArgs {
         let is_table = self.format().is_some()
             || self.header
             || self.no_header
+            || self.escape.is_some()
+            || self.trim
+            || self.select_by.is_some()
             || self.skip_lines.is_some()
             || self.skip_bad_records.is_some()
             || !columns.is_empty()
@@ -97,6 +115,9 @@ impl TableArgs {
         options.separator =
             self.separator.or(matches!(self.format(), Some(Format::Tsv)).then_some(b'\t'));
         options.has_header = (self.header || self.no_header).then_some(self.header);
+        options.escape = self.escape;
+        options.trims = self.trim;
+        options.numbers_are_names = self.select_by.map(|by| by == SelectBy::Name);
         (options.skip_lines, options.columns) = (self.skip_lines.unwrap_or(0), columns);
         options
     }

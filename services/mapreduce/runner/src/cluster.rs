@@ -20,6 +20,7 @@ use synod_mapreduce_core::cluster::{JobId, JobView, Stage, WorkerView};
 use synod_tls::Connector;
 
 use crate::remote::{self, Scope, block_on};
+use crate::stalls::Stalls;
 use crate::status::{Failed, Phase, Worker};
 use crate::{JobError, Kind, Spec, State, Status};
 use folder::Folder;
@@ -180,6 +181,7 @@ impl Cluster {
         let addresses = self.addresses.iter().cloned().chain(others).collect();
         let jobs = self.scoped(|| Client::new(addresses, WAIT_TIMEOUT));
         let mut pause = POLL_INTERVALS[0];
+        let mut stalls = Stalls::default();
         let view = loop {
             let view = block_on(jobs.status(Some(id)))?.map_err(|mut error| {
                 error.reason += &format!(
@@ -188,7 +190,9 @@ impl Cluster {
                 error
             });
             let view = view?.ok_or_else(|| no_job(id))?;
-            watch(&status(view.clone()));
+            let mut current = status(view.clone());
+            stalls.mark(&mut current);
+            watch(&current);
             if view.stage != Stage::Running {
                 break view;
             }

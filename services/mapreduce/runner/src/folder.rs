@@ -184,6 +184,7 @@ impl Job {
         if status.state != State::Running {
             (status.page, status.left_ms) = (None, None);
             status.workers.clear();
+            status.stalled_ms.clear();
         }
         Ok(status)
     }

@@ -45,6 +45,7 @@
 //! | `spec`, `prepare`, `plan`, `replan` | the job's specification, its validation, and its division into tasks |
 //! | [`hadoop`], [`store`] | Hadoop Streaming's settings and formats; the file operations of `hadoop fs` |
 //! | `local`, `page`, `status`, `folder` | the coordinator process: worker pool, records, status page and status file |
+//! | `join`, `stalls` | joining outputs so that they list in order; naming attempts that do not advance |
 //! | `worker`, `link`, `work` | the worker process, its socket, and the execution of one task |
 //! | `input`, `sort` | reading splits; sorting within a bound of memory |
 //! | [`cluster`] | submitting a job to a cluster, and executing its steps there |
@@ -62,6 +63,7 @@ mod folder;
 mod functions;
 pub mod hadoop;
 mod input;
+mod join;
 mod link;
 mod local;
 mod page;
@@ -75,6 +77,7 @@ mod run;
 mod sort;
 pub mod spark;
 mod spec;
+mod stalls;
 pub mod status;
 pub mod store;
 mod stored_path;

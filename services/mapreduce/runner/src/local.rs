@@ -19,6 +19,7 @@ use synod_mapreduce_core::{Config, End, Event, Node, Request, Timer, View};
 use crate::folder::remove;
 use crate::page::Page;
 use crate::plan::Plan;
+use crate::stalls::Stalls;
 use crate::status::{Failed, Phase, State, Status, Worker};
 use crate::worker::{COORDINATOR, wait_time};
 use crate::{Code, Job, JobError, Kind, Spec};
@@ -93,6 +94,7 @@ impl Coordinator<'_> {
         events: &Receiver<WorkerEvent>,
         watch: &mut dyn FnMut(&Status),
     ) -> Result<End, JobError> {
+        let mut stalls = Stalls::default();
         loop {
             self.perform_actions()?;
             if let Some(end) = self.end.take() {
@@ -120,7 +122,8 @@ impl Coordinator<'_> {
                 }
                 // The status must not show a result that is not in the journal yet.
                 self.perform_actions()?;
-                let status = self.status();
+                let mut status = self.status();
+                stalls.mark(&mut status);
                 self.job.write_status(&status);
                 if let Some(page) = &self.page {
                     page.show(&status);
@@ -211,6 +214,7 @@ impl Coordinator<'_> {
             reduces: phase(reduces),
             workers: workers.collect(),
             worker_names: Vec::new(),
+            stalled_ms: BTreeMap::new(),
             local_maps: None,
             failures: failures.collect(),
             counters: known

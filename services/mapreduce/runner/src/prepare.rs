@@ -29,7 +29,11 @@ pub(crate) fn plan(
     let cwd = std::env::current_dir().map_err(JobError::system("find the current folder"))?;
     let shipped = shipped::resolve(&spec.shipped_files, &cwd)?;
     check(&spec, &cwd, &shipped, worker.is_empty())?;
-    let files = input::find(&spec, &cwd)?;
+    let mut files = input::find(&spec, &cwd)?;
+    if builtin::tabular::adopt_sort(&mut spec, &files) {
+        // The line ends of a table follow another rule.
+        files = input::find(&spec, &cwd)?;
+    }
     builtin::tabular::prepare(&mut spec, &files)?;
     let splits = input::cut(&files, &spec);
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
@@ -96,10 +100,8 @@ fn check(spec: &Spec, cwd: &Path, shipped: &Shipped, is_remote: bool) -> Result<
             .flatten()
             .filter(is_here)
             .try_for_each(|line| command::check(spec, line, cwd, shipped))?;
-    } else if spec.keys != KeyOptions::default() || spec.timeout_ms.is_some() || !shipped.is_empty()
-    {
-        let what = "Hadoop's key settings, mapreduce.task.timeout and shipped files need programs";
-        return Err(JobError::usage(what));
+    } else if spec.keys != KeyOptions::default() || !shipped.is_empty() {
+        return Err(JobError::usage("Hadoop's key settings and shipped files need programs"));
     }
     let converts = spec.keys.reducer_separator.is_some() && spec.separator != b'\t';
     if converts && spec.reduces == Some(0) {

@@ -23,8 +23,9 @@ pub struct Spec {
     /// A folder that does not exist yet, here or in synod's file system. With none, the result goes to standard output.
     #[serde(default, with = "crate::stored_path")]
     pub output: Option<PathBuf>,
-    /// Number of reduce tasks, and so of output files. The default is the number of workers. With
-    /// 0, the maps' output is the result.
+    /// Number of reduce tasks, and so of output files. The default is the number of workers, and
+    /// the files of a sort are then joined into at most ten. With 0, the maps' output is the
+    /// result, and is joined likewise.
     pub reduces: Option<u32>,
     /// Number of worker processes. The default is one per core.
     pub workers: Option<u32>,
@@ -33,6 +34,12 @@ pub struct Spec {
     /// Makes a built-in job read its input as a table.
     #[serde(default)]
     pub table: Option<crate::TableOptions>,
+    /// Makes a sort without [`table`](Self::table) read lines even from a file that is named like CSV.
+    #[serde(default)]
+    pub sorts_lines: bool,
+    /// Names the output files `mr-out-00000` and so on. They then list in order without being joined.
+    #[serde(default)]
+    pub pads_names: bool,
     /// Makes a built-in job write each result as a JSON object.
     #[serde(default)]
     pub json_results: bool,
@@ -59,9 +66,9 @@ pub struct Spec {
     /// Files that programs find in their working folder, each as `PATH` or `PATH#NAME`.
     #[serde(default)]
     pub shipped_files: Vec<String>,
-    /// An attempt of a program fails after this time without input, output or a `reporter:` line.
+    /// An attempt fails after this time without input, output or a program's line on standard error.
     #[serde(default)]
-    pub(crate) timeout_ms: Option<u64>,
+    pub timeout_ms: Option<u64>,
     #[serde(default)]
     pub(crate) keys: KeyOptions,
     /// Read through [`Spec::part_name`] and [`Spec::success_marker`].
@@ -147,6 +154,8 @@ impl Spec {
             workers: None,
             memory_bytes: None,
             table: None,
+            sorts_lines: false,
+            pads_names: false,
             json_results: false,
             split_bytes: 32 << 20,
             whole_files: false,

@@ -29,6 +29,10 @@ pub struct Status {
     /// On a cluster: the name of the worker for each entry of `workers`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub worker_names: Vec<String>,
+    /// For each running attempt whose percentage has stood still for 30 s or more, that time. On a
+    /// cluster, only a caller that waits for the job gets it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stalled_ms: BTreeMap<String, u64>,
     /// On a cluster: the number of finished maps that ran on a host of their input.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_maps: Option<u64>,

@@ -83,7 +83,7 @@ fn a_silent_program_times_out() {
     site.write("in", "a\n");
     let run = words("run -D mapreduce.task.timeout=200 --max-attempts 1 -input in -mapper");
     let error = site.refused(&[&run[..], &["sleep 600 | cat"]].concat());
-    assert!(error.contains("200 ms (mapreduce.task.timeout)"), "{error}");
+    assert!(error.contains("200 ms (--task-timeout, mapreduce.task.timeout)"), "{error}");
 }
 
 #[test]

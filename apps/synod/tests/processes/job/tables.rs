@@ -167,11 +167,6 @@ fn the_more_frequent_of_cr_and_lf_ends_the_records_of_a_table() {
 #[test]
 fn a_header_that_may_have_swallowed_records_gets_a_warning() {
     for (text, command, warning) in [
-        (
-            "rome,5\noslo,7\nrome,1\n",
-            "sum --value 2 --by 1",
-            Some("a number above the summed column"),
-        ),
         ("a,b\r1,2\n3,4\n5,6\n", "count --column a", Some("headers that contain a CR")),
         ("a,b\n", "count --column a", Some("a header and no record")),
         ("city,2020\r\nrome,5\r\n", "sum --value 2020 --by city", None),

@@ -2,12 +2,14 @@
 
 use super::pattern::Pattern;
 use super::print::Printer;
+use super::warnings::Warnings;
 use crate::functions::{Emit, Failed, MapReduce, lines, without_cr};
 
 pub(super) struct Grep {
     pattern: Pattern,
     is_inverted: bool,
     printer: Printer,
+    warnings: Warnings,
     /// Searching many lines at once would miss results: the search is inverted, or the pattern may
     /// be anchored to the whole text.
     needs_single_lines: bool,
@@ -22,16 +24,22 @@ impl Grep {
         let is_anchored = may_clear_multi_line || source.contains(r"\A") || source.contains(r"\z");
         let needs_single_lines = is_inverted || is_anchored;
         let may_need_line_end = source.contains('$');
-        Self { pattern, is_inverted, printer, needs_single_lines, may_need_line_end }
+        let warnings = Warnings::default();
+        Self { pattern, is_inverted, printer, warnings, needs_single_lines, may_need_line_end }
     }
 }
 
 impl MapReduce for Grep {
     fn map(&mut self, line: &[u8], out: &mut Emit<'_>) -> Result<(), Failed> {
-        let text = self.pattern.searchable(without_cr(line));
+        let text = self.pattern.searchable(without_cr(line), &mut self.warnings);
         if self.pattern.regex.is_match(&text) != self.is_inverted {
             self.printer.line(line, out);
         }
+        Ok(())
+    }
+
+    fn end(&mut self, out: &mut Emit<'_>) -> Result<(), Failed> {
+        self.warnings.report(out);
         Ok(())
     }
 

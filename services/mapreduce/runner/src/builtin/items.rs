@@ -35,7 +35,7 @@ impl Finder {
             }
             Self::Matches(pattern) => {
                 let group = usize::from(pattern.regex.captures_len() > 1);
-                for line in lines(&pattern.searchable(text)) {
+                for line in lines(&pattern.searchable(text, warnings)) {
                     let found = pattern.regex.captures_iter(line).filter_map(|all| all.get(group));
                     found.for_each(|found| take(found.as_bytes()));
                 }

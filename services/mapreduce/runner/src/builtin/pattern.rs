@@ -8,6 +8,8 @@ use std::borrow::Cow;
 
 use regex::bytes::{Regex, RegexBuilder};
 
+use super::warnings::{Kind, Warnings};
+
 /// The characters of Windows-1252 from 0x80 to 0x9f. Unassigned bytes keep their number.
 const WINDOWS_1252: [char; 32] = [
     '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}',
@@ -39,9 +41,14 @@ impl Pattern {
     }
 
     /// The form of `text` that the pattern is matched against.
-    pub(super) fn searchable<'a>(&self, text: &'a [u8]) -> Cow<'a, [u8]> {
+    pub(super) fn searchable<'a>(&self, text: &'a [u8], warnings: &mut Warnings) -> Cow<'a, [u8]> {
         if self.can_search(text) {
             return Cow::Borrowed(text);
+        }
+        // The choice of the encoding matters only to a pattern that has such characters.
+        if !self.regex.as_str().is_ascii() {
+            let line = crate::functions::lines(text).find(|line| !is_utf8(line));
+            warnings.note(Kind::NotUtf8, line.unwrap_or(text));
         }
         Cow::Owned(to_utf8(text).into_bytes())
     }

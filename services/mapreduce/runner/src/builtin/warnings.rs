@@ -1,6 +1,6 @@
 //! Counts the lines that a built-in job probably reads differently from what the user means.
 //!
-//! The job does not guess another meaning. Each kind of line has a counter whose name starts with
+//! It also counts the files whose layout was a guess. Each kind of line or file has a counter whose name starts with
 //! [`WARNING`], and the first such line of a task is written to the task's log.
 
 use std::io::{self, Write};
@@ -23,13 +23,25 @@ pub(super) enum Kind {
     TotalRow,
     AbsentPath,
     AmbiguousPoint,
-    NumberInHeader,
     CrInHeader,
     OnlyHeader,
+    RecordAsHeader,
+    HeaderAsRecord,
+    SkippedLines,
+    Separator,
+    CutAtSpaces,
+    Backslash,
+    BlankRecord,
+    SortedAsLines,
+    ReadAsLines,
+    NotUtf8,
+    SparseStart,
+    SecondHeader,
+    Padding,
 }
 
 /// The description of each [`Kind`], in the same order.
-const DESCRIPTIONS: [&str; 11] = [
+const DESCRIPTIONS: [&str; 23] = [
     "lines without that field (check --field and --separator)",
     "lines that were cut inside quotes (--csv reads quotes)",
     "lines without a plain number such as -1234.5 (sorted by their leading digits, or as 0)",
@@ -38,9 +50,21 @@ const DESCRIPTIONS: [&str; 11] = [
     "records that start with \"Total\" (read like any other)",
     "records without that key (read as empty)",
     "numbers such as 1.234 that were read as fractions (--decimal-mark says how they are meant)",
-    "headers with a number above the summed column (left out; --no-header reads them as records)",
     "headers that contain a CR (if it ends records, convert the file's line ends)",
     "files with a header and no record",
+    "files whose first record was taken for a header (pass --header or --no-header)",
+    "files whose first record was read as data (pass --header or --no-header)",
+    "files whose first lines were left out as comments or titles (pass --skip-lines)",
+    "files that may have another separator (pass --separator)",
+    "files with separators that were cut at white space (pass --csv or --format text)",
+    r#"files whose \" was not read as an escape (pass --escape '\' or --escape '"')"#,
+    "records whose fields are all blank (left out)",
+    "files that look like CSV but were sorted as lines (pass --csv or --lines)",
+    "files that look like CSV but were read as lines (pass --csv, or --format text --no-header)",
+    "texts that are not UTF-8 and were searched as Windows-1252 (iconv converts other encodings)",
+    "files whose first record has few values and may be a title (pass --skip-lines)",
+    "files whose second record looks like a header too (read as data)",
+    "records with spaces around a value (kept; --trim removes them)",
 ];
 
 #[derive(Default)]

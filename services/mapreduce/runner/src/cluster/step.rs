@@ -24,6 +24,7 @@ use synod_tls::{Connector, DENIED, Files, Tls};
 use super::cache;
 use super::folder::Folder;
 use crate::failure::{Try, cannot_read, cannot_write};
+use crate::join::{self, Part};
 use crate::plan::Plan;
 use crate::portable::{self, AttemptOptions, Finished, Segment, Unpacked};
 use crate::remote::{self, Remote, wait};
@@ -111,10 +112,10 @@ impl Session {
         match &order.assignment.step {
             Step::Task(work) => attempt(order, &folder, work, self.isolation.clone()),
             Step::Commit { results, mapped_bytes } => {
-                commit(order, &folder, results, *mapped_bytes).map(|()| Output::default())
+                reporting(|| commit(order, &folder, results, *mapped_bytes))
+                    .map(|()| Output::default())
             }
-            Step::Clean => folder
-                .remove()
+            Step::Clean => reporting(|| folder.remove())
                 .map(|()| Output::default())
                 .map_err(cannot("remove the job's folder")),
         }
@@ -130,6 +131,19 @@ impl Session {
         let paths = &order.assignment.paths;
         Folder::at(files.clone(), &paths.folder, paths.seal)
     }
+}
+
+/// Runs work that has no measure of progress. The worker ends a process that stays silent.
+fn reporting<T>(work: impl FnOnce() -> T) -> T {
+    thread::scope(|scope| {
+        let (_running, ended) = sync_channel::<()>(0);
+        scope.spawn(move || {
+            while ended.recv_timeout(WATCH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                send(&Update::Progress(0));
+            }
+        });
+        work()
+    })
 }
 
 /// Converts an error of the file system. Another attempt may succeed.
@@ -151,7 +165,7 @@ fn attempt(
 
     let run = order.assignment.run;
     let cache = scratch.job(id).join(format!("bundle-{run}"));
-    cache::fill(&cache, folder, run).map_err(cannot_write(&cache))?;
+    reporting(|| cache::fill(&cache, folder, run)).map_err(cannot_write(&cache))?;
     let map = (attempt.task.phase == Phase::Map).then_some(attempt.task.number);
     let (mut job, numbers) = cache::open(&cache, map).map_err(cannot_read(&cache))?;
     check_trust(order, &job.plan)?;
@@ -176,7 +190,8 @@ fn attempt(
         fs::write(&path, index).map_err(cannot_write(&path))?;
     } else {
         // A worker that was cut off may outlive the job, and has then created its folder again.
-        let bundle = folder.bundle(run).and_then(|path| wait(folder.files.find(&path)));
+        let find = |path| reporting(|| wait(folder.files.find(&path)));
+        let bundle = folder.bundle(run).and_then(find);
         if bundle.is_ok_and(|found| found.is_none()) {
             folder.remove().map_err(cannot("remove the job's folder"))?;
             return Err(Failure::Fatal("the job's folder was removed".into()));
@@ -296,12 +311,19 @@ fn commit(
         folder.change(from, Change::Rename { to: to.clone(), replace: false })
     };
     let publish = || -> io::Result<Option<String>> {
+        let mut outputs = Vec::new();
+        for &(attempt, bytes) in results {
+            let path = format!("synod://{}", folder.output(attempt)?).into();
+            outputs.push(Part { path, bytes });
+        }
+        remote::mount(folder.files.clone(), BTreeMap::new());
+
         let mut expected = BTreeMap::new();
-        for (&(attempt, bytes), number) in results.iter().zip(0..) {
-            let Some(name) = plan.spec.part_name(number, bytes) else { continue };
+        for (Part { path, bytes }, name) in join::files(&plan, &outputs)? {
+            let (_, from) = Remote::named(&path).expect("the outputs are remote").resolve()?;
             let part = draft.join(&name).map_err(io::Error::other)?;
             expected.insert(name, bytes);
-            if let Some(refusal) = rename(&folder.output(attempt)?, &part)?
+            if let Some(refusal) = rename(&from, &part)?
                 && !exists(&part)?
             {
                 return Ok(Some(refusal.to_string()));

@@ -23,8 +23,20 @@ impl Spec {
         let PartOptions { has_hadoop_names, extension, is_lazy } = &self.parts;
         (bytes > 0 || !is_lazy).then(|| match has_hadoop_names {
             true => format!("part-{number:05}{extension}"),
+            false if self.pads_names => format!("mr-out-{number:05}{extension}"),
             false => format!("mr-out-{number}{extension}"),
         })
+    }
+
+    /// Whether the names would list out of order, and several outputs make one valid file.
+    pub(crate) fn may_join_parts(&self) -> bool {
+        let is_padded = self.pads_names || self.parts.has_hadoop_names;
+        !is_padded && (self.parts.extension.is_empty() || self.has_joinable_compression())
+    }
+
+    /// Whether the outputs are compressed in a format that allows several streams in one file.
+    pub(crate) fn has_joinable_compression(&self) -> bool {
+        matches!(self.parts.extension.as_str(), ".gz" | ".bz2")
     }
 
     /// The name of the empty file that marks the output folder as complete, if the job has one.

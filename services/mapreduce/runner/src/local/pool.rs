@@ -142,8 +142,8 @@ impl<'a> WorkerPool<'a> {
         let output = if last.is_empty() { String::new() } else { format!("; it printed:\n{last}") };
         Some(Failure::Task(match self.plan.spec.timeout_ms {
             Some(timeout_ms) if status.code() == Some(timeout::EXIT_CODE) => format!(
-                "the program read nothing, printed nothing and reported nothing for {timeout_ms} ms \
-                 (mapreduce.task.timeout){output}"
+                "the task read nothing, printed nothing and reported nothing for {timeout_ms} ms \
+                 (--task-timeout, mapreduce.task.timeout){output}"
             ),
             _ => format!("the task ended its worker ({}){output}", describe_exit(status)),
         }))

@@ -8,6 +8,7 @@ use std::path::Path;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use synod_mapreduce_core::{Attempt, Failure, Phase, Tasks};
 
+use crate::join::{self, Part};
 use crate::plan::Plan;
 use crate::remote::Remote;
 use crate::{JobError, Kind};
@@ -20,34 +21,41 @@ pub(crate) fn publish(plan: &Plan, tasks: &Tasks) -> Result<u64, JobError> {
     let phase = if plan.reduces == 0 { Phase::Map } else { Phase::Reduce };
     let mapped: u64 = tasks.results(Phase::Map).flat_map(|(_, output)| &output.sizes).sum();
     check_not_empty(plan, mapped)?;
-    let results = tasks.results(phase).map(|(source, _)| plan.output_of(source.attempt));
+    let results = tasks.results(phase).map(|(source, output)| Part {
+        path: plan.output_of(source.attempt),
+        bytes: output.sizes.iter().sum(),
+    });
     let results: Vec<_> = results.collect();
-    let sizes = tasks.results(phase).map(|(_, output)| output.sizes.iter().sum());
-    let names = (0..).zip(sizes).map(|(number, bytes)| plan.spec.part_name(number, bytes));
-    let parts = results.iter().zip(names).filter_map(|(path, name)| Some((path.as_path(), name?)));
-    let parts: Vec<_> = parts.collect();
     let marker = plan.spec.success_marker();
     let bytes: u64 = tasks.results(phase).flat_map(|(_, output)| &output.sizes).sum();
     let Some(output) = &plan.spec.output else {
         let mut out = io::stdout().lock();
-        for (path, number) in results.iter().zip(1..) {
+        for (part, number) in results.iter().zip(1..) {
             let ends_line = number < results.len() && !plan.spec.whole_files;
-            if !print(path, ends_line, &mut out)? {
+            if !print(&part.path, ends_line, &mut out)? {
                 break;
             }
         }
         return Ok(bytes);
     };
     let moving = || format!("move the result to {}", output.display());
-    if let Some(remote) = Remote::named(output) {
-        return remote.publish(&parts, marker).map(|()| bytes).map_err(JobError::system(moving()));
-    }
     let whole = plan.scratch.join(RESULT_FOLDER);
-    if output.exists() && !whole.exists() && !parts.iter().any(|(path, _)| path.exists()) {
+    // Outputs that were joined stay behind, so only this file shows that they were published.
+    let begun = plan.scratch.join("publishing");
+    let is_moved = begun.exists() || !results.iter().any(|part| part.path.exists());
+    if output.exists() && !whole.exists() && is_moved {
         // An earlier coordinator has already published the result.
         return Ok(bytes);
     }
+
+    let files = join::files(plan, &results).map_err(JobError::system(moving()))?;
+    let bytes = files.iter().map(|(part, _)| part.bytes).sum();
+    let parts: Vec<_> = files.iter().map(|(part, name)| (&*part.path, name.clone())).collect();
+    if let Some(remote) = Remote::named(output) {
+        return remote.publish(&parts, marker).map(|()| bytes).map_err(JobError::system(moving()));
+    }
     fs::create_dir_all(&whole).map_err(JobError::system(moving()))?;
+    File::create(begun).map_err(JobError::system(moving()))?;
     if let Some(marker) = marker {
         File::create(whole.join(marker)).map_err(JobError::system(moving()))?;
     }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use synod_mapreduce_core::{Phase, Tasks};
 
+use crate::join::{self, Part};
 use crate::plan::Plan;
 use crate::{JobError, local, store};
 
@@ -42,17 +43,14 @@ impl Draft {
         let whole = self.folder.join(local::RESULT_FOLDER);
         store::make_folders(&whole)?;
         let phase = if plan.reduces == 0 { Phase::Map } else { Phase::Reduce };
+        let outputs = tasks.results(phase).map(|(source, output)| Part {
+            path: self.folder.join(source.attempt.to_string()),
+            bytes: output.sizes.iter().sum(),
+        });
         let mut total_bytes = 0;
-        for (source, output) in tasks.results(phase) {
-            let bytes = output.sizes.iter().sum();
-            total_bytes += bytes;
-            if let Some(name) = plan.spec.part_name(source.attempt.task.number, bytes) {
-                store::rename(
-                    &self.folder.join(source.attempt.to_string()),
-                    &whole.join(name),
-                    false,
-                )?;
-            }
+        for (part, name) in join::files(plan, &outputs.collect::<Vec<_>>())? {
+            total_bytes += part.bytes;
+            store::rename(&part.path, &whole.join(name), false)?;
         }
         if let Some(marker) = plan.spec.success_marker() {
             store::write(&whole.join(marker), &mut io::empty(), false)?;

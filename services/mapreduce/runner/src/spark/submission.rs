@@ -178,8 +178,8 @@ fn fill(
     bundle: &Bundle,
     upload_to: Option<&Path>,
 ) -> io::Result<(File, File)> {
-    let timed_out = "the program read nothing, printed nothing and reported nothing in time \
-                     (mapreduce.task.timeout)";
+    let timed_out = "the task read nothing, printed nothing and reported nothing in time \
+                     (--task-timeout, mapreduce.task.timeout)";
     let files = spark.files.iter().map(|(name, path)| (name, path.to_string_lossy()));
     let settings = json!({
         "maps": bundle.maps(),

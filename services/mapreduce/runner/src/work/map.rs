@@ -37,7 +37,7 @@ pub(super) fn run(context: &TaskContext<'_>) -> Try<Output> {
         let sorter = context.sorter(&path, combiner);
         let mut partitioner = Partitioner { sorter, code, cuts: &plan.cuts, reduces: plan.reduces };
         read_all(context, &mut partitioner, &mut counters)?;
-        sizes(&partitioner.sorter.finish()?)
+        sizes(&context.progress.sorting(|| partitioner.sorter.finish())?)
     };
     Ok(Output { sizes, counters })
 }
@@ -106,6 +106,7 @@ fn read_all(context: &TaskContext<'_>, sink: &mut dyn Sink, counters: &mut Count
             &mut out,
         );
     }
+    crate::builtin::tabular::check_lines(plan, context.work.attempt.task.number, &mut out);
     let mut window = Window::default();
     loop {
         let read = window.read(&mut reader).map_err(|error| bad_input(&error))?;

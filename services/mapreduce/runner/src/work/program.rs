@@ -382,8 +382,17 @@ fn straight_to_file(
     if Remote::named(path).is_some() {
         let store = |output: Option<ChildStdout>| {
             let mut file = ResultFile::create(path)?;
-            output.map(|mut output| std::io::copy(&mut output, &mut file)).transpose()?;
-            file.finish()
+            let mut buffer = vec![0; CHUNK_BYTES];
+            let mut output = output.expect("the output is piped");
+            loop {
+                let read = output.read(&mut buffer)?;
+                if read == 0 {
+                    return file.finish();
+                }
+                // The timeout cannot see this file grow, because it is not on this machine.
+                context.progress.note_event();
+                file.write_all(&buffer[..read])?;
+            }
         };
         let take = |output| store(output).map_err(cannot_write(path));
         let ran = run(context, command, Stdio::piped(), feed, take)?;

@@ -1,4 +1,4 @@
-//! Ends a task that makes no progress for the time that `mapreduce.task.timeout` allows.
+//! Ends a task that makes no progress for the time that `Spec::timeout_ms` allows.
 //!
 //! The worker exits, and the coordinator then kills its process group. Killing only the program
 //! would leave its children running with the pipes open.

@@ -14,10 +14,13 @@ use synod_mapreduce_core::cluster::StepId;
 use synod_mapreduce_core::{Failure, Output};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 
 use super::Event;
 use super::pool::{Pool, Process};
 
+/// Time without a report after which a step's process is ended. It reports four times per second.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Size of the end of an attempt's log that is reported.
 const LOG_BYTES: u64 = 8 << 10;
 /// Maximum size of the reason of a failure.
@@ -87,8 +90,8 @@ async fn execute(
         _ if is_out_of_memory => order.confinement.out_of_memory(),
         (Some(result), _) => return Some(result),
         (None, Ok(status)) if status.code() == Some(TIMEOUT_EXIT_CODE) => Failure::Task(
-            "the program read nothing, printed nothing and reported nothing for too long \
-             (mapreduce.task.timeout)"
+            "the task read nothing, printed nothing and reported nothing for too long \
+             (--task-timeout, mapreduce.task.timeout)"
                 .into(),
         ),
         (None, Ok(status)) => {
@@ -106,9 +109,20 @@ async fn exchange(
 ) -> Option<Result<Output, Failure>> {
     let mut line = serde_json::to_vec(order).expect("an order is plain data");
     line.push(b'\n');
-    process.input.write_all(&line).await.ok()?;
+    // The worker's own reports go on while this process is stopped, so the leader cannot notice it.
+    let silent = || {
+        let seconds = SILENCE_TIMEOUT.as_secs();
+        Some(Err(Failure::Task(format!("the task's process has not responded for {seconds} s"))))
+    };
+    let Ok(sent) = timeout(SILENCE_TIMEOUT, process.input.write_all(&line)).await else {
+        return silent();
+    };
+    sent.ok()?;
     loop {
-        match serde_json::from_str(&process.output.next_line().await.ok()??).ok()? {
+        let Ok(line) = timeout(SILENCE_TIMEOUT, process.output.next_line()).await else {
+            return silent();
+        };
+        match serde_json::from_str(&line.ok()??).ok()? {
             Update::Progress(done) => {
                 events.try_send(Event::Progress(order.assignment.id, done)).ok();
             }

@@ -8,7 +8,7 @@
 use std::cmp::Ordering;
 use std::io::{self, Read, Seek, SeekFrom};
 
-use super::csv::{MAX_MULTILINE_BYTES, QuoteError, Records};
+use super::csv::{Dialect, MAX_MULTILINE_BYTES, QuoteError, Records};
 
 const FIRST_READ_BYTES: usize = 64 << 10;
 const MAX_READ_BYTES: usize = 128 << 20;
@@ -18,8 +18,9 @@ const MAX_READ_BYTES: usize = 128 << 20;
 pub(super) fn record_start(
     file: &mut (impl Read + Seek),
     at: u64,
-    separator: u8,
+    dialect: impl Into<Dialect>,
 ) -> io::Result<u64> {
+    let dialect = dialect.into();
     let from = file.seek(SeekFrom::Start(at - 1))?;
     let mut text = Vec::new();
     while text.len() < MAX_READ_BYTES {
@@ -30,8 +31,13 @@ pub(super) fn record_start(
         if is_last {
             text.push(b'\n');
         }
-        if let Some((first, last)) = memchr::memchr(b'\n', &text).zip(memchr::memrchr(b'\n', &text))
-            && let Some(offset) = decide(&text[first + 1..=last], separator, is_last)
+        // A line break may be escaped unless the byte before it is known not to be a backslash.
+        let is_plain = |end: &usize| {
+            !dialect.has_backslashes || *end == length || *end > 0 && text[end - 1] != b'\\'
+        };
+        let first = memchr::memchr_iter(b'\n', &text).find(is_plain);
+        if let Some((first, last)) = first.zip(memchr::memrchr(b'\n', &text))
+            && let Some(offset) = decide(&text[first + 1..=last], dialect, is_last)
         {
             return Ok(from + (first + 1 + offset).min(length) as u64);
         }
@@ -44,12 +50,12 @@ pub(super) fn record_start(
 }
 
 /// The offset of a record in these whole lines. `None` if more text is needed.
-fn decide(text: &[u8], separator: u8, is_last: bool) -> Option<usize> {
+fn decide(text: &[u8], dialect: Dialect, is_last: bool) -> Option<usize> {
     if memchr::memchr(b'"', text).is_none() {
         return (is_last || text.len() > MAX_MULTILINE_BYTES + 1).then_some(0);
     }
     let refutes = |error| is_last || error != QuoteError::Unclosed;
-    let (mut outside, mut inside) = (Records::new(text, separator), Records::new(text, separator));
+    let (mut outside, mut inside) = (Records::new(text, dialect), Records::new(text, dialect));
     if let Err(error) = inside.advance_from_quotes() {
         return refutes(error).then_some(0);
     }

@@ -1,7 +1,8 @@
 //! Splits CSV into records and fields.
 //!
 //! The grammar is that of RFC 4180, with any separator and with LF or CR LF. As in spreadsheets, a
-//! quote in the middle of an unquoted field is an ordinary character.
+//! quote in the middle of an unquoted field is an ordinary character. A [`Dialect`] may add
+//! backslash escapes, and spaces before quotes.
 //!
 //! The text is compared 64 bytes at a time, and only separators, quotes and line ends are visited.
 
@@ -30,7 +31,46 @@ impl fmt::Display for QuoteError {
             Self::TextAfterQuote => "text follows a closing quote, or a quote is not closed",
             Self::TooLong => "a quote is not closed within 2 MB",
         })?;
-        f.write_str(" (write a quote inside quotes as \"\"; if quotes are plain characters, pass --format text --header)")
+        f.write_str(
+            " (write a quote inside quotes as \"\", or pass --escape '\\' if it is written as \\\"; if \
+             quotes are plain characters, pass --format text --header)",
+        )
+    }
+}
+
+/// The way in which a file writes its fields.
+#[derive(Clone, Copy)]
+pub(super) struct Dialect {
+    pub(super) separator: u8,
+    /// A backslash escapes a quote, a separator, a line break or a backslash, also outside quotes.
+    pub(super) has_backslashes: bool,
+    /// Spaces may precede an opening quote.
+    pub(super) is_padded: bool,
+}
+
+impl From<u8> for Dialect {
+    fn from(separator: u8) -> Self {
+        Self { separator, has_backslashes: false, is_padded: false }
+    }
+}
+
+impl Dialect {
+    /// Appends the content of a field that has escapes.
+    pub(super) fn push_unescaped(self, mut content: &[u8], out: &mut Vec<u8>) {
+        if !self.has_backslashes {
+            return push_unquoted(content, out);
+        }
+        let is_special = |byte: &u8| b"\"\\\r\n".contains(byte) || *byte == self.separator;
+        loop {
+            // Any other backslash stays, so that `C:\dir` loses nothing.
+            let (byte, rest) = match content {
+                [b'\\', byte, rest @ ..] if is_special(byte) => (byte, rest),
+                [b'"', byte @ b'"', rest @ ..] | [byte, rest @ ..] => (byte, rest),
+                [] => return,
+            };
+            out.push(*byte);
+            content = rest;
+        }
     }
 }
 
@@ -38,6 +78,8 @@ impl fmt::Display for QuoteError {
 pub(super) struct Records<'a> {
     text: &'a [u8],
     separator: u8,
+    has_backslashes: bool,
+    is_padded: bool,
     /// The offset of the next record.
     position: usize,
     /// The offset of the current block, and a bit for each of its marks that was not yet visited.
@@ -46,22 +88,25 @@ pub(super) struct Records<'a> {
     /// The offset of the separator or LF after each field of the current record.
     ends: Vec<usize>,
     start: usize,
-    has_doubled_quotes: bool,
+    has_escapes: bool,
 }
 
 impl<'a> Records<'a> {
-    pub(super) fn new(text: &'a [u8], separator: u8) -> Self {
+    pub(super) fn new(text: &'a [u8], dialect: impl Into<Dialect>) -> Self {
+        let Dialect { separator, has_backslashes, is_padded } = dialect.into();
         assert!(text.is_empty() || text.ends_with(b"\n"), "the text consists of whole lines");
         let (marks, ends) = (marks(text, separator), Vec::new());
         Self {
             text,
             separator,
+            has_backslashes,
+            is_padded,
             position: 0,
             block: 0,
             marks,
             ends,
             start: 0,
-            has_doubled_quotes: false,
+            has_escapes: false,
         }
     }
 
@@ -74,7 +119,10 @@ impl<'a> Records<'a> {
     #[inline(always)]
     pub(super) fn advance(&mut self) -> Result<(), QuoteError> {
         self.ends.clear();
-        (self.start, self.has_doubled_quotes) = (self.position, false);
+        (self.start, self.has_escapes) = (self.position, false);
+        if self.has_backslashes || self.is_padded {
+            return self.finish_by_byte(Some(self.start));
+        }
         let mut at = self.position;
         while let Some(block) = self.text[at..].first_chunk() {
             let stops = positions(block, [b'"', b'\n']);
@@ -122,8 +170,50 @@ impl<'a> Records<'a> {
         }
     }
 
+    /// Reads a record that does not follow RFC 4180. `field` is the offset of its first
+    /// field, or `None` if the text starts inside quotes.
+    #[inline(never)]
+    fn finish_by_byte(&mut self, mut field: Option<usize>) -> Result<(), QuoteError> {
+        let (mut at, mut is_quoted) = (self.start, field.is_none());
+        loop {
+            let is_escape = self.has_backslashes && self.text.get(at) == Some(&b'\\');
+            match (&self.text[at..], is_quoted) {
+                ([], _) => return Err(QuoteError::Unclosed),
+                ([b'\n', ..], true) if at - self.start > MAX_MULTILINE_BYTES => {
+                    return Err(QuoteError::TooLong);
+                }
+                ([_, b'\n', ..], _) if is_escape && at - self.start > MAX_MULTILINE_BYTES => {
+                    return Err(QuoteError::TooLong);
+                }
+                ([first, next, ..], _) if is_escape || is_quoted && [*first, *next] == *b"\"\"" => {
+                    self.has_escapes = true;
+                    at += 1;
+                }
+                ([b'"', next, ..], true) if *next == self.separator => is_quoted = false,
+                ([b'"', b'\n', ..] | [b'"', b'\r', b'\n', ..], true) => is_quoted = false,
+                ([b'"', ..], true) => return Err(QuoteError::TextAfterQuote),
+                ([b'"', ..], false) => is_quoted = field == Some(at),
+                ([b'\n', ..], false) => {
+                    self.ends.push(at);
+                    self.position = at + 1;
+                    return Ok(());
+                }
+                ([byte, ..], false) if *byte == self.separator => {
+                    self.ends.push(at);
+                    field = Some(at + 1);
+                }
+                ([b' ', ..], false) if self.is_padded && field == Some(at) => field = Some(at + 1),
+                _ => {}
+            }
+            at += 1;
+        }
+    }
+
     /// Moves past the first record, on the assumption that the text starts inside quotes.
     pub(super) fn advance_from_quotes(&mut self) -> Result<(), QuoteError> {
+        if self.has_backslashes || self.is_padded {
+            return self.finish_by_byte(None);
+        }
         self.close_quote()?;
         self.finish_record()
     }
@@ -135,7 +225,7 @@ impl<'a> Records<'a> {
             let at = self.next_mark()?;
             match self.text[at..] {
                 [b'"', b'"', ..] => {
-                    self.has_doubled_quotes = true;
+                    self.has_escapes = true;
                     self.next_mark()?;
                 }
                 [b'"', next, ..] if next == self.separator => return Ok(()),
@@ -167,7 +257,7 @@ impl<'a> Records<'a> {
         self.ends.len()
     }
 
-    /// The content of a field, and whether it may have doubled quotes.
+    /// The content of a field, and whether it may have escapes.
     #[inline(always)]
     pub(super) fn field(&self, index: usize) -> (&'a [u8], bool) {
         let start = if index == 0 { self.start } else { self.ends[index - 1] + 1 };
@@ -175,9 +265,12 @@ impl<'a> Records<'a> {
         if index + 1 == self.ends.len() {
             field = field.strip_suffix(b"\r").unwrap_or(field);
         }
+        if self.is_padded {
+            field = &field[field.iter().take_while(|byte| **byte == b' ').count()..];
+        }
         match field {
-            [b'"', inner @ .., b'"'] => (inner, self.has_doubled_quotes),
-            _ => (field, false),
+            [b'"', inner @ .., b'"'] => (inner, self.has_escapes),
+            _ => (field, self.has_backslashes && self.has_escapes),
         }
     }
 

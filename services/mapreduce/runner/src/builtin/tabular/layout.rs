@@ -1,19 +1,22 @@
 //! Finds a table's format, separator, header and columns from the first lines of its file.
+//!
+//! Where the text allows a second reading, the layout has a doubt, which becomes a warning.
 
 use std::io::{self, Read};
 use std::sync::atomic::AtomicU64;
 
-use super::csv::{self, Records};
+use super::csv::Dialect;
+use super::header::{Role, Row};
+use super::reading::{Head, Reading, SAMPLE_RECORDS};
 use super::{TableFormat, TableOptions};
 use crate::builtin::items::field;
 use crate::builtin::pattern::to_utf8;
-use crate::functions::without_cr;
+use crate::builtin::warnings::Kind;
+use crate::functions::{lines, without_cr};
 use crate::input::{InputFile, Mode, Piece, Reader};
 
 /// The header must end within this many bytes.
 const HEAD_BYTES: u64 = 256 << 10;
-/// Number of records that are searched for the header, and that are compared with it.
-const SAMPLE_RECORDS: usize = 30;
 /// The separators that are recognized. The last of those that fit equally well is taken, because
 /// commas also occur in numbers.
 const SEPARATORS: [u8; 4] = [b',', b'|', b';', b'\t'];
@@ -25,8 +28,8 @@ pub(super) struct Layout {
     pub(super) body_start: usize,
     /// The header without its LF. Empty if there is none.
     pub(super) header: Vec<u8>,
-    /// Whether the summed column is given by its number, and its name in the header is a number.
-    pub(super) sums_below_number: bool,
+    /// The choices that the file does not settle, each with the text that shows it.
+    pub(super) doubts: Vec<(Kind, Vec<u8>)>,
 }
 
 pub(super) enum Syntax {
@@ -36,24 +39,19 @@ pub(super) enum Syntax {
 }
 
 pub(super) struct CsvLayout {
-    pub(super) separator: u8,
+    pub(super) dialect: Dialect,
     /// Number of fields in the first record.
     pub(super) width: usize,
     /// The position of each wanted column.
     pub(super) indexes: Vec<usize>,
-    /// The header has spaces around its names, so the spaces around values are padding too.
+    /// The spaces around values are padding.
     pub(super) is_padded: bool,
 }
 
 impl Layout {
     /// Examines a file. `None` if it is blank. Errors start with the name of the file.
     pub(super) fn read(file: &InputFile, options: &TableOptions) -> io::Result<Option<Self>> {
-        let start = [Piece { file: 0, offset: 0, bytes: file.bytes.min(HEAD_BYTES) }];
-        let (files, read) = (std::slice::from_ref(file), AtomicU64::new(0));
-        let mut head = Vec::new();
-        Reader::new(files, &start, Mode::OriginalLines, &read)
-            .take(HEAD_BYTES)
-            .read_to_end(&mut head)?;
+        let head = read_head(file)?;
         Self::of(&head, options).map_err(|what| {
             io::Error::new(io::ErrorKind::InvalidData, format!("{}: {what}", file.path.display()))
         })
@@ -69,33 +67,59 @@ impl Layout {
             let what = "the first 256 KiB hold no record";
             return if is_whole_file { Ok(None) } else { Err(what.into()) };
         }
-        let numbers: Option<Vec<usize>> = options.wanted().map(index_of_number).collect();
+        let has_names = options.wanted().any(|column| options.position(column).is_none());
         let is_csv = options.format == Some(TableFormat::Csv)
             || options.has_header.is_some()
-            || numbers.as_ref().is_none_or(Vec::is_empty);
+            || options.escape.is_some()
+            || options.trims
+            || has_names
+            || options.wanted().next().is_none();
         let format = match options.format {
             Some(format) => format,
             None if is_json(text) => TableFormat::JsonLines,
             None if is_csv || options.separator.is_some() => TableFormat::Csv,
             None => TableFormat::Text,
         };
-        let syntax = match format {
-            TableFormat::Csv => {
-                let layout = Self::of_csv(text, options.has_header.unwrap_or(is_csv), options)?;
-                return Ok(Some(Self { body_start: skipped + layout.body_start, ..layout }));
+        let head = Head { lines: whole_lines(text), is_whole_file };
+        let layout = match format {
+            TableFormat::Csv => Self::of_csv(head, options.has_header.unwrap_or(is_csv), options)?,
+            TableFormat::JsonLines => Self::new(Syntax::Json { paths: json_paths(text, options)? }),
+            TableFormat::Text if options.has_header.unwrap_or(has_names) => {
+                Self::of_text_with_header(text, options)?
             }
-            TableFormat::JsonLines => Syntax::Json { paths: json_paths(text, options)? },
-            TableFormat::Text if options.has_header.unwrap_or(numbers.is_none()) => {
-                let layout = Self::of_text_with_header(text, options)?;
-                return Ok(Some(Self { body_start: skipped + layout.body_start, ..layout }));
-            }
-            TableFormat::Text => {
-                let indexes = numbers
-                    .ok_or("without a header there are no column names; use numbers from 1")?;
-                Syntax::Text { separator: options.separator, indexes }
-            }
+            TableFormat::Text => Self::of_text(head.lines, options)?,
         };
-        Ok(Some(Self { syntax, body_start: skipped, header: Vec::new(), sums_below_number: false }))
+        Ok(Some(Self { body_start: skipped + layout.body_start, ..layout }))
+    }
+
+    fn new(syntax: Syntax) -> Self {
+        Self { syntax, body_start: 0, header: Vec::new(), doubts: Vec::new() }
+    }
+
+    /// Keeps the doubts that apply.
+    fn doubt<const N: usize>(&mut self, doubts: [(bool, Kind, &[u8]); N]) {
+        let doubts = doubts.into_iter().filter(|(applies, ..)| *applies);
+        self.doubts.extend(doubts.map(|(_, kind, text)| (kind, text.to_vec())));
+    }
+
+    /// The layout of lines with numbered fields, and without quotes or a header.
+    fn of_text(text: &[u8], options: &TableOptions) -> Result<Self, String> {
+        let indexes: Option<Vec<_>> = options.wanted().map(|name| options.position(name)).collect();
+        let indexes =
+            indexes.ok_or("without a header there are no column names; use numbers from 1")?;
+        let rows: Vec<_> =
+            first_lines(text).map(|line| text_row(line, options.separator)).collect();
+        let may_be_header =
+            options.has_header.is_none() && Role::of_first(&rows, options) == Role::Header;
+        let may_be_csv = options.format.is_none() && has_separator(text);
+
+        let first = first_lines(text).next().unwrap_or_default();
+        let mut layout = Self::new(Syntax::Text { separator: options.separator, indexes });
+        layout.doubt([
+            (may_be_header, Kind::HeaderAsRecord, first),
+            (may_be_csv, Kind::CutAtSpaces, first),
+        ]);
+        Ok(layout)
     }
 
     /// The layout of a table in which quotes are ordinary characters, as in many TSV files.
@@ -108,56 +132,67 @@ impl Layout {
         let recognized = recognized.max_by_key(|separator| (*separator == b'\t', count(separator)));
         let separator = options.separator.or(recognized);
 
-        let cells = (0..).map_while(|index| field(line, index, separator));
-        let names: Vec<_> = cells.map(to_utf8).collect();
-        let header = Row { start: 0, end: end + 1, filled: names.len(), names };
-        let indexes = options.wanted().map(|column| header.index_of(column, true));
-        Ok(Self {
-            syntax: Syntax::Text { separator, indexes: indexes.collect::<Result<_, _>>()? },
-            body_start: header.end,
-            header: text[..end].to_vec(),
-            sums_below_number: header.has_number_above(options.summed.as_deref()),
-        })
+        let indexes = text_row(line, separator).indexes(true, options)?;
+        let syntax = Syntax::Text { separator, indexes };
+        Ok(Self { body_start: end + 1, header: text[..end].to_vec(), ..Self::new(syntax) })
     }
 
-    fn of_csv(text: &[u8], has_header: bool, options: &TableOptions) -> Result<Self, String> {
+    fn of_csv(
+        head: Head<'_>,
+        expects_header: bool,
+        options: &TableOptions,
+    ) -> Result<Self, String> {
         // Excel names the separator in a line of its own.
-        let (named, skipped) = match text {
+        let (named, skipped) = match head.lines {
             [b's', b'e', b'p', b'=', separator, b'\n', ..] => (Some(*separator), 6),
             [b's', b'e', b'p', b'=', separator, b'\r', b'\n', ..] => (Some(*separator), 7),
             _ => (None, 0),
         };
-        let lines = &text[skipped..memchr::memrchr(b'\n', text).map_or(0, |end| end + 1)];
-        let separators = options.separator.or(named).map_or(SEPARATORS.to_vec(), |one| vec![one]);
-        let readings =
-            separators.iter().map(|byte| Reading::new(lines, *byte, has_header, options));
-        let best = readings.max_by_key(Reading::fit).expect("there is a separator");
-        let Some(first) = best.rows.get(best.first) else {
+        let head = Head { lines: &head.lines[skipped..], ..head };
+        let stated = options.separator.or(named);
+        let separators = stated.map_or(SEPARATORS.to_vec(), |one| vec![one]);
+        let (best, is_tied) = best_reading(head, &separators, expects_header, options);
+        let Some(first) = best.rows.first() else {
             return Err(best.error.map_or_else(
                 || "the first 256 KiB hold no complete record".to_owned(),
                 |error| format!("in the first record, {error}"),
             ));
         };
-        let indexes = options.wanted().map(|column| first.index_of(column, has_header));
-        let layout = CsvLayout {
-            separator: best.separator,
-            width: first.names.len(),
-            indexes: indexes.collect::<Result<_, _>>()?,
-            is_padded: has_header
-                && first.names.len() > 1
-                && first.names[1..].iter().all(|name| name.starts_with(' ')),
+
+        // A column's name proves that there is a header. Without one, the content must decide.
+        let is_guessed = best.is_positional && options.stated_header().is_none();
+        let (has_header, doubt) = match (expects_header, Role::of_first(&best.rows, options)) {
+            _ if !is_guessed => (expects_header, None),
+            (true, Role::Header) | (false, Role::Record) => (expects_header, None),
+            (true, Role::Unclear) => (true, Some(Kind::RecordAsHeader)),
+            (true, Role::Record) | (false, Role::Header | Role::Unclear) => {
+                (false, Some(Kind::HeaderAsRecord))
+            }
         };
-        let (header, body_start) = match has_header {
-            true => (lines[first.start..first.end - 1].to_vec(), first.end),
-            false => (Vec::new(), first.start),
-        };
-        let sums_below_number = has_header && first.has_number_above(options.summed.as_deref());
-        Ok(Self {
-            syntax: Syntax::Csv(layout),
-            body_start: skipped + body_start,
-            header,
-            sums_below_number,
-        })
+        let mut layout = Self::new(Syntax::Csv(CsvLayout {
+            dialect: best.dialect,
+            width: best.width(),
+            indexes: first.indexes(has_header, options)?,
+            is_padded: options.trims || best.is_padded(has_header),
+        }));
+        let line = &head.lines[first.start..first.end - 1];
+        layout.header = if has_header { line.to_vec() } else { Vec::new() };
+        layout.body_start = skipped + if has_header { first.end } else { first.start };
+
+        let reads_columns = options.wanted().next().is_some();
+        let may_have_more = || has_separator(head.lines) || has_columns_of_words(head.lines);
+        let is_uncut = stated.is_none() && best.is_positional && best.width() == 1;
+        layout.doubts.extend(doubt.map(|kind| (kind, line.to_vec())));
+        let second = best.second_header(options).filter(|_| has_header && reads_columns);
+        let second = second.map(|row| head.lines[row.start..row.end - 1].to_vec());
+        layout.doubts.extend(second.map(|text| (Kind::SecondHeader, text)));
+        layout.doubt([
+            (best.is_positional && best.starts_sparse(), Kind::SparseStart, line),
+            (best.is_positional, Kind::SkippedLines, &head.lines[..first.start]),
+            (reads_columns && (is_tied || is_uncut && may_have_more()), Kind::Separator, line),
+            (reads_columns && best.has_unclear_escapes, Kind::Backslash, escaped_line(head.lines)),
+        ]);
+        Ok(layout)
     }
 
     /// Whether records of this file can be printed below `header`.
@@ -166,109 +201,87 @@ impl Layout {
     }
 }
 
-/// The first records of a file, as one separator splits them. Blank records are left out.
-struct Reading {
-    separator: u8,
-    rows: Vec<Row>,
-    /// The position of the header in `rows`, or of the first record if there is no header.
-    first: usize,
-    has_columns: bool,
-    error: Option<csv::QuoteError>,
+/// The first line of a file, if it looks like CSV that loses its meaning when read line by line: a
+/// record has several lines, or, if `minds_header`, there is a header.
+pub(super) fn start_of_csv(file: &InputFile, minds_header: bool) -> Option<Vec<u8>> {
+    // The task's own read reports any error.
+    let text = read_head(file).ok()?;
+    let head = Head { lines: whole_lines(&text), is_whole_file: (text.len() as u64) < HEAD_BYTES };
+    let options = TableOptions::default();
+    let (best, _) = best_reading(head, &SEPARATORS, true, &options);
+    let text_of = |row: &Row| &head.lines[row.start..row.end - 1];
+    let is_table = best.width() > 1 && best.rows.iter().all(|row| row.names.len() == best.width());
+    let has_header = match Role::of_first(&best.rows, &options) {
+        Role::Header => true,
+        Role::Unclear => super::has_csv_extension(file),
+        Role::Record => false,
+    };
+    let is_misread =
+        minds_header && has_header || best.rows.iter().any(|row| text_of(row).contains(&b'\n'));
+    (is_table && is_misread).then(|| text_of(&best.rows[0]).to_vec())
 }
 
-struct Row {
-    start: usize,
-    end: usize,
-    names: Vec<String>,
-    /// Number of fields that are not blank.
-    filled: usize,
+fn read_head(file: &InputFile) -> io::Result<Vec<u8>> {
+    let start = [Piece { file: 0, offset: 0, bytes: file.bytes.min(HEAD_BYTES) }];
+    let (files, read) = (std::slice::from_ref(file), AtomicU64::new(0));
+    let mut head = Vec::new();
+    Reader::new(files, &start, Mode::OriginalLines, &read)
+        .take(HEAD_BYTES)
+        .read_to_end(&mut head)?;
+    Ok(head)
 }
 
-impl Reading {
-    fn new(lines: &[u8], separator: u8, has_header: bool, options: &TableOptions) -> Self {
-        let (mut records, mut rows, mut error) = (Records::new(lines, separator), Vec::new(), None);
-        while records.position() < lines.len() && rows.len() < SAMPLE_RECORDS {
-            let start = records.position();
-            error = records.advance().err();
-            if error.is_some() {
-                break;
-            }
-            let names = (0..records.width()).map(|index| name(records.field(index))).collect();
-            let row = Row { start, end: records.position(), names, filled: records.filled_from(0) };
-            rows.extend((row.filled > 0).then_some(row));
-        }
-        // Rows above the header are titles only if they have fewer cells than the header.
-        let may_be_first = |number: usize| {
-            number == 0
-                || has_header && rows[..number].iter().all(|row| row.filled < rows[number].filled)
-        };
-        let has_columns = |number: usize| {
-            options.wanted().all(|column| rows[number].index_of(column, has_header).is_ok())
-        };
-        let first = (0..rows.len()).find(|number| may_be_first(*number) && has_columns(*number));
-        Self { separator, first: first.unwrap_or(0), has_columns: first.is_some(), rows, error }
-    }
-
-    /// Ranks the separators of a file. Greater is better.
-    fn fit(&self) -> (bool, bool, usize, usize) {
-        let width = self.rows.get(self.first).map_or(0, |row| row.names.len());
-        let alike = self.rows[self.first..].iter().filter(|row| row.names.len() == width);
-        (self.has_columns, width > 1, alike.count(), width)
-    }
+/// The reading with the separator that fits best, and whether another cuts the records as evenly.
+fn best_reading(
+    head: Head<'_>,
+    separators: &[u8],
+    may_have_header: bool,
+    options: &TableOptions,
+) -> (Reading, bool) {
+    let read = |separator: &u8| Reading::new(head, *separator, may_have_header, options);
+    let mut readings: Vec<_> = separators.iter().map(read).collect();
+    readings.sort_by_key(|reading| (reading.fit(), reading.width()));
+    let best = readings.pop().expect("there is a separator");
+    let is_tied = best.width() > 1 && readings.last().is_some_and(|next| next.fit() == best.fit());
+    (best, is_tied)
 }
 
-impl Row {
-    /// Whether this header looks like a record. A column that is asked for by a name such as `2020`
-    /// is meant to have that name.
-    fn has_number_above(&self, column: Option<&str>) -> bool {
-        let Some(column) = column else { return false };
-        let name = self.index_of(column, true).map_or("", |index| self.names[index].trim());
-        let is_numeric = |letter: char| letter.is_ascii_digit() || "+-.,eE".contains(letter);
-        name != column
-            && name.contains(|letter: char| letter.is_ascii_digit())
-            && name.chars().all(is_numeric)
-    }
-
-    /// The position of a column. A name is tried exactly, then without case and padding, and then as
-    /// a number.
-    fn index_of(&self, column: &str, is_header: bool) -> Result<usize, String> {
-        let names = if is_header { self.names.as_slice() } else { &[] };
-        let loose =
-            |name: &str| name.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
-        let positions = |is_same: &dyn Fn(&str) -> bool| -> Vec<usize> {
-            (0..names.len()).filter(|index| is_same(&names[*index])).collect()
-        };
-        let mut found = positions(&|name| name == column);
-        if found.is_empty() {
-            found = positions(&|name| loose(name) == loose(column));
-        }
-        match (found.as_slice(), index_of_number(column)) {
-            ([index], _) => Ok(*index),
-            ([one, other, ..], _) => Err(format!(
-                "the columns {} and {} are both named {column:?}; use a number",
-                one + 1,
-                other + 1
-            )),
-            ([], Some(index)) if index < self.names.len() => Ok(index),
-            ([], None) if !is_header => {
-                Err(format!("without a header there is no column {column:?}; use numbers from 1"))
-            }
-            ([], _) => Err(format!(
-                "there is no column {column:?}; the first record has {:?}",
-                self.names.iter().take(50).map(|name| format!("{name:.60}")).collect::<Vec<_>>()
-            )),
-        }
-    }
+fn whole_lines(text: &[u8]) -> &[u8] {
+    &text[..memchr::memrchr(b'\n', text).map_or(0, |end| end + 1)]
 }
 
-fn name((content, has_doubled_quotes): (&[u8], bool)) -> String {
-    let name = to_utf8(content);
-    if has_doubled_quotes { name.replace("\"\"", "\"") } else { name }
+fn first_lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    lines(text).map(without_cr).filter(|line| !line.trim_ascii().is_empty()).take(SAMPLE_RECORDS)
 }
 
-/// The position of a column that is given by its number from 1.
-fn index_of_number(column: &str) -> Option<usize> {
-    column.parse::<usize>().ok()?.checked_sub(1)
+fn text_row(line: &[u8], separator: Option<u8>) -> Row {
+    let names = match separator {
+        Some(separator) => line.split(|byte| *byte == separator).map(to_utf8).collect(),
+        None => to_utf8(line).split_ascii_whitespace().map(str::to_owned).collect(),
+    };
+    Row { start: 0, end: line.len() + 1, names }
+}
+
+/// Whether most of the first lines have a separator of CSV, which cuts them otherwise than white
+/// space does.
+fn has_separator(text: &[u8]) -> bool {
+    SEPARATORS.into_iter().any(|separator| {
+        let separated = first_lines(text).filter(|line| line.contains(&separator));
+        let differs = |line| text_row(line, Some(separator)).names != text_row(line, None).names;
+        separated.count() * 2 > first_lines(text).count() && first_lines(text).any(differs)
+    })
+}
+
+/// Whether most of the first lines have several words.
+fn has_columns_of_words(text: &[u8]) -> bool {
+    let with_words = first_lines(text).filter(|line| field(line, 1, None).is_some());
+    with_words.count() * 2 > first_lines(text).count()
+}
+
+/// The first line with a backslash before a quote.
+fn escaped_line(text: &[u8]) -> &[u8] {
+    let Some(at) = memchr::memmem::find(text, b"\\\"") else { return &[] };
+    lines(&text[whole_lines(&text[..at]).len()..]).next().unwrap_or_default()
 }
 
 /// Whether a text starts with a JSON object, or with an array of objects.
@@ -283,10 +296,15 @@ fn is_json(text: &[u8]) -> bool {
 /// The wanted paths, with `tags[0]` written as `tags.0`.
 fn json_paths(text: &[u8], options: &TableOptions) -> Result<Vec<Vec<u8>>, String> {
     if options.separator.is_some()
+        || options.escape.is_some()
+        || options.trims
         || options.has_header == Some(false)
         || options.decimal_mark == Some(b',')
     {
-        return Err("JSON Lines has no separator, header or decimal comma".into());
+        return Err(
+            "JSON Lines has no separator, escape character, padding, header or decimal comma"
+                .into(),
+        );
     }
     if text.trim_ascii_start().starts_with(b"[") && is_json(text) {
         return Err("this is a JSON array, not JSON Lines; convert it with `jq -c '.[]'`".into());

@@ -60,6 +60,9 @@ impl<'a> Mapper<'a> {
     ) -> Result<(), String> {
         let Self { options, job, key } = self;
         let columns = options.columns.len();
+        if !matches!(job, Job::Sort(Order { is_numeric: true, .. }, _)) {
+            row.check_padding(columns, warnings);
+        }
         match job {
             Job::Count(table) => table.add(group_key(row, columns, key)),
             Job::Sum(partials) => {
@@ -76,7 +79,8 @@ impl<'a> Mapper<'a> {
                 sort::emit(key, row.text(), *order, *shuffle, out);
             }
             Job::Grep { pattern, is_inverted, printer } => {
-                let is_match = |text: &[u8]| pattern.regex.is_match(&pattern.searchable(text));
+                let mut is_match =
+                    |text: &[u8]| pattern.regex.is_match(&pattern.searchable(text, warnings));
                 let is_found = match columns {
                     0 => is_match(without_cr(row.text())),
                     _ => (0..columns).any(|column| is_match(row.cell(column))),

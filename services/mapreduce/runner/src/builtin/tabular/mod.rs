@@ -1,7 +1,7 @@
 //! The built-in jobs over tables: CSV, JSON Lines, and text with numbered fields.
 //!
 //! ```text
-//!   layout ─▶ boundary ─▶ rows (csv, json) ─▶ mappers (number)
+//!   layout (reading, header) ─▶ boundary ─▶ rows (csv, json) ─▶ mappers (number)
 //! ```
 //!
 //! Each [`task`] reads the layout from the start of its file, so files may order their columns
@@ -9,11 +9,13 @@
 
 mod boundary;
 mod csv;
+mod header;
 mod json;
 mod layout;
 mod mappers;
 mod number;
 mod options;
+mod reading;
 mod rows;
 mod task;
 
@@ -22,8 +24,10 @@ use std::io;
 use self::layout::Layout;
 use self::mappers::start_sort_key;
 use self::rows::{BadRow, Rows};
-use super::warnings::Warnings;
+use super::warnings::{Kind, Warnings};
+use crate::functions::Emit;
 use crate::input::InputFile;
+use crate::plan::Plan;
 use crate::{Code, Items, JobError, Order, Spec};
 
 pub use options::{TableFormat, TableOptions};
@@ -32,12 +36,46 @@ pub(crate) use task::map;
 /// Number of files whose columns are checked before the job starts. Each task checks its own.
 const CHECKED_FILES: usize = 16;
 
+/// Makes a sort of lines read a table if a file is named like CSV. Returns whether it did so.
+pub(crate) fn adopt_sort(spec: &mut Spec, files: &[InputFile]) -> bool {
+    let Code::Sort(order) = &mut spec.code else { return false };
+    if spec.table.is_some() || spec.sorts_lines || !files.iter().any(has_csv_extension) {
+        return false;
+    }
+    // The number at the start of a line is that of the first column.
+    let column = order.field.take().or(order.is_numeric.then_some(1));
+    let columns = column.iter().map(u32::to_string).collect();
+    let (separator, numbers_are_names) = (order.separator.take(), Some(false));
+    spec.table =
+        Some(TableOptions { columns, separator, numbers_are_names, ..TableOptions::default() });
+    true
+}
+
+/// Warns if a built-in job takes apart the lines of what looks like CSV. Only the first file of a
+/// map task is examined.
+pub(crate) fn check_lines(plan: &Plan, map: u32, out: &mut Emit<'_>) {
+    let (kind, minds_header) = match plan.spec.code {
+        Code::Sort(_) if !plan.spec.sorts_lines => (Kind::SortedAsLines, true),
+        Code::Count(Items::Field(..)) | Code::Top(Items::Field(..), _) => (Kind::ReadAsLines, true),
+        Code::Grep { .. } => (Kind::ReadAsLines, false),
+        _ => return,
+    };
+    let first = plan.splits[map as usize].first().filter(|piece| piece.offset == 0);
+    let file = first.map(|piece| &plan.files[piece.file as usize]);
+    if let Some(line) = file.and_then(|file| layout::start_of_csv(file, minds_header)) {
+        let mut warnings = Warnings::default();
+        warnings.note(kind, &line);
+        warnings.report(out);
+    }
+}
+
 /// Checks the table options of a job against its input, and completes them.
 pub(crate) fn prepare(spec: &mut Spec, files: &[InputFile]) -> Result<(), JobError> {
     let Some(options) = &mut spec.table else { return Ok(()) };
     check(&spec.code, options).map_err(JobError::usage)?;
-    if options.format.is_none() && files.iter().any(has_csv_extension) {
-        options.has_header.get_or_insert(true);
+    let is_open = options.format.is_none() && options.has_header.is_none();
+    if is_open && files.iter().any(has_csv_extension) {
+        (options.has_header, options.is_header_assumed) = (Some(true), true);
     }
     let unreadable = |error| JobError::usage(format!("cannot read {error}"));
     let first = files.iter().find_map(|file| Layout::read(file, options).transpose());
@@ -71,6 +109,16 @@ fn check(code: &Code, options: &TableOptions) -> Result<(), &'static str> {
             matches!(options.separator, Some(b'"' | b'\n' | b'\r')),
             "a quote or line end cannot be the separator",
         ),
+        (!matches!(options.escape, None | Some(b'"' | b'\\')), "the escape character is \" or \\"),
+        (
+            (options.escape.is_some() || options.trims)
+                && options.format == Some(TableFormat::Text),
+            "--escape and --trim are for CSV",
+        ),
+        (
+            options.escape.is_some() && options.escape == options.separator,
+            "the escape character cannot be the separator",
+        ),
         (!matches!(options.decimal_mark, None | Some(b'.' | b',')), "the decimal mark is . or ,"),
         (
             !reads_numbers && (options.decimal_mark.is_some() || !options.missing.is_empty()),
@@ -91,8 +139,11 @@ fn layout_of(file: &InputFile, code: &Code, options: &TableOptions) -> io::Resul
     let prints_rows = matches!(code, Code::Sort(_) | Code::Grep { .. });
     match Layout::read(file, options)? {
         Some(layout) if prints_rows && !layout.has_header(&options.header) => {
-            let what =
-                format!("{}: its header differs from that of the first file", file.path.display());
+            let what = format!(
+                "{}: its header differs from that of the first file (if the files have none, pass \
+                 --no-header)",
+                file.path.display()
+            );
             Err(io::Error::new(io::ErrorKind::InvalidData, what))
         }
         layout => Ok(layout),

@@ -14,8 +14,9 @@ pub struct TableOptions {
     pub format: Option<TableFormat>,
     /// The separator of fields. By default that of CSV is recognized, and text has white space.
     pub separator: Option<u8>,
-    /// Whether CSV starts with column names. By default it does, unless all columns are given by
-    /// number and neither the format nor a file's extension says CSV.
+    /// Whether CSV starts with column names. By default it does if a column is given by name.
+    /// Otherwise the format or a file's extension must say CSV, and the first record must not look
+    /// like data. A doubtful case is counted as a warning.
     pub has_header: Option<bool>,
     /// Number of lines to ignore at the start of each file.
     pub skip_lines: u32,
@@ -29,6 +30,20 @@ pub struct TableOptions {
     pub decimal_mark: Option<u8>,
     /// Texts that stand for a missing number, besides the empty text.
     pub missing: Vec<String>,
+    /// The character that escapes a quote in CSV: `"` or `\`. By default it is recognized.
+    #[serde(default)]
+    pub escape: Option<u8>,
+    /// Removes the white space around the values of CSV. By default that happens only if a space
+    /// follows every separator.
+    #[serde(default)]
+    pub trims: bool,
+    /// Whether a column that is given as a number is a name or a position. By default it may be
+    /// either, and the job is refused if the two are different columns.
+    #[serde(default)]
+    pub numbers_are_names: Option<bool>,
+    /// `has_header` comes from a file's extension, and not from the user.
+    #[serde(default)]
+    pub(crate) is_header_assumed: bool,
     /// The header of the input, which sort and grep print again. It is set when the job is planned.
     pub(crate) header: Vec<u8>,
 }
@@ -46,6 +61,17 @@ pub enum TableFormat {
 }
 
 impl TableOptions {
+    /// The index of a column, if it may be a position from 1.
+    pub(super) fn position(&self, column: &str) -> Option<usize> {
+        let number = column.parse::<usize>().ok().filter(|_| self.numbers_are_names != Some(true));
+        number?.checked_sub(1)
+    }
+
+    /// Whether there is a header, if the user has said so.
+    pub(super) fn stated_header(&self) -> Option<bool> {
+        self.has_header.filter(|_| !self.is_header_assumed)
+    }
+
     /// All columns that the job reads. The summed column is the last.
     pub(super) fn wanted(&self) -> impl Iterator<Item = &str> {
         self.columns.iter().chain(&self.summed).map(String::as_str)

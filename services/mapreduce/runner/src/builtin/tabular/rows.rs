@@ -1,6 +1,6 @@
 //! A cursor over the rows of a table in any format. It extracts the wanted columns of each row.
 
-use super::csv::{self, QuoteError, Records};
+use super::csv::{QuoteError, Records};
 use super::json;
 use super::layout::{CsvLayout, Layout, Syntax};
 use crate::builtin::items::field;
@@ -32,16 +32,16 @@ pub(super) struct Rows<'a> {
 impl<'a> Rows<'a> {
     /// The rows of a text that ends with LF.
     pub(super) fn new(text: &'a [u8], layout: &'a Layout) -> Self {
-        let (columns, separator) = match &layout.syntax {
-            Syntax::Csv(csv) => (csv.indexes.len(), csv.separator),
-            Syntax::Json { paths } => (paths.len(), b','),
-            Syntax::Text { indexes, .. } => (indexes.len(), b','),
+        let (columns, dialect) = match &layout.syntax {
+            Syntax::Csv(csv) => (csv.indexes.len(), csv.dialect),
+            Syntax::Json { paths } => (paths.len(), b','.into()),
+            Syntax::Text { indexes, .. } => (indexes.len(), b','.into()),
         };
         let (cells, decoded) = (vec![&text[..0]; columns], vec![Vec::new(); columns]);
         Self {
             text,
             layout,
-            records: Records::new(text, separator),
+            records: Records::new(text, dialect),
             start: 0,
             end: 0,
             cells,
@@ -65,9 +65,20 @@ impl<'a> Rows<'a> {
         if self.decoded[column].is_empty() { self.cells[column] } else { &self.decoded[column] }
     }
 
+    /// Notes a value of CSV among the first `columns` that has a space at either end.
+    #[inline]
+    pub(super) fn check_padding(&self, columns: usize, warnings: &mut Warnings) {
+        let is_padded = |cell: &&[u8]| matches!(cell, [b' ', ..] | [.., b' ']);
+        if self.cells[..columns].iter().any(is_padded)
+            && matches!(self.layout.syntax, Syntax::Csv(_))
+        {
+            warnings.note(Kind::Padding, self.text());
+        }
+    }
+
     /// Whether fields are separated by semicolons, as in countries that write a decimal comma.
     pub(super) fn has_semicolons(&self) -> bool {
-        matches!(self.layout.syntax, Syntax::Csv(CsvLayout { separator: b';', .. }))
+        matches!(&self.layout.syntax, Syntax::Csv(csv) if csv.dialect.separator == b';')
     }
 
     /// Moves to the next row that is not blank. Returns false at the end.
@@ -93,11 +104,12 @@ impl<'a> Rows<'a> {
         self.end = self.records.position();
         // The first byte rules out nearly all blank rows and repeated headers.
         let first = self.text[self.start];
-        let may_be_blank = first <= b'"' || first == layout.separator;
+        let may_be_blank = first <= b'"' || first == layout.dialect.separator;
         if may_be_blank
             && self.records.field(0).0.trim_ascii().is_empty()
             && self.records.filled_from(1) == 0
         {
+            warnings.note(Kind::BlankRecord, self.text());
             return Ok(false);
         }
         if (self.layout.header.first() == Some(&first) || first == BYTE_ORDER_MARK[0])
@@ -110,17 +122,18 @@ impl<'a> Rows<'a> {
         if matches!(first, b'T' | b'"') && matches!(self.records.field(0).0, b"Total" | b"TOTAL") {
             warnings.note(Kind::TotalRow, self.text());
         }
-        if self.records.width() != layout.width {
+        // A job that reads no column needs only the ends of the records.
+        if self.records.width() != layout.width && !layout.indexes.is_empty() {
             self.check_width(layout, warnings)?;
         }
         for ((index, cell), decoded) in
             layout.indexes.iter().zip(&mut self.cells).zip(&mut self.decoded)
         {
-            let (content, has_doubled_quotes) = self.records.field(*index);
+            let (content, has_escapes) = self.records.field(*index);
             *cell = if layout.is_padded { content.trim_ascii() } else { content };
             decoded.clear();
-            if has_doubled_quotes {
-                csv::push_unquoted(cell, decoded);
+            if has_escapes {
+                layout.dialect.push_unescaped(cell, decoded);
             }
         }
         Ok(true)
@@ -142,7 +155,7 @@ impl<'a> Rows<'a> {
             return Err(BadRow::Content(format!(
                 "expected {} fields separated by {:?}, found {width}",
                 layout.width,
-                char::from(layout.separator)
+                char::from(layout.dialect.separator)
             )));
         }
         if width < layout.width {

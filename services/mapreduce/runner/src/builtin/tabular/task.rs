@@ -70,7 +70,7 @@ fn aligned(file: &InputFile, piece: Piece, layout: &Layout) -> io::Result<Piece>
     let mut border = |at: u64| match &layout.syntax {
         _ if at == 0 => Ok(0),
         _ if at <= body_start => Ok(body_start),
-        Syntax::Csv(csv) => record_start(&mut source, at, csv.separator),
+        Syntax::Csv(csv) => record_start(&mut source, at, csv.dialect),
         Syntax::Json { .. } | Syntax::Text { .. } => Ok(at),
     };
     let (offset, end) = (border(piece.offset)?, border(piece.offset + piece.bytes)?);
@@ -103,10 +103,11 @@ impl Place {
 }
 
 impl MapTask<'_, '_> {
-    /// Warns of a header that may have swallowed records. Call it after the file's first piece.
+    /// Warns of doubts about the layout, and of a header that may have swallowed records. Call it
+    /// after the file's first piece.
     fn check_header(&mut self, layout: &Layout, is_whole_file: bool) {
+        layout.doubts.iter().for_each(|(kind, text)| self.warnings.note(*kind, text));
         let doubts = [
-            (Kind::NumberInHeader, layout.sums_below_number),
             (Kind::CrInHeader, without_cr(&layout.header).contains(&b'\r')),
             (Kind::OnlyHeader, is_whole_file && self.rows == 0),
         ];

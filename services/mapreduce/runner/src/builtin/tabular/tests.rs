@@ -3,7 +3,7 @@
 use std::io::Cursor;
 
 use super::boundary::record_start;
-use super::csv::{MAX_MULTILINE_BYTES, QuoteError, Records, push_unquoted};
+use super::csv::{Dialect, MAX_MULTILINE_BYTES, QuoteError, Records, push_unquoted};
 use super::json::{parse_line, push_unescaped};
 
 /// A reproducible sequence of choices.
@@ -74,6 +74,41 @@ fn every_border_is_the_start_of_a_record_and_borders_do_not_cross() {
             let is_start =
                 border == text.len() || records.iter().any(|(start, _)| *start == border);
             assert!(is_start && border >= at.max(previous), "{at} gave {border} in {text:?}");
+            previous = border;
+        }
+    }
+}
+
+#[test]
+fn escaped_fields_come_back_and_every_border_is_the_start_of_a_record() {
+    let dialect = Dialect { has_backslashes: true, ..b','.into() };
+    let mut choices = Choices(0);
+    for _ in 0..100 {
+        let (mut text, mut starts, mut fields) = (String::new(), Vec::new(), Vec::new());
+        for _ in 0..8 {
+            let field = choices.text(&["a", ",", "\n", "\"", "\\"], 5);
+            let escaped = field.replace('\\', r"\\").replace('"', "\\\"");
+            starts.push(text.len());
+            text += &match choices.below(2) {
+                0 => format!("\"{escaped}\"\n"),
+                _ => escaped.replace(',', r"\,").replace('\n', "\\\n") + "\n",
+            };
+            fields.push(field);
+        }
+        starts.push(text.len());
+
+        let mut records = Records::new(text.as_bytes(), dialect);
+        for field in fields {
+            records.advance().unwrap();
+            let mut plain = Vec::new();
+            dialect.push_unescaped(records.field(0).0, &mut plain);
+            assert_eq!((records.width(), plain), (1, field.into_bytes()), "{text:?}");
+        }
+        let mut previous = 0;
+        for at in 1..=text.len() {
+            let border = record_start(&mut Cursor::new(&text), at as u64, dialect).unwrap();
+            let is_start = starts.contains(&(border as usize));
+            assert!(is_start && border >= previous.max(at as u64), "{at}: {border} in {text:?}");
             previous = border;
         }
     }
