@@ -22,6 +22,7 @@ mod congestion;
 mod folder;
 mod inlet;
 mod input;
+mod limiter;
 #[cfg(test)]
 mod link_tests;
 mod list;

@@ -43,6 +43,10 @@ pub struct SendArgs {
     /// Timeout after which a silent receiver is given up
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration)]
     patience: Duration,
+    /// Drop a receiver that answers, but whose disk or output makes no progress for this long
+    /// [default: only warn]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_nonzero)]
+    stall_timeout: Option<Duration>,
     /// Send permissions and modification times; always done with a folder
     #[arg(long)]
     preserve: bool,
@@ -56,7 +60,7 @@ pub struct SendArgs {
     #[arg(long, value_name = "N", default_value_t = NonZeroU8::MIN, value_parser = value_parser!(u8).range(1..=255).try_map(NonZeroU8::try_from))]
     hops: NonZeroU8,
     /// Send at --rate without waiting for replies, for receivers that cannot answer
-    #[arg(long, requires = "rate", conflicts_with_all = ["receivers", "wait", "patience"])]
+    #[arg(long, requires = "rate", conflicts_with_all = ["receivers", "wait", "patience", "stall_timeout"])]
     one_way: bool,
     /// The error correction that --one-way adds, up to 100 per cent [default: 20]
     #[arg(long, value_name = "PERCENT", requires = "one_way", value_parser = value_parser!(u32).range(..=100))]
@@ -64,6 +68,10 @@ pub struct SendArgs {
     /// The number of times that --one-way sends everything [default: 1]
     #[arg(long, value_name = "N", requires = "one_way", value_parser = value_parser!(u32).range(1..))]
     rounds: Option<u32>,
+    /// Slow --one-way down until its parity outlasts an outage this long [default: 400ms, if that
+    /// adds at most 3s]
+    #[arg(long, value_name = "DURATION", requires = "one_way", value_parser = duration::parse)]
+    outage: Option<Duration>,
     #[command(flatten)]
     pub(super) place: NetworkArgs,
 }
@@ -120,11 +128,13 @@ impl SendArgs {
         let mut one_way = OneWay::default();
         one_way.parity_percent = self.parity.unwrap_or(one_way.parity_percent);
         one_way.rounds = self.rounds.unwrap_or(one_way.rounds);
+        one_way.outage = self.outage;
 
         let mut options = SendOptions::default();
         options.preserves_attributes = self.preserve;
         options.port = self.port.unwrap_or(0);
         options.hops = self.hops;
+        options.stall_timeout = self.stall_timeout;
         options.rate_bits_per_second = self.rate;
         options.one_way = self.one_way.then_some(one_way);
         options.stream_name.clone_from(&self.place.stream_name);

@@ -8,10 +8,13 @@
 //! 2. A short queue adds no measurable delay, but stops dropping when the window is small. The
 //!    loss that remains with a small window is the *baseline*. Only loss above it reduces the window.
 //!
+//! A rate limiter without a queue shows neither sign, and is left to [`Limiter`].
+//!
 //! On loopback the only queues are the receivers' buffers, whose sizes are known.
 
 use std::time::Duration;
 
+use super::limiter::Limiter;
 use super::message::BlockCounts;
 
 /// Minimum window, in blocks. Two reports are then in flight.
@@ -76,6 +79,7 @@ pub(crate) struct Congestion {
     queued_since: Option<Duration>,
     /// The time since which every report has waited in a long queue.
     long_queued_since: Option<Duration>,
+    pub(crate) limiter: Limiter,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -134,18 +138,21 @@ impl Congestion {
             base_trip: Duration::MAX,
             queued_since: None,
             long_queued_since: None,
+            limiter: Limiter::default(),
         }
     }
 
     /// Starts again after a time in which the window did not apply. The loss of that time is ignored.
     pub(crate) fn resume(&mut self) {
         let Self { baseline, base_trip, .. } = *self;
-        *self = Self { baseline, base_trip, ..Self::new(self.is_local) };
+        let limiter = self.limiter.continued();
+        *self = Self { baseline, base_trip, limiter, ..Self::new(self.is_local) };
     }
 
     /// The state for the next segment of a stream, whose counts and times begin at 0.
     pub(crate) fn continued(&self) -> Self {
-        Self { round: None, queued_since: None, long_queued_since: None, ..self.clone() }
+        let limiter = self.limiter.continued();
+        Self { round: None, queued_since: None, long_queued_since: None, limiter, ..self.clone() }
     }
 
     /// Starts again on another path.
@@ -181,6 +188,12 @@ impl Congestion {
         self.queued_since = is_queued.then(|| self.queued_since.unwrap_or(now));
         let is_long_queued = trip > self.base_trip + LONG_QUEUE_DELAY;
         self.long_queued_since = is_long_queued.then(|| self.long_queued_since.unwrap_or(now));
+        if self.long_queued_since.is_some_and(|since| now >= since + STANDING_TIME) {
+            self.limiter.on_queue();
+        }
+        if !self.is_local {
+            self.limiter.on_report(now, counts, stamp);
+        }
 
         let next = Round { counts, stamp, shortest_trip: None, is_outdated: false };
         let round = self.round.get_or_insert(next);

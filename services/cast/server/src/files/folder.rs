@@ -8,7 +8,8 @@ use std::fs::{File, Metadata, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use rustix::fs::{self as at, AtFlags, Mode, OFlags, Timespec, Timestamps};
 use rustix::io::Errno;
@@ -30,14 +31,29 @@ const SET_ID: u32 = 0o6000;
 /// The path of an entry that could not be created, and the reason.
 pub(crate) type Failure = (String, String);
 
+/// A count of lookups and reads, which distinguishes a busy disk from one that hangs. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Steps(Arc<AtomicU64>);
+
+impl Steps {
+    fn add(&self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// The folder that a receiver writes to.
 pub(crate) struct Folder {
     pub(crate) path: PathBuf,
     root: File,
+    steps: Steps,
 }
 
 impl Folder {
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path, steps: Steps) -> io::Result<Self> {
         let root = File::open(path);
         // A drop folder may be writable without being readable.
         #[cfg(target_os = "linux")]
@@ -45,11 +61,12 @@ impl Folder {
             at::open(path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())
                 .map(File::from)
         });
-        Ok(Self { path: path.into(), root: root? })
+        Ok(Self { path: path.into(), root: root?, steps })
     }
 
     /// Opens the folder that holds `path`. Returns it with the last component.
     fn parent<'a>(&self, path: &'a str) -> io::Result<(File, &'a str)> {
+        self.steps.add();
         let mut components = path.split('/');
         let name = components.next_back().unwrap_or(path);
         let mut folder = self.root.try_clone()?;
@@ -97,7 +114,7 @@ impl Folder {
             }
             let file = open(&folder, name, OFlags::empty())?;
             let metadata = file.metadata()?;
-            if !has_contents(&file, &metadata, listed)? {
+            if !has_contents(&file, &metadata, listed, &self.steps)? {
                 return Ok(false);
             }
             match attributes.filter(|wanted| !has_attributes(&metadata, *wanted)) {
@@ -142,7 +159,7 @@ impl Folder {
             0 => self.create_part(listed, attributes)?,
             _ => open(&self.root, &part, OFlags::empty())?,
         };
-        if !has_contents(&file, &file.metadata()?, listed)? {
+        if !has_contents(&file, &file.metadata()?, listed, &self.steps)? {
             at::unlinkat(&self.root, &part, AtFlags::empty())?;
             let what = "its checksum is wrong: did it change while it was sent? Send it again";
             return Err(io::Error::other(what));
@@ -157,7 +174,9 @@ impl Folder {
         let moving = lock(&MOVING);
         at::renameat(&self.root, &part, &folder, &part)?;
         let permitted = match attributes {
-            Some(attributes) => apply(&file, attributes),
+            Some(attributes) => {
+                keep_owner(&file, &folder, name).and_then(|()| apply(&file, attributes))
+            }
             None => replaced(&folder, name).map_or(Ok(()), |old| inherit(&file, &old)),
         };
         if let Err(error) =
@@ -245,6 +264,18 @@ fn replaced(folder: &File, name: &str) -> Option<at::Stat> {
     at::FileType::from_raw_mode(stat.st_mode).is_file().then_some(stat)
 }
 
+/// Gives a file the owner and group of the file that it replaces, so that a service can still read it.
+fn keep_owner(file: &File, folder: &File, name: &str) -> io::Result<()> {
+    // In a folder like /tmp, any user could create the name first, and so get a private file.
+    let is_public = folder.metadata()?.mode() & 0o002 != 0;
+    if let Some(old) = replaced(folder, name).filter(|_| !is_public) {
+        // Only root may give a file away, and other users may choose only among their own groups.
+        fchown(file, None, Some(old.st_gid)).ok();
+        fchown(file, Some(old.st_uid), None).ok();
+    }
+    Ok(())
+}
+
 /// Gives a plain file the owner, group and permissions of the file that it replaces.
 fn inherit(file: &File, old: &at::Stat) -> io::Result<()> {
     // Only root may give a file away.
@@ -291,19 +322,27 @@ fn has_attributes(metadata: &Metadata, wanted: Attributes) -> bool {
         && (metadata.mtime(), metadata.mtime_nsec()) == (wanted.seconds, wanted.nanoseconds.into())
 }
 
-fn has_contents(file: &File, metadata: &Metadata, listed: &Listed) -> io::Result<bool> {
+fn has_contents(
+    file: &File,
+    metadata: &Metadata,
+    listed: &Listed,
+    steps: &Steps,
+) -> io::Result<bool> {
     Ok(metadata.is_file()
         && metadata.len() == listed.size_bytes
-        && checksum(file)? == listed.checksum)
+        && checksum(file, || steps.add())? == listed.checksum)
 }
 
 /// The checksum of a file, from its current position to its end.
-pub(crate) fn checksum(mut file: &File) -> io::Result<u64> {
+pub(crate) fn checksum(mut file: &File, on_read: impl Fn()) -> io::Result<u64> {
     let (mut hash, mut buffer) = (Hash::default(), vec![0; 256 << 10]);
     loop {
         match file.read(&mut buffer) {
             Ok(0) => return Ok(hash.finish()),
-            Ok(length) => hash.update(&buffer[..length]),
+            Ok(length) => {
+                hash.update(&buffer[..length]);
+                on_read();
+            }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }

@@ -54,6 +54,10 @@ struct Link {
     no_multicast: Range<Duration>,
     small_mtu: Range<Duration>,
     has_download: bool,
+    /// Whether the link drops what exceeds its rate at once. `queue_bytes` is then the allowed burst.
+    is_limiter: bool,
+    /// Whether the receiver's disk hangs while it opens its folder, and while it verifies the file.
+    hangs: (bool, bool),
 }
 
 impl Link {
@@ -69,6 +73,8 @@ impl Link {
             no_multicast: Range::default(),
             small_mtu: Range::default(),
             has_download: false,
+            is_limiter: false,
+            hangs: (false, false),
         }
     }
 
@@ -123,7 +129,8 @@ impl Host {
             self.idle_at = idle_at;
             if !random.chance(self.link.loss_per_million) {
                 let busy = if stamp > 4 { self.link.busy } else { Duration::ZERO };
-                self.under_way.push_back((idle_at + self.link.delay + busy, Some(stamp), packet));
+                let passed_at = if self.link.is_limiter { now } else { idle_at };
+                self.under_way.push_back((passed_at + self.link.delay + busy, Some(stamp), packet));
             }
         } else if matches!(packet, Packet::Segment) {
             self.under_way.push_back((self.idle_at + self.link.delay, None, packet));
@@ -168,13 +175,16 @@ impl Host {
                 let is_due = self.reception.owes_progress(PROGRESS_BLOCKS);
                 is_due.then_some(FromReceiver::Progress)
             }
-            Packet::Control(FromSender::Query { section, round }) if has_list || section == 0 => {
+            Packet::Control(FromSender::Query { section, round })
+                if section == 0 || has_list && !self.link.hangs.0 =>
+            {
                 let blocks = layout.blocks_of(section);
                 let lacking = have.lacking(blocks.start as usize..blocks.end as usize);
                 Some(self.reception.answer(section, round, &lacking))
             }
             Packet::Control(FromSender::Keepalive)
-                if have.count() == (layout.end - layout.first + 1) as usize =>
+                if self.link.hangs == (false, false)
+                    && have.count() == (layout.end - layout.first + 1) as usize =>
             {
                 Some(FromReceiver::Done { whole: 1, failed: 0, why: String::new() })
             }
@@ -217,7 +227,8 @@ impl Run {
             last_seen: Duration::ZERO,
             paused_until: Duration::ZERO,
         };
-        let sender = Sender::new(layout, timeout, false);
+        let mut sender = Sender::new(layout, timeout, false);
+        sender.stall_timeout = Some(timeout);
         let hosts = links.iter().map(host).collect();
         let mut run =
             Self { offer, layout, sender, hosts, random: Random::new(1), now: Duration::ZERO };
@@ -360,6 +371,7 @@ fn random_loss_does_not_slow_the_sender() {
         (10_000, STEP, 50_000, 1),
         (100_000, STEP, 50_000, 20),
         (100_000, 10 * MS, 50_000, 4),
+        (100_000, STEP, 100_000, 4),
         (100_000, STEP, 200_000, 4),
     ] {
         let link = Link { delay, loss_per_million, queue_bytes: 256 << 10, ..Link::kbits(kbits) };
@@ -429,4 +441,31 @@ fn a_receiver_that_was_given_up_returns_while_all_sections_are_in_use() {
     let returning = Link { down: SECOND..14 * SECOND, ..healthy.clone() };
     let run = Run::complete(260_000, 10 * SECOND, &[healthy, returning]);
     assert!(run.served_at(0).max(run.served_at(1)) < 60 * SECOND);
+}
+
+#[test]
+fn a_rate_limiter_that_drops_is_filled_but_not_flooded() {
+    for (kbits, queue_bytes, loss_per_million, blocks) in [
+        (1_000, 125_000, 0, 3_000),
+        (10_000, 1_250_000, 0, 9_000),
+        (10_000, 16 << 10, 0, 9_000),
+        (10_000, 64 << 10, 50_000, 9_000),
+        (100_000, 128 << 10, 0, 30_000),
+    ] {
+        let link = Link { is_limiter: true, queue_bytes, loss_per_million, ..Link::kbits(kbits) };
+        let run = Run::complete(blocks, 10 * SECOND, &[link, Link::kbits(1_000_000)]);
+        let (cost, share) = (run.cost(), run.share(0));
+        let most = if loss_per_million == 0 { 1.25 } else { 1.45 };
+        assert!(cost <= most && share >= 0.7, "{kbits} kbit/s, {queue_bytes}: {cost}, {share}");
+    }
+}
+
+#[test]
+fn a_receiver_whose_disk_hangs_is_dropped_and_those_that_waited_for_it_are_served() {
+    for hangs in [(true, false), (false, true)] {
+        let healthy = Link::kbits(100_000);
+        let run = Run::complete(2_000, 3 * SECOND, &[healthy.clone(), Link { hangs, ..healthy }]);
+        assert!(run.served_at(0) < 5 * SECOND);
+        assert!(matches!(run.sender.receivers[&id(1)].end, Some((_, End::Stuck))));
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   sender ──▶ Offer, Query, Keepalive, End, blocks, parity ──▶ receivers (multicast, or a copy to each)
-//!   sender ◀── Join, Lack or Needs, Progress, Done ◀─────────── each receiver
+//!   sender ◀── Join, Lack or Needs, Progress, Working, Done ◀── each receiver
 //!
 //!   sender ──▶ Announce, End, blocks, parity ─────────────────▶ receivers of a one-way transfer
 //! ```
@@ -47,8 +47,11 @@ const PARITY: u8 = 23;
 /// The feature bit of a sender that can send parity, and understands `Needs`.
 pub(crate) const HAS_PARITY: u32 = 1;
 
+/// The feature bit of a sender that understands `Working`.
+pub(crate) const TIMES_WORK: u32 = 2;
+
 /// The feature bits of this release.
-pub(crate) const FEATURES: u32 = HAS_PARITY;
+pub(crate) const FEATURES: u32 = HAS_PARITY | TIMES_WORK;
 
 /// A control message from the sender, to all receivers or to one that did not answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -109,6 +112,8 @@ pub(crate) enum FromReceiver {
     /// Like `Lack`, from a receiver that decodes parity. `needs` has the number of further pieces
     /// that complete each stripe of the section, or 0 if the receiver takes no parity for it.
     Needs { section: u32, round: u32, missing: Vec<u8>, needs: Vec<u16> },
+    /// Like `Progress`. `steps` changes whenever the receiver's disk or output has done some work.
+    Working { steps: u64 },
 }
 
 /// The id of a receiver process. The upper half identifies its folder and survives a restart. The lower half is random.

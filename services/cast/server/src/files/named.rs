@@ -39,7 +39,7 @@ impl Unanswered {
                 self.0.remove(round);
             }
             FromReceiver::Join { .. } => self.0.retain(|_, address| *address != from),
-            FromReceiver::Progress | FromReceiver::Done { .. } => {}
+            FromReceiver::Progress | FromReceiver::Working { .. } | FromReceiver::Done { .. } => {}
         }
     }
 }

@@ -11,7 +11,7 @@ use super::message::{self, FromSender};
 use super::pacer::Pacer;
 use super::parity::Piece;
 use super::port::Port;
-use super::schedule::{Schedule, Step};
+use super::schedule::{GROUP_STRIPES, Schedule, Step};
 use super::send_loop::PROGRESS_INTERVAL;
 use super::source::Source;
 use super::writer::Writer;
@@ -26,6 +26,8 @@ pub(crate) struct OneWayRun<'a> {
     schedule: Schedule,
     writer: Writer,
     pacer: Pacer,
+    /// Spreads the pieces over enough time for the parity to outlast an outage.
+    spreader: Option<Pacer>,
     destinations: Vec<SocketAddr>,
     source: &'a mut Source,
     port: &'a mut Port,
@@ -43,8 +45,10 @@ impl<'a> OneWayRun<'a> {
         let offer = source.offer();
         let layout = Layout::of(&offer).ok_or(Error::TooMuch)?;
         let transfer = synod_io::random::u64();
-        let writer = Writer::new(transfer, layout, offer.block_bytes);
-        let pacer = port.pacer(options, writer.datagram_bytes());
+        let mut writer = Writer::new(transfer, layout, offer.block_bytes);
+        // The file list may be sent in the middle of a group.
+        writer.max_encoded = GROUP_STRIPES + 1;
+        let pacer = port.pacer(options, writer.datagram_bytes()).expect("the options were checked");
 
         // The group may have no listener. A copy for it would halve the rate to
         // a named receiver, and a network without multicast may refuse it.
@@ -55,11 +59,14 @@ impl<'a> OneWayRun<'a> {
             destinations.push(config.place.group);
         }
 
+        let schedule = Schedule::new(offer, layout, one_way);
+        let piece_time = schedule.piece_time(pacer.block_time() * destinations.len() as u32);
         Ok(Self {
             transfer,
-            schedule: Schedule::new(offer, layout, one_way),
+            schedule,
             writer,
-            pacer: pacer.expect("the options were checked"),
+            pacer,
+            spreader: piece_time.map(Pacer::of_pieces),
             destinations,
             source,
             port,
@@ -81,12 +88,14 @@ impl<'a> OneWayRun<'a> {
                 self.port.follow_interface();
                 report_at = now + PROGRESS_INTERVAL;
             }
-            if let Some(wait) = self.pacer.wait(now) {
+            let pacers = || self.spreader.iter().chain([&self.pacer]);
+            if let Some(wait) = pacers().filter_map(|pacer| pacer.wait(now)).max() {
                 sleep(wait).await;
                 continue;
             }
 
-            match self.schedule.take(self.pacer.allowed(now).min(batch)) {
+            let allowed = pacers().map(|pacer| pacer.allowed(now)).fold(batch, usize::min);
+            match self.schedule.take(allowed) {
                 Some(Step::Control(content)) => self.send_control(&content).await?,
                 Some(Step::Pieces(pieces)) => self.send_pieces(&pieces).await?,
                 None => break,
@@ -123,6 +132,9 @@ impl<'a> OneWayRun<'a> {
     }
 
     async fn send_pieces(&mut self, mut pieces: &[Piece]) -> Result<(), Error> {
+        if let Some(spreader) = &mut self.spreader {
+            spreader.sent_pieces(self.begin.elapsed(), pieces.len());
+        }
         let each = self.writer.datagram_bytes();
         while !pieces.is_empty() {
             let batch = self.writer.batch(self.source, &mut pieces)?;

@@ -4,10 +4,14 @@
 use std::io;
 use std::net::IpAddr;
 use std::num::NonZeroU8;
+use std::time::Duration;
 
 use synod_key::KeyFile;
 
 use super::pacer::MIN_BITS_PER_SECOND;
+
+/// The longest outage that parity can be spread over. Receivers close a transfer after twice this silence.
+const MAX_OUTAGE: Duration = Duration::from_secs(30);
 
 /// Further options of a sender. Begin with the default, and set fields.
 #[derive(Clone, Debug)]
@@ -30,6 +34,9 @@ pub struct SendOptions {
     pub one_way: Option<OneWay>,
     /// The name of a stream, of 1 to 64 bytes. Only receivers that expect this name take it.
     pub stream_name: Option<String>,
+    /// A receiver that answers, but whose disk or output makes no progress for this long, is dropped.
+    /// By default it is named in a logged warning, and the others wait for it.
+    pub stall_timeout: Option<Duration>,
 }
 
 impl Default for SendOptions {
@@ -42,6 +49,7 @@ impl Default for SendOptions {
             rate_bits_per_second: None,
             one_way: None,
             stream_name: None,
+            stall_timeout: None,
         }
     }
 }
@@ -55,6 +63,15 @@ impl SendOptions {
             (_, Some(OneWay { parity_percent: 101.., .. })) => "the parity must be at most 100 %",
             (_, Some(OneWay { rounds: 0, .. })) => "a one-way transfer needs at least one round",
             (_, Some(_)) if config.receivers > 0 => "a one-way transfer cannot count receivers",
+            (_, Some(_)) if self.stall_timeout.is_some() => {
+                "a one-way transfer cannot time receivers"
+            }
+            (_, Some(OneWay { outage: Some(_), parity_percent: ..5, .. })) => {
+                "an outage needs a parity of at least 5 %"
+            }
+            (_, Some(OneWay { outage: Some(outage), .. })) if outage > MAX_OUTAGE => {
+                "the outage must be at most 30 s; use further rounds for longer ones"
+            }
             _ if self.hops.get() > 1 && !is_routed(config.place.group.ip()) => {
                 "routers never forward this group's address, so a hop limit needs another, such as 239.255.77.71 or ff05::7471"
             }
@@ -93,11 +110,14 @@ pub struct OneWay {
     /// The number of times that everything is sent; 1 by default. Further rounds serve receivers
     /// that start late or have an outage.
     pub rounds: u32,
+    /// The outage that the parity must outlast, up to 30 s. The sender stays below its rate limit if
+    /// necessary. By default this is 0.4 s, unless that would make the transfer more than 3 s longer.
+    pub outage: Option<Duration>,
 }
 
 impl Default for OneWay {
     fn default() -> Self {
-        Self { parity_percent: 20, rounds: 1 }
+        Self { parity_percent: 20, rounds: 1, outage: None }
     }
 }
 

@@ -1,7 +1,8 @@
 //! Verifies the segments of a stream and writes them out, on a thread of its own.
 //!
 //! A segment is confirmed when the thread takes it, so the next one arrives while this one is
-//! written. A slow reader delays the confirmation, and with it the sender.
+//! written. A slow reader delays the confirmation, and with it the sender. The sender gets
+//! the number of written bytes, so that it can distinguish a slow reader from one that hangs.
 
 use std::io::{self, Write};
 use std::sync::mpsc;
@@ -75,6 +76,10 @@ impl Output {
 
     pub(crate) fn write(&self, job: Job) {
         self.jobs.send(job).expect("the thread runs as long as this value exists");
+    }
+
+    pub(crate) fn written_bytes(&self) -> u64 {
+        *self.written_bytes.borrow()
     }
 
     /// A buffer for the next segment.

@@ -38,6 +38,18 @@ impl Pacer {
         }
     }
 
+    /// A pacer that gives each piece this time, whatever its size. See `sent_pieces`.
+    pub(crate) fn of_pieces(piece_time: Duration) -> Self {
+        // Each piece counts as one megabit.
+        let bits_per_second = (1e6 / piece_time.as_secs_f64().max(1e-9)) as u64;
+        Self::new(bits_per_second.max(MIN_BITS_PER_SECOND), 125_000, 0)
+    }
+
+    /// Records that this many pieces were sent, each of which counts as a full block.
+    pub(crate) fn sent_pieces(&mut self, now: Duration, pieces: usize) {
+        self.charge(now, self.block_time() * pieces as u32);
+    }
+
     fn time_for(&self, bytes: usize, datagrams: usize) -> Duration {
         let bits = (bytes + datagrams * self.header_bytes) as u64 * 8;
         Duration::from_nanos((bits * 1_000_000_000).div_ceil(self.bits_per_second))

@@ -13,7 +13,7 @@ use super::chain::{Chain, index_in};
 use super::list::Listed;
 use super::manifest::Manifest;
 use super::message::{
-    self, Datagram, FromReceiver, FromSender, HAS_PARITY, Offer, PROGRESS_BLOCKS,
+    self, Datagram, FromReceiver, FromSender, HAS_PARITY, Offer, PROGRESS_BLOCKS, TIMES_WORK,
 };
 use super::parity::{OwnedBlock, Piece};
 use super::store::{Finished, Store};
@@ -136,6 +136,15 @@ impl<'a> Receiver<'a> {
         if let Some(known) = self.transfers.get_mut(&transfer).filter(|known| !known.is_one_way) {
             assert!(!self.is_silent, "a silent receiver takes only one-way transfers");
             let counts = known.reception.report();
+            let content = match (content, &self.chain) {
+                (FromReceiver::Progress, Some(chain)) if known.reports_steps => {
+                    &FromReceiver::Working { steps: chain.output.written_bytes() }
+                }
+                (FromReceiver::Progress, None) if known.reports_steps => {
+                    &FromReceiver::Working { steps: known.steps.count() }
+                }
+                _ => content,
+            };
             let datagram = message::from_receiver(transfer, self.me, counts, content);
             self.out.push((known.sender, datagram));
         }
@@ -182,8 +191,9 @@ impl<'a> Receiver<'a> {
         }
 
         let (dir, finished) = (self.config.dir.clone(), self.finished.clone());
+        let steps = self.transfers[&id].steps.clone();
         tokio::task::spawn_blocking(move || {
-            let store = Store::open(&dir, manifest).map(Box::new);
+            let store = Store::open(&dir, manifest, steps).map(Box::new);
             let store = store.map_err(|error| format!("its folder cannot be opened: {error}"));
             // Sending fails only if the receiver has stopped.
             finished.send(Work::Opened(id, store)).ok();
@@ -341,6 +351,7 @@ impl<'a> Receiver<'a> {
     fn offered(&mut self, from: SocketAddr, by_group: bool, id: u64, offer: Offer, features: u32) {
         let Some(transfer) = self.begin(from, id, offer, features) else { return };
         transfer.gets_multicast |= by_group;
+        transfer.reports_steps = features & TIMES_WORK != 0;
         let gets_multicast = transfer.gets_multicast;
         let (name, room) = (self.config.name.clone(), self.room);
         self.reply(id, &FromReceiver::Join { name, room, gets_multicast });

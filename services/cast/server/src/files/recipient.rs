@@ -2,7 +2,8 @@
 //!
 //! A receiver is *active* while it sets the pace. It is *stalled* while it does not answer, and
 //! *deaf* while it answers but no block reaches it, by multicast or by unicast. Neither delays the
-//! others, and both are given up after the timeout.
+//! others, and both are given up after the timeout. A receiver is *stuck* while the sender waits for
+//! its disk or output, and these do no work. It delays the others until the stall timeout, if any.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -67,6 +68,10 @@ pub(crate) struct Recipient {
     /// The stamp from which the receiver's window has applied. Earlier blocks may have flooded its link.
     paced_from: u64,
     deafness: Option<Deafness>,
+    /// The last reported count of the receiver's work.
+    steps: u64,
+    /// The time since which the sender has been waiting for the receiver without a sign of progress.
+    pub(crate) awaited_since: Option<Duration>,
     pub(crate) congestion: Congestion,
     /// The sections that the receiver has completely.
     pub(crate) has: Bits,
@@ -90,6 +95,8 @@ pub(crate) enum End {
     Lost,
     /// The receiver was deaf until the timeout.
     Deaf,
+    /// The receiver was stuck until the stall timeout.
+    Stuck,
 }
 
 impl Recipient {
@@ -120,6 +127,8 @@ impl Recipient {
             starved_since: None,
             paced_from: stamp,
             deafness: None,
+            steps: 0,
+            awaited_since: None,
             congestion,
             has: Bits::none(sections),
             missed: 0,
@@ -178,7 +187,7 @@ impl Recipient {
         stamp: u64,
         is_join: bool,
     ) -> bool {
-        if matches!(self.end, Some((_, End::Done { .. } | End::Deaf))) {
+        if matches!(self.end, Some((_, End::Done { .. } | End::Deaf | End::Stuck))) {
             return false;
         }
 
@@ -188,6 +197,7 @@ impl Recipient {
             now > self.last_seen + LINGER || is_join && counts.arrived < self.counts.arrived;
         if may_have_closed {
             self.has = Bits::none(self.has.bound());
+            self.awaited_since = None;
             self.counts.arrived = self.counts.arrived.min(counts.arrived);
         }
 
@@ -272,6 +282,19 @@ impl Recipient {
         {
             self.end = Some((now, End::Deaf));
         }
+    }
+
+    /// Records the count of the receiver's work.
+    pub(crate) fn on_steps(&mut self, steps: u64) {
+        if std::mem::replace(&mut self.steps, steps) != steps {
+            self.awaited_since = None;
+        }
+    }
+
+    /// The time for which the receiver has been stuck. Silence is timed separately.
+    pub(crate) fn stuck_for(&self, now: Duration) -> Duration {
+        let since = self.awaited_since.filter(|_| self.end.is_none());
+        since.map_or(Duration::ZERO, |since| self.last_seen.min(now).saturating_sub(since))
     }
 
     /// Whether a keepalive is due, which then counts as sent. `reply_timeout` is the time that

@@ -35,6 +35,12 @@ pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// The outcome for a receiver that answers but gets no blocks.
 const DEAF: &str = "answered, but no data reached it; if its MTU is below 1500, name it in --to";
 
+/// The outcome for a receiver that was stuck until the stall timeout.
+const STUCK: &str = "answered, but its disk or output made no progress within --stall-timeout";
+
+/// A receiver that is stuck for this long is named in a warning.
+const WARN_AFTER: Duration = Duration::from_secs(5);
+
 /// The outcome for a receiver that cannot read the manifest of a folder or stream.
 const TOO_OLD: &str = "its synod is too old for folders, permissions and streams: upgrade it";
 
@@ -54,6 +60,8 @@ pub(crate) struct Run<'a> {
     begin: Instant,
     /// The id of every receiver process that has joined, including those that were replaced.
     known: BTreeSet<u64>,
+    /// The stuck receivers that were named in a warning.
+    stuck: BTreeSet<u64>,
     /// Receivers that have failed in an earlier segment of the stream.
     pub(crate) ignored: BTreeSet<u64>,
     unanswered: Unanswered,
@@ -73,6 +81,7 @@ impl<'a> Run<'a> {
         let pacer = port.pacer(options, writer.datagram_bytes());
         let mut sender = Sender::new(layout, config.patience, config.place.via.is_loopback());
         sender.block_time = pacer.as_ref().map_or(Duration::ZERO, Pacer::block_time);
+        sender.stall_timeout = options.stall_timeout;
         Ok(Self {
             config,
             offer,
@@ -84,6 +93,7 @@ impl<'a> Run<'a> {
             port,
             begin: Instant::now(),
             known: BTreeSet::new(),
+            stuck: BTreeSet::new(),
             ignored: BTreeSet::new(),
             unanswered: Unanswered::new(&config.to),
         })
@@ -121,6 +131,7 @@ impl<'a> Run<'a> {
                 let each =
                     self.sender.receivers.values().map(|receiver| self.sender.progress(receiver));
                 on_event(Progress::Sent { least: each.min().unwrap_or(0), receivers: count });
+                self.warn_of_stuck(now);
                 report_at = now + PROGRESS_INTERVAL;
             }
             if self.sender.is_done() && !is_searching {
@@ -144,6 +155,21 @@ impl<'a> Run<'a> {
                 self.send(&pieces).await?;
                 // Let other futures on this thread run, such as the stop signal.
                 tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    fn warn_of_stuck(&mut self, now: Duration) {
+        for (id, receiver) in &self.sender.receivers {
+            if receiver.stuck_for(now) < WARN_AFTER {
+                self.stuck.remove(id);
+            } else if self.stuck.insert(*id) {
+                tracing::warn!(
+                    "waiting for {:?} at {}: it answers, but its disk or output has made no progress \
+                     for {WARN_AFTER:?}; --stall-timeout limits this wait",
+                    receiver.name,
+                    receiver.address
+                );
             }
         }
     }
@@ -321,6 +347,7 @@ impl<'a> Run<'a> {
                 }
                 Some((at, End::Lost)) => (*at, Err("was silent for too long".to_owned())),
                 Some((at, End::Deaf)) => (*at, Err(DEAF.to_owned())),
+                Some((at, End::Stuck)) => (*at, Err(STUCK.to_owned())),
                 None => (self.begin.elapsed(), Err("was not served to the end".to_owned())),
             };
             Served {

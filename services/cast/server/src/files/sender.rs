@@ -37,6 +37,9 @@ const FEW: usize = 64;
 /// Number of reports that the sender wants per window, so that one lost report stops nothing.
 const REPORTS_PER_WINDOW: u64 = 4;
 
+/// The unused time that a sender behind a rate limiter makes up for. Timers are up to 2 ms late.
+const MAX_BURST: Duration = Duration::from_millis(3);
+
 /// The state of a sender.
 #[derive(Clone)]
 pub(crate) struct Sender {
@@ -58,6 +61,11 @@ pub(crate) struct Sender {
     timing: Timing,
     /// The time that the rate limit allows for one block. Zero without a limit.
     pub(crate) block_time: Duration,
+    /// The time after which a stuck receiver is dropped.
+    pub(crate) stall_timeout: Option<Duration>,
+    /// The time for one block behind the slowest detected rate limiter, and the earliest time for the next block.
+    limited_time: Option<Duration>,
+    next_block_at: Duration,
     pub(crate) rules: Without,
 }
 
@@ -110,6 +118,9 @@ impl Sender {
             polled_stamp: 0,
             timing: Timing::default(),
             block_time: Duration::ZERO,
+            stall_timeout: None,
+            limited_time: None,
+            next_block_at: Duration::ZERO,
             rules: Without::default(),
         }
     }
@@ -153,6 +164,7 @@ impl Sender {
 
         match content {
             FromReceiver::Join { .. } | FromReceiver::Progress => {}
+            FromReceiver::Working { steps } => receiver.on_steps(steps),
             FromReceiver::Done { whole, failed, why } => {
                 if !matches!(receiver.end, Some((_, End::Done { .. }))) {
                     receiver.end = Some((now, End::Done { whole, failed, why }));
@@ -221,6 +233,7 @@ impl Sender {
         if !receiver.gets_blocks() || !section.answered.insert(id) {
             return;
         }
+        receiver.awaited_since = None;
         if let Some((at, 1)) = section.queried {
             self.timing.answered_after(now.saturating_sub(at));
         }
@@ -288,6 +301,7 @@ impl Sender {
     /// Returns the queries and keepalives that are due.
     pub(crate) fn due_messages(&mut self, now: Duration) -> Vec<Outgoing> {
         let mut messages = Vec::new();
+        self.time_progress(now);
         self.give_up(now);
         self.open_more(now);
 
@@ -336,6 +350,25 @@ impl Sender {
     pub(crate) fn due_probes(&mut self, now: Duration) -> Vec<SocketAddr> {
         let receivers = self.receivers.values_mut();
         receivers.filter_map(|deaf| deaf.take_probe(now).then_some(deaf.address)).collect()
+    }
+
+    /// Times the receivers that owe an answer or their result, and drops those that are stuck for too long.
+    fn time_progress(&mut self, now: Duration) {
+        for (id, receiver) in &mut self.receivers {
+            // A receiver that has answered only waits for the others, which is not its fault.
+            let owes_answer = self.open.iter().any(|(number, section)| {
+                section.queried.is_some()
+                    && !receiver.has.has(*number as usize)
+                    && !section.answered.contains(id)
+            });
+            let owes_result = receiver.has.count() == receiver.has.bound();
+            let is_awaited = receiver.gets_blocks() && (owes_answer || owes_result);
+            receiver.awaited_since = is_awaited.then(|| receiver.awaited_since.unwrap_or(now));
+
+            if self.stall_timeout.is_some_and(|timeout| receiver.stuck_for(now) > timeout) {
+                receiver.end = Some((now, End::Stuck));
+            }
+        }
     }
 
     /// Stops waiting for stalled and deaf receivers, and ends those that timed out.
@@ -402,10 +435,22 @@ impl Sender {
         self.active(now).map(|(_, receiver)| receiver.room(now, self.stamp)).min().unwrap_or(0)
     }
 
+    /// The number of blocks that the detected rate limiters let pass now.
+    fn paced(&mut self, now: Duration) -> u64 {
+        let times = self.active(now).map(|(_, receiver)| receiver.congestion.limiter.block_time());
+        self.limited_time = times.max().flatten();
+        self.next_block_at = self.next_block_at.max(now.saturating_sub(MAX_BURST));
+        match (self.limited_time, now.checked_sub(self.next_block_at)) {
+            (None, _) => u64::MAX,
+            (Some(_), None) => 0,
+            (Some(time), Some(unused)) => 1 + unused.div_duration_f64(time) as u64,
+        }
+    }
+
     /// Returns up to `most` pieces to send now, and counts them as sent.
     pub(crate) fn take(&mut self, now: Duration, most: usize) -> Vec<Piece> {
         let until_poll = self.poll_blocks(now).unwrap_or(u64::MAX);
-        let most = self.room(now).min(until_poll).min(most as u64) as usize;
+        let most = self.room(now).min(until_poll).min(self.paced(now)).min(most as u64) as usize;
         let mut pieces = Vec::with_capacity(most);
         for (number, section) in &mut self.open {
             while pieces.len() < most {
@@ -424,12 +469,14 @@ impl Sender {
         if !pieces.is_empty() {
             self.stamp += pieces.len() as u64;
             self.timing.sent(now, self.stamp);
+            self.next_block_at += self.limited_time.unwrap_or_default() * pieces.len() as u32;
         }
         pieces
     }
 
     /// The time to sleep when idle, unless a datagram arrives.
     pub(crate) fn rest(&self) -> Duration {
-        self.timing.timeout().min(KEEPALIVE_INTERVAL) / 2
+        let rest = self.timing.timeout().min(KEEPALIVE_INTERVAL) / 2;
+        self.limited_time.map_or(rest, |time| rest.min(time).min(MAX_BURST))
     }
 }

@@ -16,7 +16,7 @@ use synod_codec::frame;
 use synod_io::file::write_atomically;
 
 use super::bits::Bits;
-use super::folder::{Failure, Folder};
+use super::folder::{Failure, Folder, Steps};
 use super::list::{self, Listed};
 use super::manifest::{Attributes, Extension, Manifest, Tree};
 use super::parts::{self, note, part};
@@ -96,8 +96,8 @@ pub(crate) enum Finished {
 
 impl Store {
     /// Creates the folders, and scans for complete files and parts, which is slow.
-    pub(crate) fn open(dir: &Path, manifest: Manifest) -> io::Result<Self> {
-        let folder = Arc::new(Folder::open(dir)?);
+    pub(crate) fn open(dir: &Path, manifest: Manifest, steps: Steps) -> io::Result<Self> {
+        let folder = Arc::new(Folder::open(dir, steps)?);
         let mut store = Self::new(Medium::Folder(Arc::clone(&folder)), &manifest.files);
         if let Some(Extension::Tree(tree)) = manifest.extension {
             for (path, attributes) in &tree.folders {

@@ -5,6 +5,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use super::folder::Steps;
 use super::list::Listed;
 use super::manifest::Manifest;
 use super::parts::{note, part};
@@ -19,7 +20,7 @@ fn listed(name: &str, bytes: &[u8]) -> Listed {
 }
 
 fn open(dir: &Path, files: Vec<Listed>) -> Store {
-    Store::open(dir, Manifest { files, extension: None }).unwrap()
+    Store::open(dir, Manifest { files, extension: None }, Steps::default()).unwrap()
 }
 
 /// Runs all jobs, and returns the outcome for each file and each failed folder or link.
@@ -147,7 +148,7 @@ fn snapshot(path: &Path) -> Vec<String> {
 fn arrive(source: &Path, inbox: &Path) -> Store {
     let options = SendOptions::default();
     let (manifest, paths) = walk::list(&[source.into()], &options, BLOCK_BYTES as u16).unwrap();
-    let mut store = Store::open(inbox, manifest).unwrap();
+    let mut store = Store::open(inbox, manifest, Steps::default()).unwrap();
     for (block, path) in (0..).zip(paths) {
         store.write(block, &[&fs::read(path).unwrap()]).unwrap();
     }
@@ -197,6 +198,35 @@ fn a_plain_file_keeps_the_permissions_of_the_one_that_it_replaces() {
         assert_eq!(mode(&dir.path().join(part(&file))), 0o600);
         assert_eq!((finish(&mut store), mode(&dir.path().join("a"))), (vec![Ok(())], before));
     }
+}
+
+#[test]
+fn a_file_in_a_folder_keeps_its_owner_unless_anyone_could_have_created_it() {
+    for (folder_mode, owner) in [(0o755, (1_234, 4_321)), (0o1777, (0, 0))] {
+        let [from, inbox] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (source, copy) = (from.path().join("top"), inbox.path().join("top"));
+        for top in [&source, &copy] {
+            write(&top.join("key"), 0o600);
+            chmod(top, folder_mode);
+        }
+        fs::write(copy.join("key"), "old").unwrap();
+        if std::os::unix::fs::chown(copy.join("key"), Some(1_234), Some(4_321)).is_err() {
+            return synod_skip::skipped("only root may give a file away");
+        }
+
+        assert_eq!(finish(&mut arrive(&source, inbox.path())), [Ok(())]);
+        let after = fs::metadata(copy.join("key")).unwrap();
+        assert_eq!(((after.uid(), after.gid()), after.mode() & 0o777), (owner, 0o600));
+    }
+}
+
+#[test]
+fn the_scan_of_a_large_file_shows_progress() {
+    let (dir, bytes, steps) = (tempfile::tempdir().unwrap(), vec![7; 2 << 20], Steps::default());
+    fs::write(dir.path().join("a"), &bytes).unwrap();
+    let manifest = Manifest { files: vec![listed("a", &bytes)], extension: None };
+    assert_eq!(Store::open(dir.path(), manifest, steps.clone()).unwrap().whole(), 1);
+    assert!(steps.count() >= 8);
 }
 
 #[test]

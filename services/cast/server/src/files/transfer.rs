@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use super::bits::Bits;
+use super::folder::Steps;
 use super::list::{Layout, Listed};
 use super::manifest::{INVALID, Manifest};
 use super::message::{FromReceiver, Offer};
@@ -33,6 +34,9 @@ pub(crate) struct Transfer {
     last_seen: Instant,
     pub(crate) noted_at: Instant,
     pub(crate) gets_multicast: bool,
+    /// Whether the sender understands reports of `steps`, the work on this transfer's files.
+    pub(crate) reports_steps: bool,
+    pub(crate) steps: Steps,
     /// Whether the sender has sent `End`.
     pub(crate) is_over: bool,
     stage: Stage,
@@ -70,6 +74,8 @@ impl Transfer {
             last_seen: now,
             noted_at: now,
             gets_multicast: false,
+            reports_steps: false,
+            steps: Steps::default(),
             is_over: false,
             stage: Stage::List { have, bytes },
             finishing: 0,

@@ -75,7 +75,8 @@ impl Walk {
 
         // The type is checked before opening, because opening a pipe would block.
         if metadata.is_file() {
-            let checksum = File::open(path).and_then(|file| checksum(&file)).map_err(at(path))?;
+            let checksum =
+                File::open(path).and_then(|file| checksum(&file, || ())).map_err(at(path))?;
             let (size_bytes, block_bytes) = (metadata.len(), self.block_bytes);
             self.files.push(Listed { name, size_bytes, checksum, block_bytes });
             self.paths.push(path.into());

@@ -1,5 +1,6 @@
 //! Turns pieces into datagrams: reads their blocks, and computes their parity.
 
+use std::collections::VecDeque;
 use std::io;
 
 use synod_engine::Without;
@@ -31,8 +32,10 @@ pub(crate) struct Writer {
     block_bytes: usize,
     /// Number of pieces written.
     stamp: u64,
-    /// The stripe that was encoded last, and its parity blocks.
-    encoded: Option<(u32, Vec<u8>)>,
+    /// The stripes that were encoded last and their parity blocks, oldest first.
+    encoded: VecDeque<(u32, Vec<u8>)>,
+    /// The capacity of `encoded`. One is enough if the parity of a stripe is sent in one run.
+    pub(crate) max_encoded: usize,
     batch: Vec<u8>,
     pub(crate) rules: Without,
 }
@@ -44,7 +47,8 @@ impl Writer {
             layout,
             block_bytes: block_bytes.into(),
             stamp: 0,
-            encoded: None,
+            encoded: VecDeque::new(),
+            max_encoded: 1,
             batch: Vec::new(),
             rules: Without::default(),
         }
@@ -104,20 +108,23 @@ impl Writer {
         let piece = Piece::Parity(number);
         let shard_bytes = self.block_bytes + LENGTH_BYTES;
 
-        // A round sends the parity of a stripe in one run, so one encoded stripe is enough.
         let is_current = |stripe| stripe == piece.stripe() || !self.rules.encode_each_stripe();
-        let encoded = match self.encoded.take() {
-            Some((stripe, encoded)) if is_current(stripe) => encoded,
-            Some(_) | None => {
+        let at = match self.encoded.iter().position(|(stripe, _)| is_current(*stripe)) {
+            Some(at) => at,
+            None => {
+                if self.encoded.len() >= self.max_encoded {
+                    self.encoded.pop_front();
+                }
                 let shards = self.read_shards(source, piece.stripe())?;
-                parity::encode(&shards, shard_bytes).map_err(io::Error::other)?
+                let encoded = parity::encode(&shards, shard_bytes).map_err(io::Error::other)?;
+                self.encoded.push_back((piece.stripe(), encoded));
+                self.encoded.len() - 1
             }
         };
 
-        let shard = &encoded[piece.index() * shard_bytes..][..shard_bytes];
+        let shard = &self.encoded[at].1[piece.index() * shard_bytes..][..shard_bytes];
         message::write_parity(self.transfer, self.stamp, number, shard, &mut self.batch);
         self.stamp += 1;
-        self.encoded = Some((piece.stripe(), encoded));
         Ok(())
     }
 

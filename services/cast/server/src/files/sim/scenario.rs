@@ -101,6 +101,7 @@ impl Scenario {
         let one_way = is_one_way.then(|| OneWay {
             parity_percent: 10 + worst_loss / 5_000,
             rounds: random.between(1, 2) as u32,
+            outage: None,
         });
         Self {
             links,

@@ -12,7 +12,7 @@ use crate::files::message::{self, Datagram, FromSender};
 use crate::files::pacer::Pacer;
 use crate::files::parity::Piece;
 use crate::files::recipient::End;
-use crate::files::schedule::{Schedule, Step};
+use crate::files::schedule::{GROUP_STRIPES, Schedule, Step};
 use crate::files::send_loop::{LATE_OFFER_INTERVAL, OFFER_INTERVAL};
 use crate::files::sender::Sender;
 use crate::files::writer::Writer;
@@ -87,6 +87,9 @@ impl Sending {
                 self.transfer = context.random().bits();
                 self.writer = Writer::new(self.transfer, self.scenario.layout, BLOCK_BYTES);
                 self.writer.rules = self.scenario.rules;
+                if self.schedule.is_some() {
+                    self.writer.max_encoded = GROUP_STRIPES + 1;
+                }
                 context.emit_now(format!("sends {:?}", self.scenario));
             }
             Input::Message { from, message } => {

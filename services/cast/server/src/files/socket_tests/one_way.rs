@@ -36,7 +36,7 @@ fn has_all(receiver: &Receiving, sender: &Sending) -> bool {
 fn one_way(parity_percent: u32, rounds: u32) -> SendOptions {
     SendOptions {
         rate_bits_per_second: Some(20_000_000),
-        one_way: Some(OneWay { parity_percent, rounds }),
+        one_way: Some(OneWay { parity_percent, rounds, outage: None }),
         ..SendOptions::default()
     }
 }

@@ -218,3 +218,38 @@ async fn a_full_output_fails_with_the_number_of_bytes_that_it_took() {
     assert!(outcome(&sent.unwrap(), "a").is_err());
     assert!(matches!(received, Err(StreamError::Incomplete { bytes: 3, .. })), "{received:?}");
 }
+
+#[tokio::test]
+async fn a_reader_that_hangs_is_dropped_and_a_slow_one_is_not() {
+    /// An output that takes longer than the stall timeout for its first MiB, in short pauses.
+    struct Slow(usize);
+    impl Write for Slow {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            if self.0 < 1 << 20 {
+                std::thread::sleep(Duration::from_millis(300));
+            }
+            self.0 += bytes.len();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    let (place, length) = (network(), MAX_SEGMENT_BYTES as u64 + 1_000_000);
+    let (_unread, hung) = io::pipe().unwrap();
+    let config = sending(place, 2);
+    let options =
+        SendOptions { stall_timeout: Some(Duration::from_secs(3)), ..SendOptions::default() };
+    let (sent, slow, hung) = join!(
+        send_stream(&config, &options, io::repeat(7).take(length), in_time(), drop),
+        receive_as(place, "slow", Slow(0)),
+        receive_as(place, "hung", hung),
+    );
+
+    let sent = sent.unwrap();
+    assert_eq!((outcome(&sent, "slow"), slow.unwrap()), (Ok(()), length));
+    assert!(outcome(&sent, "hung").unwrap_err().contains("no progress"), "{sent:?}");
+    assert!(matches!(hung, Err(StreamError::Incomplete { .. })), "{hung:?}");
+}
