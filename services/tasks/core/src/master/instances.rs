@@ -266,7 +266,7 @@ impl<R: Rules> Master<R> {
     }
 
     /// Whether the app keeps its promised number of instances if one more healthy task stops.
-    fn may_lose_an_instance(&self, app: &App, is_at_quota: bool) -> bool {
+    pub(super) fn may_lose_an_instance(&self, app: &App, is_at_quota: bool) -> bool {
         // An app of `run` has no settings, and a quota must not block its drain for good.
         let allowed = match app.deployment {
             Some(_) => app.max_unavailable(),

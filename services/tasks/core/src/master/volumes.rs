@@ -27,6 +27,11 @@ impl<R: Rules> Master<R> {
             // If no task could follow, as on a full disk, the old one keeps running.
             let Ok(agent) = self.cluster.agent_for(&app, instance).cloned() else { continue };
             if let Some(old) = app.replaceable(instance) {
+                // An update that was replaced may have left another instance down.
+                let current = &self.cluster.registry.apps[name];
+                if !self.cluster.is_failing(old) && !self.may_lose_an_instance(current, false) {
+                    continue;
+                }
                 // Two tasks must not use one folder, so the old one stops first.
                 let old = Slot { phase: Phase::Stopping, ..old.clone() };
                 self.set_instance(name, instance, old, None);

@@ -25,11 +25,12 @@ fn runs_under_faults_are_sound_and_reach_every_point() {
 }
 
 /// 1 and 96: an update waited forever for an instance with two unhealthy tasks of older versions.
+/// 15: a second update stopped an instance with a volume while another was still down.
 /// 151: an agent panicked on the kill of a task that it had refused just before a crash.
 /// 189: a task that had run was reported dropped after a delayed registration.
 #[test]
 fn seeds_that_once_failed_are_sound() {
-    for seed in [1, 96, 151, 189] {
+    for seed in [1, 15, 96, 151, 189] {
         let report = run(plan(seed), Without::default()).report;
         assert!(report.verdict.is_sound(), "{report}");
     }
