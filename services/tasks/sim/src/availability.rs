@@ -87,7 +87,9 @@ impl Availability {
                 has_fallen |= self.update_instance(app, instance, &running);
             }
             let down: Vec<_> = self.down.iter().filter(|(other, _)| other == name).collect();
-            let is_kept = !has_fallen || down.len() <= allowance(app, self.registry());
+            // The time limit of a run stops all its tasks on purpose.
+            let is_excused = !has_fallen || app.has_timed_out();
+            let is_kept = is_excused || down.len() <= allowance(app, self.registry());
             require(is_kept, PROMISE_KEPT, (app.promised(), "promised; taken down:", down))?;
             took_down |= has_fallen;
         }

@@ -27,7 +27,7 @@ async fn all_that_a_removed_user_has_started_ends_although_her_name_returns() {
     let mut command = secure.0.command(&words);
     command.args(["--run-on", "cluster"]).env("SYNOD_CERT", "certs/ann.pem");
     let mut client = command.stderr(Stdio::null()).spawn().unwrap();
-    let has_job = || secure.with(&[], "job list --json --run-on cluster", "").out.contains("ann");
+    let has_job = || secure.synod("job list --json --run-on cluster").out.contains("running");
     until("the job runs", async || has_job().then_some(())).await;
     client.kill().unwrap();
     client.wait().unwrap();
@@ -42,14 +42,14 @@ async fn all_that_a_removed_user_has_started_ends_although_her_name_returns() {
     stream.flush().await.unwrap();
     stream.read_u8().await.unwrap();
 
-    // The instances of each app, the number of frameworks, and the job's stage.
+    // The instances of each app, the number of frameworks, and the job's state.
     let state = async || {
         let (_, overview) = secure.http(&secure.user("root"), "GET /tasks/overview", "").await;
         let overview: Value = serde_json::from_str(&overview).unwrap();
-        let job = secure.done("job status 1 --json --run-on cluster");
+        let job = secure.done("job list --json --run-on cluster");
         let job: Value = serde_json::from_str(&job).unwrap();
         let instances = [0, 1, 2].map(|number| &overview["apps"][number]["instances"]);
-        json!([instances, overview["frameworks"].as_array().map(Vec::len), job["stage"]])
+        json!([instances, overview["frameworks"].as_array().map(Vec::len), job["state"]])
     };
     assert_eq!(state().await, json!([[1, 1, 1], 1, "running"]));
     secure.done("users remove ann");
