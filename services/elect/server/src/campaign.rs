@@ -2,6 +2,7 @@
 //! for acting as leader.
 
 mod setup;
+mod silent;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -42,6 +43,8 @@ pub struct Campaign {
     is_reelecting: Arc<AtomicBool>,
     /// The highest offset of epochs that this node or a peer has.
     pub(crate) epochs_above: Arc<AtomicU64>,
+    /// Set whenever a message arrives, in an election without a log.
+    pub(crate) has_received: Arc<AtomicBool>,
     /// The replicated log, if the algorithm has one.
     pub(crate) group: Option<Group>,
 }
@@ -123,6 +126,7 @@ impl Campaign {
             is_lease_in_use,
             is_reelecting,
             epochs_above,
+            has_received: Arc::default(),
             group: None,
         }
     }

@@ -248,8 +248,19 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
         if self.running.is_some() {
             return Ok(());
         }
-        let is_wanted = Participation::is_wanted(self.config, *self.own.borrow());
-        if !is_wanted || self.needs_new_election() {
+        let mut is_wanted = Participation::is_wanted(self.config, *self.own.borrow());
+        if !is_wanted && self.fitness.lacks_only_evidence() {
+            if !self.fitness.is_last_resort {
+                self.term = None;
+                if !self.participation.stand_by(self.config, self.options).await? {
+                    return Ok(());
+                }
+                warn!("no other node is in the election, so this node joins it again");
+                self.fitness.is_last_resort = true;
+            }
+            is_wanted = true;
+        }
+        if !is_wanted || self.participation.is_standby() || self.needs_new_election() {
             self.term = None;
             self.participation.leave(self.config).await?;
         }
@@ -381,7 +392,7 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
             warn!("the floating address was given up: its watchdog died or stalled");
         }
         if ended.is_by_itself() || lost_address {
-            self.fitness.record_failure(self.config, Failure::Ended, ran);
+            self.fitness.record_failure(self.config, Failure::Ended, running.started);
         }
     }
 }

@@ -28,6 +28,8 @@ pub struct CampaignOptions {
     /// Whether all nodes share one local network. Their election timers can then lie close
     /// together, which shortens a failover.
     pub(crate) is_local: bool,
+    /// Whether the node only receives the messages of an election without a log.
+    pub(crate) is_standby: bool,
 }
 
 /// The options of [`run_with`](crate::run_with).

@@ -112,7 +112,7 @@ async fn kill_listed(list: impl Fn() -> Vec<Pid>, give_up: Instant) -> bool {
         // would keep all other nodes from working.
         if !has_reaped && Instant::now() >= give_up {
             for orphan in orphans {
-                // Its children are not adopted while it exists.
+                // The children of a hung process are not adopted, so they are killed here.
                 drop(KillOnDrop::below(orphan.as_raw_pid().unsigned_abs()));
                 warn!("process {orphan} of the command was killed, but does not exit: going on");
             }

@@ -94,6 +94,25 @@ async fn the_highest_priority_leads_and_preempts_unless_it_should_not() {
 }
 
 #[tokio::test]
+async fn a_bully_that_failed_its_check_returns_only_when_the_others_are_gone() {
+    let mut group = Group::new();
+    let mut flags = vec!["--algorithm", "bully", "--timeout-ms", "600", "--check-command", CHECK];
+    flags.extend(["--check-count", "1", "--start-ms", "0"]);
+    (2..=3).for_each(|node| group.start_with(node, &flags, COMMAND));
+    let epoch = group.started_on(3, 0).await;
+    touch(&group, "sick3");
+    let epoch = group.started_on(2, epoch).await;
+
+    // Ten timeouts cover the first recovery, and the silence after which a node joins.
+    remove(&group, "sick3");
+    tokio::time::sleep(std::time::Duration::from_secs(6)).await;
+    assert!(group.written().iter().all(|(later, node)| *later <= epoch || *node == 2));
+
+    group.kill(2);
+    group.status(3, |status| status["active"] == true).await;
+}
+
+#[tokio::test]
 async fn a_preferred_node_that_failed_its_check_returns_only_once_the_check_has_passed() {
     let mut group = Group::new();
     for (node, priority) in [(1, "200"), (2, "100"), (3, "50")] {

@@ -42,7 +42,7 @@ fn open() -> io::Result<(Device, Socket)> {
 pub(crate) struct HeldAddresses {
     /// Each address, and the interface on which it is announced.
     addresses: Vec<(IpAddr, String)>,
-    /// One for each IPv6 address.
+    /// The advertiser of each IPv6 address.
     advertisers: Vec<Advertiser>,
     device: Device,
     packets: Socket,

@@ -5,23 +5,24 @@ use std::future::pending;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use synod_consensus::Epoch;
-use synod_election::{Elects, Event, Leadership, Request, bully, maximum, ring};
+use synod_election::{Event, Leadership, Request, bully, maximum, ring};
 use synod_engine::{ClusterId, Engine, GroupId, NodeId};
 use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
 use synod_hosted_logs::create_log;
 use synod_log::Part;
-use synod_runtime::solo::{self, Peers, User};
+use synod_runtime::solo::{self, Peers, Sight, User};
 use synod_runtime::{
     AnySeed, Endpoints, HostedEngine, Identity, Limits, NodeConfig, NodeStatus, Oneshot, StartError,
 };
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 
+use super::silent::Silent;
 use super::{Campaign, LeaderStatus, LogElection};
 use crate::config::{Algorithm, Config, Error};
 use crate::group::{Group, GroupState, Machine};
@@ -106,13 +107,24 @@ impl NodeSetup {
     /// Joins a standalone election.
     fn join<E>(&self, engine: E::Config) -> Result<Campaign, StartError>
     where
-        E: Elects + HostedEngine + Engine<Request = Request, Event = Event>,
+        E: HostedEngine + Engine<Request = Request, Event = Event>,
+    {
+        if self.options.is_standby {
+            return self.host::<Silent<E>>(engine);
+        }
+        self.host::<E>(engine)
+    }
+
+    fn host<E>(&self, engine: E::Config) -> Result<Campaign, StartError>
+    where
+        E: HostedEngine + Engine<Request = Request, Event = Event>,
     {
         let (leaders, leadership) = watch::channel(None);
+        let has_received = Arc::new(AtomicBool::new(false));
+        let listener = Listener { leaders, has_received: has_received.clone() };
         let Self { node, cluster, dir, address, peers, leader_timeout, .. } = self;
         let config = solo::Config::new(*node, *cluster, dir, *address, peers.clone());
-        let running =
-            solo::start_at::<E, _>(&config, &self.endpoints()?, |_| engine, Listener(leaders))?;
+        let running = solo::start_at::<E, _>(&config, &self.endpoints()?, |_| engine, listener)?;
 
         // A new directory may replace a lost one, and the node may elect itself before its peers
         // can refuse it. They send something within a timeout, so it does not act until then.
@@ -126,7 +138,9 @@ impl NodeSetup {
                 let leadership = leadership.filter(|leadership| !is_early(leadership));
                 LeaderStatus { reign: leadership, until: Some(timeout_end) }
             });
-        Ok(Campaign::supervise(standing, running, self.epochs_above.clone()))
+        let mut campaign = Campaign::supervise(standing, running, self.epochs_above.clone());
+        campaign.has_received = has_received;
+        Ok(campaign)
     }
 
     /// Takes part in the elections of a replicated log.
@@ -322,15 +336,24 @@ fn follow<T: Send + Sync + 'static>(
     standing
 }
 
-/// Forwards the election's events to a channel.
-struct Listener(watch::Sender<Option<Leadership>>);
+/// Forwards the election's events to a channel, and records that messages arrive.
+struct Listener {
+    leaders: watch::Sender<Option<Leadership>>,
+    has_received: Arc<AtomicBool>,
+}
 
 impl<E: Engine<Event = Event>> User<E> for Listener {
     fn told(&mut self, event: Event) {
-        self.0.send_replace(match event {
+        self.leaders.send_replace(match event {
             Event::Led(leadership) => Some(leadership),
             Event::Leaderless => None,
         });
+    }
+
+    fn saw(&mut self, sight: Sight<'_, E>) {
+        if matches!(sight, Sight::Heard { .. }) {
+            self.has_received.store(true, Ordering::Relaxed);
+        }
     }
 
     fn stops_when_refused(&self) -> bool {

@@ -37,6 +37,10 @@ pub(super) struct Fitness {
     has_check_failed: bool,
     /// Whether the recovery lasts until there is evidence that the command works.
     needs_evidence: bool,
+    /// Whether the node has left its standby since the last failure, because it was alone.
+    pub(super) is_last_resort: bool,
+    /// The start of the last run that failed.
+    failed_run: Option<Instant>,
     /// The reason why the node is sick, as last logged.
     pub(super) sickness: Option<String>,
     /// Number of consecutive runs that failed soon after their start.
@@ -58,6 +62,8 @@ impl Fitness {
             link: None,
             has_check_failed: false,
             needs_evidence: false,
+            is_last_resort: false,
+            failed_run: None,
             sickness: None,
             failures: 0,
             recovery: None,
@@ -81,14 +87,22 @@ impl Fitness {
             self.sickness = sickness;
         }
 
-        let is_resting = self.recovery.is_some_and(|(_, end)| Instant::now() < end);
         if self.sickness.is_some() {
             Health::Sick
-        } else if self.needs_evidence || is_resting {
+        } else if self.needs_evidence || self.is_resting() {
             Health::Recovering
         } else {
             Health::Healthy
         }
+    }
+
+    fn is_resting(&self) -> bool {
+        self.recovery.is_some_and(|(_, end)| Instant::now() < end)
+    }
+
+    /// Whether the node would be healthy if there were evidence that its command works.
+    pub(super) fn lacks_only_evidence(&self) -> bool {
+        self.needs_evidence && self.sickness.is_none() && !self.is_resting()
     }
 
     /// Takes the node's check as evidence once it passes again. A check that has passed all along
@@ -114,21 +128,26 @@ impl Fitness {
         self.link.as_ref()?.0.as_deref()
     }
 
-    /// Records that the work failed after it `ran` for some time.
-    pub(super) fn record_failure(&mut self, config: &Config, failure: Failure, ran: Duration) {
-        self.failures = if backoff::is_early(config, ran) { self.failures + 1 } else { 1 };
+    /// Records that the work which `started` at some time has failed.
+    pub(super) fn record_failure(&mut self, config: &Config, failure: Failure, started: Instant) {
+        // One fault can show twice: a watchdog that stalls loses its addresses, and is killed.
+        if self.failed_run.replace(started) == Some(started) {
+            return;
+        }
+        self.is_last_resort = false;
+        let is_early = backoff::is_early(config, started.elapsed());
+        self.failures = if is_early { self.failures + 1 } else { 1 };
         let now = Instant::now();
         self.recovery = Some((now, now + backoff::recovery(config, self.failures)));
 
         // Each further attempt would stop a healthy leader. A single exit is often an accident.
-        // Without a log, a recovering node leaves the election, and could not replace a lost leader.
         let is_lasting = failure == Failure::Check || self.failures >= MAX_FAILURES;
-        if is_lasting && config.algorithm.has_log() && !self.needs_evidence {
+        if is_lasting && config.peers.len() > 1 && !self.needs_evidence {
             self.needs_evidence = true;
+            let handover = format!(" or run `synod elect handover --to {}`", config.id);
             warn!(
-                "this node will not take over from a healthy leader; once it is repaired, restart \
-                 it or run `synod elect handover --to {}`",
-                config.id
+                "this node will not take over from a healthy leader; once it is repaired, restart it{}",
+                if config.algorithm.has_log() { handover.as_str() } else { "" }
             );
         }
     }
@@ -156,7 +175,7 @@ mod tests {
     }
 
     fn health_long_after(failure: Failure, config: &Config, fitness: &mut Fitness) -> Health {
-        fitness.record_failure(config, failure, Duration::ZERO);
+        fitness.record_failure(config, failure, Instant::now());
         fitness.recovery = None;
         fitness.health()
     }
@@ -181,8 +200,20 @@ mod tests {
     }
 
     #[test]
-    fn without_a_log_a_node_returns_to_the_election() {
+    fn two_signs_of_one_fault_count_once() {
+        let (config, mut fitness) = start(Algorithm::Raft);
+        let started = Instant::now();
+        fitness.record_failure(&config, Failure::Ended, started);
+        fitness.record_failure(&config, Failure::Ended, started);
+        fitness.recovery = None;
+        assert_eq!(fitness.health(), Health::Healthy);
+    }
+
+    #[test]
+    fn without_a_log_each_failed_check_puts_a_node_on_standby() {
         let (config, mut fitness) = start(Algorithm::Bully);
-        assert_eq!(health_long_after(Failure::Check, &config, &mut fitness), Health::Healthy);
+        fitness.is_last_resort = true;
+        assert_eq!(health_long_after(Failure::Check, &config, &mut fitness), Health::Recovering);
+        assert!(fitness.lacks_only_evidence() && !fitness.is_last_resort);
     }
 }

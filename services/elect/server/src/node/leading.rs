@@ -258,7 +258,7 @@ impl<F: FnMut(Event)> Node<'_, F> {
     fn work(&mut self, term: &mut Term) {
         if let (Some((failure, why)), Some(running)) = (self.fault(term), &mut self.running) {
             warn!("stepping aside, because {why}");
-            self.fitness.record_failure(self.config, failure, running.started.elapsed());
+            self.fitness.record_failure(self.config, failure, running.started);
             running.stop();
         }
 

@@ -2,6 +2,12 @@
 //!
 //! Where the highest id wins, an unfit node must leave, or it would always be elected. With a
 //! replicated log it stays, because the majority needs its vote.
+//!
+//! Without a log, a node that has not shown that it works again is on *standby*. It receives the
+//! election's messages, but sends none. It joins when they stop, because no other node is left.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use synod_runtime::solo::Peers;
 use synod_runtime::{Lock, StartError, StopReason};
@@ -15,8 +21,18 @@ use crate::notes::Note;
 use crate::options::{CampaignOptions, Options};
 use crate::upkeep;
 
+/// The silence, in leader timeouts, after which a node on standby joins. An election takes two.
+const SILENT_TIMEOUTS: usize = 4;
+
+/// The silence that a node on standby has observed.
+struct Standby {
+    silence: Duration,
+    checked: Instant,
+}
+
 #[derive(Default)]
 pub(super) struct Participation {
+    standby: Option<Standby>,
     campaign: Option<Campaign>,
     /// Keeps other processes out of the directory while no campaign does.
     lock: Option<Lock>,
@@ -46,7 +62,37 @@ impl Participation {
         config.algorithm.has_log() || own.health == Health::Healthy
     }
 
-    /// Joins the election, unless the node is in it.
+    pub(super) fn is_standby(&self) -> bool {
+        self.standby.is_some()
+    }
+
+    /// Goes on standby, or stays there. Returns whether all other nodes have left the election.
+    pub(super) async fn stand_by(
+        &mut self,
+        config: &Config,
+        options: &Options,
+    ) -> Result<bool, Error> {
+        if self.standby.is_none() {
+            self.leave(config).await?;
+            self.lock = None;
+            let standby = CampaignOptions { is_standby: true, ..options.campaign.clone() };
+            self.campaign = Some(Campaign::start_with(config, &standby)?);
+        }
+        let campaign = self.campaign.as_ref().expect("a node on standby has a campaign");
+        let now = Instant::now();
+        let standby = self.standby.get_or_insert(Standby { silence: Duration::ZERO, checked: now });
+
+        // After a stall of this process, the messages of that time may still wait in the socket.
+        let step = (now - std::mem::replace(&mut standby.checked, now)).min(config.timeout());
+        let has_received = campaign.has_received.swap(false, Ordering::Relaxed);
+        standby.silence = if has_received { Duration::ZERO } else { standby.silence + step };
+
+        // In a large group, a ring's election takes longer, and gossip reaches a node more rarely.
+        let timeouts = SILENT_TIMEOUTS.max(config.peers.len());
+        Ok(standby.silence >= config.timeout() * timeouts as u32)
+    }
+
+    /// Joins the election, unless the node is in it. A node on standby must leave first.
     pub(super) fn join(
         &mut self,
         config: &Config,
@@ -84,6 +130,7 @@ impl Participation {
 
     /// Ends the campaign. A leader first hands over, preferably to `successor`.
     pub(super) async fn stop(&mut self, successor: Option<u64>) -> StopReason {
+        self.standby = None;
         if let Some(upkeep) = self.upkeep.take() {
             upkeep.abort();
         }
@@ -150,4 +197,59 @@ pub(super) fn recorded_epochs_above(config: &Config) -> Result<u64, Error> {
         warn!("counting epochs above {epochs_above}, the --epochs-above of an earlier run");
     }
     Ok(epochs_above)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::UdpSocket;
+
+    use super::*;
+
+    async fn stands_by_until_the_other_node_is_gone(algorithm: Algorithm) {
+        let dir = tempfile::tempdir().unwrap();
+        let ports = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
+        let peers = [1, 2].map(|id| (id, ports[id as usize - 1].local_addr().unwrap().to_string()));
+        drop(ports);
+        let [low, high] = [1, 2].map(|id| Config {
+            algorithm,
+            dir: dir.path().join(id.to_string()),
+            timeout_ms: 500,
+            ..Config::new(id, peers.clone())
+        });
+        let pause = || tokio::time::sleep(Duration::from_millis(20));
+        let mut other = Campaign::start(&low).unwrap();
+        other.standing.wait_for(|status| status.until.is_some()).await.unwrap();
+
+        let mut node = Participation::default();
+        let options = Options::default();
+        let start = Instant::now();
+        while start.elapsed() < high.timeout() * 5 {
+            assert!(!node.stand_by(&high, &options).await.unwrap(), "{algorithm:?}");
+            assert!(other.standing.borrow().until.is_some(), "{algorithm:?}: it was preempted");
+            pause().await;
+        }
+
+        other.stop().await;
+        while !node.stand_by(&high, &options).await.unwrap() {
+            pause().await;
+        }
+        node.leave(&high).await.unwrap();
+        node.join(&high, &options, &watch::Sender::default()).unwrap();
+        while node.status().until.is_none() {
+            pause().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_node_on_standby_preempts_nobody_and_can_lead_when_it_is_alone() {
+        let all = async {
+            tokio::join!(
+                stands_by_until_the_other_node_is_gone(Algorithm::Bully),
+                stands_by_until_the_other_node_is_gone(Algorithm::Ring),
+                stands_by_until_the_other_node_is_gone(Algorithm::Lelann),
+                stands_by_until_the_other_node_is_gone(Algorithm::Maximum),
+            )
+        };
+        tokio::time::timeout(Duration::from_secs(60), all).await.unwrap();
+    }
 }

@@ -69,8 +69,8 @@ fn guard_further_groups(command: Pid, guards: &mut BTreeMap<i32, GroupGuard>) {
         if group == command.as_raw_pid() || guards.contains_key(&group) {
             continue;
         }
-        // A descendant can also join a stranger's group, which must be spared. The founder of a
-        // daemon's group has usually exited.
+        // A descendant can also join an unrelated group, which must not be killed. The first
+        // process of a daemon's group has usually exited.
         let is_ours = pids.contains(&group) || Process::of(group).is_none();
         if is_ours && guards.len() < MAX_GROUPS {
             let guard = Pid::from_raw(group).and_then(|id| GroupGuard::arm(id).ok());
