@@ -9,7 +9,7 @@ use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use crate::complete::Filter;
-use crate::node::{Change, Node};
+use crate::node::{Cause, Change, Node};
 use crate::task::{self, Call};
 use crate::{Config, Error, Member, Options};
 
@@ -185,7 +185,7 @@ impl Watch {
         let Some(filter) = &mut self.filter else {
             loop {
                 let change = self.changes.next().await?;
-                if !change.is_repeat {
+                if change.cause != Cause::Completeness {
                     return Ok(change.member);
                 }
             }
@@ -199,8 +199,12 @@ impl Watch {
                 // After a pause of the reader, the awaited facts may be among the waiting changes.
                 biased;
                 change = self.changes.next() => {
-                    let Change { member, facts, .. } = change?;
-                    filter.push(Instant::now(), member, facts);
+                    // A departed member's facts change only when they are swept, or when those of
+                    // its next process arrive early. Neither is a further departure.
+                    let Change { member, facts, cause } = change?;
+                    if cause == Cause::Membership || member.health.is_live() {
+                        filter.push(Instant::now(), member, facts);
+                    }
                 }
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                     filter.expire(Instant::now());

@@ -38,8 +38,17 @@ const FLAP_PERIODS: u64 = 25;
 pub(crate) struct Change {
     pub(crate) member: Member,
     pub(crate) facts: Facts,
-    /// Whether only `facts` differs from the previous change of this member.
-    pub(crate) is_repeat: bool,
+    pub(crate) cause: Cause,
+}
+
+/// The part of a state that is new.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Cause {
+    /// The health or the address, or everything at the start of a watch.
+    Membership,
+    Fact,
+    /// Only the knowledge of whether the facts are complete.
+    Completeness,
 }
 
 pub(crate) struct Node {
@@ -240,7 +249,7 @@ impl Node {
     pub(crate) fn as_change(&self, member: Member) -> Change {
         let facts =
             self.published.get(&member.name).map_or(Facts::Unknown, |all| all.check(&member));
-        Change { member, facts, is_repeat: false }
+        Change { member, facts, cause: Cause::Membership }
     }
 
     fn describe(&self, member: &synod_detector::Member) -> Option<Member> {

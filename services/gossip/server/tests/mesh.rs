@@ -209,6 +209,32 @@ async fn only_members_with_the_key_join_a_closed_group() {
 }
 
 #[tokio::test]
+async fn a_complete_watch_shows_a_departure_once_although_the_facts_are_swept() {
+    let a = Config { retention: Duration::from_millis(500), ..config("a", &[]) };
+    let a = Mesh::join(a).await.unwrap();
+    let facts = ["x", "y"].map(|key| (key.to_owned(), "1".to_owned())).into();
+    let b = Mesh::join(Config { facts, ..config("b", &[&a]) }).await.unwrap();
+    sees(&a, "b", |member| member.facts.len() == 2).await;
+
+    let mut watch = a.watch_complete().await.unwrap();
+    b.leave().await.unwrap();
+    sees(&a, "b", |member| !member.health.is_live() && member.facts.is_empty()).await;
+    a.set("end", "1").await.unwrap();
+
+    let mut departures = Vec::new();
+    loop {
+        let seen = soon(watch.next()).await.unwrap();
+        if seen.facts.contains_key("end") {
+            break;
+        }
+        if !seen.health.is_live() {
+            departures.push((seen.health, seen.incarnation));
+        }
+    }
+    assert!(departures.windows(2).all(|pair| pair[0] != pair[1]), "{departures:?}");
+}
+
+#[tokio::test]
 async fn a_complete_watch_shows_each_run_with_exactly_its_facts() {
     // The long period keeps a busy machine from reaching the limit of the wait for facts.
     let config = |name, seeds: &[&Mesh]| Config { period_ms: 200, ..config(name, seeds) };

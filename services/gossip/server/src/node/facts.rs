@@ -11,7 +11,7 @@ use synod_gossip::anti_entropy::{Entry, Event, Refusal, Replica, Request};
 use synod_io::clock;
 
 use super::published::{DIGEST_KEY, RUN_KEY, digest, is_internal};
-use super::{Change, Gathered, Node, request};
+use super::{Cause, Change, Gathered, Node, request};
 use crate::wire::{Body, node_id, qualify, split};
 use crate::{Error, Health, MAX_FACTS, check_fact};
 
@@ -133,8 +133,9 @@ impl Node {
             && let Some(change) = describe(self).filter(|change| Some(change) != before.as_ref())
         {
             let is_repeat = before.is_some_and(|before| before.member == change.member);
+            let cause = if is_repeat { Cause::Completeness } else { Cause::Fact };
             // The last watcher may just have gone.
-            self.changes.send(Change { is_repeat, ..change }).ok();
+            self.changes.send(Change { cause, ..change }).ok();
         }
         self.apply_forgetting(node_id(name));
     }
