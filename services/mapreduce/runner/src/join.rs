@@ -3,6 +3,7 @@
 //! A shell lists `mr-out-10` before `mr-out-2`. The tasks keep their number, and so their
 //! parallelism; only the files that they have written are joined.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read, SeekFrom};
 use std::path::PathBuf;
@@ -15,6 +16,11 @@ use crate::{Code, input, store};
 
 /// Maximum number of files whose unpadded numbers list in order.
 const MAX_FILES: usize = 10;
+/// Length of the end of an output that shows whether it is text.
+const TAIL_BYTES: u64 = 256;
+
+/// The outputs that get a line end, so that their last line is not merged with the next output.
+type Unended = BTreeSet<PathBuf>;
 
 /// A file of the result, on this machine or in synod's file system.
 #[derive(Clone)]
@@ -33,14 +39,21 @@ pub(crate) fn files(plan: &Plan, outputs: &[Part]) -> io::Result<Vec<(Part, Stri
     let groups: Vec<_> = (0..count).map(|at| &outputs[border(at)..border(at + 1)]).collect();
 
     let is_wanted = count < outputs.len() && is_ordered(plan) && plan.spec.may_join_parts();
-    let files = match is_wanted && can_join(plan, &groups)? {
-        true => thread::scope(|scope| {
-            let threads = groups.iter().map(|group| scope.spawn(|| join(group, &header)));
+    let unended = match is_wanted {
+        false => None,
+        true if !plan.has_programs() || plan.spec.has_joinable_compression() => {
+            Some(Unended::new())
+        }
+        true => unended(&groups)?,
+    };
+    let files = match &unended {
+        Some(unended) => thread::scope(|scope| {
+            let threads = groups.iter().map(|group| scope.spawn(|| join(group, &header, unended)));
             let threads: Vec<_> = threads.collect();
             let joined = threads.into_iter().map(|thread| thread.join().expect("no copy panics"));
             joined.collect::<io::Result<_>>()
         })?,
-        false => outputs.to_vec(),
+        None => outputs.to_vec(),
     };
     let named = |(part, number): (Part, u32)| {
         plan.spec.part_name(number, part.bytes).map(|name| (part, name))
@@ -51,6 +64,7 @@ pub(crate) fn files(plan: &Plan, outputs: &[Part]) -> io::Result<Vec<(Part, Stri
 /// Whether the outputs continue each other, and the user has not chosen their number.
 fn is_ordered(plan: &Plan) -> bool {
     match plan.spec.code {
+        // With whole files, each output is a document that belongs to one input file.
         _ if plan.spec.output.is_none() || plan.spec.whole_files => false,
         Code::Sort(_) => plan.spec.reduces.is_none(),
         // The outputs of other reduces are sorted each by itself, which a joined file would not be.
@@ -67,36 +81,38 @@ fn repeated_header(plan: &Plan) -> Vec<u8> {
     header.map_or(Vec::new(), |header| [header, b"\n"].concat())
 }
 
-/// Whether no line would be merged with the first of the next output. A program may also print
-/// binary data, to which no line end can be added.
-fn can_join(plan: &Plan, groups: &[&[Part]]) -> io::Result<bool> {
-    if !plan.has_programs() || plan.spec.has_joinable_compression() {
-        return Ok(true);
-    }
+/// Examines the outputs of programs. `None` if one is binary data, to which no line end can be added.
+fn unended(groups: &[&[Part]]) -> io::Result<Option<Unended>> {
+    let mut unended = Unended::new();
     let followed = groups.iter().flat_map(|group| &group[..group.len() - 1]);
     for part in followed.filter(|part| part.bytes > 0) {
         // Only an earlier try that has decided against joining moves such an output away.
         if store::find(&part.path)?.is_none() {
-            return Ok(false);
+            return Ok(None);
         }
-        let (mut file, mut last) = (input::open(&part.path)?, [0]);
-        file.seek(SeekFrom::Start(part.bytes - 1))?;
-        file.read_exact(&mut last)?;
-        if last != *b"\n" {
-            return Ok(false);
+        let (mut file, mut tail) = (input::open(&part.path)?, Vec::new());
+        file.seek(SeekFrom::Start(part.bytes.saturating_sub(TAIL_BYTES)))?;
+        file.read_to_end(&mut tail)?;
+        if tail.ends_with(b"\n") {
+            continue;
         }
+        let is_binary = |byte: &u8| byte.is_ascii_control() && !b"\t\n\r\x1b".contains(byte);
+        if tail.iter().any(is_binary) {
+            return Ok(None);
+        }
+        unended.insert(part.path.clone());
     }
-    Ok(true)
+    Ok(Some(unended))
 }
 
 /// Writes the outputs into one file beside them, with the header once.
-fn join(group: &[Part], header: &[u8]) -> io::Result<Part> {
+fn join(group: &[Part], header: &[u8], unended: &Unended) -> io::Result<Part> {
     if let [only] = group {
         return Ok(only.clone());
     }
     let path = with_suffix(&group[0].path, "joined");
     if Remote::named(&path).is_some() {
-        let rest = Bodies { parts: group.iter(), header, current: Box::new(io::empty()) };
+        let rest = Bodies { parts: group.iter(), header, unended, current: Box::new(io::empty()) };
         store::write(&path, &mut header.chain(rest), true)?;
     } else {
         let mut file = File::create(&path)?;
@@ -104,16 +120,23 @@ fn join(group: &[Part], header: &[u8]) -> io::Result<Part> {
         for part in group {
             // Between two plain files, the kernel makes the copy.
             io::copy(&mut after(header, File::open(&part.path)?)?, &mut file)?;
+            io::Write::write_all(&mut file, line_end(part, unended))?;
         }
     }
 
-    let total: u64 = group.iter().map(|part| part.bytes).sum();
+    let total: u64 =
+        group.iter().map(|part| part.bytes + line_end(part, unended).len() as u64).sum();
     let bytes = total.saturating_sub((header.len() * (group.len() - 1)) as u64);
     // Another worker may have published the file already. The publisher checks its size too.
     if store::find(&path)?.is_some_and(|entry| entry.bytes != bytes) {
         return Err(io::Error::other("an output does not have the size that its task wrote"));
     }
     Ok(Part { path, bytes })
+}
+
+/// The bytes to add after an output.
+fn line_end(part: &Part, unended: &Unended) -> &'static [u8] {
+    if unended.contains(&part.path) { b"\n" } else { b"" }
 }
 
 /// Moves past the header of an output.
@@ -127,6 +150,7 @@ fn after<R: Read>(header: &[u8], mut output: R) -> io::Result<R> {
 struct Bodies<'a> {
     parts: std::slice::Iter<'a, Part>,
     header: &'a [u8],
+    unended: &'a Unended,
     current: Box<dyn Read + Send>,
 }
 
@@ -138,7 +162,34 @@ impl Read for Bodies<'_> {
                 return Ok(read);
             }
             let Some(part) = self.parts.next() else { return Ok(0) };
-            self.current = after(self.header, store::open(&part.path)?)?;
+            let body = after(self.header, store::open(&part.path)?)?;
+            self.current = Box::new(body.chain(line_end(part, self.unended)));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_gets_its_last_line_end_and_binary_data_is_not_joined() {
+        let folder = tempfile::tempdir().unwrap();
+        let part = |name: &str, text: &str| {
+            let path = folder.path().join(name);
+            std::fs::write(&path, text).unwrap();
+            Part { path, bytes: text.len() as u64 }
+        };
+        let group = [part("0", "a"), part("1", ""), part("2", "b\n"), part("3", "c\n")];
+        let found = unended(&[&group]).unwrap().unwrap();
+        let joined = join(&group, b"", &found).unwrap();
+        assert_eq!(std::fs::read(joined.path).unwrap(), b"a\nb\nc\n");
+
+        // A cluster reads the outputs as one stream.
+        let current = Box::new(io::empty());
+        let bodies = Bodies { parts: group.iter(), header: b"", unended: &found, current };
+        assert_eq!(io::read_to_string(bodies).unwrap(), "a\nb\nc\n");
+
+        assert!(unended(&[&[part("4", "\0a"), part("5", "b")]]).unwrap().is_none());
     }
 }

@@ -64,6 +64,8 @@ fn other_doubts_name_their_remedy() {
         (b"a,b\n x ,1\n", "count -c a", "--trim"),
         (b"a,b\n,kg\nx,1\n", "count -c a", "looks like a header too"),
         (b"Sales,,\nx,1,2\ny,3,4\n", "count -c 1 --no-header", "may be a title"),
+        (b"a,b\nRome,1\nROME,2\n", "count -c a", "differ only in case"),
+        (b"a,b\nRome,1\nRome.,2\n", "sum --by a --value b", "differ only in case"),
         (b"M\xfcnchen\n", "grep ü", "Windows-1252"),
     ] {
         let (_, errors) = over("in", text, command);
@@ -106,5 +108,7 @@ fn sorting_a_csv_file_keeps_its_header_on_top_and_its_records_whole() {
     let text = "name,size\nz,9\n\"b\na\",10\n";
     check(text, "sort", "name,size\n\"b\na\",10\nz,9\n", "");
     check(text, "sort -n --field 2 --separator ,", "name,size\nz,9\n\"b\na\",10\n", "");
+    check("b 2\na 3\n", "sort --field 2", "", "--lines");
+    check("id,title\n2,\"A\" b\n", "sort", "", "--lines");
     check(text, "sort --lines", "\"b\na\",10\nname,size\nz,9\n", "");
 }

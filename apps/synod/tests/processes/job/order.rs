@@ -44,8 +44,11 @@ fn check_order(site: &Site) {
     let (names, _, errors) = listed(site, "sort in --reduces 11");
     assert!(names[2] == "mr-out-10" && errors.contains("--pad-names"), "{errors}");
     site.program("unended", "cat > /dev/null; printf x");
-    let (names, _, errors) = listed(site, "run --map ./unended -i in");
-    assert!(names.len() > 10 && errors.contains("--pad-names"), "no lines are merged: {errors}");
+    let (names, text, errors) = listed(site, "run --map ./unended -i in");
+    assert!(names.len() == 10 && text.contains("x\nx") && !errors.contains("warning"), "{errors}");
+    site.program("binary", r"cat > /dev/null; printf '\001'");
+    let (names, _, errors) = listed(site, "run --map ./binary -i in");
+    assert!(names.len() > 10 && errors.contains("--pad-names"), "no byte is added: {errors}");
 }
 
 fn check_timeout(site: &Site) {

@@ -5,6 +5,7 @@ use std::collections::BinaryHeap;
 
 use super::items::Finder;
 use super::print::Printer;
+use super::similar::SimilarKeys;
 use super::table::Table;
 use super::warnings::Warnings;
 use crate::Items;
@@ -15,6 +16,7 @@ pub(super) struct Count {
     items: Finder,
     table: Table,
     warnings: Warnings,
+    similar: SimilarKeys,
     printer: Printer,
     max_bytes: usize,
     /// For a top job, the number of items wanted; `best` holds the leaders so far. Ties go to the
@@ -35,11 +37,20 @@ impl Count {
             items,
             table,
             warnings: Warnings::default(),
+            similar: SimilarKeys::default(),
             printer,
             max_bytes,
             most,
             best: BinaryHeap::new(),
         }
+    }
+
+    fn flush(&mut self, out: &mut Emit<'_>) {
+        // Any prose has words that differ only in case, so only fields are compared.
+        if matches!(self.items, Finder::Field(..)) {
+            self.table.sample(&mut self.similar);
+        }
+        self.table.empty(out);
     }
 }
 
@@ -52,13 +63,14 @@ impl MapReduce for Count {
         let Self { items, table, warnings, .. } = self;
         items.find(lines, warnings, |item| table.add(item));
         if self.table.size_bytes() > self.max_bytes {
-            self.table.empty(out);
+            self.flush(out);
         }
         Ok(())
     }
 
     fn end(&mut self, out: &mut Emit<'_>) -> Result<(), Failed> {
-        self.table.empty(out);
+        self.flush(out);
+        self.similar.report(&mut self.warnings);
         self.warnings.report(out);
         for Reverse((count, Reverse(item))) in std::mem::take(&mut self.best).into_sorted_vec() {
             self.printer.row(&item, [("count", count.to_string().as_bytes())], out);

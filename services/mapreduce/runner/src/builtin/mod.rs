@@ -5,6 +5,7 @@ mod grep;
 mod items;
 mod pattern;
 mod print;
+mod similar;
 pub(crate) mod sort;
 mod sum;
 mod table;

@@ -208,3 +208,18 @@ fn sorted_lines_come_back_from_maps_of_both_record_forms() {
         assert_eq!(printed.0, expected);
     }
 }
+
+#[test]
+fn similar_fields_cause_a_warning_and_similar_words_do_not() {
+    let warns = |items| {
+        let (mut kept, mut counters) = (Kept::default(), Counters::new());
+        let task = Task { phase: synod_mapreduce_core::Phase::Map, number: 0 };
+        let spec = Spec::new(Code::Count(items), Vec::new(), None);
+        let mut job = make(&spec, task, 1 << 20, Shuffle::Local).unwrap();
+        let mut out = Emit::new(&mut kept, &mut counters);
+        job.map_lines(b"Rome\nROME\n", &mut out).unwrap();
+        job.end(&mut out).unwrap();
+        counters.keys().any(|name| name.contains("differ only in case"))
+    };
+    assert!(warns(Items::Field(1, None)) && !warns(Items::Words));
+}

@@ -1,7 +1,7 @@
 //! Counts the lines that a built-in job probably reads differently from what the user means.
 //!
-//! It also counts the files whose layout was a guess. Each kind of line or file has a counter whose name starts with
-//! [`WARNING`], and the first such line of a task is written to the task's log.
+//! It also counts the files whose layout was a guess. Each kind of line or file has a counter whose
+//! name starts with [`WARNING`], and the first such line of a task is written to the task's log.
 
 use std::io::{self, Write};
 
@@ -38,10 +38,12 @@ pub(super) enum Kind {
     SparseStart,
     SecondHeader,
     Padding,
+    SimilarKeys,
+    CommentAsHeader,
 }
 
 /// The description of each [`Kind`], in the same order.
-const DESCRIPTIONS: [&str; 23] = [
+const DESCRIPTIONS: [&str; 25] = [
     "lines without that field (check --field and --separator)",
     "lines that were cut inside quotes (--csv reads quotes)",
     "lines without a plain number such as -1234.5 (sorted by their leading digits, or as 0)",
@@ -65,6 +67,8 @@ const DESCRIPTIONS: [&str; 23] = [
     "files whose first record has few values and may be a title (pass --skip-lines)",
     "files whose second record looks like a header too (read as data)",
     "records with spaces around a value (kept; --trim removes them)",
+    "tasks with keys that differ only in case, Unicode form or a last period (kept apart)",
+    "files whose last comment may be the header (left out; pass --header or --skip-lines)",
 ];
 
 #[derive(Default)]

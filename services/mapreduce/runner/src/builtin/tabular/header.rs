@@ -58,6 +58,12 @@ impl Role {
     /// Compares the first row with those below it.
     pub(super) fn of_first(rows: &[Row], options: &TableOptions) -> Self {
         let Some((first, rest)) = rows.split_first() else { return Self::Unclear };
+        // pandas names the columns 0, 1, 2 and so on by default, after the empty name of its index.
+        let names = &first.names[usize::from(first.names.first().is_some_and(String::is_empty))..];
+        if names.len() > 2 && names.iter().enumerate().all(|(at, name)| *name == at.to_string()) {
+            return Self::Unclear;
+        }
+
         // Files that were concatenated repeat their header.
         let rest: Vec<_> = rest.iter().filter(|row| row.names != first.names).collect();
         let (mut has_name, mut has_number, mut has_doubt) = (false, false, false);

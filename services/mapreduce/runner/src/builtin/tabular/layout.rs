@@ -189,6 +189,7 @@ impl Layout {
         layout.doubt([
             (best.is_positional && best.starts_sparse(), Kind::SparseStart, line),
             (best.is_positional, Kind::SkippedLines, &head.lines[..first.start]),
+            (best.has_rival_header, Kind::CommentAsHeader, &head.lines[..first.start]),
             (reads_columns && (is_tied || is_uncut && may_have_more()), Kind::Separator, line),
             (reads_columns && best.has_unclear_escapes, Kind::Backslash, escaped_line(head.lines)),
         ]);
@@ -319,4 +320,38 @@ fn json_paths(text: &[u8], options: &TableOptions) -> Result<Vec<Vec<u8>>, Strin
         parts.fold(first, |path, part| path + &step(part)).into_bytes()
     };
     Ok(options.wanted().map(path).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The header of a `.csv` file and its number of doubts, for a job that reads one column.
+    fn header(text: &str, column: &str) -> Result<(String, usize), String> {
+        let options = TableOptions {
+            columns: vec![column.into()],
+            has_header: Some(true),
+            is_header_assumed: true,
+            ..TableOptions::default()
+        };
+        let layout = Layout::of(text.as_bytes(), &options)?.expect("the text is not blank");
+        let doubts = layout.doubts.iter().filter(|(_, text)| !text.is_empty()).count();
+        Ok((to_utf8(&layout.header), doubts))
+    }
+
+    #[test]
+    fn a_header_that_looks_like_a_comment_is_kept() {
+        assert_eq!(header("# x,y\n3,2\n1,5\n", "1"), Ok(("# x,y".into(), 0)));
+        assert_eq!(header("#id,kind\n1,Kind\n2,x\n", "kind"), Ok(("#id,kind".into(), 0)));
+        assert_eq!(header("#id,kind\na,kind\nb,x\n", "kind"), Ok(("a,kind".into(), 1)));
+        assert_eq!(header("#old,kind\nid,kind\n1,x\n", "kind"), Ok(("id,kind".into(), 0)));
+        assert_eq!(header("# id, kind\nid,kind\na,x\n", "kind"), Ok(("id,kind".into(), 0)));
+        assert_eq!(header("# 2020,5\n3,2\n", "1"), Ok((String::new(), 2)));
+    }
+
+    #[test]
+    fn the_default_header_of_pandas_is_not_read_as_data() {
+        assert_eq!(header("0,1,2\n5.5,6,7\n", "3"), Ok(("0,1,2".into(), 1)));
+        assert!(header("0,1,2\n5.5,6,7\n", "1").unwrap_err().contains("--select-by"));
+    }
 }

@@ -6,6 +6,7 @@ use super::rows::Rows;
 use crate::builtin::compile_checked;
 use crate::builtin::pattern::Pattern;
 use crate::builtin::print::Printer;
+use crate::builtin::similar::SimilarKeys;
 use crate::builtin::sort;
 use crate::builtin::sum::{Decimal, Partials};
 use crate::builtin::table::Table;
@@ -20,6 +21,7 @@ pub(super) struct Mapper<'a> {
     job: Job,
     /// A buffer for the key of the current row.
     key: Vec<u8>,
+    pub(super) similar: SimilarKeys,
 }
 
 enum Job {
@@ -47,7 +49,7 @@ impl<'a> Mapper<'a> {
                 unreachable!("only built-in jobs read tables")
             }
         };
-        Self { options, job, key: Vec::new() }
+        Self { options, job, key: Vec::new(), similar: SimilarKeys::default() }
     }
 
     /// Maps the current row. After an error the row has had no effect.
@@ -58,7 +60,7 @@ impl<'a> Mapper<'a> {
         warnings: &mut Warnings,
         out: &mut Emit<'_>,
     ) -> Result<(), String> {
-        let Self { options, job, key } = self;
+        let Self { options, job, key, .. } = self;
         let columns = options.columns.len();
         if !matches!(job, Job::Sort(Order { is_numeric: true, .. }, _)) {
             row.check_padding(columns, warnings);
@@ -105,8 +107,14 @@ impl<'a> Mapper<'a> {
     /// Emits the results that are held in memory.
     pub(super) fn flush(&mut self, out: &mut Emit<'_>) {
         match &mut self.job {
-            Job::Count(table) => table.empty(out),
-            Job::Sum(partials) => partials.empty(out),
+            Job::Count(table) => {
+                table.sample(&mut self.similar);
+                table.empty(out);
+            }
+            Job::Sum(partials) => {
+                partials.sample(&mut self.similar);
+                partials.empty(out);
+            }
             Job::Sort(..) => {}
             Job::Grep { printer, .. } => printer.begin(out),
         }

@@ -46,8 +46,8 @@ pub(crate) fn adopt_sort(spec: &mut Spec, files: &[InputFile]) -> bool {
     let column = order.field.take().or(order.is_numeric.then_some(1));
     let columns = column.iter().map(u32::to_string).collect();
     let (separator, numbers_are_names) = (order.separator.take(), Some(false));
-    spec.table =
-        Some(TableOptions { columns, separator, numbers_are_names, ..TableOptions::default() });
+    let options = TableOptions { columns, separator, numbers_are_names, ..TableOptions::default() };
+    spec.table = Some(TableOptions { is_table_assumed: true, ..options });
     true
 }
 
@@ -77,7 +77,8 @@ pub(crate) fn prepare(spec: &mut Spec, files: &[InputFile]) -> Result<(), JobErr
     if is_open && files.iter().any(has_csv_extension) {
         (options.has_header, options.is_header_assumed) = (Some(true), true);
     }
-    let unreadable = |error| JobError::usage(format!("cannot read {error}"));
+    let advice = options.advice();
+    let unreadable = |error| JobError::usage(format!("cannot read {error}{advice}"));
     let first = files.iter().find_map(|file| Layout::read(file, options).transpose());
     options.header =
         first.transpose().map_err(unreadable)?.map_or(Vec::new(), |first| first.header);

@@ -44,6 +44,9 @@ pub struct TableOptions {
     /// `has_header` comes from a file's extension, and not from the user.
     #[serde(default)]
     pub(crate) is_header_assumed: bool,
+    /// The job reads a table only because of a file's extension.
+    #[serde(default)]
+    pub(crate) is_table_assumed: bool,
     /// The header of the input, which sort and grep print again. It is set when the job is planned.
     pub(crate) header: Vec<u8>,
 }
@@ -70,6 +73,11 @@ impl TableOptions {
     /// Whether there is a header, if the user has said so.
     pub(super) fn stated_header(&self) -> Option<bool> {
         self.has_header.filter(|_| !self.is_header_assumed)
+    }
+
+    /// The end of an error message about the input. Empty if the user has asked for a table.
+    pub(super) fn advice(&self) -> &'static str {
+        if self.is_table_assumed { "; to sort plain lines, pass --lines" } else { "" }
     }
 
     /// All columns that the job reads. The summed column is the last.

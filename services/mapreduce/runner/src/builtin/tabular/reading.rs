@@ -25,6 +25,8 @@ pub(super) struct Reading {
     pub(super) is_positional: bool,
     /// The text has `\"`, and is valid both with and without backslash escapes.
     pub(super) has_unclear_escapes: bool,
+    /// A line that was left out as a comment may be the header instead.
+    pub(super) has_rival_header: bool,
     has_columns: bool,
 }
 
@@ -44,13 +46,23 @@ impl Reading {
         let width = rows.iter().map(|row| row.names.len()).max().unwrap_or(0);
         let is_position = |column| options.position(column).is_some_and(|index| index < width);
         let is_positional = options.wanted().all(is_position);
-        let mut reading =
-            Self { dialect, rows, error, is_positional, has_unclear_escapes, has_columns: false };
+        let mut reading = Self {
+            dialect,
+            rows,
+            error,
+            is_positional,
+            has_unclear_escapes,
+            has_rival_header: false,
+            has_columns: false,
+        };
 
         if is_positional {
-            reading.restore_records(head.lines, &comments, options);
+            reading.restore_records(head.lines, &comments, may_have_header, options);
         }
         reading.skip_titles(may_have_header, options);
+        if let Some(last) = comments.last().filter(|_| reading.has_columns && !is_positional) {
+            reading.compare_with_comment(head.lines, *last, options);
+        }
         // The header itself may start with `#`, and further comments may follow it.
         for start in comments.last().into_iter().chain(comments.first()) {
             if !reading.has_columns && !is_positional {
@@ -65,15 +77,40 @@ impl Reading {
         reading
     }
 
+    /// Chooses the header if the comment at `start` has the wanted names too. A record may have a
+    /// value that equals the name of its column.
+    fn compare_with_comment(&mut self, lines: &[u8], start: usize, options: &TableOptions) {
+        let (rows, error) = sample(lines, start, self.dialect);
+        let fits = |row: &Row| row.names.len() == self.width() && row.has_columns(options);
+        let text = |row: &Row| row.names.concat().replace(['#', ' '], "");
+        // A comment that repeats the header is no rival.
+        if !rows.first().is_some_and(|row| fits(row) && text(row) != text(&self.rows[0])) {
+            return;
+        }
+        match Role::of_first(&self.rows, options) {
+            Role::Header => {}
+            Role::Unclear if options.stated_header().is_none() => self.has_rival_header = true,
+            Role::Unclear | Role::Record => (self.rows, self.error) = (rows, error),
+        }
+    }
+
     /// Takes back the last comments if they fit the table, as `#,name` and `#ff0000,red` do.
-    fn restore_records(&mut self, lines: &[u8], comments: &[usize], options: &TableOptions) {
+    fn restore_records(
+        &mut self,
+        lines: &[u8],
+        comments: &[usize],
+        may_have_header: bool,
+        options: &TableOptions,
+    ) {
         for start in comments.iter().rev() {
             let (rows, error) = sample(lines, *start, self.dialect);
             let width = |rows: &[Row]| rows.first().map(|row| row.names.len());
             let is_prose = lines[*start..].starts_with(b"# ");
+            // NumPy writes its header as `# x,y`.
+            let is_header = may_have_header && Role::of_first(&rows, options) == Role::Header;
             let fits = match Role::of_first(&self.rows, options) {
                 Role::Header => false,
-                Role::Record => !is_prose || options.stated_header() == Some(true),
+                Role::Record => !is_prose || is_header || options.stated_header() == Some(true),
                 Role::Unclear => !is_prose,
             };
             if !fits || width(&rows) != width(&self.rows) {

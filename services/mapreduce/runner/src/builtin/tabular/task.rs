@@ -52,6 +52,7 @@ pub(crate) fn map(
         }
     }
     task.mapper.flush(task.out);
+    task.mapper.similar.report(&mut task.warnings);
     task.warnings.report(task.out);
     task.out.failure.take().map_or(Ok(()), Err)
 }
@@ -212,7 +213,9 @@ impl MapTask<'_, '_> {
             }
         };
         let is_near = (1..=MAX_COUNTED_BYTES).contains(&place.piece.offset);
-        Failure::Fatal(self.describe(is_near.then(counted).flatten().unwrap_or(place), row, what))
+        let advice = self.plan.spec.table.as_ref().map_or("", TableOptions::advice);
+        let place = is_near.then(counted).flatten().unwrap_or(place);
+        Failure::Fatal(self.describe(place, row, &format!("{what}{advice}")))
     }
 
     fn describe(&self, place: Place, row: &[u8], what: &str) -> String {
