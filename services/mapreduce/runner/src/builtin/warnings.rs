@@ -1,6 +1,6 @@
 //! Counts the lines that a built-in job probably reads differently from what the user means.
 //!
-//! It also counts the files whose layout was a guess. Each kind of line or file has a counter whose
+//! Files whose layout was a guess are counted too. Each kind of line or file has a counter whose
 //! name starts with [`WARNING`], and the first such line of a task is written to the task's log.
 
 use std::io::{self, Write};

@@ -70,7 +70,7 @@ impl TableOptions {
         number?.checked_sub(1)
     }
 
-    /// Whether there is a header, if the user has said so.
+    /// Whether there is a header, if the user has specified that.
     pub(super) fn stated_header(&self) -> Option<bool> {
         self.has_header.filter(|_| !self.is_header_assumed)
     }
