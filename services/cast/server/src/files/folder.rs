@@ -4,6 +4,7 @@
 //! and changes go through the open descriptors, so a link that appears meanwhile redirects nothing.
 //! Every method blocks.
 
+use std::collections::BTreeSet;
 use std::fs::{File, Metadata, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
@@ -28,6 +29,8 @@ static MOVING: Mutex<()> = Mutex::new(());
 /// new entries, so a folder keeps those that it has at the receiver.
 const SET_ID: u32 = 0o6000;
 
+const WRITABLE_BY_ALL: u32 = 0o002;
+
 /// The path of an entry that could not be created, and the reason.
 pub(crate) type Failure = (String, String);
 
@@ -50,6 +53,8 @@ pub(crate) struct Folder {
     pub(crate) path: PathBuf,
     root: File,
     steps: Steps,
+    /// The paths of the folders that every user could write to when the transfer began.
+    public: Mutex<BTreeSet<String>>,
 }
 
 impl Folder {
@@ -61,7 +66,7 @@ impl Folder {
             at::open(path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())
                 .map(File::from)
         });
-        Ok(Self { path: path.into(), root: root?, steps })
+        Ok(Self { path: path.into(), root: root?, steps, public: Mutex::default() })
     }
 
     /// Opens the folder that holds `path`. Returns it with the last component.
@@ -175,7 +180,12 @@ impl Folder {
         at::renameat(&self.root, &part, &folder, &part)?;
         let permitted = match attributes {
             Some(attributes) => {
-                keep_owner(&file, &folder, name).and_then(|()| apply(&file, attributes))
+                if let Some(old) = replaced(&folder, name)
+                    && self.is_protected(&listed.name)
+                {
+                    keep_owner(&file, &old);
+                }
+                apply(&file, attributes)
             }
             None => replaced(&folder, name).map_or(Ok(()), |old| inherit(&file, &old)),
         };
@@ -192,6 +202,15 @@ impl Folder {
             folder.sync_all()?;
         }
         Ok(())
+    }
+
+    /// Whether the owner of an existing file can be trusted. Below a folder like /tmp, any user
+    /// could create the path first, and so get a private file.
+    fn is_protected(&self, path: &str) -> bool {
+        let public = lock(&self.public);
+        let mut folders = path.match_indices('/').map(|(end, _)| &path[..end]);
+        self.root.metadata().is_ok_and(|root| root.mode() & WRITABLE_BY_ALL == 0)
+            && folders.all(|folder| !public.contains(folder))
     }
 
     /// Creates a folder, replacing a file or link of that name. Until `finish_tree`, its owner may
@@ -213,6 +232,10 @@ impl Folder {
             Err(errno) => return Err(errno.into()),
         };
         let before = folder.metadata()?.mode();
+        // The new mode may close the folder, but does not remove what others have put there.
+        if before & WRITABLE_BY_ALL != 0 {
+            lock(&self.public).insert(path.to_owned());
+        }
         let opened = set_mode(&folder, before & (attributes.mode() | SET_ID | 0o1000) | 0o700);
         // Another user's folder cannot be changed, and need not be if it has its final mode.
         if before & 0o1777 == attributes.mode() { Ok(()) } else { opened }
@@ -265,15 +288,10 @@ fn replaced(folder: &File, name: &str) -> Option<at::Stat> {
 }
 
 /// Gives a file the owner and group of the file that it replaces, so that a service can still read it.
-fn keep_owner(file: &File, folder: &File, name: &str) -> io::Result<()> {
-    // In a folder like /tmp, any user could create the name first, and so get a private file.
-    let is_public = folder.metadata()?.mode() & 0o002 != 0;
-    if let Some(old) = replaced(folder, name).filter(|_| !is_public) {
-        // Only root may give a file away, and other users may choose only among their own groups.
-        fchown(file, None, Some(old.st_gid)).ok();
-        fchown(file, Some(old.st_uid), None).ok();
-    }
-    Ok(())
+fn keep_owner(file: &File, old: &at::Stat) {
+    // Only root may give a file away, and other users may choose only among their own groups.
+    fchown(file, None, Some(old.st_gid)).ok();
+    fchown(file, Some(old.st_uid), None).ok();
 }
 
 /// Gives a plain file the owner, group and permissions of the file that it replaces.

@@ -84,7 +84,9 @@ impl Limiter {
 
     /// Records that a queue stands on the path. Its loss is a matter for the window.
     pub(crate) fn on_queue(&mut self) {
-        if let State::Free { .. } = self.state {
+        // A probe also ends the loss at a queue, and the limit would then take TCP's share of the
+        // link. A confirmed limit stays, because a busy receiver can look like a queue.
+        if let State::Free { .. } | State::Probing { .. } = self.state {
             (self.state, self.sample) = (State::default(), None);
         }
     }

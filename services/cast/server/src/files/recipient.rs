@@ -205,6 +205,8 @@ impl Recipient {
         if is_back {
             (self.end, self.starved_since, self.paced_from) = (None, None, stamp);
             self.congestion.resume();
+            // The silence has its own timeout, and says nothing about the receiver's disk.
+            self.awaited_since = self.awaited_since.map(|_| now - self.stuck_for(now));
         }
         self.last_seen = now;
         // The reply to an offer covers no new blocks, so it cannot stand in for a keepalive's.

@@ -356,8 +356,12 @@ impl Sender {
     fn time_progress(&mut self, now: Duration) {
         for (id, receiver) in &mut self.receivers {
             // A receiver that has answered only waits for the others, which is not its fault.
+            // One that joined late cannot answer for files before their list has arrived.
+            let lists = self.layout.list_sections();
+            let has_list = (0..lists).all(|number| receiver.has.has(number as usize));
             let owes_answer = self.open.iter().any(|(number, section)| {
                 section.queried.is_some()
+                    && (has_list || *number < lists)
                     && !receiver.has.has(*number as usize)
                     && !section.answered.contains(id)
             });

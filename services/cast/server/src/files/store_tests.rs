@@ -202,12 +202,19 @@ fn a_plain_file_keeps_the_permissions_of_the_one_that_it_replaces() {
 
 #[test]
 fn a_file_in_a_folder_keeps_its_owner_unless_anyone_could_have_created_it() {
-    for (folder_mode, owner) in [(0o755, (1_234, 4_321)), (0o1777, (0, 0))] {
+    // The modes of the inbox, and of the folder in it before and after the transfer.
+    for (inbox_mode, before, after, owner) in [
+        (0o755, 0o755, 0o755, (1_234, 4_321)),
+        (0o755, 0o1777, 0o1777, (0, 0)),
+        (0o755, 0o1777, 0o755, (0, 0)),
+        (0o1777, 0o755, 0o755, (0, 0)),
+    ] {
         let [from, inbox] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let (source, copy) = (from.path().join("top"), inbox.path().join("top"));
-        for top in [&source, &copy] {
+        chmod(inbox.path(), inbox_mode);
+        for (top, mode) in [(&source, after), (&copy, before)] {
             write(&top.join("key"), 0o600);
-            chmod(top, folder_mode);
+            chmod(top, mode);
         }
         fs::write(copy.join("key"), "old").unwrap();
         if std::os::unix::fs::chown(copy.join("key"), Some(1_234), Some(4_321)).is_err() {

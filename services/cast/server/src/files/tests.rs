@@ -213,3 +213,49 @@ fn a_stalled_receiver_whose_next_message_is_a_join_gets_the_rest() {
     simulation.run();
     assert_eq!(simulation.ends(), [true, true]);
 }
+
+/// A sender with a stall timeout of 1 s, and one receiver that has joined.
+fn with_stall_timeout() -> (Sender, impl Fn(&mut Sender, Duration, FromReceiver)) {
+    let mut sender = Sender::new(Layout::of(&OFFER).unwrap(), Duration::from_secs(10), true);
+    sender.stall_timeout = Some(1_000 * MS);
+    let reply = |sender: &mut Sender, now, content| {
+        sender.on_message(now, ADDRESS, folder(0), BlockCounts::default(), content);
+        sender.due_messages(now);
+    };
+    let join = FromReceiver::Join { name: String::new(), room: 100_000, gets_multicast: true };
+    reply(&mut sender, Duration::ZERO, join);
+    (sender, reply)
+}
+
+#[test]
+fn an_outage_does_not_count_towards_the_stall_timeout() {
+    let (mut sender, reply) = with_stall_timeout();
+    let receiver = sender.receivers.get_mut(&folder(0)).unwrap();
+    receiver.has = Bits::all(receiver.has.bound());
+
+    // The sender waits for the result during 0.6 s, and again after an outage of 1.5 s.
+    for ms in [100, 700, 2_200, 2_500] {
+        reply(&mut sender, ms * MS, FromReceiver::Progress);
+        assert_eq!(sender.receivers[&folder(0)].end, None, "after {ms} ms");
+    }
+    reply(&mut sender, 2_700 * MS, FromReceiver::Progress);
+    assert_eq!(sender.receivers[&folder(0)].end, Some((2_700 * MS, End::Stuck)));
+}
+
+#[test]
+fn a_receiver_that_waits_for_the_file_list_is_not_stuck() {
+    let (mut sender, reply) = with_stall_timeout();
+    sender.take(MS, usize::MAX);
+    reply(&mut sender, MS, FromReceiver::Progress);
+    reply(&mut sender, MS, FromReceiver::Lack { section: 0, round: 0, missing: Vec::new() });
+    sender.take(MS, usize::MAX);
+
+    // Like a receiver that joins late, it lacks the list while files are queried.
+    let receiver = sender.receivers.get_mut(&folder(0)).unwrap();
+    assert!(receiver.has.has(0));
+    receiver.has = Bits::none(receiver.has.bound());
+    for step in 1..30 {
+        reply(&mut sender, step * 100 * MS, FromReceiver::Progress);
+    }
+    assert_eq!(sender.receivers[&folder(0)].end, None);
+}
