@@ -205,7 +205,7 @@ impl Recipient {
         if is_back {
             (self.end, self.starved_since, self.paced_from) = (None, None, stamp);
             self.congestion.resume();
-            // The silence has its own timeout, and says nothing about the receiver's disk.
+            // Silence has its own timeout, and is no evidence that the receiver's disk hangs.
             self.awaited_since = self.awaited_since.map(|_| now - self.stuck_for(now));
         }
         self.last_seen = now;
