@@ -94,7 +94,7 @@ async fn follow(
 ) {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(1 << 20);
     let slots = Arc::new(Semaphore::new((files.saturating_sub(OTHER_FILES) / 2).max(256) as usize));
-    let connector = Arc::new(Connector::default());
+    let connector = Arc::new(Connector::outlasting_agents());
     let mut ports = BTreeMap::<u16, Port>::new();
     loop {
         let routes = wanted.borrow_and_update().clone();

@@ -299,6 +299,7 @@ impl<R: Rules> Agent<R> {
             ToAgent::Registered { .. } | ToAgent::Pong => {}
             ToAgent::Refused(why) => {
                 self.disconnect(&format!("the master refuses this agent: {why}"));
+                self.revoke_permits();
             }
             ToAgent::Gone => {
                 self.is_gone = true;

@@ -249,9 +249,15 @@ async fn send_frames(
             Ok(()) = masters.changed(), if wants.masters => Down::Masters(masters.borrow().clone()),
             Ok(()) = routes.changed(), if is_admitted && wants.routes.load(Relaxed) => {
                 let Some(routes) = routes.borrow().clone() else { continue };
-                if has_level_6 && wants.table.load(Relaxed) {
+                let level = cluster.borrow().level;
+                if level >= FeatureLevel::DISCOVERY && wants.table.load(Relaxed) {
                     writer.push_table(&routes);
                     writer.flush().await?;
+                    continue;
+                }
+                // Fixed ports need level 5, so a lower level means that this node has just started.
+                // Bare addresses would replace the agent's confirmed routes, also on its disk.
+                if level < FeatureLevel::OBJECTS && wants.table.load(Relaxed) && !routes.is_empty() {
                     continue;
                 }
                 Down::Routes(bare_addresses(&routes).into())

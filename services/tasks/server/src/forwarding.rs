@@ -1,15 +1,21 @@
 //! The master's part of fixed ports: it sends the ready instances to all agents, and collects the ports
 //! that they cannot open.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 
+use futures_util::future::join_all;
 use synod_io::sync::lock;
 use synod_lifecycle::Problem;
 use synod_tasks_client::link::{PortStates, Routes};
 use synod_tasks_core::routes::{Table, Target};
 use synod_tasks_core::{App, Cluster, Link, Registry};
 use tokio::sync::watch;
+
+use crate::probes::Probes;
+
+/// Maximum agents whose `confirm_port` one report of the health probes.
+const MAX_PROBED: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct Forwarding {
@@ -35,6 +41,36 @@ pub(crate) fn bare_addresses(table: &Table) -> Routes {
         .iter()
         .map(|(port, (_, targets))| (*port, targets.iter().map(address).collect()))
         .collect()
+}
+
+/// One instance behind a fixed port for each connected agent that confirms addresses.
+pub(crate) fn sample_targets(cluster: &Cluster) -> Vec<Target> {
+    let connected =
+        cluster.agents.iter().filter(|(_, view)| view.link.is_some() && !view.is_silent);
+    let infos = connected.map(|(id, _)| &cluster.admission(id).info);
+    let mut agents: BTreeSet<_> =
+        infos.map(|info| (info.hostname.clone(), info.confirm_port())).collect();
+    let targets = cluster.registry.routes().into_values().flat_map(|(_, targets)| targets);
+    let firsts =
+        targets.filter(|target| agents.remove(&(target.host.clone(), target.confirm_port)));
+    firsts.take(MAX_PROBED).collect()
+}
+
+/// The agents whose tasks accept connections, but whose `confirm_port` does not. Their instances look
+/// healthy, and get no connections from other machines.
+pub(crate) async fn blocked_confirm_ports(probes: &Probes, targets: &[Target]) -> Problem {
+    let blocked = targets.iter().map(async |target| {
+        let (host, port) = (&target.host, target.confirm_port?);
+        let agent = Target::unconfirmed(host.clone(), port);
+        let task = Target::unconfirmed(host.clone(), target.claim.port);
+        let is_blocked =
+            probes.reach(&agent).await.is_none() && probes.reach(&task).await.is_some();
+        is_blocked.then(|| format!("{host}:{port}"))
+    });
+    let blocked: Vec<_> = join_all(blocked).await.into_iter().flatten().collect();
+    let what = "fixed ports cannot use the instances of agents whose confirm_port is not reachable";
+    let advice = "admit the other machines to that port, or set confirm_port in tasks.toml";
+    Problem::warning("confirm_ports_blocked", what, advice).affecting(blocked.len() as u64, blocked)
 }
 
 impl Forwarding {
@@ -84,5 +120,26 @@ impl Forwarding {
         let advice = "free the port, or give the app another one; a port below 1024 needs an agent that is root";
         Problem::error("ports_closed", "agents cannot serve the ports of apps", advice)
             .affecting(failures.len() as u64, failures)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::{TcpListener, TcpSocket};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_confirm_port_is_blocked_only_if_the_task_beside_it_is_reachable() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let refusing = TcpSocket::new_v4().unwrap();
+        refusing.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let open = listener.local_addr().unwrap().port();
+        let closed = refusing.local_addr().unwrap().port();
+
+        let targets = [(open, open), (open, closed), (closed, closed)].map(|(task, agent)| {
+            Target { confirm_port: Some(agent), ..Target::unconfirmed("127.0.0.1".into(), task) }
+        });
+        assert_eq!(blocked_confirm_ports(&Probes::default(), &targets).await.affected_count, 1);
     }
 }

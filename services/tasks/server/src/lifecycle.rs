@@ -15,6 +15,7 @@ use synod_tasks_core::master::{Input, Output};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
+use crate::forwarding::{blocked_confirm_ports, sample_targets};
 use crate::periodic;
 use crate::pump::Front;
 
@@ -95,9 +96,11 @@ impl Lifecycle for TasksLifecycle {
                 periodic::timeouts(cluster),
             ];
             health.problems.extend(own.into_iter().filter(|problem| problem.affected_count > 0));
-            health
+            (health, sample_targets(cluster))
         });
-        let mut health = health.await.unwrap_or_default();
+        let (mut health, targets) = health.await.unwrap_or_default();
+        let blocked = blocked_confirm_ports(&self.front.probes, &targets).await;
+        health.problems.extend((blocked.affected_count > 0).then_some(blocked));
         health.problems.extend(self.failures.current().map(|why| {
             let what = format!("the agent of node {} does not run: {why}", self.front.me.0);
             Problem::error("agent_fails", what, "the node's log has the details")

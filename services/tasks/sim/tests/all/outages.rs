@@ -1,6 +1,7 @@
 //! Tasks that end while their agent has no master, and runs that reach their time limit.
 
-use synod_tasks_core::{AppOptions, AppSpec, Order, Restart, Schedule};
+use synod_tasks_core::agent::Input;
+use synod_tasks_core::{AppOptions, AppSpec, Order, Restart, Schedule, ToAgent};
 use synod_tasks_sim::Program::Good;
 use synod_tasks_sim::{POLICY, Simulation, app, resources, settings};
 
@@ -97,6 +98,17 @@ fn a_task_that_may_have_been_replaced_is_not_restarted() {
     sim.finish(TASK);
     sim.pass(8_000);
     assert_eq!(sim.running(), ["web.0.2"]);
+}
+
+#[test]
+fn an_agent_that_a_master_refuses_restarts_nothing() {
+    let mut sim = start(Restart::Always, &AppOptions::default());
+    sim.isolate(0);
+    sim.send_to_agent(0, Input::Master(ToAgent::Refused("another cluster".into())));
+    sim.pass(1_000);
+    sim.finish(TASK);
+    sim.pass(12_000);
+    assert_eq!(sim.tasks_per_machine()[0], 0);
 }
 
 #[test]

@@ -81,6 +81,17 @@ impl<R: Rules> Agent<R> {
         }
     }
 
+    /// Ends the restarts until a master admits the agent again. A master that refuses the agent
+    /// replaces its tasks, and cannot stop them.
+    pub(in crate::agent) fn revoke_permits(&mut self) {
+        let never = RestartPermit { restart: Restart::Never, within_ms: None };
+        for (id, (container, permit)) in self.state.containers.clone() {
+            if RestartPermit::of(&container, &permit).is_some() {
+                self.receive_permit(id, never.json());
+            }
+        }
+    }
+
     /// Holds back a new update if it is an end that may lead to a restart. Returns whether it did.
     pub(super) fn hold_end(&mut self, id: ContainerId, key: &TaskKey, end: &Status) -> bool {
         if self.runs[&id].restarts.holds_end() {
