@@ -28,7 +28,8 @@ use synod_cli::output::cannot_start;
 use synod_cluster::config::{Cluster, Node};
 use synod_io::file::{PRIVATE_MODE, Replacement, create_dir_durably};
 use synod_zookeeper_server::{
-    CONFIG_VARIABLE, DECLARATION, SERVERS_VARIABLE, TRIAL_VARIABLE, WAITING_CLUSTER, pending_step,
+    CONFIG_VARIABLE, DECLARATION, SERVERS_VARIABLE, TRIAL_VARIABLE, WAITING_CLUSTER, own_program,
+    pending_step,
 };
 
 use properties::{Properties, Reading};
@@ -95,8 +96,7 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
         }
         .ok();
     }
-    let mut command =
-        std::process::Command::new(std::env::current_exe().map_err(|why| cannot_start(&why))?);
+    let mut command = own_program();
     command.args(["node", "--log-format", log_format.name(), "--config"]).arg(file);
     command.args(translation.overrides.iter().flat_map(|setting| ["--set", setting]));
     // The node runs this command again if it has to change its cluster.

@@ -291,15 +291,20 @@ pub(crate) fn exec(step: Option<Step>) -> io::Error {
     error
 }
 
+/// The program of this process.
+#[must_use]
+pub fn own_program() -> Command {
+    // After an upgrade of the package, the program's file is gone, and only Linux can still run it.
+    let program = std::env::current_exe().ok().filter(|program| program.exists());
+    Command::new(program.unwrap_or("/proc/self/exe".into()))
+}
+
 pub(crate) fn serve_command(step: Option<Step>) -> io::Result<Command> {
     let config = std::env::var_os(CONFIG_VARIABLE)
         .ok_or_else(|| io::Error::other("start this server with `synod zookeeper serve`"))?;
 
-    // After an upgrade of the package, the program's file is gone, and only Linux can still run it.
-    let program = std::env::current_exe().ok().filter(|program| program.exists());
-    let mut command = Command::new(program.unwrap_or("/proc/self/exe".into()));
-
     // The step for which this process has started must not be repeated.
+    let mut command = own_program();
     command.args(["zookeeper", "serve", "--"]).arg(config).env_remove(STEP_VARIABLE);
     if let Some(step) = step {
         command

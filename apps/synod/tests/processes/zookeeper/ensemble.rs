@@ -127,6 +127,21 @@ impl Ensemble {
         self.running.insert(server, child.unwrap());
     }
 
+    /// Starts a server from a copy of the program, and returns the copy's path.
+    pub(super) fn start_copy(&mut self, server: usize) -> PathBuf {
+        let original = self.command(server, Program::Synod);
+        let copy = self.path("program");
+        // A process of its own writes the copy, or another test's child could inherit the open file.
+        let copied = Command::new("cp").arg(original.get_program()).arg(&copy).status();
+        assert!(copied.unwrap().success());
+
+        let log = fs::File::options().create(true).append(true).open(self.path("log")).unwrap();
+        let mut command = crate::cluster::synod_of(&copy, self.dir.path());
+        command.args(original.get_args()).stderr(log);
+        self.running.insert(server, command.spawn().unwrap());
+        copy
+    }
+
     pub(super) fn kill(&mut self, server: usize) {
         let mut child = self.running.remove(&server).unwrap();
         child.kill().unwrap();

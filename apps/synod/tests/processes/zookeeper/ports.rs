@@ -140,6 +140,40 @@ async fn reconfig_moves_the_ports_between_all_servers_at_once() {
 }
 
 #[tokio::test]
+async fn a_server_moves_after_an_upgrade_has_removed_its_program() {
+    let mut ensemble = Ensemble::new(1);
+    ensemble.configure(1, &format!("{RECONFIG}{}", ensemble.lines([1])));
+    let program = ensemble.start_copy(1);
+    create(&client(&[ensemble.address(1)]), "/a", b"v", 0).await;
+
+    std::fs::remove_file(program).unwrap();
+    let port = three_ports();
+    reconfigure(&ensemble, &line_at(&ensemble, 1, port)).await;
+    serves_at(&ensemble, 1, port).await;
+}
+
+#[tokio::test]
+async fn a_server_moves_to_the_ports_of_a_removed_one() {
+    let mut ensemble = Ensemble::new(3);
+    let port = three_ports();
+    let lines = format!("{RECONFIG}{}\n{}", ensemble.lines(1..=2), line_at(&ensemble, 3, port));
+    for server in 1..=2 {
+        ensemble.configure(server, &lines);
+        ensemble.start(server, Program::Synod);
+    }
+    let operator = client(&[ensemble.address(1)]);
+    create(&operator, "/a", b"v", 0).await;
+
+    let remove = Request::Reconfig { joining: "", leaving: "3", members: "", version: -1 };
+    until("server 3 is removed", async || operator.call(&remove).await.ok()).await;
+    reconfigure(&ensemble, &line_at(&ensemble, 2, port)).await;
+    serves_at(&ensemble, 2, port).await;
+    ensemble.kill(1);
+    ensemble.start(1, Program::Synod);
+    ensemble.wait_for(1, "leader follower").await;
+}
+
+#[tokio::test]
 async fn a_server_that_cannot_move_keeps_serving_and_says_why() {
     let mut ensemble = Ensemble::new(1);
     let lines = format!("{RECONFIG}{}", ensemble.lines([1]));

@@ -72,6 +72,18 @@ fn build(
         }
     }
 
+    // A moved server may have taken the address of a removed one that the file still lists.
+    let is_taken = |line: &Member| {
+        let ports = [line.quorum_port, line.election_port];
+        moved.members.values().any(|other| {
+            other.host == line.host
+                && (ports.contains(&other.quorum_port) || ports.contains(&other.election_port))
+        })
+    };
+    ensemble.members.retain(|id, line| {
+        *id == translation.id || moved.members.contains_key(id) || !is_taken(line)
+    });
+
     let announced = client.as_ref().unwrap_or(&translation.client);
     let mut node = membership::node(translation, ensemble, announced, stored, previous)?;
     node.set(&Setting::new("limits", "disk_reserve_bytes", DISK_RESERVE_BYTES));
