@@ -151,7 +151,12 @@ impl Scenario {
         // New chunks are placed at random, and may move for balance at any time. No other move is allowed.
         eventually(async || {
             let after = self.data.placement(&clients).await;
-            let is_same = after == before && self.chunk_files().is_subset(&files_before);
+
+            // Small S3 objects are repacked into a new chunk some time after they were written.
+            let was_chunk =
+                |file: &PathBuf| files_before.iter().any(|old| old.file_name() == file.file_name());
+            let has_copied = self.chunk_files().difference(&files_before).any(was_chunk);
+            let is_same = after == before && !has_copied;
             ensure(is_same || Data::imbalance(&after) < Data::imbalance(&before), || {
                 format!("a planned restart moved chunks: {before:?} became {after:?}")
             })

@@ -260,15 +260,7 @@ impl Registry {
             }
             Change::Maintenance(change) => Arc::make_mut(&mut self.maintenance).apply(change),
             Change::AllowExtras => self.has_extras = true,
-            Change::Options(name, options, at_ms) => self.change_extras(&name, |extras| {
-                if extras.options.schedule != options.schedule {
-                    extras.runs.handled_ms = extras.runs.handled_ms.max(at_ms);
-                }
-                // The encoding of the change skips the limits, so the master's copy must too.
-                let limits = extras.limits();
-                extras.options = options;
-                extras.set_limits(limits);
-            }),
+            Change::Options(name, options, at_ms) => self.set_options(&name, options, at_ms),
             Change::Limits(name, limits) => {
                 self.change_extras(&name, |extras| extras.set_limits(limits));
             }
@@ -302,6 +294,18 @@ impl Registry {
             let homes = app.extras.homes.clone();
             self.left_volumes.insert(name, Arc::new(Extras { homes, ..Extras::default() }));
         }
+    }
+
+    fn set_options(&mut self, name: &AppName, options: AppOptions, at_ms: u64) {
+        self.change_extras(name, |extras| {
+            if extras.options.schedule != options.schedule {
+                extras.runs.handled_ms = extras.runs.handled_ms.max(at_ms);
+            }
+            // The encoding of the change skips the limits, so the master's copy must too.
+            let limits = extras.limits();
+            extras.options = options;
+            extras.set_limits(limits);
+        });
     }
 
     fn change_extras(&mut self, name: &AppName, change: impl FnOnce(&mut Extras)) {

@@ -91,7 +91,7 @@ fn backslash_escapes_are_recognized_or_named() {
         let counts = "a \"b\", c\\\t1\n\"x\"\"\ny\"\t1\n";
         check(text, &format!("count -c k --split {split}"), counts, "");
     }
-    check("k,v\n\"C:\\\",1\n", "count -c k", "C:\\\t1\n", "");
+    check("k,v\n\"dir\\\",1\n", "count -c k", "dir\\\t1\n", "");
     check("k,v\na\\,b\\\",1\n", "count -c k --escape \\", "a,b\"\t1\n", "");
     check(text, "count -c k --escape \"", "", "--escape '\\'");
 }

@@ -9,7 +9,7 @@ use super::Secure;
 use crate::cluster::until;
 
 #[tokio::test]
-async fn all_that_a_removed_user_has_started_ends_although_her_name_returns() {
+async fn all_that_a_removed_user_has_started_ends_although_the_name_returns() {
     let secure = Secure::start(1, r#""kv", "fs", "jobs", "tasks""#).await;
     for words in
         ["roles grant all read,write *", "users add ann --role all", "users add bo --role all"]
@@ -44,8 +44,9 @@ async fn all_that_a_removed_user_has_started_ends_although_her_name_returns() {
 
     // The instances of each app, the number of frameworks, and the job's state.
     let state = async || {
-        let (_, overview) = secure.http(&secure.user("root"), "GET /tasks/overview", "").await;
-        let overview: Value = serde_json::from_str(&overview).unwrap();
+        let (_, response) = secure.http(&secure.user("root"), "GET /tasks/overview", "").await;
+        let (_, body) = response.split_once("\r\n\r\n").unwrap();
+        let overview: Value = serde_json::from_str(body).unwrap();
         let job = secure.done("job list --json --run-on cluster");
         let job: Value = serde_json::from_str(&job).unwrap();
         let instances = [0, 1, 2].map(|number| &overview["apps"][number]["instances"]);

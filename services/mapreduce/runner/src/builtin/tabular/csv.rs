@@ -62,7 +62,7 @@ impl Dialect {
         }
         let is_special = |byte: &u8| b"\"\\\r\n".contains(byte) || *byte == self.separator;
         loop {
-            // Any other backslash stays, so that `C:\dir` loses nothing.
+            // Any other backslash stays, so that a Windows path loses nothing.
             let (byte, rest) = match content {
                 [b'\\', byte, rest @ ..] if is_special(byte) => (byte, rest),
                 [b'"', byte @ b'"', rest @ ..] | [byte, rest @ ..] => (byte, rest),
