@@ -94,7 +94,7 @@ pub(crate) struct Survey {
     pub(crate) nodes: Vec<Node>,
     /// The addresses that did not respond, each with the reason.
     pub(crate) silent: BTreeMap<String, String>,
-    /// Those of the silent addresses at which a node of another cluster has responded.
+    /// The silent addresses at which a node of another cluster has responded.
     pub(crate) foreign: Vec<String>,
     /// The members, according to the best-informed node.
     pub(crate) members: Vec<Member>,

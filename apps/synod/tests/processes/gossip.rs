@@ -272,7 +272,7 @@ fn a_member_joins_with_the_facts_of_its_run() {
 #[test]
 fn a_member_whose_output_nobody_reads_leaves_after_the_limit() {
     let a = Running::first();
-    // One line with these facts is more than a pipe holds.
+    // The facts make a single line larger than the buffer of a pipe.
     let facts = (0..100).map(|key| format!("--set={key}={}", "x".repeat(700)));
     let mut b = synod(a.dir.path());
     b.args(["gossip", "join", "--port=0", "--name=b", "--stall-timeout=2s"]).args(facts);

@@ -97,7 +97,7 @@ fn a_disk_that_never_syncs_leaks_no_promise() {
             let Effect::Send { message, when, .. } = effect else { continue };
             let (granted, term) = match message {
                 Message::PreVote { .. } | Message::HeartbeatReply { .. } => continue,
-                // These messages go to the leader of their term, which already knows the term.
+                // Read requests and conflicts go to the leader of their term, which knows that term.
                 Message::ReadIndex { .. }
                 | Message::AppendReply { result: AppendResult::Conflict { .. }, .. } => continue,
                 Message::PreVoteReply { granted, .. } if *granted => continue,

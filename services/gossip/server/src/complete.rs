@@ -13,7 +13,7 @@ const COLLECT_PERIODS: u32 = 10;
 /// Periods after which a new member is reported although its facts are missing.
 const MAX_WAIT_PERIODS: u32 = 50;
 
-/// What is known about the facts of a member, as this node has them.
+/// The state of this node's copy of a member's facts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Facts {
     /// The member's current process had exactly these facts.

@@ -33,12 +33,12 @@ pub(crate) fn bind(
         return bind(port.get()).map_err(explain);
     }
 
-    // Firewalls already pass the ports of tasks, and apps get the last of them last.
+    // Firewalls already pass the ports of tasks, and apps are least likely to need the highest.
     let last = info.resources.ports().skip(MIN_RANGE - 1).last();
     let last = last.and_then(|port| u16::try_from(port).ok());
     let file = home.join("confirm_port");
     let saved = fs::read_to_string(&file).ok().and_then(|text| text.parse().ok());
-    // These are above Linux's ephemeral range, so no outgoing connection takes them.
+    // The fallback ports are above Linux's ephemeral range, so no outgoing connection takes them.
     let others = (0..100).map(|_| 61_000 + (random::u64() % 4_500) as u16);
     let listener = last.into_iter().chain(saved).chain(others).find_map(|port| bind(port).ok());
     let listener = listener.ok_or_else(|| io::Error::other("no port is free; set confirm_port"))?;

@@ -27,7 +27,7 @@ pub(crate) struct Unattended {
     started_runs: u64,
 }
 
-/// These apps need no CPU, all of which the frameworks take.
+/// Resources without CPU, because the frameworks take all of it.
 fn small() -> Resources {
     Resources::from_iter([Resource::scalar("mem", 10_000)])
 }

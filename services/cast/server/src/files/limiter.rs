@@ -126,7 +126,7 @@ impl Limiter {
         };
         match self.state {
             State::Free { .. } if loss < HIGH_LOSS => State::default(),
-            // One lossy sample may be an overflowing queue, which the window corrects. Probes
+            // A single lossy sample may be a full queue, which the window corrects. Probes
             // cost time on a path with random loss, so each failure makes them four times rarer.
             State::Free { lossy } if lossy + 1 < 2 << (2 * self.failures.min(6)) => {
                 State::Free { lossy: lossy + 1 }
