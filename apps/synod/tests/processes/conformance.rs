@@ -86,12 +86,9 @@ async fn every_endpoint_treats_its_callers_alike() {
     let targets = node.targets(1).await;
 
     let mut findings = callers::without_login(&everywhere).await;
-    // The agent's `confirm_port` is the one exception: it answers yes or no without a login.
-    let agents = node.secure.done("tasks agents");
     for port in node.processes().into_iter().flat_map(outside::open_ports) {
         let is_known =
-            everywhere.iter().any(|target| target.address.ends_with(&format!(":{port}")))
-                || agents.contains(&format!("synod.confirm_port={port} "));
+            everywhere.iter().any(|target| target.address.ends_with(&format!(":{port}")));
         if !is_known {
             findings.push(format!("a process listens on port {port}, which has no endpoint"));
         }

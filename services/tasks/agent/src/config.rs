@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use synod_engine::{Incarnation, NodeId};
 use synod_runtime::DiskReserve;
-use synod_tasks_core::routes::CONFIRM_ATTRIBUTE;
+use synod_tasks_core::routes::{CONFIRM_ATTRIBUTE, SECRET_ATTRIBUTE};
 use synod_tasks_core::{
     AgentInfo, NODE_ATTRIBUTES, Policy, Resource, VOLUMES_ATTRIBUTE, check_name, node_attributes,
 };
@@ -162,7 +162,8 @@ impl Config {
         for name in agent.resources.keys().chain(attributes).chain(&agent.hostname) {
             check_name("a name or an attribute", name)?;
         }
-        let mut reserved = NODE_ATTRIBUTES.iter().chain([&VOLUMES_ATTRIBUTE, &CONFIRM_ATTRIBUTE]);
+        let own = [VOLUMES_ATTRIBUTE, CONFIRM_ATTRIBUTE, SECRET_ATTRIBUTE];
+        let mut reserved = NODE_ATTRIBUTES.iter().chain(&own);
         if let Some(key) = reserved.find(|key| agent.attributes.contains_key(**key)) {
             return Err(format!("the attribute {key} is set by the node"));
         }

@@ -15,7 +15,7 @@ use synod_io::random;
 use synod_tasks_client::link::{Down, Piece, Up};
 use synod_tasks_client::now_ms;
 use synod_tasks_core::agent::{Agent, Effect, ExecutorCall, Input, PING_MS};
-use synod_tasks_core::routes::{CONFIRM_ATTRIBUTE, Table};
+use synod_tasks_core::routes::Table;
 use synod_tasks_core::{
     BUILT_IN, Container, ExecutorId, FrameworkId, Resources, State, Status, Text, ToAgent, ToMaster,
 };
@@ -26,15 +26,14 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
 use crate::api::Api;
 use crate::cgroups::Cgroups;
+use crate::confirm::Confirmer;
 use crate::container::{Machine, Monitor};
 use crate::fetch::Downloader;
 use crate::forward::Forwarder;
 use crate::journal::Journal;
 use crate::launch::Launch;
 use crate::uplink::{KnownMasters, LinkEvent, MAX_UNSENT, keep_connected};
-use crate::{
-    Config, Placement, confirm, exec, logs, memory, node_fault, process, routes, sandbox, usage,
-};
+use crate::{Config, Placement, exec, logs, memory, node_fault, process, routes, sandbox, usage};
 
 /// Maximum wait of a stopping agent for its executors. They get their grace period plus one second.
 pub(crate) const STOP: Duration = Duration::from_secs(7);
@@ -81,13 +80,11 @@ pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::
     let (journal, records) = Journal::open(&home)?;
     fs::create_dir_all(home.join("pids"))?;
     let mut info = config.info(&placement, &cgroups)?;
-    let confirming = confirm::bind(&home, &info, config.agent.confirm_port)?;
-    info.attributes
-        .insert(CONFIRM_ATTRIBUTE.into(), confirming.local_addr()?.port().to_string().into());
+    let confirmer = Confirmer::open(&home, &mut info, config.agent.confirm_port)?;
     let info = Arc::new(info);
     let agent = Agent::new(Sound, info.clone(), records, random::u64(), now_ms());
     let listen = config.listen(&info.hostname);
-    let forwarder = Forwarder::start(listen, confirming, agent.holders(), &home)?;
+    let forwarder = Forwarder::start(listen, confirmer, agent.holders(), &placement)?;
     tracing::info!(agent = %agent.id(), pid = std::process::id(), resources = %info.resources, enforces = &*info.isolation, "the agent runs");
     let (port, sandbox_bytes) = (listener.local_addr()?.port(), config.agent.sandbox_bytes);
     let ((inputs, mut inbox), (events, link_events)) =

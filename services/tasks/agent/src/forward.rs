@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -24,7 +23,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{confirm, routes};
+use crate::confirm::Confirmer;
+use crate::uplink::KnownMasters;
+use crate::{Placement, routes};
 
 /// Time after which another instance is tried beside those that have not answered yet.
 const NEXT_ATTEMPT: Duration = Duration::from_millis(250);
@@ -50,25 +51,26 @@ pub(crate) struct Forwarder {
 
 impl Forwarder {
     /// Starts a thread, so that the syncs of the journal delay no connection. Ports are opened at
-    /// `listen`, or at all addresses, and at first those that were saved in `home`. The thread also
-    /// answers at `confirming`.
+    /// `listen`, or at all addresses, and at first the saved ones. The thread also runs `confirmer`.
     pub(crate) fn start(
         listen: Option<IpAddr>,
-        confirming: std::net::TcpListener,
+        confirmer: Confirmer,
         holders: Holders,
-        home: &Path,
+        placement: &Placement,
     ) -> io::Result<Self> {
-        let (routes, wanted) = watch::channel(Arc::new(routes::load(home)));
+        let (routes, wanted) = watch::channel(Arc::new(routes::load(&placement.home())));
         let (holders, latest_holders) = watch::channel(holders);
         let (report, states) = watch::channel(PortStates::new());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.spawn(routes::keep_saved(home.to_owned(), wanted.clone()));
-        let confirming = {
+        runtime.spawn(routes::keep_saved(placement.home(), wanted.clone()));
+        {
             let _entered = runtime.enter();
-            TcpListener::from_std(confirming)?
-        };
-        runtime.spawn(confirm::serve(confirming, latest_holders, wanted.clone()));
-        let serve = move || runtime.block_on(follow(listen, wanted, report));
+            confirmer.start(&latest_holders, &wanted)?;
+        }
+        let placement = placement.clone();
+        let masters = move || KnownMasters::load(&placement).masters;
+        let connector = Arc::new(Connector::outlasting_agents().with_masters(masters));
+        let serve = move || runtime.block_on(follow(listen, connector, wanted, report));
         std::thread::Builder::new().name("forward".into()).spawn(serve)?;
         Ok(Self { routes, holders, states })
     }
@@ -89,12 +91,12 @@ impl Drop for Port {
 /// Keeps the open ports equal to the routes, until the agent ends.
 async fn follow(
     listen: Option<IpAddr>,
+    connector: Arc<Connector>,
     mut wanted: watch::Receiver<Arc<Table>>,
     report: watch::Sender<PortStates>,
 ) {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(1 << 20);
     let slots = Arc::new(Semaphore::new((files.saturating_sub(OTHER_FILES) / 2).max(256) as usize));
-    let connector = Arc::new(Connector::outlasting_agents());
     let mut ports = BTreeMap::<u16, Port>::new();
     loop {
         let routes = wanted.borrow_and_update().clone();

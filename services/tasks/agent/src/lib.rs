@@ -17,6 +17,7 @@
 //! |---|---|
 //! | `cache/` | downloaded files, by their digest |
 //! | `confirm_port` | the port on which other machines ask which app has a port |
+//! | `confirm_secret` | the secret with which the agent signs its answers there |
 //! | `journal` | the agent's id, tasks and updates; synced before they are reported |
 //! | `masters` | the HTTP addresses of the members, as the last master reported them |
 //! | `port` | the port on which executors reach the agent |

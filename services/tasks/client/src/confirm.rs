@@ -1,27 +1,34 @@
 //! Connections that reach the intended app or nothing; [`synod_tasks_core::routes`] explains why.
 //!
-//! The question is one frame with a [`Claim`] on a new TCP connection, and the answer is one frame
-//! with a `bool`. Neither is encrypted or signed, like the connections to tasks that they guard.
+//! A lease on an address has three sources. Each shows that the app's task ran when the lease began.
+//!
+//! 1. The instance's agent confirms the claim (`question`).
+//! 2. That agent is silent, but the task accepts a connection within an earlier lease.
+//! 3. That agent is silent, but the task accepts a connection, and the master lists it afterwards.
+
+mod question;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use synod_codec::{decode, encode, frame};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
 use synod_io::clock;
 use synod_io::sync::lock;
-use synod_net::Framed;
-use synod_tasks_core::routes::{Claim, Target, Validity};
+use synod_tasks_core::routes::{Target, Validity};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use self::question::ask;
+pub use self::question::{answer, narrow_key};
 use crate::hosts::Hosts;
+use crate::http::{self, Ask, Masters};
 
 /// Time for a question and its answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,35 +36,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const KEPT: Duration = Duration::from_secs(600);
 /// Pause between those renewals. Together with three timeouts, it is shorter than a lease.
 const KEEP_INTERVAL: Duration = Duration::from_secs(3);
-/// A claim has one name of at most 255 bytes.
-const MAX_FRAME_BYTES: usize = 512;
 
-/// Answers the question on a connection.
-pub async fn answer(stream: TcpStream, confirms: impl FnOnce(&Claim) -> bool) -> io::Result<()> {
-    let mut framed = Framed::new(stream);
-    let claim = timeout(TIMEOUT, receive(&mut framed)).await??;
-    send(&mut framed, &confirms(&claim)).await
-}
-
-async fn ask(agent: SocketAddr, claim: &Claim) -> io::Result<bool> {
-    let exchange = async {
-        let mut framed = Framed::new(TcpStream::connect(agent).await?);
-        send(&mut framed, claim).await?;
-        receive(&mut framed).await
-    };
-    timeout(TIMEOUT, exchange).await?
-}
-
-async fn send(framed: &mut Framed<TcpStream>, message: &impl Serialize) -> io::Result<()> {
-    let mut bytes = Vec::new();
-    frame::write(0, 0, &mut bytes, |out| encode(message, out));
-    framed.send(&bytes).await
-}
-
-async fn receive<T: DeserializeOwned>(framed: &mut Framed<TcpStream>) -> io::Result<T> {
-    let frame = framed.receive(|buffer| frame::read(buffer, MAX_FRAME_BYTES)).await?;
-    decode(&frame.payload).map_err(io::Error::other)
-}
+/// Asks the master whether it lists a target. The answer must not be older than the call.
+type Witness = Arc<dyn Fn(Target) -> Pin<Box<dyn Future<Output = bool> + Send>> + Send + Sync>;
 
 /// A time at or after which the port was seen to belong to the app.
 #[derive(Clone, Copy)]
@@ -80,6 +61,7 @@ struct Confirmation {
     used: Mutex<Option<Instant>>,
     /// Held during a question, so that a burst of connections asks once.
     asking: Arc<tokio::sync::Mutex<()>>,
+    witness: Option<Witness>,
 }
 
 impl Confirmation {
@@ -87,27 +69,25 @@ impl Confirmation {
         lock(&self.lease).filter(|lease| lease.validity() != Validity::Expired)
     }
 
-    async fn renew(&self, agent: SocketAddr, claim: &Claim) {
+    async fn renew(&self, agent: SocketAddr, target: &Target) {
         let lease = Lease(Instant::now(), clock::now_ms());
-        let is_kept = lock(&self.used).is_some();
-        if let Ok(is_confirmed) = ask(agent, claim).await {
+        if let Ok(is_confirmed) = ask(agent, target).await {
             *lock(&self.lease) = is_confirmed.then_some(lease);
-        } else if is_kept && self.is_task_alive(task_beside(agent, claim)).await {
-            // Within a lease, no other app listens there. The app's task therefore still runs, and
-            // the whole rest of its port is yet to come.
+        } else if self.is_task_alive(task_beside(agent, target), target).await {
+            // The app's task still runs, so the whole rest of its port is yet to come.
             *lock(&self.lease) = Some(lease);
         }
     }
 
     /// Renews the lease between rare connections, since an agent that is down cannot give a new one.
-    async fn keep(self: Arc<Self>, agent: SocketAddr, claim: Claim) {
+    async fn keep(self: Arc<Self>, agent: SocketAddr, target: Target) {
         loop {
             sleep(KEEP_INTERVAL).await;
             let _asking = self.asking.lock().await;
             let is_wanted = lock(&self.used).is_some_and(|used| used.elapsed() < KEPT);
             match self.valid_lease().filter(|_| is_wanted).map(Lease::validity) {
                 Some(Validity::Fresh) => {}
-                Some(Validity::Aging) => self.renew(agent, &claim).await,
+                Some(Validity::Aging) => self.renew(agent, &target).await,
                 Some(Validity::Expired) | None => {
                     *lock(&self.used) = None;
                     return;
@@ -116,16 +96,45 @@ impl Confirmation {
         }
     }
 
-    /// Whether the task accepts a connection within the lease.
-    async fn is_task_alive(&self, task: SocketAddr) -> bool {
-        self.valid_lease().is_some()
-            && matches!(timeout(TIMEOUT, TcpStream::connect(task)).await, Ok(Ok(_)))
-            && self.valid_lease().is_some()
+    /// Whether a connection is accepted at a time when no other app can have the port.
+    async fn is_task_alive(&self, task: SocketAddr, target: &Target) -> bool {
+        let is_kept = || lock(&self.used).is_some() && self.valid_lease().is_some();
+        if !is_kept() && self.witness.is_none() {
+            return false;
+        }
+        if !matches!(timeout(TIMEOUT, TcpStream::connect(task)).await, Ok(Ok(_))) {
+            return false;
+        }
+        if is_kept() {
+            return true;
+        }
+
+        // The master is asked last. It gives a port to another app only after it has unlisted the task.
+        let Some(witness) = &self.witness else { return false };
+        timeout(TIMEOUT, witness(target.clone())).await == Ok(true)
     }
 }
 
-fn task_beside(mut agent: SocketAddr, claim: &Claim) -> SocketAddr {
-    agent.set_port(claim.port);
+/// Whether the master lists a target. It answers only after a majority has confirmed its leadership.
+async fn is_listed(mut masters: Masters, target: Target) -> bool {
+    #[derive(Deserialize)]
+    struct Lists {
+        targets: Vec<Target>,
+        forwarded: Vec<Target>,
+    }
+
+    let name = utf8_percent_encode(&target.claim.app, NON_ALPHANUMERIC).to_string();
+    let Ok(response) = masters.ask(&format!("/tasks/watch?name={name}"), Ask::Get).await else {
+        return false;
+    };
+    let body = http::body(response).await.unwrap_or_default();
+    serde_json::from_slice::<Lists>(&body).is_ok_and(|Lists { targets, forwarded }| {
+        targets.iter().chain(&forwarded).any(|listed| listed.is_same(&target))
+    })
+}
+
+fn task_beside(mut agent: SocketAddr, target: &Target) -> SocketAddr {
+    agent.set_port(target.claim.port);
     agent
 }
 
@@ -133,8 +142,9 @@ fn task_beside(mut agent: SocketAddr, claim: &Claim) -> SocketAddr {
 #[derive(Default)]
 pub struct Connector {
     hosts: Hosts,
-    confirmations: Mutex<BTreeMap<(SocketAddr, Claim), Arc<Confirmation>>>,
+    confirmations: Mutex<BTreeMap<(SocketAddr, Target), Arc<Confirmation>>>,
     outlasts_agents: bool,
+    witness: Option<Witness>,
 }
 
 impl Connector {
@@ -143,6 +153,13 @@ impl Connector {
     #[must_use]
     pub fn outlasting_agents() -> Self {
         Self { outlasts_agents: true, ..Self::default() }
+    }
+
+    /// Also uses an instance whose agent is down, if the master lists it.
+    #[must_use]
+    pub fn with_masters(self, masters: impl Fn() -> Masters + Send + Sync + 'static) -> Self {
+        let witness: Witness = Arc::new(move |target| Box::pin(is_listed(masters(), target)));
+        Self { witness: Some(witness), ..self }
     }
 
     /// Connects to an instance that its agent confirms. The caller sets the timeout.
@@ -154,7 +171,7 @@ impl Connector {
         let mut connected = Err(io::ErrorKind::NotFound.into());
         for mut agent in self.hosts.resolve(&target.host).await? {
             agent.set_port(confirm_port);
-            connected = self.connect_beside(agent, &target.claim).await;
+            connected = self.connect_beside(agent, target).await;
             if connected.is_ok() {
                 break;
             }
@@ -162,9 +179,9 @@ impl Connector {
         connected
     }
 
-    async fn connect_beside(&self, agent: SocketAddr, claim: &Claim) -> io::Result<TcpStream> {
-        let lease = self.lease(agent, claim).await?;
-        let stream = TcpStream::connect(task_beside(agent, claim)).await?;
+    async fn connect_beside(&self, agent: SocketAddr, target: &Target) -> io::Result<TcpStream> {
+        let lease = self.lease(agent, target).await?;
+        let stream = TcpStream::connect(task_beside(agent, target)).await?;
 
         // This process may have been paused since it took the lease.
         match lease.validity() {
@@ -173,21 +190,21 @@ impl Connector {
         }
     }
 
-    async fn lease(&self, agent: SocketAddr, claim: &Claim) -> io::Result<Lease> {
-        let confirmation = self.confirmation(agent, claim);
+    async fn lease(&self, agent: SocketAddr, target: &Target) -> io::Result<Lease> {
+        let confirmation = self.confirmation(agent, target);
         lock(&confirmation.used).iter_mut().for_each(|used| *used = Instant::now());
         if let Some(lease) = confirmation.valid_lease() {
             if lease.validity() == Validity::Aging
                 && let Ok(asking) = confirmation.asking.clone().try_lock_owned()
             {
-                self.renew(confirmation, asking, agent, claim.clone());
+                self.renew(confirmation, asking, agent, target.clone());
             }
             return Ok(lease);
         }
 
         let asking = confirmation.asking.clone().lock_owned().await;
         if confirmation.valid_lease().is_none() {
-            self.renew(confirmation.clone(), asking, agent, claim.clone()).await?;
+            self.renew(confirmation.clone(), asking, agent, target.clone()).await?;
         }
         confirmation.valid_lease().ok_or_else(|| io::Error::other("the address is not confirmed"))
     }
@@ -198,24 +215,25 @@ impl Connector {
         confirmation: Arc<Confirmation>,
         asking: OwnedMutexGuard<()>,
         agent: SocketAddr,
-        claim: Claim,
+        target: Target,
     ) -> JoinHandle<()> {
         if self.outlasts_agents && lock(&confirmation.used).replace(Instant::now()).is_none() {
-            tokio::spawn(confirmation.clone().keep(agent, claim.clone()));
+            tokio::spawn(confirmation.clone().keep(agent, target.clone()));
         }
         tokio::spawn(async move {
-            confirmation.renew(agent, &claim).await;
+            confirmation.renew(agent, &target).await;
             drop(asking);
         })
     }
 
-    fn confirmation(&self, agent: SocketAddr, claim: &Claim) -> Arc<Confirmation> {
-        let (mut all, key) = (lock(&self.confirmations), (agent, claim.clone()));
+    fn confirmation(&self, agent: SocketAddr, target: &Target) -> Arc<Confirmation> {
+        let (mut all, key) = (lock(&self.confirmations), (agent, target.clone()));
         // The test of the length spreads the cost of the sweep over many new entries.
         if all.len().is_multiple_of(64) && !all.contains_key(&key) {
             all.retain(|_, known| Arc::strong_count(known) > 1 || known.valid_lease().is_some());
         }
-        all.entry(key).or_default().clone()
+        let create = || Confirmation { witness: self.witness.clone(), ..Confirmation::default() };
+        all.entry(key).or_insert_with(|| Arc::new(create())).clone()
     }
 
     /// Whether the target's agent answers that no healthy task of the app has the port.
@@ -223,7 +241,7 @@ impl Connector {
         let Some(confirm_port) = target.confirm_port else { return false };
         for mut agent in self.hosts.resolve(&target.host).await.unwrap_or_default() {
             agent.set_port(confirm_port);
-            if let Ok(is_confirmed) = ask(agent, &target.claim).await {
+            if let Ok(is_confirmed) = ask(agent, target).await {
                 return !is_confirmed;
             }
         }
@@ -249,6 +267,12 @@ mod tests {
         (task, agent, target)
     }
 
+    /// Answers as an agent at which the target's app has the port, or none has.
+    async fn reply(question: TcpStream, is_held: bool) -> io::Result<()> {
+        let claim = |port, _| is_held.then(|| Target::unconfirmed("".into(), port).claim);
+        answer(question, "", claim).await
+    }
+
     /// Waits for the question in flight, and then makes the lease older by `ms`.
     async fn age(connector: &Connector, ms: u64) {
         let confirmation = lock(&connector.confirmations).values().next().unwrap().clone();
@@ -264,7 +288,7 @@ mod tests {
             connected = connector.connect(&target) => panic!("{connected:?}"),
             accepted = agent.accept() => accepted.unwrap().0,
         };
-        answer(question, |_| true).await.unwrap();
+        reply(question, true).await.unwrap();
         drop(agent);
         connector.connect(&target).await.unwrap();
     }
@@ -273,7 +297,7 @@ mod tests {
     async fn a_task_outlasts_its_agent_until_its_port_was_closed_for_a_lease() {
         let (task, agent, target) = instance().await;
         let connector = Connector::outlasting_agents();
-        let answering = async move { answer(agent.accept().await.unwrap().0, |_| true).await };
+        let answering = async move { reply(agent.accept().await.unwrap().0, true).await };
         tokio::try_join!(connector.connect(&target), answering).unwrap();
         for _ in 0..6 {
             age(&connector, LEASE_MS / 4).await;
@@ -292,10 +316,26 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_master_vouches_for_a_task_whose_agent_is_down_but_overrules_no_denial() {
+        let (_task, agent, target) = instance().await;
+        let connector = |is_listed| {
+            let witness: Witness = Arc::new(move |_| Box::pin(std::future::ready(is_listed)));
+            Connector { witness: Some(witness), ..Connector::default() }
+        };
+        let denying = async { reply(agent.accept().await.unwrap().0, false).await };
+        let listing = connector(true);
+        tokio::join!(listing.connect(&target), denying).0.unwrap_err();
+
+        drop(agent);
+        listing.connect(&target).await.unwrap();
+        connector(false).connect(&target).await.unwrap_err();
+    }
+
+    #[tokio::test]
     async fn a_lease_is_renewed_between_connections() {
         let (_task, agent, target) = instance().await;
         let connector = Connector::outlasting_agents();
-        let answering = async || answer(agent.accept().await.unwrap().0, |_| true).await;
+        let answering = async || reply(agent.accept().await.unwrap().0, true).await;
         tokio::try_join!(connector.connect(&target), answering()).unwrap();
         timeout(Duration::from_millis(LEASE_MS), answering()).await.unwrap().unwrap();
     }
@@ -307,7 +347,8 @@ mod tests {
         let holds = is_held.clone();
         let answering = tokio::spawn(async move {
             loop {
-                answer(agent.accept().await.unwrap().0, |_| holds.load(Relaxed)).await.ok();
+                let question = agent.accept().await.unwrap().0;
+                reply(question, holds.load(Relaxed)).await.ok();
             }
         });
 

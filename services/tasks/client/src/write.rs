@@ -162,7 +162,7 @@ pub fn resources(resources: &Resources, allocated: Option<&str>, is_refined: boo
 #[must_use]
 pub fn attributes(agent: &AgentInfo) -> Value {
     let one = |(name, value)| json!({ "name": name, "type": "TEXT", "text": { "value": value } });
-    agent.attributes.iter().map(one).collect()
+    agent.shown_attributes().into_iter().map(one).collect()
 }
 
 /// An `AgentInfo`.

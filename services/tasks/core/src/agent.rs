@@ -25,7 +25,7 @@ use executors::Run;
 pub use executors::{GRACE_MS, SUBSCRIBE_MS};
 pub use journal::Record;
 use journal::{Change, DurableState, TaskState};
-pub(crate) use ports::START_RESTING;
+pub(crate) use ports::{AFTER_ANOTHER, START_RESTING};
 
 /// Interval between pings to the master.
 pub const PING_MS: u64 = 1_000;
@@ -320,7 +320,7 @@ impl<R: Rules> Agent<R> {
                 let cause = ("REASON_FRAMEWORK_REMOVED", "its framework was removed".into());
                 self.shut_down_all(|container| container.framework == framework, &cause);
             }
-            ToAgent::Message { container: START_RESTING, .. } => self.start_resting(),
+            ToAgent::Message { container: START_RESTING, data } => self.start_resting(&data),
             // The scheduler of an app is the master, whose messages are for the agent itself.
             ToAgent::Message { container, data } if self.runs_app(container) => {
                 self.receive_permit(container, data);

@@ -5,6 +5,8 @@
 //! another app. The user of a [`Target`] therefore asks the agent there to confirm its [`Claim`], and
 //! uses the answer for [`LEASE_MS`]. That agent gives the port to no other app for [`REST_MS`] after the
 //! task has ended. Neither step needs a master, or clocks that agree.
+//!
+//! Only the holder of the target's [`Key`] can read the agent's answer.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,6 +17,8 @@ use crate::{AgentId, AgentInfo, App, AppName, BUILT_IN, Cluster, Registry, Stand
 
 /// The attribute with the port at which an agent confirms claims. Agents of earlier releases lack it.
 pub const CONFIRM_ATTRIBUTE: &str = "synod.confirm_port";
+/// The attribute with the secret from which an agent derives the keys of its claims.
+pub const SECRET_ATTRIBUTE: &str = "synod.confirm_secret";
 /// Age from which a confirmation is renewed.
 const RENEW_MS: u64 = 1_000;
 /// Time for which a confirmation is used, from the start of the request. It covers a restart of the agent.
@@ -32,7 +36,16 @@ pub struct Claim {
     /// The port of the task.
     pub port: u16,
     /// The fixed port from which connections are forwarded. That may have changed its app too.
-    fixed_port: Option<u16>,
+    pub fixed_port: Option<u16>,
+}
+
+/// The secret with which an agent signs its answers.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum Key {
+    /// The secret of the agent, which covers all its apps. Only nodes and agents get it.
+    Agent(Text),
+    /// The key of one claim, which is derived from that secret.
+    Claim([u8; 32]),
 }
 
 /// The address of an instance.
@@ -44,14 +57,22 @@ pub struct Target {
     pub confirm_port: Option<u16>,
     /// The app and the task's port.
     pub claim: Claim,
+    /// The key to the agent's answers.
+    pub key: Key,
 }
 
 impl Target {
+    /// Whether both name the same app at the same address, whatever the form of their keys.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        (&self.host, &self.claim) == (&other.host, &other.claim)
+    }
+
     /// An address that nobody confirms, as below feature level 6.
     #[must_use]
     pub fn unconfirmed(host: Text, port: u16) -> Self {
         let claim = Claim { cluster: None, app: "".into(), port, fixed_port: None };
-        Self { host, confirm_port: None, claim }
+        Self { host, confirm_port: None, claim, key: Key::Agent("".into()) }
     }
 }
 
@@ -91,14 +112,19 @@ pub struct Holders {
 }
 
 impl Holders {
-    /// Whether the agent confirms a claim. `table` has the agent's own routes.
+    /// The true claim about these ports, if there is one. `table` has the agent's own routes.
+    #[must_use]
+    pub fn claim(&self, port: u16, fixed_port: Option<u16>, table: &Table) -> Option<Claim> {
+        let app = self.apps.get(&port.into())?;
+        let is_routed = |port| table.get(&port).is_some_and(|(routed, _)| routed == app);
+        let claim = Claim { cluster: self.cluster, app: app.clone(), port, fixed_port };
+        fixed_port.is_none_or(is_routed).then_some(claim)
+    }
+
+    /// Whether the agent confirms a claim.
     #[must_use]
     pub fn confirms(&self, claim: &Claim, table: &Table) -> bool {
-        let is_routed = |port| table.get(&port).is_some_and(|(app, _)| *app == claim.app);
-        self.confirms_all
-            || claim.cluster == self.cluster
-                && self.apps.get(&claim.port.into()) == Some(&claim.app)
-                && claim.fixed_port.is_none_or(is_routed)
+        self.confirms_all || self.claim(claim.port, claim.fixed_port, table).as_ref() == Some(claim)
     }
 }
 
@@ -108,6 +134,13 @@ impl AgentInfo {
     #[must_use]
     pub fn confirm_port(&self) -> Option<u16> {
         self.attributes.get(CONFIRM_ATTRIBUTE)?.parse().ok()
+    }
+
+    /// The attributes that users and frameworks may see.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shown_attributes(&self) -> BTreeMap<&Text, &Text> {
+        self.attributes.iter().filter(|(name, _)| &***name != SECRET_ATTRIBUTE).collect()
     }
 }
 
@@ -138,10 +171,12 @@ impl Registry {
         let agent = self.agents.get(agent).filter(|agent| agent.standing == Standing::Admitted)?;
         let port = task.resources.ports().next()?.try_into().ok()?;
         let claim = Claim { cluster: self.cluster, app: task.app()?, port, fixed_port: None };
+        let secret = agent.info.attributes.get(SECRET_ATTRIBUTE).cloned().unwrap_or_default();
         Some(Target {
             host: agent.info.hostname.clone(),
             confirm_port: agent.info.confirm_port(),
             claim,
+            key: Key::Agent(secret),
         })
     }
 
@@ -149,13 +184,21 @@ impl Registry {
     #[doc(hidden)]
     #[must_use]
     pub fn routes(&self) -> Table {
-        let route = |app: &App| {
-            let port = app.options().port.filter(|_| app.instances > 0)?;
-            let mut targets: Vec<_> = self.ready_targets(app).collect();
-            targets.iter_mut().for_each(|target| target.claim.fixed_port = Some(port));
+        let row = |app: &App| {
+            let (port, targets) = self.route(app)?;
             Some((port, (app.spec.name.clone(), targets)))
         };
-        self.apps.values().filter_map(|app| route(app)).collect()
+        self.apps.values().filter_map(|app| row(app)).collect()
+    }
+
+    /// The fixed port of an app, and the instances behind it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn route(&self, app: &App) -> Option<(u16, Vec<Target>)> {
+        let port = app.options().port.filter(|_| app.instances > 0)?;
+        let mut targets: Vec<_> = self.ready_targets(app).collect();
+        targets.iter_mut().for_each(|target| target.claim.fixed_port = Some(port));
+        Some((port, targets))
     }
 }
 

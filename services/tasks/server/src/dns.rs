@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use synod_runtime::{Handle, Oneshot};
 use synod_tasks_agent::DnsSettings;
+use synod_tasks_client::http::Masters;
 use synod_tasks_core::Replicated;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use crate::probes::Probes;
 use zone::{Transport, Zone};
 
 /// Maximum queries over UDP in progress. Further ones are dropped, and their senders repeat them.
@@ -29,13 +31,14 @@ const MAX_QUERY_BYTES: usize = 1_024;
 pub(crate) fn start(
     settings: &DnsSettings,
     group: Handle<Replicated, Oneshot<Replicated>>,
+    masters: Masters,
 ) -> io::Result<()> {
     let socket = std::net::UdpSocket::bind(settings.listen)?;
     let listener = std::net::TcpListener::bind(settings.listen)?;
     socket.set_nonblocking(true)?;
     listener.set_nonblocking(true)?;
 
-    let zone = Arc::new(Zone::new(&settings.domain, group));
+    let zone = Arc::new(Zone::new(&settings.domain, group, Probes::with_masters(masters)));
     synod_io::task::spawn(serve_udp(UdpSocket::from_std(socket)?.into(), zone.clone()));
     let serve = move |stream| serve_tcp(stream, zone.clone());
     synod_io::task::spawn(synod_net::serve(

@@ -107,7 +107,7 @@ fn write_slave(cluster: &Cluster, id: &AgentId, agent: &AgentView) -> Value {
         "pid": format!("slave(1)@{}:0", admission.info.hostname),
         "hostname": admission.info.hostname,
         "port": 0,
-        "attributes": admission.info.attributes,
+        "attributes": admission.info.shown_attributes(),
         "registered_time": units(admission.since_ms),
         "resources": flat(&agent.total),
         "used_resources": flat(&used(agent)),

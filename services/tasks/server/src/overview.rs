@@ -199,7 +199,7 @@ fn agents(cluster: &Cluster, names: &Names<'_>) -> Value {
             "hostname": admission.info.hostname,
             "state": state,
             "trouble": agent.trouble,
-            "attributes": admission.info.attributes,
+            "attributes": admission.info.shown_attributes(),
             "isolation": admission.info.isolation,
             "total": flat(&agent.total),
             "used": flat(&used(agent)),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use synod_io::sync::lock;
 use synod_tasks_client::confirm::Connector;
+use synod_tasks_client::http::Masters;
 use synod_tasks_core::routes::Target;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -31,6 +32,12 @@ pub(crate) struct Probes {
 }
 
 impl Probes {
+    /// Probes that ask the master about the instances of silent agents.
+    pub(crate) fn with_masters(masters: Masters) -> Self {
+        let connector = Connector::default().with_masters(move || masters.clone());
+        Self { connector: Arc::new(connector), ..Self::default() }
+    }
+
     /// The address at which `target` is confirmed and accepts connections, if there is one.
     pub(crate) async fn reach(&self, target: &Target) -> Option<IpAddr> {
         let mut outcome = self.outcome(target);

@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use synod_auth_core::Kind;
 use synod_lifecycle::FeatureLevel;
+use synod_tasks_client::confirm::narrow_key;
 use synod_tasks_core::Cluster;
 use synod_tasks_core::routes::Target;
 use tokio::sync::{Mutex, Semaphore};
@@ -88,10 +89,17 @@ pub(crate) async fn watch(master: AtMaster, access: Access, uri: Uri) -> Answer 
         if seen.as_ref() != Some(&digest) || permit.is_err() || begin.elapsed() >= HOLD {
             // With these, a client that loses the master can ask the agents about its list.
             let has_level_6 = cluster.nodes.level >= FeatureLevel::DISCOVERY;
-            let targets: Vec<_> = cluster.listed_targets(&name).filter(|_| has_level_6).collect();
-            return Ok(json(
-                &json!({ "addresses": addresses, "digest": digest, "targets": targets }),
-            ));
+            let targets = cluster.listed_targets(&name).filter(|_| has_level_6);
+            // An agent needs these while the agent of an instance is silent.
+            let app = cluster.registry.apps.get(&name.as_str().into()).filter(|_| has_level_6);
+            let route = app.and_then(|app| cluster.registry.route(app));
+            let forwarded = route.into_iter().flat_map(|(_, targets)| targets);
+            return Ok(json(&json!({
+                "addresses": addresses,
+                "digest": digest,
+                "targets": Vec::from_iter(targets.map(narrow_key)),
+                "forwarded": Vec::from_iter(forwarded.map(narrow_key)),
+            })));
         }
         since = Instant::now();
         sleep(INTERVAL).await;

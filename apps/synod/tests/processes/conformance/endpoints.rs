@@ -34,6 +34,8 @@ pub(super) enum Callers {
     Nodes(&'static str),
     /// The executors of an agent's tasks.
     Executors,
+    /// Holders of a route, which has the key to the answer.
+    Routes,
 }
 
 /// The ports of every node, which serve each other's protocols.
@@ -245,6 +247,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         max_connections: 64,
         ..endpoint("tasks", Wire::Http)
+    },
+    Endpoint {
+        callers: Callers::Routes,
+        ports: &["confirm"],
+        oversized: &[("<long>", "closed")],
+        ..endpoint("tasks", Wire::Confirm)
     },
     Endpoint {
         callers: Callers::Nodes("0"),

@@ -50,6 +50,8 @@ const FAILURES: [&str; 4] = ["HTTP/1.1 503", "HTTP/1.1 504", "CLUSTERDOWN", "TRY
 /// A protocol. In `Files`, `Redis`, `Shuffle` and `ZooKeeper`, `poll REQUEST` repeats a request on one connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wire {
+    /// The bytes of a question about a route. The answer is shown as a list of numbers.
+    Confirm,
     /// `METHOD PATH BODY`.
     Http,
     /// The key-value store's own protocol: `VERB KEY`.
@@ -77,7 +79,7 @@ impl Wire {
             Self::Native => &["outcome: Read", "outcome: Written"],
             Self::Grpc => &["Response {"],
             Self::Files => &["Ok("],
-            Self::Redis | Self::Shuffle | Self::ZooKeeper => &["served"],
+            Self::Confirm | Self::Redis | Self::Shuffle | Self::ZooKeeper => &["served"],
         }
     }
 }
@@ -269,6 +271,12 @@ impl Call {
                 let request = self.request.trim_start_matches("poll ");
                 let (login, request) = payloads::zookeeper(request, token);
                 self.raw(&login, &request, zookeeper_frame).await
+            }
+            Wire::Confirm => {
+                let show = |input: &mut BytesMut| {
+                    (input.len() >= 48).then(|| format!("{:?} signed", &input.split()[..]))
+                };
+                self.raw(b"", self.request.as_bytes(), show).await
             }
             Wire::Grpc => self.grpc().await,
             Wire::Files => self.files().await,

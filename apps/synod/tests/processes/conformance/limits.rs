@@ -94,8 +94,9 @@ pub(super) async fn too_many_connections(node: &Node, targets: &[Target]) -> Fin
         let request = match target.endpoint.callers {
             Callers::Users => target.endpoint.requests[0].2,
             Callers::Nodes(request) => request,
-            // `machines` asks this, because it needs a running executor.
-            Callers::Executors => continue,
+            // `machines` asks this, because it needs a running executor. A question about a route
+            // has a connection of its own, which ends with the answer.
+            Callers::Executors | Callers::Routes => continue,
         };
         findings.extend(exhaust(target, Some(&node.root), request).await.err());
         serves_again(node, target, request).await;

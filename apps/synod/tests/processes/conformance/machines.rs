@@ -1,4 +1,4 @@
-//! The questions about who may call, for ports whose callers are nodes or executors, and no users.
+//! The questions about who may call, for ports whose callers are nodes, agents or executors, and no users.
 
 use serde_json::{Value, json};
 
@@ -18,6 +18,7 @@ pub(super) async fn only_their_callers(node: &Node, targets: &[Target]) -> Findi
         match target.endpoint.callers {
             Callers::Users => {}
             Callers::Nodes(request) => findings.extend(only_nodes(node, target, request).await),
+            Callers::Routes => findings.extend(only_holders_of_routes(node, target).await),
             Callers::Executors if rustix::process::geteuid().is_root() => {
                 findings.extend(only_executors(node, target).await);
             }
@@ -37,6 +38,34 @@ async fn only_nodes(node: &Node, target: &Target, request: &str) -> Findings {
         let (outcome, _) = Target { connector, ..target.clone() }.ask_once(None, request).await;
         if outcome != Outcome::Closed {
             findings.push(format!("{target} answers {caller}: {outcome:?}"));
+        }
+    }
+    findings
+}
+
+/// A caller without a route learns nothing from the answers, and no listing has the agent's secret.
+async fn only_holders_of_routes(node: &Node, target: &Target) -> Findings {
+    let mut findings = Findings::new();
+    let question = "?".repeat(20);
+    let mut answers = Vec::new();
+    for _ in 0..2 {
+        let (outcome, exchange) = target.ask_for(None, &question, &["signed"]).await;
+        assert_eq!(outcome, Outcome::Found, "{target}: {}", exchange.text);
+        answers.push(exchange.text);
+    }
+    if answers[0] == answers[1] {
+        findings.push(format!("{target} shows that nothing has changed between two questions"));
+    }
+
+    let secret = std::fs::read_to_string(node.secure.0.path("node1/agent/confirm_secret")).unwrap();
+    for (request, body) in [
+        ("GET /tasks/overview", ""),
+        ("GET /state", ""),
+        ("POST /api/v1", r#"{"type":"GET_AGENTS"}"#),
+    ] {
+        let (_, answer) = node.secure.http(&node.secure.user("root"), request, body).await;
+        if answer.contains(&secret) {
+            findings.push(format!("{request} shows the secret of {target}"));
         }
     }
     findings

@@ -115,8 +115,8 @@ impl Node {
                 let connector = match endpoint.callers {
                     Callers::Users => self.secure.anonymous(),
                     Callers::Nodes(_) => self.secure.user("any"),
-                    // Executors connect over loopback, without TLS.
-                    Callers::Executors => Connector::default(),
+                    // Executors connect over loopback, and the answers about routes are signed.
+                    Callers::Executors | Callers::Routes => Connector::default(),
                 };
                 targets.push(Target { endpoint, port, address, connector, ..self.http() });
             }
@@ -135,6 +135,11 @@ impl Node {
             ("tasks", "executors") => {
                 let number = fs::read_to_string(self.secure.0.path("node1/agent/port")).ok()?;
                 Some(format!("127.0.0.1:{number}"))
+            }
+            ("tasks", "confirm") => {
+                let agents = self.secure.done("tasks agents");
+                let (_, rest) = agents.split_once("synod.confirm_port=")?;
+                Some(format!("127.0.0.1:{}", rest.split_whitespace().next()?))
             }
             ("fs", "disk") => of_process(self.outside.disk.pid()),
             ("jobs", "outside shuffle") => of_process(self.outside.worker.pid()),

@@ -293,6 +293,32 @@ async fn without_a_majority_unconfirmed_records_expire_and_a_restarted_agent_ser
 }
 
 #[tokio::test]
+async fn the_master_vouches_for_an_instance_whose_agent_is_down() {
+    if !has_python() {
+        return;
+    }
+    let (port, dns) = (three_ports(), three_ports());
+    let mut cluster = start(3, &own_ports()).await;
+    assert_eq!(apply(&cluster, &server("", &format!("port = {port}"))).code, Some(0));
+    let pids = |node| fs::read_dir(cluster.path(&format!("node{node}/agent/pids")));
+    let worker = (1..=3).find(|node| pids(*node).unwrap().next().is_some()).unwrap();
+    let other = worker % 3 + 1;
+
+    // Nobody has used the instance, so no forwarder and no DNS server has a confirmation.
+    cluster.kill(worker);
+    let settings = cluster.path(&format!("node{other}/tasks.toml"));
+    let before = fs::read_to_string(&settings).unwrap();
+    fs::write(settings, format!("{before}\n[dns]\nlisten = '127.0.0.1:{dns}'")).unwrap();
+    cluster.kill(other);
+    cluster.run(other);
+    until("DNS is open", async || TcpStream::connect(("127.0.0.1", dns)).ok()).await;
+
+    let records = || resolve(dns, "web.synod", 33).1;
+    until("the instance has a record", async || (records() == 1).then_some(())).await;
+    assert_eq!(until("the port serves", async || ask(port).ok()).await, "web.0.1");
+}
+
+#[tokio::test]
 async fn a_hung_instance_is_unlisted_before_its_check_times_out_and_is_not_killed_for_it() {
     let cluster = start(1, "").await;
     let hangs = cluster.path("hangs");

@@ -36,8 +36,8 @@ pub(super) enum Change {
     Acknowledged(TaskKey),
     Killed(TaskKey, Option<u64>),
     Exited(ContainerId),
-    /// Freed ports rest from now on. This record and those below need feature level 6.
-    StartResting,
+    /// Freed ports rest from now on, and these do now. This record and those below need feature level 6.
+    StartResting(Vec<u32>),
     /// The rest of these ports is over.
     Rested(Vec<u32>),
     /// A `Checkpoint` with the field that its encoding skips.
@@ -132,7 +132,9 @@ impl DurableState {
                 self.tasks.entry(key).and_modify(|entry| entry.kill = Some(grace_ms));
             }
             Change::Exited(container) => drop(self.containers.remove(&container)),
-            Change::StartResting => self.resting = Some(Resting::new()),
+            Change::StartResting(ports) => {
+                self.resting = Some(ports.into_iter().map(|port| (port, "".into())).collect());
+            }
             Change::Rested(ports) => {
                 let Some(resting) = &mut self.resting else { return };
                 ports.iter().for_each(|port| drop(resting.remove(port)));

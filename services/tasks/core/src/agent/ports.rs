@@ -15,6 +15,9 @@ use crate::{AppName, BUILT_IN, ContainerId, Launch, Rules, State, TaskKey, ToMas
 /// The messages between masters and agents are released types, which cannot gain variants.
 pub(crate) const START_RESTING: ContainerId = ContainerId(0);
 
+/// The text of that message if an earlier agent had some of the same ports, perhaps a moment ago.
+pub(crate) const AFTER_ANOTHER: &str = "after another agent";
+
 /// The resting ports, each with the app that had it. That app may get it again at once.
 pub(super) type Resting = BTreeMap<u32, AppName>;
 
@@ -41,10 +44,14 @@ impl<R: Rules> Agent<R> {
         }
     }
 
-    pub(super) fn start_resting(&mut self) {
-        if self.state.resting.is_none() {
-            self.record(Change::StartResting);
+    pub(super) fn start_resting(&mut self, text: &str) {
+        if self.state.resting.is_some() {
+            return;
         }
+        // The rests of the earlier agent were lost with its directory, so all ports rest, for no app.
+        let ports = self.info.resources.ports().filter(|_| text == AFTER_ANOTHER).collect();
+        self.record(Change::StartResting(ports));
+        self.report_all_rests();
     }
 
     /// Begins the rest of a task's ports if it has just ended, also if they were resting already.

@@ -6,8 +6,9 @@ use alloc::vec::Vec;
 use synod_lifecycle::FeatureLevel;
 
 use super::Master;
-use crate::agent::START_RESTING;
-use crate::{AgentId, Rules, ToAgent};
+use crate::agent::{AFTER_ANOTHER, START_RESTING};
+use crate::routes::REST_MS;
+use crate::{Admission, AgentId, AgentInfo, Rules, ToAgent};
 
 impl<R: Rules> Master<R> {
     /// Makes the freed ports of an agent rest, once no master can follow that would not avoid them.
@@ -15,8 +16,34 @@ impl<R: Rules> Master<R> {
         if self.cluster.nodes.level >= FeatureLevel::DISCOVERY
             && self.cluster.admission(id).info.confirm_port().is_some()
         {
-            self.send_to_agent(id, ToAgent::Message { container: START_RESTING, data: "".into() });
+            let data = if self.has_predecessor(id) { AFTER_ANOTHER } else { "" }.into();
+            self.send_to_agent(id, ToAgent::Message { container: START_RESTING, data });
         }
+    }
+
+    /// Whether this agent has just taken over addresses from another one.
+    fn has_predecessor(&self, id: &AgentId) -> bool {
+        let Admission { info, since_ms, .. } = &**self.cluster.admission(id);
+        if self.cluster.now_ms >= since_ms + REST_MS {
+            return false;
+        }
+
+        // An agent that still answers has its directory, and its own rests.
+        let answers = |other| {
+            self.cluster
+                .agents
+                .get(other)
+                .is_some_and(|view| view.link.is_some() && !view.is_silent)
+        };
+        let shares_port = |other: &AgentInfo| {
+            info.resources.without(&other.resources).ports().ne(info.resources.ports())
+        };
+        self.cluster.registry.agents.iter().any(|(other, admission)| {
+            admission.info.hostname == info.hostname
+                && other != id
+                && !answers(other)
+                && shares_port(&admission.info)
+        })
     }
 
     /// Handles an agent's list of the ports that rest for `app`.

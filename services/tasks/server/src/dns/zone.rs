@@ -42,12 +42,12 @@ pub(super) struct Zone {
 }
 
 impl Zone {
-    pub(super) fn new(domain: &str, group: Handle<Replicated, Oneshot<Replicated>>) -> Self {
-        Self {
-            domain: domain.trim_end_matches('.').to_ascii_lowercase(),
-            group,
-            probes: Probes::default(),
-        }
+    pub(super) fn new(
+        domain: &str,
+        group: Handle<Replicated, Oneshot<Replicated>>,
+        probes: Probes,
+    ) -> Self {
+        Self { domain: domain.trim_end_matches('.').to_ascii_lowercase(), group, probes }
     }
 
     /// The response to a message; `None` if it is no query.

@@ -181,6 +181,25 @@ fn scarce_ports_rest_in_full_through_a_change_of_master_and_a_restart_of_the_age
 }
 
 #[test]
+fn an_agent_with_a_new_directory_rests_the_ports_of_the_earlier_one() {
+    for has_predecessor in [true, false] {
+        let mut sim = Simulation::with_stopped_agents(&vec![resources(4, 4_000); 2], &[1]);
+        free_ports(&mut sim, 1);
+        sim.power_off(0);
+        sim.pass(500);
+        match has_predecessor {
+            true => sim.start_agent_in_place_of(1, 0),
+            false => sim.start_agent(1),
+        }
+        sim.order(&Order::Run(app("internal", 1).into())).unwrap();
+        sim.pass(REST_MS - 1_000);
+        assert_eq!(sim.running().is_empty(), has_predecessor);
+        sim.pass(5_000);
+        assert_eq!(sim.running().len(), 1);
+    }
+}
+
+#[test]
 fn a_resting_port_delays_neither_its_own_app_nor_one_that_can_get_another() {
     let mut sim = Simulation::new(&[resources(4, 4_000)]);
     free_ports(&mut sim, 99);
