@@ -21,7 +21,7 @@ use crate::replica::Client;
 use crate::room::Room;
 use crate::service::PROFILE;
 use crate::settings::PortTls;
-use crate::words;
+use crate::{members, words};
 
 /// Time for the handshakes, and again for a login that the node requires.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -118,6 +118,8 @@ struct Connection<'a> {
     woken: Arc<Notify>,
     /// Whether the connection closes after its answers, so that further requests are dropped.
     is_ending: bool,
+    /// Whether the client has sent a `reconfig`, whose answer may have to wait.
+    reconfigures: bool,
 }
 
 impl<'a> Connection<'a> {
@@ -146,7 +148,8 @@ impl<'a> Connection<'a> {
             id
         });
         host.has_connected.notify_one();
-        Some(Self { host, id, address: address.ip(), access, woken, is_ending: false })
+        let address = address.ip();
+        Some(Self { host, id, address, access, woken, is_ending: false, reconfigures: false })
     }
 
     async fn run(
@@ -175,6 +178,11 @@ impl<'a> Connection<'a> {
             input.drain(..used);
             if !progress.is_open && output.is_empty() {
                 send_and_close(&mut reader.unsplit(writer), &[]).await;
+                break;
+            }
+            // A closed connection tells the client that the outcome is unknown.
+            let may_be_early = self.reconfigures && sent < output.len();
+            if may_be_early && !members::wait_for_listed_majority(self.host).await {
                 break;
             }
             if self.log_in(&mut input).await {
@@ -254,6 +262,7 @@ impl<'a> Connection<'a> {
                     .and_then(|op| Request::read(op, &mut body))
                     .is_ok_and(|request| !self.access.allows(&request));
             if !is_denied {
+                self.reconfigures |= op == Ok(Op::Reconfig);
                 server.receive(self.id, frame);
                 continue;
             }

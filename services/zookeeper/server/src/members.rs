@@ -15,7 +15,7 @@ use synod_runtime::NodeStatus;
 use synod_zookeeper_core::Mode;
 use synod_zookeeper_core::ensemble::{Ensemble, Member, node_id};
 use synod_zookeeper_core::membership::{self, Disk, Role, may_serve, next_change};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::host::Host;
 use crate::placement;
@@ -23,6 +23,8 @@ use crate::placement;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for one change. A newcomer that is slow to catch up must not keep the others waiting.
 const CHANGE_TIMEOUT_MS: u64 = 3_000;
+/// Time for which the answer to `reconfig` waits for the logs.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const ASK_TIMEOUT_MS: u64 = 1_000;
 
 /// Never returns under `zoo.cfg`.
@@ -67,6 +69,32 @@ fn dropped_voters(host: &Host, file: &Ensemble, status: &NodeStatus) -> BTreeSet
     let is_dropped = |node: &NodeId| find(file, *node).is_none() && !is_connected(status, *node);
     let voters = status.log.members.quorum();
     voters.iter().filter(|node| !host.settings.reconfig && is_dropped(node)).collect()
+}
+
+/// Waits until the servers that `reconfig` has removed can be stopped. Returns false if that takes too long.
+///
+/// `reconfig` changes only the stored list, and the logs follow it a moment later. Until then, stopping
+/// half of the voters would end their majority for good.
+pub(crate) async fn wait_for_listed_majority(host: &Host) -> bool {
+    let suffices = |needs_commit: bool| {
+        let stored = Ensemble::of(&host.shared.lock().server.state().tree);
+        let is_listed = |node| stored.voters().any(|id| node_id(id) == node);
+        let mut logs = host.http.services().map(|(_, status)| status.log);
+        logs.all(|log| {
+            let has_majority = log.members.quorum().is_quorum(is_listed);
+            log.members.is_empty() || has_majority && (log.members_settled || !needs_commit)
+        })
+    };
+    // Most changes leave a majority of the old voters, and need no wait.
+    if !host.settings.reconfig || suffices(false) {
+        return true;
+    }
+    let wait = async {
+        while !suffices(true) {
+            sleep(CHECK_INTERVAL / 10).await;
+        }
+    };
+    timeout(REMOVAL_TIMEOUT, wait).await.is_ok()
 }
 
 /// Adds this observer to the members. It gets no vote, so no majority changes.

@@ -66,9 +66,8 @@ async fn a_server_that_reconfig_has_removed_may_serve_another_ensemble() {
     let operator = client(&[ensemble.address(1)]);
     let remove = Request::Reconfig { joining: "", leaving: "2,3", members: "", version: -1 };
     until("the servers are unlisted", async || operator.call(&remove).await.ok()).await;
-    for server in 2..=3 {
-        ensemble.is_diagnosed(1, &format!("node {server} is running but is not a member")).await;
-    }
+
+    // The answer means that server 1 no longer needs the others.
     (2..=3).for_each(|server| ensemble.kill(server));
     create(&client(&[ensemble.address(1)]), "/alone", b"", 0).await;
     ensemble.kill(1);
