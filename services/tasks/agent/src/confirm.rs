@@ -117,8 +117,8 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_fallback_port_stays_open_once_the_usual_one_is_free() {
+    #[tokio::test]
+    async fn a_fallback_port_stays_open_once_the_usual_one_is_free() {
         let home = tempfile::tempdir().unwrap();
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let usual = taken.local_addr().unwrap().port();

@@ -68,8 +68,8 @@ impl Forwarder {
             confirmer.start(&latest_holders, &wanted)?;
         }
         let placement = placement.clone();
-        let masters = move || KnownMasters::load(&placement).masters;
-        let connector = Arc::new(Connector::outlasting_agents().with_masters(masters));
+        let nodes = move || KnownMasters::load(&placement).addresses();
+        let connector = Arc::new(Connector::outlasting_agents().with_masters(nodes));
         let serve = move || runtime.block_on(follow(listen, connector, wanted, report));
         std::thread::Builder::new().name("forward".into()).spawn(serve)?;
         Ok(Self { routes, holders, states })

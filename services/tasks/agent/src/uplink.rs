@@ -43,6 +43,10 @@ impl KnownMasters {
         Self { masters: Masters::new(joined(&configured, &saved)), configured, saved, file }
     }
 
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        joined(&self.configured, &self.saved)
+    }
+
     fn follow(&mut self, members: Vec<String>) {
         self.masters = Masters::new(joined(&members, &self.configured));
         let (before, after) = (BTreeSet::from_iter(&self.saved), BTreeSet::from_iter(&members));

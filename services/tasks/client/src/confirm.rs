@@ -4,9 +4,11 @@
 //!
 //! 1. The instance's agent confirms the claim (`question`).
 //! 2. That agent is silent, but the task accepts a connection within an earlier lease.
-//! 3. That agent is silent, but the task accepts a connection, and the master lists it afterwards.
+//! 3. That agent is silent, but the task accepts a connection, and the master vouches for it
+//!    afterwards (`witness`).
 
 mod question;
+mod witness;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,8 +17,6 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::Deserialize;
 use synod_io::clock;
 use synod_io::sync::lock;
 use synod_tasks_core::routes::{Target, Validity};
@@ -27,17 +27,19 @@ use tokio::time::{sleep, timeout};
 
 use self::question::ask;
 pub use self::question::{answer, narrow_key};
+use self::witness::is_vouched_for;
 use crate::hosts::Hosts;
-use crate::http::{self, Ask, Masters};
 
 /// Time for a question and its answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// Time without an answer after which the master is asked too, if there is no lease.
+const SLOW_ANSWER: Duration = Duration::from_millis(200);
 /// Time after its last use for which a lease is renewed without connections.
 const KEPT: Duration = Duration::from_secs(600);
 /// Pause between those renewals. Together with three timeouts, it is shorter than a lease.
 const KEEP_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Asks the master whether it lists a target. The answer must not be older than the call.
+/// Asks the master whether it vouches for a target. The answer must not be older than the call.
 type Witness = Arc<dyn Fn(Target) -> Pin<Box<dyn Future<Output = bool> + Send>> + Send + Sync>;
 
 /// A time at or after which the port was seen to belong to the app.
@@ -71,9 +73,21 @@ impl Confirmation {
 
     async fn renew(&self, agent: SocketAddr, target: &Target) {
         let lease = Lease(Instant::now(), clock::now_ms());
-        if let Ok(is_confirmed) = ask(agent, target).await {
+        let task = task_beside(agent, target);
+        // A hung agent refuses nothing. Without a lease, a client is waiting, perhaps for a DNS answer.
+        let vouched = async {
+            sleep(SLOW_ANSWER).await;
+            self.is_task_alive(task, target).await
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = ask(agent, target) => answer,
+            true = vouched, if self.valid_lease().is_none() => Ok(true),
+        };
+
+        if let Ok(is_confirmed) = answer {
             *lock(&self.lease) = is_confirmed.then_some(lease);
-        } else if self.is_task_alive(task_beside(agent, target), target).await {
+        } else if self.is_task_alive(task, target).await {
             // The app's task still runs, so the whole rest of its port is yet to come.
             *lock(&self.lease) = Some(lease);
         }
@@ -109,28 +123,10 @@ impl Confirmation {
             return true;
         }
 
-        // The master is asked last. It gives a port to another app only after it has unlisted the task.
+        // The master is asked last. It stops vouching for a task before it gives the port to another app.
         let Some(witness) = &self.witness else { return false };
         timeout(TIMEOUT, witness(target.clone())).await == Ok(true)
     }
-}
-
-/// Whether the master lists a target. It answers only after a majority has confirmed its leadership.
-async fn is_listed(mut masters: Masters, target: Target) -> bool {
-    #[derive(Deserialize)]
-    struct Lists {
-        targets: Vec<Target>,
-        forwarded: Vec<Target>,
-    }
-
-    let name = utf8_percent_encode(&target.claim.app, NON_ALPHANUMERIC).to_string();
-    let Ok(response) = masters.ask(&format!("/tasks/watch?name={name}"), Ask::Get).await else {
-        return false;
-    };
-    let body = http::body(response).await.unwrap_or_default();
-    serde_json::from_slice::<Lists>(&body).is_ok_and(|Lists { targets, forwarded }| {
-        targets.iter().chain(&forwarded).any(|listed| listed.is_same(&target))
-    })
 }
 
 fn task_beside(mut agent: SocketAddr, target: &Target) -> SocketAddr {
@@ -155,10 +151,11 @@ impl Connector {
         Self { outlasts_agents: true, ..Self::default() }
     }
 
-    /// Also uses an instance whose agent is down, if the master lists it.
+    /// Also uses an instance whose agent is down, if the master vouches for it. `nodes` returns
+    /// the HTTP addresses of the nodes.
     #[must_use]
-    pub fn with_masters(self, masters: impl Fn() -> Masters + Send + Sync + 'static) -> Self {
-        let witness: Witness = Arc::new(move |target| Box::pin(is_listed(masters(), target)));
+    pub fn with_masters(self, nodes: impl Fn() -> Vec<String> + Send + Sync + 'static) -> Self {
+        let witness: Witness = Arc::new(move |target| Box::pin(is_vouched_for(nodes(), target)));
         Self { witness: Some(witness), ..self }
     }
 
@@ -315,20 +312,37 @@ mod tests {
         connector.connect(&target).await.unwrap_err();
     }
 
+    fn with_witness(is_vouched: bool) -> Connector {
+        let witness: Witness = Arc::new(move |_| Box::pin(std::future::ready(is_vouched)));
+        Connector { witness: Some(witness), ..Connector::default() }
+    }
+
     #[tokio::test]
     async fn the_master_vouches_for_a_task_whose_agent_is_down_but_overrules_no_denial() {
         let (_task, agent, target) = instance().await;
-        let connector = |is_listed| {
-            let witness: Witness = Arc::new(move |_| Box::pin(std::future::ready(is_listed)));
-            Connector { witness: Some(witness), ..Connector::default() }
-        };
+        let (connector, address) = (with_witness(true), agent.local_addr().unwrap());
+        let confirmation = connector.confirmation(address, &target);
+        *lock(&confirmation.lease) = Some(Lease(Instant::now(), clock::now_ms()));
         let denying = async { reply(agent.accept().await.unwrap().0, false).await };
-        let listing = connector(true);
-        tokio::join!(listing.connect(&target), denying).0.unwrap_err();
+        tokio::join!(confirmation.renew(address, &target), denying).1.unwrap();
+        assert!(confirmation.valid_lease().is_none());
 
         drop(agent);
-        listing.connect(&target).await.unwrap();
-        connector(false).connect(&target).await.unwrap_err();
+        connector.connect(&target).await.unwrap();
+        with_witness(false).connect(&target).await.unwrap_err();
+    }
+
+    #[tokio::test]
+    async fn the_master_is_asked_before_the_question_to_a_hung_agent_times_out() {
+        let (_task, _agent, target) = instance().await;
+        // A busy machine may need several attempts.
+        for _ in 0..30 {
+            let begin = Instant::now();
+            if with_witness(true).connect(&target).await.is_ok() && begin.elapsed() < TIMEOUT {
+                return;
+            }
+        }
+        panic!("each connection has waited for the timeout");
     }
 
     #[tokio::test]

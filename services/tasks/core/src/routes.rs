@@ -13,7 +13,10 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AgentId, AgentInfo, App, AppName, BUILT_IN, Cluster, Registry, Standing, Task, Text};
+use crate::{
+    AgentId, AgentInfo, App, AppName, BUILT_IN, Cluster, Registry, Resources, Standing, State,
+    Task, Text,
+};
 
 /// The attribute with the port at which an agent confirms claims. Agents of earlier releases lack it.
 pub const CONFIRM_ATTRIBUTE: &str = "synod.confirm_port";
@@ -62,12 +65,6 @@ pub struct Target {
 }
 
 impl Target {
-    /// Whether both name the same app at the same address, whatever the form of their keys.
-    #[must_use]
-    pub fn is_same(&self, other: &Self) -> bool {
-        (&self.host, &self.claim) == (&other.host, &other.claim)
-    }
-
     /// An address that nobody confirms, as below feature level 6.
     #[must_use]
     pub fn unconfirmed(host: Text, port: u16) -> Self {
@@ -192,17 +189,57 @@ impl Registry {
     }
 
     /// The fixed port of an app, and the instances behind it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn route(&self, app: &App) -> Option<(u16, Vec<Target>)> {
+    fn route(&self, app: &App) -> Option<(u16, Vec<Target>)> {
         let port = app.options().port.filter(|_| app.instances > 0)?;
         let mut targets: Vec<_> = self.ready_targets(app).collect();
         targets.iter_mut().for_each(|target| target.claim.fixed_port = Some(port));
         Some((port, targets))
     }
+
+    /// The hosts and claims of an app that the master confirms in place of a silent agent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn vouched_claims(&self, app: &App) -> Vec<(Text, Claim)> {
+        let mut hosts = BTreeMap::<_, Vec<_>>::new();
+        for agent in self.agents.values().filter(|agent| agent.standing == Standing::Admitted) {
+            hosts.entry(&agent.info.hostname).or_default().push(&agent.info.resources);
+        }
+
+        // An agent that has lost its directory returns under a new id, and gives its ports out again.
+        // The tasks of the old id stay ready until that id is unreachable.
+        let has_one_agent = |target: &Target| {
+            let has_port = |owned: &&&Resources| {
+                owned.ports().any(|port| port == u32::from(target.claim.port))
+            };
+            let agents = &hosts[&target.host];
+            agents.len() == 1 || agents.iter().filter(has_port).count() == 1
+        };
+        let forwarded = self.route(app).into_iter().flat_map(|(_, targets)| targets);
+        let targets = self.ready_targets(app).chain(forwarded).filter(has_one_agent);
+        targets.map(|target| (target.host, target.claim)).collect()
+    }
 }
 
 impl Cluster {
+    /// Whether another agent of the same host has given the first port of `task` to another app, as
+    /// one does that has replaced `agent` after the loss of its directory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_port_reused(&self, agent: &AgentId, task: &Task) -> bool {
+        let Some(port) = task.resources.ports().next() else { return false };
+        let host = &self.admission(agent).info.hostname;
+        let admissions = self.registry.agents.iter();
+        let neighbours =
+            admissions.filter(|(id, other)| other.info.hostname == *host && *id != agent);
+        let views = neighbours.filter_map(|(id, _)| self.agents.get(id));
+        views.flat_map(|view| view.tasks.values()).any(|other| {
+            other.is_live()
+                && other.status.state != State::Unreachable
+                && other.task.name != task.name
+                && other.task.resources.ports().any(|taken| taken == port)
+        })
+    }
+
     /// The tasks in the address list of an app.
     #[doc(hidden)]
     pub fn listed_targets(&self, app: &str) -> impl Iterator<Item = Target> {

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use synod_runtime::{Handle, Oneshot};
 use synod_tasks_agent::DnsSettings;
-use synod_tasks_client::http::Masters;
 use synod_tasks_core::Replicated;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -31,14 +30,14 @@ const MAX_QUERY_BYTES: usize = 1_024;
 pub(crate) fn start(
     settings: &DnsSettings,
     group: Handle<Replicated, Oneshot<Replicated>>,
-    masters: Masters,
+    own_http: String,
 ) -> io::Result<()> {
     let socket = std::net::UdpSocket::bind(settings.listen)?;
     let listener = std::net::TcpListener::bind(settings.listen)?;
     socket.set_nonblocking(true)?;
     listener.set_nonblocking(true)?;
 
-    let zone = Arc::new(Zone::new(&settings.domain, group, Probes::with_masters(masters)));
+    let zone = Arc::new(Zone::new(&settings.domain, group, Probes::with_witness(own_http)));
     synod_io::task::spawn(serve_udp(UdpSocket::from_std(socket)?.into(), zone.clone()));
     let serve = move |stream| serve_tcp(stream, zone.clone());
     synod_io::task::spawn(synod_net::serve(

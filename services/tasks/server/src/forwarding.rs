@@ -57,7 +57,7 @@ pub(crate) fn sample_targets(cluster: &Cluster) -> Vec<Target> {
 }
 
 /// The agents whose tasks accept connections, but whose `confirm_port` does not. Their instances look
-/// healthy, and get no connections from other machines.
+/// healthy, but other machines can begin to use them only while there is a master.
 pub(crate) async fn blocked_confirm_ports(probes: &Probes, targets: &[Target]) -> Problem {
     let blocked = targets.iter().map(async |target| {
         let (host, port) = (&target.host, target.confirm_port?);
@@ -68,7 +68,7 @@ pub(crate) async fn blocked_confirm_ports(probes: &Probes, targets: &[Target]) -
         is_blocked.then(|| format!("{host}:{port}"))
     });
     let blocked: Vec<_> = join_all(blocked).await.into_iter().flatten().collect();
-    let what = "fixed ports cannot use the instances of agents whose confirm_port is not reachable";
+    let what = "fixed ports need a master to use the agents whose confirm_port is not reachable";
     let advice = "admit the other machines to that port, or set confirm_port in tasks.toml";
     Problem::warning("confirm_ports_blocked", what, advice).affecting(blocked.len() as u64, blocked)
 }

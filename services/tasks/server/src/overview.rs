@@ -90,11 +90,10 @@ pub(crate) fn listed(cluster: &Cluster, access: &Access, name: &str) -> Vec<List
         let port = report.task.resources.ports().next()?.try_into().ok()?;
         let host = cluster.registry.agents.get(agent)?.info.hostname.clone();
         let is_silent = cluster.agents.get(agent).is_some_and(|agent| agent.is_silent);
-        (cluster.is_listed(agent, report) && access.sees(&report.task)).then_some(Listed {
-            host,
-            port,
-            is_silent,
-        })
+        let is_listed = cluster.is_listed(agent, report)
+            && access.sees(&report.task)
+            && !(is_silent && cluster.is_port_reused(agent, &report.task));
+        is_listed.then_some(Listed { host, port, is_silent })
     };
     let Some(app) = cluster.registry.apps.get(&name.into()) else {
         let tasks = tasks(cluster, Some(name));

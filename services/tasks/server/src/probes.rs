@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use synod_io::sync::lock;
 use synod_tasks_client::confirm::Connector;
-use synod_tasks_client::http::Masters;
 use synod_tasks_core::routes::Target;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -32,9 +31,10 @@ pub(crate) struct Probes {
 }
 
 impl Probes {
-    /// Probes that ask the master about the instances of silent agents.
-    pub(crate) fn with_masters(masters: Masters) -> Self {
-        let connector = Connector::default().with_masters(move || masters.clone());
+    /// Probes that ask the master about the instances of silent agents, through the node with this
+    /// HTTP address.
+    pub(crate) fn with_witness(node: String) -> Self {
+        let connector = Connector::default().with_masters(move || vec![node.clone()]);
         Self { connector: Arc::new(connector), ..Self::default() }
     }
 

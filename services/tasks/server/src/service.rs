@@ -10,7 +10,6 @@ use synod_runtime::{AnySeed, DiskReserve, Handle, Oneshot};
 use synod_service::backup::{Facts, StateBackup, load};
 use synod_service::{Attachment, Base, Front, Offline, Profile, Service};
 use synod_tasks_agent::{Config, Failures, Placement, Stop, Supervisor};
-use synod_tasks_client::http::Masters;
 use synod_tasks_core::{Duty, Replicated};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
@@ -63,9 +62,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         let (shown, lifecycle) =
             crate::start(id, addresses().collect(), master.clone(), duties, dir.clone());
         if let Some(dns) = config.dns() {
-            // This node passes questions on to the master.
-            let masters = Masters::new(vec![address.clone()]);
-            crate::dns::start(dns, master.clone(), masters).map_err(|error| {
+            crate::dns::start(dns, master.clone(), address.clone()).map_err(|error| {
                 format!("tasks.toml: cannot answer DNS at {}: {error}", dns.listen)
             })?;
         }

@@ -1,5 +1,5 @@
 //! `/tasks/watch`: holds a request until the address list of an app differs from the one that the
-//! client has seen.
+//! client has seen. With `vouch`, it answers agents and DNS servers about the instances of silent agents.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -74,8 +74,24 @@ pub(crate) async fn addresses(
     Ok(kept.map(|(Listed { host, port, .. }, _)| format!("{host}:{port}")).collect())
 }
 
+/// Responds with the claims of an app for which the master vouches. No address is probed, since the
+/// caller has little time.
+async fn vouch(master: &AtMaster, access: &Access, name: &str) -> Answer {
+    access.require(Kind::Read, name)?;
+    let cluster = view_after(master, Instant::now()).await?;
+    // Below feature level 6, a freed port does not rest.
+    let has_level_6 = cluster.nodes.level >= FeatureLevel::DISCOVERY;
+    let app = cluster.registry.apps.get(&name.into()).filter(|_| has_level_6);
+    let vouched = app.map(|app| cluster.registry.vouched_claims(app));
+    Ok(json(&json!({ "vouched": vouched.unwrap_or_default() })))
+}
+
 pub(crate) async fn watch(master: AtMaster, access: Access, uri: Uri) -> Answer {
     let (name, seen) = (needed(&uri, "name").map_err(bad)?, parameter(&uri, "seen"));
+    if parameter(&uri, "vouch").is_some() {
+        return vouch(&master, &access, &name).await;
+    }
+
     let permit = master.0.watchers.permits.try_acquire();
     let begin = Instant::now();
     let mut since = begin;
@@ -90,15 +106,10 @@ pub(crate) async fn watch(master: AtMaster, access: Access, uri: Uri) -> Answer 
             // With these, a client that loses the master can ask the agents about its list.
             let has_level_6 = cluster.nodes.level >= FeatureLevel::DISCOVERY;
             let targets = cluster.listed_targets(&name).filter(|_| has_level_6);
-            // An agent needs these while the agent of an instance is silent.
-            let app = cluster.registry.apps.get(&name.as_str().into()).filter(|_| has_level_6);
-            let route = app.and_then(|app| cluster.registry.route(app));
-            let forwarded = route.into_iter().flat_map(|(_, targets)| targets);
             return Ok(json(&json!({
                 "addresses": addresses,
                 "digest": digest,
                 "targets": Vec::from_iter(targets.map(narrow_key)),
-                "forwarded": Vec::from_iter(forwarded.map(narrow_key)),
             })));
         }
         since = Instant::now();

@@ -200,6 +200,40 @@ fn an_agent_with_a_new_directory_rests_the_ports_of_the_earlier_one() {
 }
 
 #[test]
+fn the_master_does_not_vouch_for_a_port_that_has_a_new_agent() {
+    let mut sim = Simulation::with_stopped_agents(&vec![resources(4, 4_000); 2], &[1]);
+    sim.order(&Order::Run(app("shop", 1).into())).unwrap();
+    sim.pass(5_000);
+    let counts = |sim: &mut Simulation| {
+        let registry = sim.view().registry.clone();
+        let shop = &registry.apps[&"shop".into()];
+        (registry.ready_addresses(shop).len(), registry.vouched_claims(shop).len())
+    };
+
+    sim.power_off(0);
+    assert_eq!(counts(&mut sim), (1, 1));
+    sim.start_agent_in_place_of(1, 0);
+    sim.pass(1_000);
+    assert_eq!(counts(&mut sim), (1, 0));
+
+    // Each new master waits for the earlier agent again, so its task outlasts the rest.
+    let (earlier, task) = {
+        let view = sim.view();
+        let (agent, report) = view.tasks().next().unwrap();
+        assert!(!view.is_port_reused(agent, &report.task));
+        (agent.clone(), report.task.clone())
+    };
+    for _ in 0..20 {
+        sim.change_master();
+        sim.pass(1_000);
+    }
+    sim.order(&Order::Run(app("internal", 1).into())).unwrap();
+    sim.pass(1_000);
+    assert_eq!(counts(&mut sim), (1, 0));
+    assert!(sim.view().is_port_reused(&earlier, &task));
+}
+
+#[test]
 fn a_resting_port_delays_neither_its_own_app_nor_one_that_can_get_another() {
     let mut sim = Simulation::new(&[resources(4, 4_000)]);
     free_ports(&mut sim, 99);
