@@ -28,8 +28,14 @@ async fn start(nodes: usize, settings: &str) -> Cluster {
 
 /// Like [`start`], with the settings `knobs` in each node's file.
 async fn start_with(nodes: usize, settings: &str, knobs: &str) -> Cluster {
+    start_each(nodes, || settings.to_owned(), knobs).await
+}
+
+/// Like [`start_with`], with new settings for each agent.
+async fn start_each(nodes: usize, settings: impl Fn() -> String, knobs: &str) -> Cluster {
     let mut cluster = Cluster::make(nodes, &format!("services = [\"kv\", \"tasks\"]\n{knobs}"));
     for node in 1..=nodes {
+        let settings = settings();
         let usual = "[master]\nunreachable_ms = 120000\noffer_ms = 120000\n[agent]\ncgroups = []\nresources = { cpus = 4, mem = 4096 }";
         let reserve = if settings.contains("reserve_bytes") { "" } else { "reserve_bytes = 0" };
         fs::create_dir_all(cluster.path(&format!("node{node}"))).unwrap();
@@ -68,6 +74,12 @@ fn done(cluster: &Cluster, words: &str, script: &str) -> String {
 
 fn json(cluster: &Cluster, words: &str) -> Vec<Value> {
     serde_json::from_str(&done(cluster, &format!("{words} --json"), "")).unwrap()
+}
+
+/// Whether the journal of the first node's agent contains this text.
+fn has_recorded(cluster: &Cluster, text: &str) -> bool {
+    let journal = fs::read(cluster.path("node1/agent/journal")).unwrap();
+    journal.windows(text.len()).any(|bytes| bytes == text.as_bytes())
 }
 
 /// The first line that an app prints, a pid.

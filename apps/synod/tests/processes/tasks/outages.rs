@@ -4,7 +4,7 @@ use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{done, json, start, tasks};
+use super::{done, has_recorded, json, start, tasks};
 use crate::cluster::{Cluster, until};
 
 #[tokio::test]
@@ -26,6 +26,8 @@ async fn a_crashed_task_gets_its_secret_and_files_again_without_a_majority() {
         json(cluster, "ps web").into_iter().find(|task| task["state"] == "running")
     };
     until("the master knows the task", async || running(&cluster).await).await;
+    let has_permit = async || has_recorded(&cluster, r#"{"restart":""#).then_some(());
+    until("the agent may restart the task", has_permit).await;
 
     cluster.kill(2);
     cluster.kill(3);
@@ -51,14 +53,16 @@ async fn a_run_is_stopped_at_its_time_limit_and_reported() {
     done(&cluster, "apply app.toml", "");
     done(&cluster, "restart report", "");
 
-    let is_killed = || json(&cluster, "status report").iter().any(|task| task["state"] == "killed");
-    until("the run is stopped", async || is_killed().then_some(())).await;
+    // On a slow machine, the limit can pass before the run has a task.
+    let is_stopped = || {
+        done(&cluster, "show report", "").contains("reached its time limit")
+            && json(&cluster, "status report").iter().all(|task| task["state"] == "killed")
+    };
+    until("the run is stopped", async || is_stopped().then_some(())).await;
     let shown = done(&cluster, "show report", "");
-    assert!(
-        shown.contains("reached its time limit") && shown.contains("time_limit = 1s"),
-        "{shown}"
-    );
-    assert!(cluster.synod(&["doctor"]).out.contains("reached their time limit"));
+    assert!(shown.contains("time_limit = 1s"), "{shown}");
+    let is_reported = || cluster.synod(&["doctor"]).out.contains("reached their time limit");
+    until("doctor names the app", async || is_reported().then_some(())).await;
 
     done(&cluster, "run --name other --schedule @yearly --time-limit 2m", "true");
     assert!(done(&cluster, "show other", "").contains("time_limit = 120s"));

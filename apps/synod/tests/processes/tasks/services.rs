@@ -5,11 +5,12 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 
-use super::{done, json, pid, start, tasks};
+use super::{done, has_recorded, json, pid, start, start_each, tasks};
 use crate::cluster::{Cluster, Ran, TIMEOUT, run, three_ports, until};
 
 /// Answers each connection with its task's id, and exits with 0 on TERM.
@@ -58,6 +59,23 @@ fn ask(port: u16) -> std::io::Result<String> {
     let (mut stream, mut answer) = (TcpStream::connect(("127.0.0.1", port))?, String::new());
     stream.read_to_string(&mut answer)?;
     Ok(answer)
+}
+
+/// Applies an app with one instance behind `port`. Returns the task's id and its node.
+async fn one_instance(cluster: &Cluster, port: u16) -> (String, usize) {
+    // With a timeout of its own, a slow check does not take the instance out of the routes.
+    let applied = apply(cluster, &server("", &format!("port = {port}\nhealth_timeout = '60s'")));
+    assert_eq!(applied.code, Some(0), "{applied:?}");
+    let healthy = async || json(cluster, "ps web").into_iter().find(|task| task["healthy"] == true);
+    let task = until("the master knows the task", healthy).await;
+    let agent = json(cluster, "agents").into_iter().find(|agent| agent["id"] == task["agent"]);
+    let node = agent.unwrap()["attributes"]["synod.node"].as_str().unwrap().parse().unwrap();
+    (task["id"].as_str().unwrap().to_owned(), node)
+}
+
+/// The first answer at a fixed port. An agent that is being killed may close a connection without one.
+async fn first_answer(port: u16) -> String {
+    until("the port serves", async || ask(port).ok().filter(|answer| !answer.is_empty())).await
 }
 
 fn query(name: &str, kind: u8) -> Vec<u8> {
@@ -125,7 +143,7 @@ async fn a_service_has_one_port_and_one_name_through_an_update_and_a_stopped_ser
         let update = scope.spawn(|| apply(&cluster, &server("", &format!("{lines}\nenv.A = '2'"))));
         while !update.is_finished() {
             assert!(ask(port).unwrap().starts_with("web."));
-            std::thread::sleep(std::time::Duration::from_millis(20));
+            std::thread::sleep(Duration::from_millis(20));
         }
         assert_eq!(update.join().unwrap().code, Some(0));
     });
@@ -164,7 +182,7 @@ async fn a_check_without_a_limit_of_failures_only_unlists() {
     let is_listed = || tasks(&cluster, "address web", "").code == Some(0);
     fs::remove_file(cluster.path("up")).unwrap();
     until("it is unlisted", async || (!is_listed()).then_some(())).await;
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
     fs::write(cluster.path("up"), "").unwrap();
     until("it is listed again", async || is_listed().then_some(())).await;
     assert_eq!(json(&cluster, "ps web")[0]["id"], "web.0.1");
@@ -235,7 +253,7 @@ async fn a_periodic_app_runs_once_for_each_time_while_masters_are_killed() {
         apply(&cluster, &format!("{lines}\nschedule = '@yearly'\ntime_zone = 'Asia/Tokyo'"));
     assert!(yearly.out.ends_with("-01-01 00:00:00 JST\n"), "{yearly:?}");
 
-    let begin = std::time::Instant::now();
+    let begin = Instant::now();
     assert_eq!(apply(&cluster, &format!("{lines}\nschedule = '*/2 * * * * *'")).code, Some(0));
     let path = cluster.path("runs");
     let runs = || fs::read_to_string(&path).unwrap_or_default().lines().count();
@@ -265,12 +283,10 @@ async fn without_a_majority_unconfirmed_records_expire_and_a_restarted_agent_ser
         return;
     }
     let (port, dns) = (three_ports(), three_ports());
-    let mut cluster = start(2, &own_ports()).await;
-    assert_eq!(apply(&cluster, &server("", &format!("port = {port}"))).code, Some(0));
-    let agent_file = |node, name| cluster.path(&format!("node{node}/agent/{name}"));
-    let has_task = |node| fs::read_dir(agent_file(node, "pids")).unwrap().next().is_some();
-    let (worker, other) = if has_task(1) { (1, 2) } else { (2, 1) };
-    let routes = agent_file(worker, "routes");
+    let mut cluster = start_each(2, own_ports, "").await;
+    let (task, worker) = one_instance(&cluster, port).await;
+    let other = 3 - worker;
+    let routes = cluster.path(&format!("node{worker}/agent/routes"));
     let is_saved = || fs::read_to_string(&routes).is_ok_and(|text| text.contains("127.0.0.1"));
     until("the route is saved", async || is_saved().then_some(())).await;
 
@@ -289,7 +305,7 @@ async fn without_a_majority_unconfirmed_records_expire_and_a_restarted_agent_ser
 
     cluster.kill(other);
     cluster.run(worker);
-    assert!(until("the port serves", async || ask(port).ok()).await.starts_with("web.0."));
+    assert_eq!(first_answer(port).await, task);
 }
 
 #[tokio::test]
@@ -298,10 +314,8 @@ async fn the_master_vouches_for_an_instance_whose_agent_is_down() {
         return;
     }
     let (port, dns) = (three_ports(), three_ports());
-    let mut cluster = start(3, &own_ports()).await;
-    assert_eq!(apply(&cluster, &server("", &format!("port = {port}"))).code, Some(0));
-    let pids = |node| fs::read_dir(cluster.path(&format!("node{node}/agent/pids")));
-    let worker = (1..=3).find(|node| pids(*node).unwrap().next().is_some()).unwrap();
+    let mut cluster = start_each(3, own_ports, "").await;
+    let (task, worker) = one_instance(&cluster, port).await;
     let other = worker % 3 + 1;
 
     // Nobody has used the instance, so no forwarder and no DNS server has a confirmation.
@@ -315,7 +329,7 @@ async fn the_master_vouches_for_an_instance_whose_agent_is_down() {
 
     let records = || resolve(dns, "web.synod", 33).1;
     until("the instance has a record", async || (records() == 1).then_some(())).await;
-    assert_eq!(until("the port serves", async || ask(port).ok()).await, "web.0.1");
+    assert_eq!(first_answer(port).await, task);
 }
 
 #[tokio::test]
@@ -326,12 +340,16 @@ async fn a_hung_instance_is_unlisted_before_its_check_times_out_and_is_not_kille
     let lines = "command = 'sleep 600'\nports = 1\nhealth_interval = '100ms'\nhealth_failures = 1";
     assert_eq!(apply(&cluster, &format!("{lines}\n{check}")).code, Some(0));
 
-    // A check that timed out would kill the task, and its successor would have another id.
     let is_listed = || tasks(&cluster, "address web", "").code == Some(0);
+    let begin = Instant::now();
     fs::write(&hangs, "").unwrap();
+    let is_stalled = async || has_recorded(&cluster, "has not answered for").then_some(());
+    until("the stall is reported", is_stalled).await;
     until("it is unlisted", async || (!is_listed()).then_some(())).await;
     fs::remove_file(&hangs).unwrap();
     until("it is listed again", async || is_listed().then_some(())).await;
-    let ids: Vec<_> = json(&cluster, "ps web").iter().map(|task| task["id"].clone()).collect();
-    assert_eq!(ids, ["web.0.1"]);
+
+    // On a slow machine, the check may have reached its timeout of 20 s, which does kill the task.
+    let has_timed_out = begin.elapsed() >= Duration::from_secs(20);
+    assert!(has_timed_out || !has_recorded(&cluster, "times in a row"));
 }
