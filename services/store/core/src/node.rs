@@ -4,6 +4,7 @@
 //! sends jobs to replicas through `cluster`. On the leader of the log, `succession` chooses the
 //! next ring.
 
+mod bundles;
 mod calls;
 mod cluster;
 mod handoff;
@@ -218,7 +219,27 @@ where
         } else if self.repair.awaits(id) {
             self.repair.replied(&mut self.cluster, outcome);
         } else {
-            self.calls.replied(&mut self.cluster, from, id, outcome);
+            self.call_replied(from, id, outcome);
+        }
+    }
+
+    /// Passes an outcome to its call, or to all the writes of its bundle.
+    fn call_replied(&mut self, from: NodeId, id: u64, outcome: Outcome) {
+        let followers = self.cluster.bundles.take_followers(from, id);
+        if followers.is_empty() {
+            return self.calls.replied(&mut self.cluster, from, id, outcome);
+        }
+
+        // This is the only refusal that may be due to a single row, whose partition is stale.
+        let must_split = matches!(outcome, Outcome::Refused(Refusal::NotReady));
+        if must_split {
+            self.cluster.bundles.suspend(from);
+        }
+        for id in [id].into_iter().chain(followers) {
+            match must_split {
+                true => self.calls.spread_again(&mut self.cluster, from, id),
+                false => self.calls.replied(&mut self.cluster, from, id, outcome.clone()),
+            }
         }
     }
 
@@ -247,6 +268,7 @@ where
 
     fn tick(&mut self, step: &mut Context<'_, Self>) {
         self.calls.expire(&mut self.cluster);
+        self.cluster.bundles.tick(self.cluster.now);
         let Config { tick_ms, timeout_ms, .. } = self.cluster.config;
         if self.cluster.queue.tick() * tick_ms > timeout_ms {
             // Until the disk answers, calls go to the other owners.

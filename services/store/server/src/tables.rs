@@ -17,6 +17,7 @@ mod reclaim;
 mod salvage;
 #[cfg(test)]
 mod tests;
+mod unflushed;
 mod verify;
 
 use std::error::Error;
@@ -34,6 +35,7 @@ use cache::EntryCache;
 use mark::{MARK, MarkFile};
 pub(crate) use reclaim::Reclaimer;
 pub(crate) use salvage::salvage;
+use unflushed::Unflushed;
 pub use verify::live_files;
 pub(crate) use verify::{Failure, Finding, find_damage, scrub};
 
@@ -43,6 +45,9 @@ const CACHE_BYTES: u64 = 32 << 20;
 const MEMTABLE_BYTES: u64 = 16 << 20;
 /// Size at which the writer rotates the memtable.
 const ROTATE_BYTES: u64 = MEMTABLE_BYTES - (1 << 20);
+/// Bytes of keys and values between two checks of the memtable's size, each of which takes a lock.
+/// With fjall's overhead, even the smallest entries stay within the gap up to [`MEMTABLE_BYTES`].
+const CHECK_BYTES: u64 = 8 << 10;
 /// Writes are refused while this many memtables wait for a flush. At four, fjall blocks the
 /// writer's thread, and reads with it.
 const MAX_SEALED: usize = 3;
@@ -64,12 +69,15 @@ pub(crate) struct Tables {
     handles: Option<(Keyspace, Database)>,
     compactions: Compactions,
     cache: EntryCache,
+    unflushed: Unflushed,
     is_dirty: bool,
     /// Bytes of keys and values written since the tables were opened.
     written_bytes: u64,
     mark: u64,
     mark_file: MarkFile,
     congested_since: Option<Instant>,
+    /// Whether the backlog was found clear since the last sync and the last rotation.
+    is_known_clear: bool,
 }
 
 impl Tables {
@@ -84,6 +92,7 @@ impl Tables {
         let mark = last_mark(&rows)?;
         Ok(Self {
             dir: dir.into(),
+            unflushed: Unflushed::of(&rows),
             handles: Some((rows, database)),
             compactions,
             cache: EntryCache::new(cache_bytes()),
@@ -92,6 +101,7 @@ impl Tables {
             mark,
             mark_file: MarkFile::default(),
             congested_since: None,
+            is_known_clear: false,
         })
     }
 
@@ -141,6 +151,8 @@ impl Tables {
         self.handles = None;
         self.handles = Some(open_database(&self.dir, compactions)?);
         self.compactions = compactions;
+        self.unflushed = Unflushed::of(self.rows());
+        self.is_known_clear = false;
         Ok(())
     }
 
@@ -178,7 +190,9 @@ impl Tables {
     }
 
     fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> fjall::Result<()> {
+        let checks = self.written_bytes / CHECK_BYTES;
         self.written_bytes += (key.len() + value.map_or(0, <[u8]>::len)) as u64;
+        self.unflushed.insert(key);
 
         // The memtable and the cache share one copy.
         let key = Slice::from(key);
@@ -189,8 +203,17 @@ impl Tables {
         }
         self.cache.update(key, value);
 
-        if self.active_bytes() >= ROTATE_BYTES {
-            self.rows().rotate_memtable()?;
+        if self.written_bytes / CHECK_BYTES > checks && self.active_bytes() >= ROTATE_BYTES {
+            self.rotate()?;
+        }
+        Ok(())
+    }
+
+    fn rotate(&mut self) -> fjall::Result<()> {
+        self.is_known_clear = false;
+        self.unflushed.keep_sealed(self.rows().sealed_memtable_count());
+        if self.rows().rotate_memtable()? {
+            self.unflushed.rotate();
         }
         Ok(())
     }
@@ -245,7 +268,7 @@ fn wait_until(deadline: Instant, is_done: impl Fn() -> bool) -> bool {
 
 impl Disk for Tables {
     fn get(&self, key: &[u8]) -> Result<Option<impl AsRef<[u8]>>, Fault> {
-        self.cache.get(key, || self.rows().get(key)).map_err(fault)
+        self.cache.get(key, || self.unflushed.get(self.rows(), key)).map_err(fault)
     }
 
     fn scan(&self, range: Range<Vec<u8>>, visit: &mut Visitor<'_>) -> Result<(), Fault> {
@@ -268,6 +291,8 @@ impl Disk for Tables {
     }
 
     fn sync(&mut self) -> Result<(), Fault> {
+        self.is_known_clear = false;
+        self.unflushed.keep_sealed(self.rows().sealed_memtable_count());
         if self.congested_since.is_some() {
             // If fjall's worker has failed, no write gets through to find out. This call does.
             self.database().persist(PersistMode::Buffer).map_err(fault)?;
@@ -282,6 +307,12 @@ impl Disk for Tables {
     }
 
     fn backlog(&mut self) -> Backlog {
+        // Every write asks, and only a rotation adds to the backlog. One that fjall makes by itself
+        // is noticed in the next batch, for which `MAX_SEALED` leaves room.
+        if self.is_known_clear {
+            return Backlog::Clear;
+        }
+
         // fjall's only worker does not flush while it compacts, or waits for a rewrite. The writer then
         // flushes for itself, which slows it down. After a failure, it waits for the worker.
         if self.rows().sealed_memtable_count() >= MAX_SEALED
@@ -296,6 +327,7 @@ impl Disk for Tables {
         let is_clear =
             wait_until(since + FLUSH_WAIT, || self.rows().sealed_memtable_count() < MAX_SEALED);
         self.congested_since = (!is_clear).then_some(since);
+        self.is_known_clear = is_clear;
         match () {
             () if is_clear => Backlog::Clear,
             () if since.elapsed() < STALL_AFTER => Backlog::Congested,

@@ -182,6 +182,19 @@ impl Calls {
         });
     }
 
+    /// Makes a write send its row to `owner` once more.
+    pub(super) fn spread_again<R: Rules>(
+        &mut self,
+        cluster: &mut Cluster<R>,
+        owner: NodeId,
+        id: u64,
+    ) {
+        self.update(cluster, id, |call, cluster| match &mut call.work {
+            Work::Write(write) => write.forget_request(cluster, owner),
+            Work::Read(_) => unreachable!("only writes join bundles"),
+        });
+    }
+
     /// Re-evaluates all calls after a node went down.
     pub(super) fn advance_all<R: Rules>(&mut self, cluster: &mut Cluster<R>) {
         self.ids(|_| true).into_iter().for_each(|id| self.update(cluster, id, |_, _| {}));

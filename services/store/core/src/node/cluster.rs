@@ -13,12 +13,13 @@ use core::time::Duration;
 
 use synod_engine::{Context, Engine, Instant, NodeId, Random, Token};
 
+use super::bundles::{Bundles, Kind};
 use super::lag::{Horizon, Lag, tolerated};
 use super::queue::Queue;
 use crate::layout::Nodes;
 use crate::{
-    Backlog, Config, Error, Hello, Holdings, Job, Layout, Message, NodeView, Outcome, Refusal,
-    Rules, TimedAnswer, TimedEvent, View,
+    Address, Backlog, Config, Error, Hello, Holdings, Job, Layout, Message, NodeView, Outcome,
+    Refusal, Row, Rules, TimedAnswer, TimedEvent, View,
 };
 
 #[derive(Clone, Debug)]
@@ -35,6 +36,7 @@ pub(super) struct Cluster<R> {
     /// Kept while a link is closed.
     lags: BTreeMap<NodeId, Lag>,
     pub(super) queue: Queue,
+    pub(super) bundles: Bundles,
     pub(super) holdings: Option<Holdings>,
     pub(super) is_disk_low: bool,
     pub(super) backlog: Backlog,
@@ -83,6 +85,7 @@ impl<R: Rules> Cluster<R> {
             peers: BTreeMap::new(),
             lags: BTreeMap::new(),
             queue: Queue::default(),
+            bundles: Bundles::default(),
             holdings: None,
             is_disk_low: false,
             backlog: Backlog::Clear,
@@ -123,6 +126,20 @@ impl<R: Rules> Cluster<R> {
             self.lags.entry(node).or_default().asked(id, self.now);
         }
         self.messages.push((node, Message::Ask { id, epoch, job }));
+    }
+
+    /// Sends the row of the write `id` to an owner, in a bundle if this step has one for that peer.
+    pub(super) fn spread(&mut self, owner: NodeId, id: u64, row: (Address, Row)) {
+        let kind = Kind { owner, epoch: self.layout.ring.epoch, has_values: row.1.has_values() };
+        let position = match owner == self.config.node {
+            true => None,
+            false => self.bundles.place(kind, id, &row, self.messages.len(), self.deadline()),
+        };
+        match position.map(|position| &mut self.messages[position]) {
+            None => self.ask(owner, id, Job::Merge([row].into())),
+            Some((_, Message::Ask { job: Job::Merge(rows), .. })) => rows.push(row),
+            Some((_, message)) => unreachable!("{message} is no bundle"),
+        }
     }
 
     pub(super) fn time_reply(&mut self, from: NodeId, id: u64) {
@@ -168,6 +185,7 @@ impl<R: Rules> Cluster<R> {
     where
         E: Engine<Message = Message, Event: From<TimedEvent>>,
     {
+        self.bundles.close();
         self.messages.drain(..).for_each(|(to, message)| step.send(to, message));
         self.answers.drain(..).for_each(|answer| step.emit(answer.into()));
     }

@@ -27,10 +27,20 @@ impl Poll {
         nodes: Nodes,
         job: impl Fn(NodeId) -> Job,
     ) {
+        self.ask_with(cluster, nodes, |cluster, node| cluster.ask(node, id, job(node)));
+    }
+
+    /// Like [`ask`](Self::ask), but `send` sends the job.
+    pub(super) fn ask_with<R: Rules>(
+        &mut self,
+        cluster: &mut Cluster<R>,
+        nodes: Nodes,
+        send: impl Fn(&mut Cluster<R>, NodeId),
+    ) {
         let new = nodes - self.asked - self.failed;
         if !new.is_empty() {
             self.asked |= new;
-            cluster.layout.clone().each(new).for_each(|node| cluster.ask(node, id, job(node)));
+            cluster.layout.clone().each(new).for_each(|node| send(cluster, node));
         }
     }
 

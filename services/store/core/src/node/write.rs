@@ -123,6 +123,11 @@ impl Writing {
         }
     }
 
+    /// Treats `owner` as not asked yet, because it has refused a bundle with this write's row.
+    pub(super) fn forget_request<R: Rules>(&mut self, cluster: &Cluster<R>, owner: NodeId) {
+        self.poll.asked = self.poll.asked - cluster.layout.one(owner);
+    }
+
     pub(super) fn end<R: Rules>(
         &mut self,
         cluster: &mut Cluster<R>,
@@ -307,9 +312,10 @@ impl Writing {
         let (keyspace, level) = (caller.keyspace, caller.tuning.w);
         let lacks =
             |cluster: &Cluster<R>, nodes| cluster.layout.shortfall(keyspace, level, voters, nodes);
-        let merge = |_| Job::Merge([(self.address.clone(), row.clone())].into());
         let hint = |_| Job::Hint(self.address.clone(), row.clone());
-        self.poll.ask(cluster, caller.id, owners.all() & able, merge);
+        self.poll.ask_with(cluster, owners.all() & able, |cluster, owner| {
+            cluster.spread(owner, caller.id, (self.address.clone(), row.clone()));
+        });
         while let Some(short) = lacks(cluster, self.poll.hopeful()) {
             let Some(stand_in) = self.choose(cluster, (voters.all() & able) - self.poll.asked)
             else {

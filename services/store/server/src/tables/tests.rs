@@ -172,3 +172,42 @@ fn a_piece_keeps_its_deletions_and_the_changes_since_its_plan() {
     let sizes = [0, 1, 2, 3, 4].map(|key| rows.size_of([key]).unwrap());
     assert_eq!(sizes, [Some(1), None, None, Some(2), Some(1)]);
 }
+
+#[test]
+fn reads_skip_the_memtables_for_flushed_keys_and_agree_with_fjall() {
+    const KEYS: u64 = 300;
+    let dir = tempfile::tempdir().unwrap();
+    let mut tables = Tables::open(dir.path()).unwrap();
+    let mut random = synod_engine::Random::new(1);
+    let mut skips = 0;
+    for step in 0..30_u8 {
+        for _ in 0..20 {
+            let value = random.chance(700_000).then_some([step]);
+            let key = random.below(KEYS).to_be_bytes();
+            tables.set(&key, value.as_ref().map(|value| &value[..])).unwrap();
+        }
+
+        // While the lock is held, sealed memtables stay in memory.
+        let rows = tables.rows().clone();
+        let busy = rows.tree.get_flush_lock();
+        match step % 5 {
+            // fjall may also rotate by itself.
+            0 => assert!(rows.rotate_memtable().unwrap()),
+            1 | 2 => tables.rotate().unwrap(),
+            _ => {}
+        }
+        tables.sync().unwrap();
+        for key in (0..KEYS).map(u64::to_be_bytes) {
+            assert_eq!(tables.unflushed.get(&rows, &key).unwrap(), rows.get(key).unwrap());
+            skips += u64::from(!tables.unflushed.may_contain(&key));
+        }
+        drop(busy);
+        assert!(wait_until(Instant::now() + MINUTE, || rows.sealed_memtable_count() == 0));
+
+        drop(rows);
+        if step % 10 == 9 {
+            tables.reopen(Compactions::Running).unwrap();
+        }
+    }
+    assert!(skips > 15 * KEYS, "only {skips} reads skipped the memtables");
+}
