@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use synod_cache_core::{
-    CopyReport, HostStatus, Import, Map, Members, Picture, Planner, PlannerConfig, Report, ShardId,
-    Survey,
+    CopyReport, HostStatus, Import, Map, Members, Messenger, MessengerEvent, MessengerRequest,
+    Picture, Planner, PlannerConfig, Received, Report, ShardId, Signal, Survey,
 };
 use synod_consensus::Epoch;
 use synod_election::failover::Progress;
@@ -26,14 +25,8 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 /// Each batch reviews every shard. In batches of 1 ms, 100 hosts would take minutes for a second.
 const OTHERS_BATCH_MS: u64 = 50;
 
-#[derive(Serialize, Deserialize)]
-enum Message {
-    Election(hosted::Message),
-    Status(HostStatus),
-}
-
 struct Host {
-    election: Driver<hosted::Host>,
+    election: Driver<Messenger>,
     picture: Picture,
     survey: Survey,
     /// The version of the last map that the election has received.
@@ -44,8 +37,10 @@ struct Host {
 
 impl Host {
     fn new(id: NodeId) -> Self {
+        let mut election = Driver::new(id, hosted::Config::new(id));
+        election.request(MessengerRequest::UseDeltas);
         Self {
-            election: Driver::new(id, hosted::Config::new(id)),
+            election,
             picture: Picture::new(id),
             survey: Survey::default(),
             layout_version: 0,
@@ -92,46 +87,50 @@ impl Host {
 }
 
 impl Node for Host {
-    type Message = Message;
+    type Message = Signal;
 
     fn is_due(&self, now: Instant) -> bool {
         self.election.is_due(now) || self.report_at <= now || self.status_at <= now
     }
 
-    fn run(&mut self, now: Instant, received: Mail<Message>) -> Mail<Message> {
+    fn run(&mut self, now: Instant, received: Mail<Signal>) -> Mail<Signal> {
         let map = self.picture.map.clone();
         if self.layout_version < map.version {
             self.layout_version = map.version;
-            self.election.request(Request::Layout(map.layout()));
+            self.election.request(MessengerRequest::Election(Request::Layout(map.layout())));
         }
         if self.report_at <= now {
             self.report_at = now + REPORT_INTERVAL;
-            self.election.request(Request::Report(self.report().for_election(now)));
+            let report = Request::Report(self.report().for_election(now));
+            self.election.request(MessengerRequest::Election(report));
+        }
+        if self.status_at <= now {
+            self.status_at = now + STATUS_INTERVAL;
+            self.election.request(MessengerRequest::Status(self.status()));
         }
         for (from, message) in received {
-            match message {
-                Message::Election(message) => {
-                    self.election.submit(Input::Message { from, message });
+            self.election.submit(Input::Message { from, message });
+        }
+
+        let effects = self.election.run(now);
+        for event in effects.events {
+            match event {
+                MessengerEvent::Assigned(assignments) => {
+                    let by_shard = assignments.0.into_iter().map(|own| (ShardId(own.shard), own));
+                    self.picture.assignments = by_shard.collect::<BTreeMap<_, _>>();
+                    // The data threads report whenever the picture changes.
+                    self.report_at = now;
                 }
-                Message::Status(status) => self.survey.observe(from, status, now),
+                MessengerEvent::Received(Received(from, status)) => {
+                    self.survey.observe(from, status, now);
+                }
             }
         }
 
-        let mut effects = self.election.run(now);
-        if let Some(assignments) = effects.events.pop() {
-            let by_shard = assignments.0.into_iter().map(|own| (ShardId(own.shard), own));
-            self.picture.assignments = by_shard.collect::<BTreeMap<_, _>>();
-            // The data threads report whenever the picture changes.
-            self.report_at = now;
-        }
-
-        let sent = effects.messages.into_iter();
-        let mut sent: Vec<_> = sent.map(|(to, message)| (to, Message::Election(message))).collect();
-        if self.status_at <= now {
-            self.status_at = now + STATUS_INTERVAL;
-            let status = self.status();
+        let mut sent = effects.messages;
+        for message in effects.broadcasts {
             let others = map.hosts.keys().filter(|host| **host != self.picture.me);
-            sent.extend(others.map(|host| (*host, Message::Status(status.clone()))));
+            sent.extend(others.map(|host| (*host, message.clone())));
         }
         sent
     }
@@ -194,6 +193,8 @@ pub fn measure(size: u64) {
         logged_bytes: 0,
     };
     leader.settle(&mut network, "start");
+    // The last changes of the start are still being announced.
+    network.phase_of("after the start", 1, |network| leader.plan(network));
     network.phase_of("idle", 1, |network| leader.plan(network));
     print_memory(size);
 

@@ -16,6 +16,8 @@ pub struct Driver<E: Engine> {
 /// The effects of one batch.
 pub struct Effects<E: Engine> {
     pub messages: Vec<(NodeId, E::Message)>,
+    /// The messages to all other nodes.
+    pub broadcasts: Vec<E::Message>,
     pub events: Vec<E::Event>,
     pub tasks: Vec<(TaskId, E::Task)>,
 }
@@ -55,18 +57,24 @@ impl<E: Engine> Driver<E> {
             self.engine.step(&mut Context::new(now, &mut self.random, &mut effects), input);
         }
 
-        let mut sorted = Effects { messages: Vec::new(), events: Vec::new(), tasks: Vec::new() };
+        let mut sorted = Effects {
+            messages: Vec::new(),
+            broadcasts: Vec::new(),
+            events: Vec::new(),
+            tasks: Vec::new(),
+        };
         for effect in effects {
             match effect {
                 Effect::Send { to: To::Node(to), message, .. } => {
                     sorted.messages.push((to, message));
                 }
+                Effect::Send { to: To::Others, message, .. } => sorted.broadcasts.push(message),
                 Effect::Emit { event, .. } => sorted.events.push(event),
                 Effect::StartTask { id, task, .. } => sorted.tasks.push((id, task)),
                 Effect::SetTimer { timer, after } => _ = self.timers.insert(timer, now + after),
                 Effect::CancelTimer(timer) => _ = self.timers.remove(&timer),
                 Effect::Persist(_) => {}
-                Effect::Send { to: To::Others, .. } | Effect::AbortTask(_) => {
+                Effect::AbortTask(_) => {
                     unreachable!("the measured engines have no such effect: {effect}")
                 }
             }

@@ -1,4 +1,5 @@
-//! The engine that carries each host's status to all other nodes.
+//! The engine that carries each host's status to all other nodes. From feature level 6 on, the
+//! [`Messenger`](crate::Messenger) does that in its place.
 
 use core::convert::Infallible;
 use core::fmt;

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | [`Map`] | the slots and hosts of each shard, and the moves of slots | in the replicated log |
 //! | [`Planner`] | the next map | on the log's leader |
-//! | election | the primary of each shard | on every host |
+//! | election | the primary of each shard | on every host, in its [`Messenger`] |
 //!
 //! The data threads of a host follow a [`Picture`] of all this, and answer with a [`Report`].
 //!
@@ -31,6 +31,7 @@ mod duties;
 mod exchange;
 mod host_status;
 mod map;
+mod messenger;
 mod picture;
 mod planner;
 mod status;
@@ -39,6 +40,7 @@ pub use duties::{DutyInput, MapDuties};
 pub use exchange::{Exchange, Received};
 pub use host_status::{CopyStatus, HostStatus, Survey};
 pub use map::{Addresses, Map, Move, MoveId, Phase, SLOTS, Shard, ShardId, SlotRange};
+pub use messenger::{Delta, Messenger, MessengerEvent, MessengerRequest, Signal, Topic};
 pub use picture::{CopyReport, Import, Picture, Report};
 pub use planner::{Members, Planner, PlannerConfig};
 pub use status::{CopyView, HostView, MoveView, ShardView, Status};

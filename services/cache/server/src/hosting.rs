@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_cache_core::{
-    Addresses, DutyInput, Exchange, Map, MapDuties, Picture, Received, ShardId,
+    Addresses, DutyInput, Exchange, Map, MapDuties, Messenger, MessengerEvent, Picture, Received,
+    ShardId,
 };
 use synod_cluster::config::Node;
 use synod_election::failover::hosted::{self, Assignments};
@@ -42,7 +43,7 @@ const MAX_QUEUED_STATUSES: usize = 256;
 /// Pause before the next attempt to open the cache's ports.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
-type Election = hosted::Host<Sound>;
+type Election = Messenger<Sound>;
 type MapLog = Handle<Map, Oneshot<Map>>;
 type Duties = DutiesHandle<DutyInput, std::convert::Infallible>;
 /// The listeners of the cluster port and of the plain port.
@@ -95,8 +96,9 @@ impl Dormant {
         let (received, statuses) = mpsc::channel(MAX_QUEUED_STATUSES);
         let mut config = hosted::Config::new(node);
         config.timeout_ms = settings.failover_timeout_ms;
+        let publisher = Publisher { pictures: pictures.clone(), inbox: Inbox(received.clone()) };
         let seeds = [
-            AnySeed::engine::<Election, _>(groups.election, config, Publisher(pictures.clone()))
+            AnySeed::engine::<Election, _>(groups.election, config, publisher)
                 .named("cache-election", GroupKind::NO_LOG),
             AnySeed::engine::<Exchange, _>(groups.exchange, (), Inbox(received)),
         ];
@@ -247,13 +249,22 @@ fn start(
     Ok(addresses)
 }
 
-/// Publishes the election's assignments to the data threads.
-struct Publisher(watch::Sender<Arc<Picture>>);
+/// Publishes the election's assignments to the data threads, and queues the statuses that come with it.
+struct Publisher {
+    pictures: watch::Sender<Arc<Picture>>,
+    inbox: Inbox,
+}
 
 impl User<Election> for Publisher {
-    fn told(&mut self, Assignments(assignments): Assignments) {
-        let by_shard = assignments.into_iter().map(|next| (ShardId(next.shard), next));
-        self.0.send_modify(|picture| Arc::make_mut(picture).assignments = by_shard.collect());
+    fn told(&mut self, event: MessengerEvent) {
+        match event {
+            MessengerEvent::Assigned(Assignments(assignments)) => {
+                let by_shard = assignments.into_iter().map(|next| (ShardId(next.shard), next));
+                self.pictures
+                    .send_modify(|picture| Arc::make_mut(picture).assignments = by_shard.collect());
+            }
+            MessengerEvent::Received(received) => self.inbox.told(received),
+        }
     }
 }
 

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use synod_cache_core::ShardId;
-use synod_election::failover::hosted::{self, Assignment, Loss};
+use synod_cache_core::{ShardId, Signal};
+use synod_election::failover::hosted::{Assignment, Loss};
 use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, To, Violation};
 
 use crate::machine::Machine;
@@ -100,7 +100,7 @@ impl Invariants<Machine> for Checker {
         else {
             return Ok(());
         };
-        let hosted::Message::AuthAck { shard, epoch, .. } = *message else { return Ok(()) };
+        let Signal::AuthAck { shard, epoch, .. } = *message else { return Ok(()) };
         let chosen = *self.votes.entry((node, shard, epoch)).or_insert(*candidate);
         ensure(chosen == *candidate, "One vote per epoch", || {
             format!("{node} votes for {chosen} and {candidate} in epoch {epoch} of shard {shard}")

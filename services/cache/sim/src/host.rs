@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synod_cache_core::{CopyReport, HostStatus, Map, Picture, Report, ShardId};
+use synod_cache_core::{
+    CopyReport, HostStatus, Map, Messenger, MessengerEvent, MessengerRequest, Picture, Report,
+    ShardId,
+};
 use synod_election::failover::hosted::{self, Assignments, Role};
 use synod_engine::{Engine, Input, LinkState, NodeId, Token, Without};
 use synod_sim::Caller;
@@ -13,7 +16,7 @@ use crate::keys;
 use crate::machine::{Config, Context, LOG, Machine, Timer};
 use crate::message::{Answer, Command, Event, Message, Request};
 
-type Election = hosted::Host<Without>;
+type Election = Messenger<Without>;
 
 #[derive(Clone)]
 pub(crate) struct Host {
@@ -23,8 +26,6 @@ pub(crate) struct Host {
     pub(crate) copies: BTreeMap<ShardId, ShardCopy>,
     /// The number of the last event of the election that the copies obey.
     obeyed: u64,
-    /// Whether the election has had an input since its last flush.
-    needs_flush: bool,
 }
 
 impl Host {
@@ -37,13 +38,17 @@ impl Host {
             picture: Picture::new(node),
             copies: BTreeMap::new(),
             obeyed: 0,
-            needs_flush: false,
         }
     }
 
     pub(crate) fn step(&mut self, context: &mut Context<'_>, input: Input<Machine>) {
         match input {
-            Input::Start => self.elect(context, Input::Start),
+            Input::Start => {
+                self.elect(context, Input::Start);
+                if self.config.uses_deltas {
+                    self.request(context, MessengerRequest::UseDeltas);
+                }
+            }
             Input::Timer(Timer::Election(timer)) => self.elect(context, Input::Timer(timer)),
             Input::Timer(Timer::Tick) => self.tick(context),
             Input::Message { from, message } => self.receive(context, from, message),
@@ -58,6 +63,7 @@ impl Host {
             }
             Input::Link { peer, state: LinkState::Closed } => {
                 self.copies.values_mut().for_each(|copy| copy.disconnect(peer));
+                self.elect(context, Input::Link { peer, state: LinkState::Closed });
             }
             Input::Flush => {
                 let mut has_news = false;
@@ -67,19 +73,23 @@ impl Host {
                 if has_news {
                     self.report(context);
                 }
-                if self.needs_flush {
-                    self.elect(context, Input::Flush);
-                }
+                self.elect(context, Input::Flush);
             }
             _ => {}
         }
     }
 
     fn elect(&mut self, context: &mut Context<'_>, input: Input<Election>) {
-        self.needs_flush = !matches!(input, Input::Flush);
-        for assignments in context.embed(&mut self.election, input) {
-            context.emit(Event::Assigned(assignments));
+        for event in context.embed(&mut self.election, input) {
+            match event {
+                MessengerEvent::Assigned(assignments) => context.emit(Event::Assigned(assignments)),
+                MessengerEvent::Received(_) => unreachable!("statuses go only to the log's node"),
+            }
         }
+    }
+
+    fn request(&mut self, context: &mut Context<'_>, request: MessengerRequest) {
+        self.elect(context, Input::Request { token: Token(0), request });
     }
 
     fn receive(&mut self, context: &mut Context<'_>, from: NodeId, message: Message) {
@@ -99,7 +109,7 @@ impl Host {
 
     fn set_map(&mut self, context: &mut Context<'_>, map: Arc<Map>) {
         let request = hosted::Request::Layout(map.layout());
-        self.elect(context, Input::Request { token: Token(0), request });
+        self.request(context, MessengerRequest::Election(request));
         self.picture.map = map;
         self.obey(context);
     }
@@ -148,7 +158,7 @@ impl Host {
             imports: self.copies.values().filter_map(ShardCopy::import_report).collect(),
         };
         let request = hosted::Request::Report(report.for_election(context.now()));
-        self.elect(context, Input::Request { token: Token(0), request });
+        self.request(context, MessengerRequest::Election(request));
         report
     }
 

@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_cache_core::{Map, Members, Planner, PlannerConfig};
+use synod_cache_core::{Map, Members, Messenger, Planner, PlannerConfig, Signal};
 use synod_consensus::{Index, StateMachine};
 use synod_election::failover::hosted::{self, Assignments};
 use synod_engine::{Corrupt, Embeds, Engine, Input, Instant, NodeId, TaskId, Token, Without};
@@ -26,6 +26,7 @@ pub(crate) type Context<'a> = synod_engine::Context<'a, Machine>;
 pub(crate) struct Config {
     pub(crate) node: NodeId,
     pub(crate) is_safe: bool,
+    pub(crate) uses_deltas: bool,
     pub(crate) planner: PlannerConfig,
     pub(crate) disabled: Disabled,
 }
@@ -107,8 +108,8 @@ impl Engine for Machine {
     }
 }
 
-impl Embeds<hosted::Host<Without>> for Machine {
-    fn wrap_message(message: hosted::Message) -> Message {
+impl Embeds<Messenger<Without>> for Machine {
+    fn wrap_message(message: Signal) -> Message {
         Message::Election(message)
     }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use synod_cache_core::replication::{Ack, Batch, Position, Start};
-use synod_cache_core::{HostStatus, Map, Members, MoveId, ShardId};
+use synod_cache_core::{HostStatus, Map, Members, MoveId, ShardId, Signal};
 use synod_election::failover::hosted::{self, Assignment, Assignments};
 use synod_engine::{Class, NodeId};
 use synod_sim::Caller;
@@ -31,7 +31,7 @@ pub(crate) enum Answer {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
-    Election(hosted::Message),
+    Election(Signal),
     Status(Box<HostStatus>),
     Map(Arc<Map>),
     /// A frame on a connection to the receiver's copy of `shard`.

@@ -6,6 +6,7 @@ mod scenarios;
 use synod_engine::{Sometimes, Without};
 use synod_sim::{Kind, Plan, Report};
 
+use crate::trial::run_with;
 use crate::{MIXES, POINTS, RULES, run};
 
 fn plan(seed: u64) -> Plan {
@@ -30,6 +31,17 @@ fn sound(seeds: impl IntoIterator<Item = u64>) -> Sometimes {
     sometimes
 }
 
+/// Repeats the runs that found a bug, which had no deltas, and the same runs with deltas.
+fn stay_sound(seeds: &[u64]) {
+    for &seed in seeds {
+        for uses_deltas in [false, true] {
+            let report =
+                run_with(plan(seed), Without::named(RULES, &[]).unwrap(), uses_deltas).report;
+            assert!(report.verdict.is_sound(), "{report}");
+        }
+    }
+}
+
 #[test]
 fn runs_are_sound_and_reach_every_point() {
     let sometimes = sound(0..100);
@@ -41,19 +53,19 @@ fn runs_are_sound_and_reach_every_point() {
 /// Two equal copies stood at the same tick, voted for each other, and retried in step.
 #[test]
 fn candidates_that_restart_together_do_not_split_the_votes_forever() {
-    sound([274, 1244, 2235, 7024]);
+    stay_sound(&[274, 1244, 2235, 7024]);
 }
 
 /// A stalled disk delays an empty copy's promotion until its successor has taken writes.
 #[test]
 fn a_promotion_that_arrives_after_the_next_epoch_is_harmless() {
-    sound([1774, 7869, 8382]);
+    stay_sound(&[1774, 7869, 8382]);
 }
 
 /// The target of a move opens a second connection while the source still serves the first.
 #[test]
 fn a_move_survives_a_stale_connection() {
-    sound([2266]);
+    stay_sound(&[2266]);
 }
 
 #[test]

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use synod_cache_core::{
-    Addresses, DutyInput, Exchange, HostStatus, Map, Members, Picture, Received, Report, Survey,
+    Addresses, DutyInput, Exchange, HostStatus, Map, Members, MessengerRequest, Picture, Received,
+    Report, Survey,
 };
 use synod_consensus::{MemberRole, Role};
 use synod_election::failover::hosted::Request;
@@ -182,7 +183,7 @@ impl Control {
         }
         let layout = Request::Layout(map.layout());
         self.pictures.send_modify(|picture| Arc::make_mut(picture).map = Arc::new(map));
-        self.election.request(Token(0), layout).is_ok()
+        self.election.request(Token(0), MessengerRequest::Election(layout)).is_ok()
     }
 
     async fn pass_reports(self: Arc<Self>) {
@@ -191,7 +192,8 @@ impl Control {
             let report = reports.borrow_and_update().for_election(clock::now());
             if self.picture().map.version > 0 {
                 // A refused report is replaced by the next one.
-                self.election.request(Token(0), Request::Report(report)).ok();
+                let request = MessengerRequest::Election(Request::Report(report));
+                self.election.request(Token(0), request).ok();
             }
         }
     }
@@ -227,12 +229,24 @@ impl Control {
             }
             sent = self.status(addresses);
             sent_at = clock::now();
-            self.exchange.request(Token(0), sent.clone()).ok();
+            self.send_status(sent.clone());
             self.observe(self.me, sent.clone());
             self.plan();
             let picture = self.picture();
             let State { history, survey, .. } = &mut *self.state();
             history.observe(&picture, survey, self.settings.safe, clock::now());
+        }
+    }
+
+    /// Requests are repeated with each status, so one that an engine refuses is dropped.
+    fn send_status(&self, status: HostStatus) {
+        let reads_deltas =
+            |cluster: &ClusterState| cluster.require(FeatureLevel::DISCOVERY).is_ok();
+        if self.state().cluster.as_ref().is_some_and(reads_deltas) {
+            self.election.request(Token(0), MessengerRequest::UseDeltas).ok();
+            self.election.request(Token(0), MessengerRequest::Status(status)).ok();
+        } else {
+            self.exchange.request(Token(0), status).ok();
         }
     }
 

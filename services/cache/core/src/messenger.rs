@@ -1,0 +1,238 @@
+//! The engine that runs a host's election, and sends its periodic messages as deltas.
+//!
+//! A heartbeat of the election describes every shard, and each shard lists every voter. A status
+//! lists the voters too. Sent whole to every host, they make a host's idle traffic grow with the cube
+//! of the hosts. Between two heartbeats of an idle host, only the start of its lease changes. With
+//! deltas, each peer therefore gets three small messages per interval: a heartbeat, a grant and a
+//! status.
+//!
+//! The receiver restores the whole message, so the election gets the same inputs as without deltas.
+//! A delta that cannot be restored is a lost datagram, which the election tolerates.
+
+mod delta;
+mod signal;
+#[cfg(test)]
+mod tests;
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::convert::Infallible;
+use core::fmt;
+use core::hash::{Hash, Hasher};
+
+use serde::de::DeserializeOwned;
+use synod_election::failover::Rules as VoteRules;
+use synod_election::failover::hosted::{self, Assignments, Config, Heartbeat, Memory, Rules};
+use synod_engine::{
+    Context, Corrupt, Effect, Engine, Input, Instant, LinkState, NodeId, Sound, To, Token, When,
+};
+
+use crate::{HostStatus, Received};
+pub use delta::Delta;
+use delta::{Base, Encoder};
+pub use signal::{Signal, Topic};
+
+/// A host's election, which also carries the statuses of hosts once all can read deltas.
+#[derive(Clone)]
+pub struct Messenger<R = Sound> {
+    election: hosted::Host<R>,
+    /// Whether the election has had an input since its last flush, which reviews every shard.
+    needs_flush: bool,
+    uses_deltas: bool,
+    encoders: BTreeMap<Topic, Encoder>,
+    /// The last base of each connected peer.
+    bases: BTreeMap<(NodeId, Topic), Base>,
+}
+
+/// A request to a [`Messenger`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum MessengerRequest {
+    /// A request to the election.
+    Election(hosted::Request),
+    /// Sends heartbeats as deltas from now on. Needs feature level 6.
+    UseDeltas,
+    /// Sends this host's status to all other nodes, as a delta. Needs feature level 6.
+    Status(HostStatus),
+}
+
+/// An event of a [`Messenger`].
+#[derive(Clone, Debug)]
+pub enum MessengerEvent {
+    /// The election's new assignments.
+    Assigned(Assignments),
+    /// The status of another node.
+    Received(Received),
+}
+
+impl<R: Rules + VoteRules> Engine for Messenger<R> {
+    type Config = Config<R>;
+    type Message = Signal;
+    type Record = Memory;
+    type Timer = Heartbeat;
+    type Request = MessengerRequest;
+    type Event = MessengerEvent;
+    type Task = Infallible;
+    type Output = Infallible;
+    type Rules = R;
+    type View = Assignments;
+
+    fn new(config: Config<R>) -> Self {
+        Self {
+            election: hosted::Host::new(config),
+            needs_flush: false,
+            uses_deltas: false,
+            encoders: BTreeMap::new(),
+            bases: BTreeMap::new(),
+        }
+    }
+
+    fn replay(&mut self, memory: Memory) -> Result<(), Corrupt> {
+        self.election.replay(memory)
+    }
+
+    fn step(&mut self, context: &mut Context<'_, Self>, input: Input<Self>) {
+        match input {
+            Input::Start => self.elect(context, Input::Start),
+            Input::Timer(timer) => self.elect(context, Input::Timer(timer)),
+            Input::Request { token, request } => self.request(context, token, request),
+            Input::Message { from, message } => self.receive(context, from, message),
+            Input::Link { peer, state: LinkState::Closed } => {
+                self.bases.retain(|(sender, _), _| *sender != peer);
+            }
+            Input::Flush if self.needs_flush => self.elect(context, Input::Flush),
+            Input::TaskDone { output, .. } => match output {},
+            Input::Flush | Input::Link { .. } | Input::Cancel(_) | Input::Applied(_) => {}
+        }
+    }
+
+    fn fingerprint<H: Hasher>(&self, now: Instant, hasher: &mut H) {
+        self.election.fingerprint(now, hasher);
+        (self.needs_flush, self.uses_deltas, &self.encoders, &self.bases).hash(hasher);
+    }
+
+    fn view(&self) -> Assignments {
+        self.election.view()
+    }
+}
+
+impl<R: Rules + VoteRules> Messenger<R> {
+    fn request(
+        &mut self,
+        context: &mut Context<'_, Self>,
+        token: Token,
+        request: MessengerRequest,
+    ) {
+        match request {
+            MessengerRequest::Election(request) => {
+                self.elect(context, Input::Request { token, request });
+            }
+            MessengerRequest::UseDeltas => self.uses_deltas = true,
+            MessengerRequest::Status(status) => {
+                let delta = self.encoders.entry(Topic::Status).or_default().encode(&[status]);
+                // A status promises nothing, so it does not wait for the election's records.
+                context.send_others_now(Signal::Delta(Topic::Status, delta));
+            }
+        }
+    }
+
+    fn receive(&mut self, context: &mut Context<'_, Self>, from: NodeId, signal: Signal) {
+        let message = match signal {
+            Signal::Heartbeat(statuses) => hosted::Message::Heartbeat(statuses),
+            Signal::Grants(grants) => hosted::Message::Grants(grants),
+            Signal::AuthRequest { shard, epoch, term } => {
+                hosted::Message::AuthRequest { shard, epoch, term }
+            }
+            Signal::AuthAck { shard, epoch, stamp } => {
+                hosted::Message::AuthAck { shard, epoch, stamp }
+            }
+            Signal::Delta(topic @ Topic::Heartbeat, delta) => {
+                let Some(statuses) = self.restore(context, from, topic, delta) else { return };
+                hosted::Message::Heartbeat(statuses)
+            }
+            Signal::Delta(topic @ Topic::Status, delta) => {
+                let statuses = self.restore(context, from, topic, delta).into_iter().flatten();
+                let received = statuses.map(|status| Received(from, status));
+                return context.emit_all_now(received.map(MessengerEvent::Received));
+            }
+            Signal::Resend(topic) => return self.resend(context, from, topic),
+        };
+        self.elect(context, Input::Message { from, message });
+    }
+
+    /// Restores the items of a delta. If its base is missing, asks the sender for it.
+    fn restore<T: DeserializeOwned>(
+        &mut self,
+        context: &mut Context<'_, Self>,
+        from: NodeId,
+        topic: Topic,
+        delta: Delta,
+    ) -> Option<Vec<T>> {
+        let has_base = delta.has_base();
+        let items = self.bases.entry((from, topic)).or_default().restore(delta);
+
+        // A delta that fails with its base is malformed. Asking for it again would never end.
+        if items.is_none() && !has_base {
+            context.send_now(from, Signal::Resend(topic));
+        }
+        items
+    }
+
+    fn resend(&self, context: &mut Context<'_, Self>, to: NodeId, topic: Topic) {
+        let Some(encoder) = self.encoders.get(&topic) else { return };
+        let signal = Signal::Delta(topic, encoder.last_with_base());
+        match topic {
+            // The last heartbeat may still wait for the record of its terms. So must its copy.
+            Topic::Heartbeat => context.send(to, signal),
+            Topic::Status => context.send_now(to, signal),
+        }
+    }
+
+    /// Steps the election, and passes on its effects.
+    fn elect(&mut self, context: &mut Context<'_, Self>, input: Input<hosted::Host<R>>) {
+        self.needs_flush = !matches!(input, Input::Flush);
+        let mut effects = Vec::new();
+        let now = context.now();
+        self.election.step(&mut Context::new(now, context.random(), &mut effects), input);
+
+        let mut heartbeats: BTreeMap<NodeId, Vec<hosted::Status>> = BTreeMap::new();
+        for effect in effects {
+            match effect {
+                Effect::Persist(memory) => context.persist(memory),
+                Effect::Send { to: To::Node(to), message, when: When::Held } => match message {
+                    // The election splits a heartbeat into parts that fit into a packet.
+                    hosted::Message::Heartbeat(part) if self.uses_deltas => {
+                        heartbeats.entry(to).or_default().extend(part);
+                    }
+                    message => context.send(to, message.into()),
+                },
+                Effect::SetTimer { timer, after } => context.set_timer(timer, after),
+                Effect::Emit { event, when: When::Held } => {
+                    context.emit(MessengerEvent::Assigned(event));
+                }
+                Effect::Send { .. }
+                | Effect::Emit { .. }
+                | Effect::CancelTimer(_)
+                | Effect::StartTask { .. }
+                | Effect::AbortTask(_) => unreachable!("the election has no such effect: {effect}"),
+            }
+        }
+
+        // These come last, so they wait for all records of this step.
+        let Some(statuses) = heartbeats.values().next() else { return };
+        let delta = self.encoders.entry(Topic::Heartbeat).or_default().encode(statuses);
+        for (&to, own) in &heartbeats {
+            debug_assert_eq!(own, statuses, "all hosts get the same heartbeat");
+            context.send(to, Signal::Delta(Topic::Heartbeat, delta.clone()));
+        }
+    }
+}
+
+impl fmt::Display for MessengerEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Assigned(assignments) => assignments.fmt(f),
+            Self::Received(received) => received.fmt(f),
+        }
+    }
+}
