@@ -236,7 +236,8 @@ async fn a_process_whose_output_nobody_reads_ends_and_the_others_continue() {
         talk.ends(2).await;
         let (mut unread, output) = std::io::pipe().unwrap();
         let mut command = talk.command(2, GOOD, "config.toml");
-        command.args(flags).stdin(Stdio::piped()).stdout(output).stderr(Stdio::null());
+        let err = File::create(talk.dir.path().join("2.err")).unwrap();
+        command.args(flags).stdin(Stdio::piped()).stdout(output).stderr(err);
         let mut child = command.spawn().unwrap();
         let input = child.stdin.take().unwrap();
         talk.running[2] = Some((child, input));
@@ -249,6 +250,9 @@ async fn a_process_whose_output_nobody_reads_ends_and_the_others_continue() {
         talk.types(0, "last");
         talk.shows(1, "0 last").await;
         if flags.is_empty() {
+            // A process that has not filled its pipe yet could leave without losing a line.
+            let has_warned = async || talk.noted(2).contains("has taken nothing").then_some(());
+            until("it names its reader", has_warned).await;
             talk.signal(2, Signal::TERM);
         }
         let (child, _) = talk.running[2].as_mut().unwrap();

@@ -263,7 +263,8 @@ async fn the_command_ends_in_time_although_its_node_and_its_watchdog_stall() {
     let nodes = Nodes::start("raft");
     let (old, stalled, [watchdog, _]) = nodes.tenure(0).await;
     // The node and the watchdog react to each other's silence, so both get the signal before any wait.
-    kill_process(watchdog, Signal::STOP).unwrap();
+    // On a busy machine, the watchdog may just have ended with its lease.
+    kill_process(watchdog, Signal::STOP).ok();
     nodes.signal(stalled, Signal::STOP);
     let others: Vec<_> = (1..=NODES).filter(|node| *node != stalled).collect();
     let (new, _) = nodes.active(&others, old).await;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 
-use crate::cluster::{Ran, run, synod};
+use crate::cluster::{Ran, run, synod, three_ports};
 use crate::signals;
 
 /// A background command whose output goes to the files `out` and `err`.
@@ -245,17 +245,23 @@ fn a_member_joins_with_the_facts_of_its_run() {
     let script = "#!/bin/sh\n[ $SYNOD_GOSSIP_NAME = a ] || cat >>events\n";
     fs::write(&handler, script).unwrap();
     fs::set_permissions(&handler, fs::Permissions::from_mode(0o755)).unwrap();
-    let a = Running::start(&format!("join --port 0 --name a --handler {}", handler.display()));
+    // The long period keeps a busy machine from causing a death, whose return waits for facts.
+    let join = "join --period-ms 1000";
+    let a = Running::start(&format!("{join} --port 0 --name a --handler {}", handler.display()));
     File::options().create(true).append(true).open(a.dir.path().join("events")).unwrap();
 
-    let (mut port, mut seen) = (0, 0);
+    // The kernel could give a port of its own choice to another socket between two runs.
+    let port = three_ports();
+    let mut seen = 0;
     for (flags, facts) in [
         (" --set role=web --set zone=1", r#"{"role":"web","zone":"1"}"#),
         (" --set role=db", r#"{"role":"db"}"#),
         ("", "{}"),
     ] {
-        let mut b = Running::start(&format!("join {} --port {port} --name b{flags}", a.address()));
-        port = b.address().port();
+        let mut b =
+            Running::start(&format!("{join} {} --port {port} --name b{flags}", a.address()));
+        // The member handles signals by the time that it prints its address.
+        b.address();
         let has = |event| a.wait_for("events", |text| text[seen..].find(event));
         has(r#""event":"joined""#);
         b.signal(Signal::TERM);
