@@ -10,7 +10,7 @@ use socket2::{Domain, Socket, Type};
 use tokio::time::timeout_at;
 
 use super::device::Device;
-use super::interface;
+use super::interface::{self, Ethernets};
 use super::neighbours::Advertiser;
 
 /// The interval between the first two announcements. It doubles up to the maximum.
@@ -56,6 +56,7 @@ impl HeldAddresses {
     /// Takes all addresses or none. The lease allows them `until` some time.
     pub(crate) fn take(addresses: &[(IpAddr, String)], until: Instant) -> io::Result<Self> {
         let (device, packets) = open()?;
+        let ethernets = Ethernets::read()?;
         let now = Instant::now();
         if now >= until {
             return Err(io::Error::other("the lease ended before the address was taken"));
@@ -73,7 +74,7 @@ impl HeldAddresses {
         held.extend(until)?;
         for (ip, interface) in addresses {
             if let IpAddr::V6(ip) = ip {
-                held.advertisers.push(Advertiser::open(*ip, interface)?);
+                held.advertisers.push(Advertiser::open(*ip, interface, &ethernets)?);
             }
         }
         Ok(held)
@@ -124,16 +125,24 @@ impl HeldAddresses {
             return;
         }
 
-        for (ip, interface) in &self.addresses {
-            if let IpAddr::V4(ip) = ip {
-                interface::announce(&self.packets, interface, *ip).ok();
-            }
-        }
-        for advertiser in &self.advertisers {
-            advertiser.announce().ok();
+        // A bond may change its MAC address, so each round looks the interfaces up. One lookup
+        // for each address could take longer than the lease.
+        if let Ok(ethernets) = Ethernets::read() {
+            self.announce(&ethernets);
         }
         self.next_announcement = Instant::now() + self.interval;
         self.interval = (self.interval * 2).min(MAX_INTERVAL);
+    }
+
+    fn announce(&mut self, ethernets: &Ethernets) {
+        for (ip, interface) in &self.addresses {
+            if let (IpAddr::V4(ip), Ok(ethernet)) = (ip, ethernets.get(interface)) {
+                interface::announce(&self.packets, ethernet, *ip).ok();
+            }
+        }
+        for advertiser in &mut self.advertisers {
+            advertiser.announce(ethernets).ok();
+        }
     }
 }
 

@@ -1,12 +1,13 @@
 //! The Ethernet interface on which clients reach a floating address.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsRawFd;
 
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
-use nix::sys::socket::{MsgFlags, sendto};
+use nix::sys::socket::{LinkAddr, MsgFlags, sendto};
 use socket2::Socket;
 
 /// Whether the interface exists, is up and has a carrier.
@@ -55,7 +56,7 @@ pub(super) fn choose(ip: IpAddr, named: Option<&str>) -> io::Result<String> {
     let Some(name) = named.map(str::to_owned).or(found) else {
         return refuse("no interface is in its subnet; name one with --interface".into());
     };
-    ethernet(&name)?;
+    Ethernets::read()?.get(&name)?;
 
     // The higher of both settings applies. With 1, 2 or 8, Linux does not answer for an address of
     // another device.
@@ -98,20 +99,40 @@ fn bits(ip: IpAddr) -> u128 {
     }
 }
 
-/// The link-layer address of an Ethernet interface, and the MAC address in it.
-pub(super) fn ethernet(name: &str) -> io::Result<(nix::sys::socket::LinkAddr, [u8; 6])> {
-    let mut entries = getifaddrs()?.filter(|entry| entry.interface_name == name);
-    let link = entries.find_map(|entry| entry.address?.as_link_addr().copied());
-    let link = link.filter(|link| link.hatype() == libc::ARPHRD_ETHER);
-    let found = link.and_then(|link| Some((link, link.addr()?)));
-    found.ok_or_else(|| io::Error::other(format!("there is no Ethernet interface {name}")))
+/// An Ethernet interface, at the time when it was looked up.
+#[derive(Clone, Copy)]
+pub(super) struct Ethernet {
+    link: LinkAddr,
+    /// An interface that is deleted and created again keeps its name, but gets another index.
+    pub(super) index: u32,
+    pub(super) mac: [u8; 6],
 }
 
-/// Broadcasts that `ip` is now at this interface. The interface is looked up each time, because a
-/// bond may change its MAC address.
-pub(super) fn announce(packets: &Socket, name: &str, ip: Ipv4Addr) -> io::Result<()> {
-    let (link, mac) = ethernet(name)?;
-    sendto(packets.as_raw_fd(), &announcement(mac, ip), &link, MsgFlags::MSG_DONTWAIT)?;
+/// The Ethernet interfaces of this machine, by name.
+pub(super) struct Ethernets(BTreeMap<String, Ethernet>);
+
+impl Ethernets {
+    /// Takes many milliseconds on a machine with hundreds of interfaces, such as a host of containers.
+    pub(super) fn read() -> io::Result<Self> {
+        let describe = |entry: InterfaceAddress| {
+            let link = *entry.address?.as_link_addr()?;
+            let mac = link.addr().filter(|_| link.hatype() == libc::ARPHRD_ETHER)?;
+            let index = link.ifindex().try_into().ok()?;
+            Some((entry.interface_name, Ethernet { link, index, mac }))
+        };
+        Ok(Self(getifaddrs()?.filter_map(describe).collect()))
+    }
+
+    pub(super) fn get(&self, name: &str) -> io::Result<Ethernet> {
+        let found = self.0.get(name).copied();
+        found.ok_or_else(|| io::Error::other(format!("there is no Ethernet interface {name}")))
+    }
+}
+
+/// Broadcasts that `ip` is now at this interface.
+pub(super) fn announce(packets: &Socket, ethernet: Ethernet, ip: Ipv4Addr) -> io::Result<()> {
+    let frame = announcement(ethernet.mac, ip);
+    sendto(packets.as_raw_fd(), &frame, &ethernet.link, MsgFlags::MSG_DONTWAIT)?;
     Ok(())
 }
 

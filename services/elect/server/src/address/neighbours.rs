@@ -11,7 +11,7 @@ use socket2::{Domain, Protocol, SockFilter, SockRef, Socket, Type};
 use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
 
-use super::interface;
+use super::interface::{self, Ethernet, Ethernets};
 
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
@@ -46,6 +46,8 @@ const FILTER: [SockFilter; 6] = {
 pub(super) struct Advertiser {
     ip: Ipv6Addr,
     interface: String,
+    /// The state of the interface at the last announcement.
+    ethernet: Ethernet,
     /// A raw ICMPv6 socket, which is read like one of UDP.
     socket: UdpSocket,
     /// The sender of a solicitation that is not answered yet.
@@ -54,7 +56,8 @@ pub(super) struct Advertiser {
 
 impl Advertiser {
     /// This machine must have the address.
-    pub(super) fn open(ip: Ipv6Addr, interface: &str) -> io::Result<Self> {
+    pub(super) fn open(ip: Ipv6Addr, interface: &str, ethernets: &Ethernets) -> io::Result<Self> {
+        let ethernet = ethernets.get(interface)?;
         let socket = Socket::new(Domain::IPV6, Type::RAW, Some(Protocol::ICMPV6))?;
         socket.attach_filter(&FILTER)?;
         socket.bind_device(Some(interface.as_bytes()))?;
@@ -69,10 +72,10 @@ impl Advertiser {
         // Solicitations go to a group that ends like the address (RFC 4291, section 2.7.1).
         let prefix = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00, 0);
         let group = prefix | (ip & Ipv6Addr::from_bits(0xff_ffff));
-        socket.join_multicast_v6(&group, nix::net::if_::if_nametoindex(interface)?)?;
+        socket.join_multicast_v6(&group, ethernet.index)?;
 
         let socket = UdpSocket::from_std(socket.into())?;
-        Ok(Self { ip, interface: interface.to_owned(), socket, asker: None })
+        Ok(Self { ip, interface: interface.to_owned(), ethernet, socket, asker: None })
     }
 
     /// Reads one message, which [`answer`](Self::answer) answers if it asks for this address.
@@ -94,14 +97,26 @@ impl Advertiser {
     pub(super) fn answer(&mut self) -> io::Result<()> {
         match self.asker.take() {
             // A host that tests whether the address is free has none to be answered at (section 7.2.4).
-            Some(asker) if asker.ip().is_unspecified() => self.announce(),
+            Some(asker) if asker.ip().is_unspecified() => self.advertise_to_all(),
             Some(asker) => self.advertise(asker, SOLICITED | OVERRIDE),
             None => Ok(()),
         }
     }
 
     /// Notifies all neighbours that the address is now at this interface (section 7.2.6).
-    pub(super) fn announce(&self) -> io::Result<()> {
+    pub(super) fn announce(&mut self, ethernets: &Ethernets) -> io::Result<()> {
+        let ethernet = ethernets.get(&self.interface)?;
+        if ethernet.index == self.ethernet.index {
+            self.ethernet = ethernet;
+        } else {
+            // The socket is bound to a deleted interface. A network manager can replace one too
+            // quickly for the node to notice a lost link.
+            *self = Self::open(self.ip, &self.interface, ethernets)?;
+        }
+        self.advertise_to_all()
+    }
+
+    fn advertise_to_all(&self) -> io::Result<()> {
         self.advertise(SocketAddrV6::new(ALL_NODES, 0, 0, 0), OVERRIDE)
     }
 
@@ -110,10 +125,9 @@ impl Advertiser {
         let is_router = interface::setting("ipv6", &self.interface, "forwarding") != 0;
         let flags = if is_router { flags | ROUTER } else { flags };
 
-        let (_, mac) = interface::ethernet(&self.interface)?;
         let header = [ADVERTISEMENT, 0, 0, 0, flags, 0, 0, 0];
         // The option "target link-layer address", of one unit of eight bytes.
-        let message = [&header[..], &self.ip.octets(), &[2, 1], &mac].concat();
+        let message = [&header[..], &self.ip.octets(), &[2, 1], &self.ethernet.mac].concat();
         SockRef::from(&self.socket).send_to(&message, &to.into()).map(drop)
     }
 }
