@@ -1,7 +1,8 @@
 //! Keeps a node out of the election for a while if its command keeps exiting.
 //!
 //! Where the highest id wins, a node that a service manager restarts would win every time. Its
-//! failing command would then keep the other nodes from working.
+//! failing command would then keep the other nodes from working. With a replicated log, the node
+//! rejoins at once for its vote, but must not pass for healthy and preempt the leader.
 
 use std::time::Duration;
 
@@ -33,10 +34,33 @@ pub(crate) fn record(config: &Config, ended: Ended, ran: Duration) {
     } else {
         0
     };
-    if applies(config)
-        && exits != before
-        && let Err(error) = note.write(exits)
-    {
+    if applies(config) && exits != before {
+        write(&note, exits);
+    }
+}
+
+/// Records the consecutive `failures` of a node with a log that exits because its command has.
+pub(crate) fn save_failures(config: &Config, failures: u64) {
+    if config.algorithm.has_log() && config.peers.len() > 1 {
+        write(&Note::early_exits(&config.dir), failures);
+    }
+}
+
+/// The failures that the last run saved, if a supervisor has probably restarted it. They are
+/// returned only once, so an operator's restart of this run clears them.
+pub(crate) fn take_failures(config: &Config) -> u64 {
+    let note = Note::early_exits(&config.dir);
+    let failures = note.read().ok().flatten().unwrap_or(0);
+    if !config.algorithm.has_log() || failures == 0 {
+        return 0;
+    }
+    let is_recent = is_early(config, note.age());
+    write(&note, 0);
+    if is_recent { failures } else { 0 }
+}
+
+fn write(note: &Note, number: u64) {
+    if let Err(error) = note.write(number) {
         tracing::warn!("{} cannot be written: {error}", note.path().display());
     }
 }

@@ -351,6 +351,7 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
         if self.options.stays || self.is_exiting {
             return Ok(false);
         }
+        backoff::save_failures(self.config, self.fitness.failures);
         self.exit().await;
         if status.success() { Ok(true) } else { Err(Error::Ended(ended)) }
     }

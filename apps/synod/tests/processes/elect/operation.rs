@@ -9,6 +9,24 @@ use crate::cluster::until;
 /// Fails while the file `sick<ID>` exists.
 const CHECK: &str = "test ! -e sick$SYNOD_NODE";
 
+/// Runs [`CHECK`] once, at the command's start. A busy machine cannot make it exceed its time limit.
+const CHECK_ONCE: [&str; 6] = ["--check-command", CHECK, "--check-ms", "600000", "--start-ms", "0"];
+
+/// The warning of a node that stays recovering.
+const STAYS_BACK: &str = "will not take over from a healthy leader";
+
+/// Waits for a text in a node's log, which a thread of its own writes.
+async fn logged(group: &Group, node: u64, text: &str) {
+    let has_text = async || group.read(&format!("log{node}")).contains(text).then_some(());
+    until(&format!("node {node} logs {text:?}"), has_text).await;
+}
+
+/// Waits until the command of a node has failed for good. Returns its epoch.
+async fn failed(group: &Group, node: u64) -> u64 {
+    logged(group, node, STAYS_BACK).await;
+    group.event(node, "started").await["epoch"].as_u64().unwrap()
+}
+
 fn touch(group: &Group, name: &str) {
     std::fs::write(group.path(name), "").unwrap();
 }
@@ -48,7 +66,9 @@ async fn only_a_node_whose_check_passes_runs_the_command() {
 async fn a_leader_whose_command_hangs_steps_aside_and_stays_in_the_group() {
     let mut group = Group::new();
     let check = format!("{CHECK} || sleep 600");
-    let flags = ["--check-command", &check, "--check-count", "1", "--start-ms", "0"];
+    // The long timeout keeps the leader in office until its check has run out of time.
+    let mut flags = vec!["--timeout-ms", "3000", "--check-command", &check];
+    flags.extend(["--check-count", "1", "--start-ms", "0"]);
     (1..=3).for_each(|node| group.start_with(node, &flags, COMMAND));
     let (epoch, hung) = group.started(0).await;
     touch(&group, &format!("sick{hung}"));
@@ -57,7 +77,7 @@ async fn a_leader_whose_command_hangs_steps_aside_and_stays_in_the_group() {
     })
     .await;
     let named = format!("the check `{check}` was killed: no result within 1000 ms");
-    assert!(group.read(&format!("log{hung}")).contains(&named));
+    logged(&group, hung, &named).await;
     group.status(hung, all("connected", true)).await;
 }
 
@@ -96,12 +116,14 @@ async fn the_highest_priority_leads_and_preempts_unless_it_should_not() {
 #[tokio::test]
 async fn a_bully_that_failed_its_check_returns_only_when_the_others_are_gone() {
     let mut group = Group::new();
-    let mut flags = vec!["--algorithm", "bully", "--timeout-ms", "600", "--check-command", CHECK];
-    flags.extend(["--check-count", "1", "--start-ms", "0"]);
-    (2..=3).for_each(|node| group.start_with(node, &flags, COMMAND));
-    let epoch = group.started_on(3, 0).await;
+    let flags = [&["--algorithm", "bully", "--timeout-ms", "600"][..], &CHECK_ONCE].concat();
     touch(&group, "sick3");
-    let epoch = group.started_on(2, epoch).await;
+
+    // Node 2 starts first, or node 3 might find itself alone.
+    group.start_with(2, &flags, COMMAND);
+    group.started_on(2, 0).await;
+    group.start_with(3, &flags, COMMAND);
+    let epoch = group.started_on(2, failed(&group, 3).await).await;
 
     // Ten timeouts cover the first recovery, and the silence after which a node joins.
     remove(&group, "sick3");
@@ -115,21 +137,19 @@ async fn a_bully_that_failed_its_check_returns_only_when_the_others_are_gone() {
 #[tokio::test]
 async fn a_preferred_node_that_failed_its_check_returns_only_once_the_check_has_passed() {
     let mut group = Group::new();
-    for (node, priority) in [(1, "200"), (2, "100"), (3, "50")] {
-        let flags = ["--priority", priority, "--timeout-ms", "600", "--check-command", CHECK];
-        group.start_with(
-            node,
-            &[&flags[..], &["--check-count", "1", "--start-ms", "0"]].concat(),
-            COMMAND,
-        );
-    }
-    let epoch = group.started_on(1, 0).await;
     touch(&group, "sick1");
-    let epoch = group.started_on(2, epoch).await;
+    for (node, priority) in [(1, "200"), (2, "100"), (3, "50")] {
+        let flags = ["--priority", priority, "--timeout-ms", "600"];
+        group.start_with(node, &[&flags[..], &CHECK_ONCE].concat(), COMMAND);
+    }
+    let epoch = group.started_on(2, failed(&group, 1).await).await;
 
-    // Seven timeouts cover the first recovery and a preemption.
+    // Node 1 may have got its first turn by preemption. Seven timeouts cover the first recovery
+    // and another preemption.
+    let preemptions = || group.read("log2").matches("higher priority").count();
+    let before = preemptions();
     tokio::time::sleep(std::time::Duration::from_secs(5)).await;
-    assert!(!group.read("log2").contains("higher priority"));
+    assert_eq!(preemptions(), before);
     group.status(2, |status| status["members"][0]["health"] == "recovering").await;
 
     remove(&group, "sick1");
@@ -139,6 +159,31 @@ async fn a_preferred_node_that_failed_its_check_returns_only_once_the_check_has_
     .await;
     group.started_on(1, epoch).await;
     group.status(2, all("health", "healthy")).await;
+}
+
+#[tokio::test]
+async fn a_preferred_node_whose_command_keeps_exiting_is_not_healed_by_its_supervisor() {
+    let mut group = Group::new();
+    let script = format!("{CHECK} || exit 7; {COMMAND}");
+    touch(&group, "sick1");
+    (2..=3).for_each(|node| group.start(node, "--timeout-ms 600", &script));
+    let start = |group: &mut Group| group.start(1, "--timeout-ms 600 --priority 200", &script);
+
+    // A single exit may be an accident, so the node gets a second attempt.
+    for _ in 0..2 {
+        start(&mut group);
+        assert_eq!(group.exited(1).await, Some(1));
+    }
+    start(&mut group);
+    logged(&group, 1, STAYS_BACK).await;
+    group.status(2, |status| status["members"][0]["health"] == "recovering").await;
+
+    // The command did not cause this restart.
+    group.kill(1);
+    remove(&group, "sick1");
+    start(&mut group);
+    group.started_on(1, 0).await;
+    assert!(!group.read("log1").contains(STAYS_BACK));
 }
 
 #[tokio::test]
@@ -166,7 +211,7 @@ async fn any_node_takes_a_request_to_hand_over() {
 #[tokio::test]
 async fn a_planned_stop_outlasts_the_lease_but_not_the_majority() {
     let script = r#"exec 9> lock; flock -n 9 || echo both > overlap
-        trap 'echo $SYNOD_NODE > stopping; until rm finish 2> /dev/null; do sleep 0.05; done; exit' TERM
+        trap 'echo $SYNOD_NODE > stopping; until rm finish 2> /dev/null; do sleep 0.05; done; exit 3' TERM
         echo "$SYNOD_EPOCH $SYNOD_NODE" >> written; while :; do sleep 0.05; done"#;
     let mut group = Group::new();
     let flags = "--timeout-ms 1500 --planned-stop-ms 600000";
@@ -185,7 +230,7 @@ async fn a_planned_stop_outlasts_the_lease_but_not_the_majority() {
     assert_eq!(group.exited(first).await, Some(0));
     assert_eq!(
         group.event(first, "stopped").await["how"],
-        "the command has stopped: exit status: 143"
+        "the command has stopped: exit status: 3"
     );
 
     let (_, second) = group.started(epoch).await;

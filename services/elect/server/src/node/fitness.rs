@@ -44,19 +44,20 @@ pub(super) struct Fitness {
     /// The reason why the node is sick, as last logged.
     pub(super) sickness: Option<String>,
     /// Number of consecutive runs that failed soon after their start.
-    failures: u64,
+    pub(super) failures: u64,
     /// The time of the last failure, and the end of the recovery from it.
     recovery: Option<(Instant, Instant)>,
 }
 
 impl Fitness {
+    /// The caller must hold the lock of the directory.
     pub(super) fn start(
         config: &Config,
         options: &Options,
         addresses: Vec<(IpAddr, String)>,
     ) -> Self {
         let start = |script| Check::start(script, &options.checks, config.id, Duration::ZERO);
-        Self {
+        let mut fitness = Self {
             check: options.checks.node.as_deref().map(start),
             addresses,
             link: None,
@@ -65,9 +66,15 @@ impl Fitness {
             is_last_resort: false,
             failed_run: None,
             sickness: None,
-            failures: 0,
+            failures: backoff::take_failures(config),
             recovery: None,
+        };
+
+        // A supervisor's restart is no evidence that the command works again.
+        if fitness.failures > 0 {
+            fitness.begin_recovery(config, Failure::Ended);
         }
+        fitness
     }
 
     /// Determines the node's health, and logs a change of it.
@@ -137,6 +144,10 @@ impl Fitness {
         self.is_last_resort = false;
         let is_early = backoff::is_early(config, started.elapsed());
         self.failures = if is_early { self.failures + 1 } else { 1 };
+        self.begin_recovery(config, failure);
+    }
+
+    fn begin_recovery(&mut self, config: &Config, failure: Failure) {
         let now = Instant::now();
         self.recovery = Some((now, now + backoff::recovery(config, self.failures)));
 
