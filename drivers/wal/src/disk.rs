@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fstatvfs};
 
+use crate::direct::DirectFile;
+
 /// A flat directory. Errors come from the operating system.
 pub trait Disk: Send + Sync {
     /// The directory's path, for error messages.
@@ -51,6 +53,12 @@ pub trait DiskFile: Send {
     #[doc(hidden)]
     fn evict(&self, end: u64) {
         let _ = end;
+    }
+    /// A handle of the same file that makes small writes durable at less cost, if there is one. All
+    /// writes must be synced before this call, and all later ones must use the new handle.
+    #[doc(hidden)]
+    fn for_appending(&self) -> Option<Box<dyn DiskFile>> {
+        None
     }
 }
 
@@ -174,6 +182,10 @@ impl DiskFile for NewFile {
     fn sync(&self) -> io::Result<()> {
         DiskFile::sync(&self.file)
     }
+
+    fn for_appending(&self) -> Option<Box<dyn DiskFile>> {
+        self.file.for_appending()
+    }
 }
 
 impl DiskFile for File {
@@ -205,5 +217,9 @@ impl DiskFile for File {
     fn evict(&self, end: u64) {
         // This is only advice. Without it, the next read checks the cache.
         fadvise(self, 0, end.try_into().ok(), Advice::DontNeed).ok();
+    }
+
+    fn for_appending(&self) -> Option<Box<dyn DiskFile>> {
+        Some(Box::new(DirectFile::reopen(self)?))
     }
 }

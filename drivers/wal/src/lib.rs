@@ -53,13 +53,14 @@
 //! Read on: [`Batch`], [`Log`], [`Reader`], `format` (the on-disk format), `recovery` (validation
 //! at startup), `copy` (copying forward), `scrub` (damage in an open log),
 //! [`Survey`] (for fault injection), `supply` and `segment`
-//! (preparing files), `salvage` (what is intact in a damaged log).
+//! (preparing files), `direct` (writes without the page cache), `salvage` (what is intact in a damaged log).
 
 #![forbid(unsafe_code)]
 
 mod batch;
 mod chain;
 mod copy;
+mod direct;
 pub mod disk;
 mod error;
 mod format;

@@ -411,6 +411,7 @@ impl Log {
             }
         })?;
 
+        let next = next.into_current();
         let Segment { sequence, size_bytes, .. } = std::mem::replace(&mut self.current, next);
         self.older.push_back(Older { sequence, size_bytes, end: self.offset });
         self.offset = SEGMENT_HEADER_BYTES;

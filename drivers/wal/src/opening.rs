@@ -154,7 +154,7 @@ impl Log {
             ledger: Arc::new(Mutex::new(ledger)),
             copier: Copier::default(),
             older: found.older,
-            current: found.current,
+            current: found.current.into_current(),
             offset: end.offset,
             number,
             previous,

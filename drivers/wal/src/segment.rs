@@ -46,6 +46,13 @@ pub(crate) struct Segment {
     pub(crate) file: Box<dyn DiskFile>,
 }
 
+impl Segment {
+    /// Makes this the segment that takes new batches. All earlier writes to it must be synced.
+    pub(crate) fn into_current(self) -> Self {
+        Self { file: self.file.for_appending().unwrap_or(self.file), ..self }
+    }
+}
+
 /// Creates segments from spare files or new ones.
 pub(crate) struct Pool {
     pub(crate) disk: Arc<dyn Disk>,
