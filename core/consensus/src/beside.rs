@@ -221,6 +221,13 @@ impl<L: Message, E: Message> Message for Of<L, E> {
             Self::Other(message) => message.fills_disk(),
         }
     }
+
+    fn is_deferrable(&self) -> bool {
+        match self {
+            Self::Log(message) => message.is_deferrable(),
+            Self::Other(message) => message.is_deferrable(),
+        }
+    }
 }
 
 impl<L: fmt::Display, E: fmt::Display> fmt::Display for Of<L, E> {

@@ -91,6 +91,12 @@ pub trait Message: Clone + Debug + Display {
     fn fills_disk(&self) -> bool {
         false
     }
+
+    /// Whether the message only reports a decision, and no further decision depends on it. A driver
+    /// may hold such a message for a few milliseconds, to send it together with the next one.
+    fn is_deferrable(&self) -> bool {
+        false
+    }
 }
 
 /// The delivery guarantees of a message.

@@ -9,12 +9,14 @@
 //! [`crate::core::links`], the peers; [`crate::core::outlets`], the effects; [`crate::core::publish`], the published
 //! status; [`verdict`], the health of each group.
 
+mod deferral;
 mod disk;
 pub(crate) mod followers;
 pub(crate) mod group;
 pub(crate) mod inbox;
 pub(crate) mod incarnations;
 mod input;
+pub(crate) mod link;
 pub(crate) mod links;
 pub(crate) mod log;
 pub(crate) mod outlets;
@@ -191,6 +193,8 @@ impl Core {
         let followers = self.followers.deadline();
         let deadlines = [self.wheel.next(), self.stall.deadline(), publish, applied, followers];
         let deadlines = deadlines.into_iter().chain([self.comparisons.deadline()]);
+        let deadlines =
+            deadlines.chain(self.shared.links.values().map(|link| link.deferral.deadline()));
         let deadline = deadlines.flatten().fold(self.checks.deadline(), Instant::min);
         let deadline = self.clock.at(deadline);
         if sleep.is_elapsed() || deadline < sleep.deadline() {
@@ -241,11 +245,11 @@ impl Core {
         // commit waits for, so they go to the peers and the disk before `deliver` applies entries.
         // Otherwise the messages mostly announce a commit, and the client's reply is more urgent.
         if self.shared.persisted > persisted_before {
-            self.shared.wake_links();
+            self.shared.wake_links(now);
         }
         self.shared.journal.hand_over();
         self.was_applying |= self.deliver();
-        self.shared.wake_links();
+        self.shared.wake_links(now);
         self.publish_late(now);
         is_behind || self.is_behind()
     }

@@ -227,3 +227,32 @@ async fn a_copy_of_a_node_that_calls_its_peers_is_noticed() {
 async fn a_copy_of_a_node_that_is_called_by_its_peers_is_noticed() {
     the_peers_notice_a_copy_of(3).await;
 }
+
+#[tokio::test]
+async fn the_last_commit_of_a_burst_reaches_a_follower_without_a_heartbeat() {
+    const HOUR_MS: u64 = 3_600_000;
+    let three = Three::new();
+    let begin_silent = |node| {
+        let config = three.config(node);
+        let mut raft = raft(&config);
+        raft.timing.heartbeat_ms = HOUR_MS;
+        raft.timing.election_timeout_min_ms = 2 * HOUR_MS;
+        raft.timing.election_timeout_max_ms = 3 * HOUR_MS;
+        begin_with(&config, raft).unwrap()
+    };
+
+    // Only the first node campaigns. It hands over to a leader that sends no heartbeats.
+    let nodes = [three.begin(1), begin_silent(2), begin_silent(3)];
+    let all: Vec<&LineNode> = nodes.iter().collect();
+    lead(&all, &nodes[1]).await;
+    for burst in 1..=3 {
+        for number in 0..100 {
+            write(&all, &number.to_string()).await;
+        }
+        until("the follower has applied the burst", || {
+            let log = nodes[2].handle().status().log;
+            log.applied == log.last && log.applied.0 > 100 * burst
+        })
+        .await;
+    }
+}

@@ -375,6 +375,11 @@ impl synod_engine::Message for Message {
         }
     }
 
+    /// A heartbeat that asks for no reply only announces a commit, as the next append does too.
+    fn is_deferrable(&self) -> bool {
+        matches!(self, Self::Heartbeat { round: None, .. })
+    }
+
     /// Exempts a new leader's no-op, without which nothing could be committed or read. Also exempts
     /// a membership change, which may add a node with free disk space.
     fn fills_disk(&self) -> bool {

@@ -12,14 +12,14 @@ use std::any::Any;
 use std::sync::Arc;
 
 use synod_engine::{
-    Engine, GroupId, Input, Instant, LinkState, Message as _, NodeId, Position, Random, TaskId,
-    Token,
+    Engine, GroupId, Input, Instant, LinkState, NodeId, Position, Random, TaskId, Token,
 };
 
 use crate::api::groups::GroupSlot;
 use crate::api::hosted::HostedWorker;
 use crate::apply::pool::Lane;
 use crate::core::inbox::Stop;
+use crate::core::link::Delivery;
 use crate::core::log::{Decoder, GroupLog, LogInput, Replay, Replayed, replay_record};
 use crate::core::outlets::GroupOutlets;
 use crate::host::{Host, Outlets};
@@ -253,9 +253,7 @@ impl<E: HostedWorker, U: User<E>> Outlets<E> for Out<'_, '_, U> {
     }
 
     fn send(&mut self, to: NodeId, message: E::Message) {
-        let class = message.class();
-        let attachment = message.attachment();
-        self.group.send_any(to, class, attachment, &message, &mut |out| {
+        self.group.send_any(to, Delivery::of(&message), &message, &mut |out| {
             synod_codec::encode(&message, out);
         });
         self.user.saw(Sight::Said { to, message: &message });

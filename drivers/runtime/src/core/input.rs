@@ -6,8 +6,8 @@ use synod_engine::Instant;
 use super::Core;
 use crate::Disk;
 use crate::core::inbox::{Arrived, Control};
+use crate::core::link::Session;
 use crate::core::log::LogInput;
-use crate::core::outlets::Session;
 use crate::requests::admission::{LOW_UNDURABLE_BYTES, RequestKind, RequestLimits};
 use crate::requests::user::{Portion, Taken};
 
@@ -133,6 +133,14 @@ impl Core {
         if lacks_room && message.fills_disk && claim.is_none() {
             self.metrics.dropped.inc();
             return;
+        }
+
+        // Only forwarded proposals make a leader write what a peer has sent.
+        if message.fills_disk
+            && self.groups[slot.0].own.leader == Some(self.shared.net.me)
+            && let Some(link) = self.shared.links.get_mut(&from)
+        {
+            link.deferral.note_proposal();
         }
 
         let group = self.input(slot);

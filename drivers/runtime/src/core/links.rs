@@ -15,8 +15,8 @@ use synod_engine::{Instant, LinkState, NodeId};
 use crate::api::groups::GroupSlot;
 use crate::core::Core;
 use crate::core::inbox::Control;
+use crate::core::link::{Link, Session};
 use crate::core::log::LogInput;
-use crate::core::outlets::{Link, Session};
 use crate::transport::peers::Peer;
 
 /// Begins to dial a peer.

@@ -10,9 +10,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use synod_consensus::{Event, Index, Membership, Task};
-use synod_engine::{
-    Blob, Class, GroupId, Incarnation, Message as _, NodeId, Position, Record, TaskId,
-};
+use synod_engine::{Blob, Class, GroupId, Incarnation, Instant, NodeId, Position, Record, TaskId};
 use synod_replica::NOBODY;
 use tracing::{error, info};
 
@@ -27,6 +25,7 @@ use crate::compare::Trust;
 use crate::core::followers::Freshness;
 use crate::core::inbox::{Control, Stop};
 use crate::core::incarnations::Incarnations;
+use crate::core::link::{Delivery, Link, Session};
 use crate::host::Outlets;
 use crate::metrics::Metrics;
 use crate::requests::queue::Published;
@@ -35,8 +34,7 @@ use crate::resources::queue_budget::QueueBudget;
 use crate::storage::old_log::{OldLog, ReadRequest};
 use crate::storage::sync::{Journal, Refused};
 use crate::transport::Net;
-use crate::transport::outbox::{Outbox, Sent};
-use crate::transport::session::is_control;
+use crate::transport::outbox::Sent;
 
 /// State shared by all groups of a node.
 pub(crate) struct Shared {
@@ -54,59 +52,6 @@ pub(crate) struct Shared {
     pub(crate) old_log: Arc<OldLog>,
     pub(crate) unanswered: Arc<QueueBudget>,
     pub(crate) metrics: Arc<Metrics>,
-}
-
-/// The core's end of the link to a peer.
-pub(crate) struct Link {
-    pub(crate) outbox: Arc<Outbox>,
-    /// The session that the engines know to be open. Their messages are sent in it or dropped,
-    /// since the connection may already have a newer one.
-    pub(crate) session: Option<Session>,
-    /// Whether a dial task was started for this peer.
-    pub(crate) is_dialled: bool,
-    /// Groups that wait for the peer's reset. Their messages are dropped.
-    pub(crate) resetting: BTreeSet<GroupId>,
-    /// Number of messages queued in this turn.
-    queued: u64,
-}
-
-/// A session of a link.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Session {
-    pub(crate) number: u64,
-    /// The peer's incarnation.
-    pub(crate) incarnation: Incarnation,
-}
-
-impl Link {
-    pub(crate) fn new(outbox: Arc<Outbox>) -> Self {
-        Self { outbox, session: None, is_dialled: false, resetting: BTreeSet::new(), queued: 0 }
-    }
-
-    /// Ends `session` for `group` alone.
-    pub(crate) fn reset(&mut self, session: u64, group: GroupId) {
-        // Each side sends one reset. If both begin at once, each reset answers the other.
-        if self.resetting.insert(group) {
-            self.outbox.reset(session, group);
-        }
-    }
-
-    /// Queues the message of `group` that `write` appends, in the session that the engines know.
-    fn push(
-        &mut self,
-        control: bool,
-        group: GroupId,
-        max: usize,
-        write: impl FnOnce(&mut Vec<u8>),
-    ) -> Sent {
-        let Some(session) = self.session else { return Sent::NoSession };
-        if self.resetting.contains(&group) {
-            return Sent::NoSession;
-        }
-        let sent = self.outbox.push(session.number, control, group, max, write);
-        self.queued += u64::from(matches!(sent, Sent::Queued { .. }));
-        sent
-    }
 }
 
 /// The core's state for a group, apart from its log and user.
@@ -163,13 +108,12 @@ impl Shared {
     }
 
     /// Passes a turn's messages to the connections.
-    pub(crate) fn wake_links(&mut self) {
+    pub(crate) fn wake_links(&mut self, now: Instant) {
         // Each connection is woken once per turn, so that it can write many messages at once.
         for link in self.links.values_mut() {
-            let queued = std::mem::take(&mut link.queued);
+            let queued = link.wake(now);
             if queued > 0 {
                 self.metrics.messages_out.inc_by(queued);
-                link.outbox.wake();
             }
         }
     }
@@ -318,12 +262,12 @@ impl GroupOutlets<'_> {
     pub(crate) fn send_any(
         &mut self,
         to: NodeId,
-        class: Class,
-        attachment: Option<Blob>,
+        delivery: Delivery,
         message: &dyn Display,
         write: &mut dyn FnMut(&mut Vec<u8>),
     ) {
         let Self { shared, own, .. } = self;
+        let Delivery { class, attachment, .. } = delivery;
 
         // A blob has its own connection, so that it does not delay heartbeats and entries.
         if let Some(blob) = attachment {
@@ -335,7 +279,7 @@ impl GroupOutlets<'_> {
 
         let Some(link) = shared.links.get_mut(&to) else { return };
         let max = shared.net.limits.max_message_bytes;
-        let mut sent = link.push(is_control(class), own.group, max, &mut *write);
+        let mut sent = link.push(delivery, own.group, max, &mut *write);
 
         // The group that has filled the outbox loses its messages, whichever group needs the room.
         while sent == Sent::Full
@@ -346,7 +290,7 @@ impl GroupOutlets<'_> {
             info!(peer = %to, %group, "the send queue is full: resetting the group's session");
             shared.metrics.overflows.inc();
             link.reset(session.number, group);
-            sent = link.push(is_control(class), own.group, max, &mut *write);
+            sent = link.push(delivery, own.group, max, &mut *write);
         }
 
         match sent {
@@ -443,9 +387,7 @@ impl<L: HostedLog> Outlets<L> for GroupOutlets<'_> {
     }
 
     fn send(&mut self, to: NodeId, message: L::Message) {
-        let class = message.class();
-        let attachment = message.attachment();
-        self.send_any(to, class, attachment, &message, &mut |out| {
+        self.send_any(to, Delivery::of(&message), &message, &mut |out| {
             synod_codec::encode(&message, out);
         });
     }
@@ -461,33 +403,5 @@ impl<L: HostedLog> Outlets<L> for GroupOutlets<'_> {
 
     fn emit(&mut self, event: Event) {
         self.dispatch_event(event);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::transport::version::PeerVersion;
-
-    #[test]
-    fn messages_held_for_an_old_session_are_not_sent_in_the_next() {
-        let outbox = Arc::new(Outbox::new(100));
-        let mut link = Link::new(outbox.clone());
-        let session = |number| Some(Session { number, incarnation: Incarnation(7) });
-        let hello = |out: &mut Vec<u8>| out.extend_from_slice(b"hello");
-        outbox.open(1, PeerVersion::NEWEST);
-        assert_eq!(
-            link.push(true, GroupId(1), 10, hello),
-            Sent::NoSession,
-            "the engine was not notified of it"
-        );
-        link.session = session(1);
-        assert_eq!(link.push(true, GroupId(1), 10, hello), Sent::Queued { bytes: 5 });
-        // The connection is replaced before the engine is notified.
-        assert_eq!(outbox.open(2, PeerVersion::NEWEST), Some(1));
-        assert_eq!(link.push(true, GroupId(1), 10, hello), Sent::NoSession);
-        assert!(outbox.is_empty());
-        link.session = session(2);
-        assert_eq!(link.push(true, GroupId(1), 10, hello), Sent::Queued { bytes: 5 });
     }
 }
