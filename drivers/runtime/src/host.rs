@@ -5,6 +5,7 @@
 //!
 //! Next: `core`, which drives hosts in a real node; `step_log`, which logs each step.
 
+mod cadence;
 pub(crate) mod step_log;
 pub(crate) mod timers;
 
@@ -15,6 +16,7 @@ use synod_engine::{
     NodeId, Position, Random, TaskId, To, When,
 };
 
+use crate::host::cadence::Cadence;
 use crate::host::timers::Timers;
 
 /// Performs an engine's effects. Calls come in the order in which the effects must happen.
@@ -53,6 +55,8 @@ pub struct Host<E: Engine> {
     persisted: Position,
     durable: Position,
     timers: Timers<E::Timer>,
+    /// Aligns periodic timers with those of other groups, if that is wanted.
+    cadence: Option<Cadence<E::Timer>>,
     to_self: VecDeque<E::Message>,
 }
 
@@ -77,6 +81,7 @@ impl<E: Engine> Host<E> {
             persisted: Position::default(),
             durable: Position::default(),
             timers: Timers::default(),
+            cadence: None,
             to_self: VecDeque::new(),
         }
     }
@@ -85,6 +90,11 @@ impl<E: Engine> Host<E> {
     #[must_use]
     pub fn one_of_many(self, group: GroupId) -> Self {
         Self { group: Some(group), ..self }
+    }
+
+    /// Postpones periodic timers a little, until they fire together with those of other hosts.
+    pub(crate) fn with_cadence(self) -> Self {
+        Self { cadence: Some(Cadence::new()), ..self }
     }
 
     /// The engine that this host drives.
@@ -179,6 +189,12 @@ impl<E: Engine> Host<E> {
             // The step may have reset or cancelled another timer that is due.
             self.perform(now, outlets);
             fired += 1;
+
+            if let (Some(cadence), Some(deadline)) =
+                (&mut self.cadence, self.timers.deadline(timer))
+            {
+                self.timers.set(timer, cadence.adjust(timer, now, deadline));
+            }
         }
         fired
     }

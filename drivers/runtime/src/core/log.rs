@@ -172,7 +172,7 @@ impl<L: HostedLog> Replay for Replaying<L> {
     ) -> Box<dyn GroupLog> {
         let host = Host::new(node, others, self.0, random);
         Box::new(match name {
-            Some(group) => host.one_of_many(group),
+            Some(group) => host.one_of_many(group).with_cadence(),
             None => host,
         })
     }
