@@ -360,6 +360,12 @@ impl Server {
         !self.is_due_to_lead() && !self.needs_link()
     }
 
+    /// Whether [`take_outputs`](Self::take_outputs) or [`flush`](Self::flush) may have work.
+    #[must_use]
+    pub fn may_have_outputs(&self) -> bool {
+        self.leader.is_some() || !self.unrouted.is_empty()
+    }
+
     /// Whether requests have run that [`flush`](Self::flush) would pass to the log.
     #[must_use]
     pub fn needs_flush(&self) -> bool {

@@ -50,17 +50,20 @@ pub(super) struct Replica {
     node: Arc<Node>,
     /// The state of a snapshot, until it is installed.
     restored: Option<State>,
+    /// Whether a change has left work for the data thread. Most entries leave none on a follower.
+    has_outputs: bool,
 }
 
 impl Replica {
     pub(super) fn new(node: Arc<Node>) -> Self {
-        Self { node, restored: None }
+        Self { node, restored: None, has_outputs: false }
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut Server) -> T) -> T {
+    fn change<T>(&mut self, change: impl FnOnce(&mut Server) -> T) -> T {
         let server = &mut self.node.lock().server;
         let result = change(server);
         self.node.figures.update(server.state());
+        self.has_outputs |= server.may_have_outputs();
         result
     }
 }
@@ -127,7 +130,9 @@ impl StateMachine for Replica {
     }
 
     fn settle(&mut self) {
-        self.node.has_work.notify_one();
+        if std::mem::take(&mut self.has_outputs) {
+            self.node.has_work.notify_one();
+        }
     }
 
     fn read(&self, (): &()) {}
@@ -145,7 +150,7 @@ impl StateMachine for Replica {
         let seed = self.node.lock().server.config().hash_seed;
         let state =
             State::restore(seed, chunks).map_err(|error| RestoreError(error.to_string()))?;
-        Ok(Self { node: self.node.clone(), restored: Some(state) })
+        Ok(Self { node: self.node.clone(), restored: Some(state), has_outputs: false })
     }
 
     fn installed(&mut self) {
