@@ -53,7 +53,8 @@
 //! Read on: [`Batch`], [`Log`], [`Reader`], `format` (the on-disk format), `recovery` (validation
 //! at startup), `copy` (copying forward), `scrub` (damage in an open log),
 //! [`Survey`] (for fault injection), `supply` and `segment`
-//! (preparing files), `direct` (writes without the page cache), `salvage` (what is intact in a damaged log).
+//! (preparing files), `direct` (writes without the page cache), `pace` (background writes),
+//! `salvage` (what is intact in a damaged log).
 
 #![forbid(unsafe_code)]
 
@@ -70,6 +71,8 @@ mod ledger;
 mod log;
 mod opening;
 mod options;
+#[doc(hidden)]
+pub mod pace;
 mod reader;
 mod recovery;
 mod replay;

@@ -22,6 +22,7 @@ use crate::format::{
 use crate::horizon::HorizonWatch;
 use crate::ledger::Ledger;
 use crate::options::Options;
+use crate::pace::Activity;
 use crate::reader::Reader;
 use crate::segment::{Segment, is_full};
 use crate::supply::Supply;
@@ -124,6 +125,13 @@ impl Log {
     #[must_use]
     pub fn reader(&self) -> Reader {
         Reader::new(Arc::clone(&self.disk), self.log, Arc::clone(&self.ledger))
+    }
+
+    /// The log's activity, by which other writers on its disk can pace themselves.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn activity(&self) -> Activity {
+        self.supply.activity().clone()
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
@@ -335,6 +343,7 @@ impl Log {
             let count = number_records(&self.ledger, self.current.sequence, records);
             self.write_batch(bytes, piece.len(), count)?;
             batch.written(&piece, count as usize);
+            self.supply.activity().add(piece.len());
         }
         Ok(())
     }

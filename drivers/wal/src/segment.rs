@@ -13,12 +13,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::disk::{Disk, DiskFile};
 use crate::format::{PAGE_BYTES, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::options::Options;
+use crate::pace::{Activity, Step};
 
 /// The file name of a segment that is being created.
 pub(crate) const UNFINISHED: &str = "unfinished.tmp";
 
 /// New segments are written and synced in pieces of this size, so that other syncs get through.
 const FILL_BYTES: u64 = 1 << 20;
+
+/// The size of one write to a new segment while the log is in use.
+const SMALL_FILL_BYTES: u64 = 128 << 10;
 
 /// The file name of the segment with this sequence number.
 pub(crate) fn name(sequence: u64) -> String {
@@ -72,6 +76,7 @@ pub(crate) struct Shared {
     pub(crate) is_small: AtomicBool,
     /// Set when the log is closed, to abort the creation of a segment.
     pub(crate) closed: AtomicBool,
+    pub(crate) activity: Activity,
 }
 
 impl Pool {
@@ -150,15 +155,25 @@ impl Pool {
         let aligned = buffer.as_ptr().align_offset(PAGE_BYTES as usize);
         let zeros = &buffer[aligned..aligned + length];
 
+        let mut pacer = self.shared.activity.pacer();
+        let mut step_bytes = FILL_BYTES;
         let mut offset = 0;
         while offset < size_bytes {
             if self.shared.closed.load(Ordering::Relaxed) {
                 return Err(io::Error::new(io::ErrorKind::Interrupted, "the log was closed"));
             }
-            let length = (size_bytes - offset).min(FILL_BYTES);
+            let sync_at = (offset + 1).next_multiple_of(FILL_BYTES).min(size_bytes);
+            let length = (sync_at - offset).min(step_bytes);
             file.fill_at(&zeros[..length as usize], offset)?;
-            file.sync()?;
             offset += length;
+            if offset == sync_at {
+                file.sync()?;
+            }
+
+            step_bytes = match pacer.end_step(offset) {
+                Step::Small => SMALL_FILL_BYTES,
+                Step::Large => FILL_BYTES,
+            };
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 
+use crate::pace::Activity;
 use crate::segment::{Pool, Segment, Shared, is_full};
 
 /// The thread on which segments are created.
@@ -146,6 +147,11 @@ impl Supply {
     /// Makes further segments short, or of the usual length again.
     pub(crate) fn set_small(&self, is_small: bool) {
         self.shared.is_small.store(is_small, Ordering::Relaxed);
+    }
+
+    /// The activity by which new segments are paced.
+    pub(crate) fn activity(&self) -> &Activity {
+        &self.shared.activity
     }
 
     pub(crate) fn ready(&self) -> impl Iterator<Item = &Segment> {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use synod_consensus::{Output, Snapshot};
 use synod_engine::TaskId;
+use synod_wal::pace::Activity;
 use tracing::{error, info, warn};
 
 use crate::api::groups::GroupSlot;
@@ -84,6 +85,7 @@ struct Writer {
     store: Store,
     memory: MemoryQuota,
     metrics: Arc<Metrics>,
+    log_activity: Activity,
     /// Set when the node stops, to abort a running snapshot.
     stopped: Arc<AtomicBool>,
 }
@@ -96,6 +98,7 @@ impl GroupSnapshots {
             inbox: resources.common.inbox.clone(),
             store: resources.store.clone(),
             metrics: resources.common.metrics.clone(),
+            log_activity: resources.log_activity.clone(),
             stopped: resources.stopped.clone(),
         };
         Self { writer, threads: Vec::new() }
@@ -143,7 +146,12 @@ impl GroupSnapshots {
 impl Writer {
     fn run(&self, id: TaskId, frozen: &Frozen, state: StateSize) {
         yield_to_others();
-        match file::write(&self.store, frozen, &self.stopped) {
+
+        // A disk that lacks room needs the snapshot soon, in order to trim the log.
+        let lacks_room = self.memory.account().budget().pressure().lacks_room();
+        let pacer =
+            if lacks_room { Activity::default().pacer() } else { self.log_activity.pacer() };
+        match file::write_paced(&self.store, frozen, &self.stopped, pacer) {
             Ok((blob, claim)) => {
                 let index = frozen.index;
                 self.memory.report_snapshot(blob.size_bytes, state);

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use synod_codec::{Hash, hash};
 use synod_consensus::StateMachine;
 use synod_engine::Blob;
+use synod_wal::pace::{Activity, Pacer, Step};
 
 use super::{Claim, SYNC_EVERY_BYTES, Store};
 use crate::Frozen;
@@ -25,6 +26,10 @@ pub(crate) const VERSION: u32 = 1;
 pub(crate) const MAX_CHUNK_BYTES: usize = 64 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 
+/// Bytes between two pauses, and between two syncs, of a snapshot that yields to the log.
+const STEP_BYTES: u64 = 64 << 10;
+const SMALL_SYNC_BYTES: usize = 256 << 10;
+
 /// Writes `frozen` to a new blob, which is durable on return. Fails if `stopped` is set. A failure
 /// leaves no file.
 pub(crate) fn write(
@@ -32,13 +37,23 @@ pub(crate) fn write(
     frozen: &Frozen,
     stopped: &AtomicBool,
 ) -> io::Result<(Blob, Claim)> {
+    write_paced(store, frozen, stopped, Activity::default().pacer())
+}
+
+/// Like [`write()`], with the pauses that `pacer` makes.
+pub(crate) fn write_paced(
+    store: &Store,
+    frozen: &Frozen,
+    stopped: &AtomicBool,
+    mut pacer: Pacer,
+) -> io::Result<(Blob, Claim)> {
     let id = synod_io::random::u64();
     let taken = || io::Error::other(format!("blob {id:016x} is there already"));
     let claim = store.part(id).ok_or_else(taken)?;
 
     // A state machine may panic while it is asked for its chunks. That harms only the frozen copy.
     // Stopping would end every replica at the same snapshot, and again after each restart.
-    let write = AssertUnwindSafe(|| write_part(&claim, &mut frozen.chunks(), stopped));
+    let write = AssertUnwindSafe(|| write_part(&claim, &mut frozen.chunks(), stopped, &mut pacer));
     match synod_io::panic::tolerate(write) {
         Ok(Ok(blob)) => Ok((blob, claim)),
         Ok(Err(error)) => {
@@ -56,6 +71,7 @@ fn write_part(
     claim: &Claim,
     chunks: &mut dyn Iterator<Item = Bytes>,
     stopped: &AtomicBool,
+    pacer: &mut Pacer,
 ) -> io::Result<Blob> {
     let file = File::create_new(claim.part_path())?;
     let mut out = Summing {
@@ -64,6 +80,8 @@ fn write_part(
         size: 0,
     };
     let mut synced = 0;
+    let mut sync_every_bytes = SYNC_EVERY_BYTES;
+    let mut paced_bytes = 0;
     let mut checked_bytes = 0;
     out.write(MAGIC)?;
     out.write(&VERSION.to_le_bytes())?;
@@ -92,10 +110,19 @@ fn write_part(
         out.write(&chunk)?;
 
         // Syncing in steps keeps the log's syncs from waiting behind one large flush.
-        if out.size - synced > SYNC_EVERY_BYTES as u64 {
+        if out.size - synced > sync_every_bytes as u64 {
             out.out.flush()?;
             out.out.get_ref().sync_data()?;
             synced = out.size;
+        }
+
+        // The pauses also free the processor, and any lock that the state takes for a chunk.
+        if out.size - paced_bytes >= STEP_BYTES {
+            paced_bytes = out.size;
+            sync_every_bytes = match pacer.end_step(out.size) {
+                Step::Small => SMALL_SYNC_BYTES,
+                Step::Large => SYNC_EVERY_BYTES,
+            };
         }
     }
     out.write(&0u32.to_le_bytes())?;

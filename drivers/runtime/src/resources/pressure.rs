@@ -52,6 +52,11 @@ impl Pressure {
         self.is_below_floor.load(Relaxed) || self.is_log_ending.load(Relaxed)
     }
 
+    /// Whether the disk is low, or leaves the log no room to grow.
+    pub(crate) fn lacks_room(&self) -> bool {
+        self.is_tight.load(Relaxed) || self.low_node().is_some()
+    }
+
     pub(crate) fn is_slowed(&self, group: GroupId) -> bool {
         *lock(&self.slowed) == Some(group)
     }

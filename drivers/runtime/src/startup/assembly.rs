@@ -243,6 +243,7 @@ impl NodeParts {
             signal: Arc::new(RequestSignal::new(limits, count, self.wake.clone())),
             memory: seeds.iter().map(|seed| seed.log.status().map(|_| quota(seed))).collect(),
             store: self.recovery.store.clone(),
+            log_activity: self.recovery.log.activity(),
             stopped: self.net.stopped.clone(),
             twins: self.net.twins.clone(),
             contacts: self.net.contacts.clone(),

@@ -8,6 +8,7 @@ use std::sync::{Arc, mpsc};
 
 use synod_consensus::{Epoch, Index, StateMachine};
 use synod_replica::Duties;
+use synod_wal::pace::Activity;
 
 use crate::api::duties::Waker;
 use crate::api::groups::GroupSlot;
@@ -34,6 +35,7 @@ pub(crate) struct NodeResources {
     /// The quota of each group that is a log, in index order.
     pub(crate) memory: Vec<Option<MemoryQuota>>,
     pub(crate) store: Store,
+    pub(crate) log_activity: Activity,
     pub(crate) stopped: Arc<AtomicBool>,
     pub(crate) twins: Arc<DuplicateDetector>,
     pub(crate) contacts: Arc<Contacts>,
