@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import cluster as local
-from results import Comparison
+from results import EARLIER_BUILD, Comparison
 
 PAGE = local.ROOT / "docs" / "reference" / "benchmarks.md"
 CHART = local.ROOT / "docs" / "images" / "speed.svg"
@@ -18,11 +18,11 @@ BEGIN = "<!-- benches/all writes from here -->"
 END = "<!-- benches/all writes up to here -->"
 
 # The chart's layout, in pixels.
-WIDTH = 960
+WIDTH = 1040
 ROW = 20
 TOP = 56
-PLOT_LEFT = 560
-PLOT_RIGHT = 820
+PLOT_LEFT = 640
+PLOT_RIGHT = 900
 BETTER, LEVEL, WORSE = "#1a7f37", "#6e7781", "#cf222e"
 
 
@@ -36,12 +36,39 @@ def with_range(values: Sequence[float]) -> str:
     return f"{rounded(statistics.median(values), 2)} ({rounded(min(values), 2)} to {rounded(max(values), 2)})"
 
 
+def median(figures: Sequence[float]) -> str:
+    return rounded(statistics.median(figures), 3) if figures else ""
+
+
+def cells(row: Comparison) -> dict[str, str]:
+    """The cells of a row, by column. Those that were not measured are empty."""
+    has_tails = row.ours_p99_ms and row.theirs_p99_ms
+    tails = [theirs / ours for ours, theirs in zip(row.ours_p99_ms, row.theirs_p99_ms, strict=True)] if has_tails else []
+    return {
+        "work": row.work + (f" ({row.shape})" if row.shape else ""),
+        "peer": row.peer,
+        "unit": row.unit,
+        "synod": median(row.ours),
+        "the peer": median(row.theirs),
+        "times as good": with_range(row.ratios()),
+        "synod's p99, ms": median(row.ours_p99_ms),
+        "the peer's p99, ms": median(row.theirs_p99_ms),
+        "p99, times as good": with_range(tails) if tails else "",
+        "earlier build": median(row.earlier),
+        "its p99, ms": median(row.earlier_p99_ms),
+        "times as good as that": with_range(row.ratios_to(row.earlier)) if row.earlier else "",
+    }
+
+
+def sentence(row: Comparison) -> str:
+    return "; ".join(f"{column}: {cell}" for column, cell in cells(row).items() if cell)
+
+
 def table(comparisons: list[Comparison]) -> str:
-    lines = ["| work | peer | unit | synod | the peer | times as good |", "|---|---|---|---|---|---|"]
-    for each in comparisons:
-        medians = [rounded(statistics.median(figures), 3) for figures in (each.ours, each.theirs)]
-        lines.append(f"| {' | '.join([each.work, each.peer, each.unit, *medians, with_range(each.ratios())])} |")
-    return "\n".join(lines)
+    rows = [cells(each) for each in comparisons]
+    columns = [column for column in next(iter(rows), {}) if any(row[column] for row in rows)]
+    lines = [f"| {' | '.join(columns)} |", "|---" * len(columns) + "|"]
+    return "\n".join(lines + [f"| {' | '.join(row[column] for column in columns)} |" for row in rows])
 
 
 def text(x: float, y: float, words: str, anchor: str = "start") -> str:
@@ -65,6 +92,8 @@ def chart_row(comparison: Comparison, y: int, position: Callable[[float], float]
 
 def chart(comparisons: list[Comparison], processor: str) -> str:
     """The ratios on a logarithmic axis, on which twice as good is as far from 1 as half as good."""
+    # The README shows the chart, and compares synod only with other systems.
+    comparisons = [each for each in comparisons if each.peer != EARLIER_BUILD]
     powers = [0, *(math.log2(ratio) for each in comparisons for ratio in each.ratios())]
     first, last = math.floor(min(powers)), math.floor(max(powers)) + 1
     height = TOP + ROW * len(comparisons)
@@ -86,12 +115,13 @@ def chart(comparisons: list[Comparison], processor: str) -> str:
     return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" {head}>', *shapes, "</svg>\n"])
 
 
-def write(comparisons: list[Comparison], machine: dict[str, Any]) -> None:
-    """Replaces the manual's table and chart. `machine` is the output of `synod bench machine`."""
+def write(comparisons: list[Comparison], machine: dict[str, Any], earlier: str | None) -> None:
+    """Replaces the manual's table and chart. `machine` is the output of `synod bench machine`, and `earlier` names a build."""
     [model, *_] = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or [os.uname().machine]
     processor = f"{os.cpu_count()} cores of {model}"
     sync = machine["sync"][0]
     setting = f"Measured on {processor}, whose disk syncs {sync['bytes']:,} bytes in {sync['p50_us']:.0f} µs."
+    setting += f" The earlier build is {earlier}." if earlier else ""
 
     before, rest = PAGE.read_text().split(BEGIN)
     _, after = rest.split(END)

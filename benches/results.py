@@ -9,10 +9,12 @@ from typing import NamedTuple
 # Names the file that collects the figures, one JSON object per line.
 VARIABLE = "BENCH_RESULTS"
 MIN_ROUNDS = 3
+# The peer of the rows that compare synod only with itself.
+EARLIER_BUILD = "the earlier build"
 
 
 class Comparison(NamedTuple):
-    """One load on synod and on a peer. Both lists have one figure per round, in the order of the rounds."""
+    """One load on synod and on a peer. Each list has one figure per round, in the order of the rounds, or is empty."""
 
     work: str
     peer: str
@@ -21,11 +23,21 @@ class Comparison(NamedTuple):
     theirs: Sequence[float]
     # False for costs, such as seconds or bytes.
     more_is_better: bool = True
+    # The figures of an earlier build of synod in the same rounds.
+    earlier: Sequence[float] = ()
+    ours_p99_ms: Sequence[float] = ()
+    theirs_p99_ms: Sequence[float] = ()
+    earlier_p99_ms: Sequence[float] = ()
+    # The shape of the load, if several were tried.
+    shape: str = ""
 
     def ratios(self) -> list[float]:
-        """How many times better synod was in each round."""
-        pairs = zip(self.ours, self.theirs, strict=True)
-        return [ours / theirs if self.more_is_better else theirs / ours for ours, theirs in pairs]
+        """How many times better synod was than the peer in each round."""
+        return self.ratios_to(self.theirs)
+
+    def ratios_to(self, others: Sequence[float]) -> list[float]:
+        pairs = zip(self.ours, others, strict=True)
+        return [ours / other if self.more_is_better else other / ours for ours, other in pairs]
 
 
 def record(comparison: Comparison) -> None:

@@ -2,15 +2,17 @@
 
 import contextlib
 import csv
+import math
 import os
 import shutil
 import socket
 import statistics
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 
-import results
+import rounds
 
 CLIENTS = 50
 KEYS = 100_000
@@ -65,18 +67,53 @@ def server(folder: str, *flags: str) -> Iterator[int]:
             process.kill()
 
 
-def rate(port: int, *flags: object) -> float:
-    """Requests per second. valkey-benchmark fails at the first error reply."""
+@contextlib.contextmanager
+def replicated(folder: str, replicas: int, *flags: str) -> Iterator[int]:
+    """Runs a primary and its replicas, all with these flags, and yields the primary's port."""
+    with contextlib.ExitStack() as stack:
+
+        def start(*more: str) -> int:
+            return stack.enter_context(server(tempfile.mkdtemp(dir=folder), *flags, *more))
+
+        primary = start("--repl-diskless-sync-delay", "0", "--client-output-buffer-limit", "replica 0 0 0")
+        for _ in range(replicas):
+            start("--replicaof", "127.0.0.1", str(primary))
+        until("Valkey's replicas follow", lambda: ask(primary, "info", "replication").count("state=online") == replicas)
+        yield primary
+
+        # A replica that needed a new copy has skipped a part of the work.
+        if f"sync_full:{replicas}\n" not in ask(primary, "info", "stats"):
+            raise SystemExit("a replica of Valkey lost its link during the measurement")
+
+
+def sample(port: int, *flags: object) -> rounds.Sample:
+    """valkey-benchmark fails at the first error reply."""
     command = [tool("valkey-benchmark"), "-p", str(port), "--csv", *map(str, flags)]
-    lines = subprocess.run(command, capture_output=True, text=True, timeout=600, check=True).stdout.splitlines()
-    return float(next(csv.DictReader(line for line in lines if line.startswith('"')))["rps"])
+    lines = subprocess.run(command, capture_output=True, text=True, timeout=3600, check=True).stdout.splitlines()
+    row = next(csv.DictReader(line for line in lines if line.startswith('"')))
+    return rounds.Sample(float(row["rps"]), float(row["p99_latency_ms"]))
 
 
-def fill(port: int) -> None:
-    """Stores every key that `-r KEYS` draws from."""
-    rate(port, "-t", "set", "-d", VALUE_BYTES, "-r", KEYS, "--sequential", "-P", 16, "-n", KEYS)
-    if int(ask(port, "dbsize")) != KEYS:
-        raise SystemExit(f"the server at port {port} does not have {KEYS:,} keys")
+def rate(port: int, *flags: object) -> float:
+    """Requests per second."""
+    return sample(port, *flags).rate
+
+
+def whole_seconds(seconds: float) -> int:
+    """A length that `--duration` accepts."""
+    return math.ceil(seconds)
+
+
+def drive(port: int, test: str, keys: int, value_bytes: int, seconds: float) -> rounds.Sample:
+    """One round of a headline row, with one request in flight for each client."""
+    return sample(port, "-t", test, "-d", value_bytes, "-r", keys, "-c", CLIENTS, "--duration", whole_seconds(seconds))
+
+
+def fill(port: int, keys: int = KEYS, value_bytes: int = VALUE_BYTES) -> None:
+    """Stores every key that `-r keys` draws from."""
+    rate(port, "-t", "set", "-d", value_bytes, "-r", keys, "--sequential", "-P", 16, "-n", keys)
+    if int(ask(port, "dbsize")) != keys:
+        raise SystemExit(f"the server at port {port} does not have {keys:,} keys")
 
 
 def check_replies(port: int) -> None:
@@ -95,11 +132,11 @@ def check_replies(port: int) -> None:
                         raise SystemExit(f"wrong reply at port {port} to {request.format(number)}")
 
 
-def alternate(ports: Sequence[int], test: str, pipeline: int, rounds: int, seconds: int) -> list[list[float]]:
-    """For each port, the rate in each round."""
+def alternate(ports: Sequence[int], test: str, pipeline: int, count: int, seconds: int) -> list[list[float]]:
+    """For each port, the rate in each of `count` rounds."""
     flags = ["-t", test, "-P", pipeline, "-d", VALUE_BYTES, "-r", KEYS, "-c", CLIENTS, "--duration", seconds]
     rates: dict[int, list[float]] = {port: [] for port in ports}
-    for number in range(rounds):
+    for number in range(count):
         for port in ports[:: -1 if number % 2 else 1]:
             rates[port].append(rate(port, *flags))
     return list(rates.values())
@@ -108,10 +145,3 @@ def alternate(ports: Sequence[int], test: str, pipeline: int, rounds: int, secon
 def ratio(ours: Sequence[float], theirs: Sequence[float]) -> str:
     ratios = [own / other for own, other in zip(ours, theirs, strict=True)]
     return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
-
-
-def record(work: str, setup: str, ours: Sequence[float], theirs: Sequence[float]) -> None:
-    """Prints a headline figure, and passes it to `benches/all`. `setup` describes Valkey's side."""
-    peer = f"{version()}, {setup}"
-    print(f"{work}: {statistics.median(ours):,.0f} requests/s; {peer}: {statistics.median(theirs):,.0f}; {ratio(ours, theirs)}", flush=True)
-    results.record(results.Comparison(work, peer, "requests/s", ours, theirs))

@@ -10,11 +10,11 @@ synod's Rust client, because its mount may put off a creation, and through Moose
 """
 
 import collections
+import itertools
 import json
 import os
 import re
 import shutil
-import statistics
 import sys
 import time
 from collections.abc import Callable
@@ -25,12 +25,12 @@ import mounts
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 import results
+import rounds
 
 PEER = "moosefs-fsync"
 COPIES = 2
-ROUNDS = 3
-OPERATIONS = 400
-LARGE_MIB = 256
+OPERATIONS = rounds.scaled(10_000)
+LARGE_MIB = rounds.scaled(256)
 RECORD = loads.BLOCK[:1024]
 # The longest wait for the background work of the previous load.
 SETTLE_S = 1
@@ -44,38 +44,30 @@ ROWS = {
 }
 
 
-def report_row(row: results.Comparison) -> None:
-    """Records a row, and prints its medians and ranges."""
-
-    def spread(figures: list[float], decimals: int) -> str:
-        return "{:,.{n}f} ({:,.{n}f} to {:,.{n}f})".format(statistics.median(figures), min(figures), max(figures), n=decimals)
-
-    results.record(row)
-    ours, theirs = spread(list(row.ours), 0), spread(list(row.theirs), 0)
-    print(f"{row.work}, {row.unit}: synod {ours}; {row.peer} {theirs}; ratio {spread(row.ratios(), 2)}", flush=True)
-
-
-def per_second(operation: Callable[[int], object]) -> float:
-    start = time.monotonic()
+def timed(operation: Callable[[int], object]) -> rounds.Sample:
+    times = [time.monotonic()]
     for number in range(OPERATIONS):
         operation(number)
-    return OPERATIONS / (time.monotonic() - start)
+        times.append(time.monotonic())
+    latencies_s = sorted(end - start for start, end in itertools.pairwise(times))
+    return rounds.Sample(OPERATIONS / (times[-1] - times[0]), 1000 * latencies_s[OPERATIONS * 99 // 100])
 
 
-def small_by_client(system: mounts.System) -> dict[str, float]:
+def small_by_client(system: mounts.System) -> dict[str, rounds.Sample]:
     """The benchmark fails if an operation does, or if the records differ from those that were appended."""
+    program = os.environ[mounts.BUILD_VARIABLES[system.name]]
     flags = f"--files 1 --file-size 1 --copies {COPIES} --operations {OPERATIONS} --in-flight 1 --json".split()
-    report = json.loads(mounts.run(os.environ["SYNOD"], "bench", "fs", "--cluster", system.data / "cluster.toml", *flags))
-    return {load: report[load]["per_second"] for load in ("create", "rename", "append")}
+    report = json.loads(mounts.run(program, "bench", "fs", "--cluster", system.data / "cluster.toml", *flags))
+    return {load: rounds.Sample(report[load]["per_second"], report[load]["p99_us"] / 1000) for load in ("create", "rename", "append")}
 
 
-def small_by_mount(system: mounts.System, turn: int) -> dict[str, float]:
+def small_by_mount(system: mounts.System, turn: int) -> dict[str, rounds.Sample]:
     with system.mounted() as mount:
         folder = mount / f"small{turn}"
         folder.mkdir()
         # `mknod` makes an empty file without opening it, as synod's client does. That saves MooseFS a sync.
-        rates = {"create": per_second(lambda number: os.mknod(f"{folder}/empty-{number}"))}
-        rates["rename"] = per_second(lambda number: os.rename(f"{folder}/empty-{number}", f"{folder}/renamed-{number}"))
+        rates = {"create": timed(lambda number: os.mknod(f"{folder}/empty-{number}"))}
+        rates["rename"] = timed(lambda number: os.rename(f"{folder}/empty-{number}", f"{folder}/renamed-{number}"))
         if set(os.listdir(folder)) != {f"renamed-{number}" for number in range(OPERATIONS)}:
             raise SystemExit(f"{folder} has the wrong names")
 
@@ -87,38 +79,41 @@ def small_by_mount(system: mounts.System, turn: int) -> dict[str, float]:
 
             # The first write opens connections.
             append(0)
-            rates["append"] = per_second(append)
+            rates["append"] = timed(append)
         if (folder / "records").read_bytes() != RECORD * (1 + OPERATIONS):
             raise SystemExit(f"{folder} has the wrong records")
         return rates
 
 
-def large(system: mounts.System, turn: int) -> dict[str, float]:
+def large(system: mounts.System, turn: int) -> dict[str, rounds.Sample]:
     rates = {}
     for name, load in (("write", loads.write), ("read", loads.read)):
         with system.mounted() as mount:
             # The first write opens connections, and waits for seconds on a MooseFS that has just started.
             loads.write(mount / f"warm-up-{name}{turn}", 1)
-            loads.settle(SETTLE_S)
+            rounds.settle(SETTLE_S)
             loads.evict(system.data)
             start = time.monotonic()
             load(mount / f"large{turn}", LARGE_MIB)
-            rates[name] = LARGE_MIB / (time.monotonic() - start)
+            rates[name] = rounds.Sample(LARGE_MIB / (time.monotonic() - start))
     return rates
 
 
 def main() -> None:
     if os.geteuid() or not os.path.exists("/dev/fuse") or not all(map(shutil.which, mounts.MOOSEFS_PROGRAMS)):
         raise SystemExit("the headline needs root, /dev/fuse, and Debian's moosefs-master, -chunkserver and -client")
-    rates: dict[tuple[str, str], list[float]] = collections.defaultdict(list)
-    with mounts.started(["synod", PEER], COPIES) as (_, systems):
-        for turn in range(ROUNDS):
-            for system in reversed(systems) if turn % 2 else systems:
+    builds = list(rounds.builds())
+    samples: dict[tuple[str, str], list[rounds.Sample]] = collections.defaultdict(list)
+    with mounts.started([*builds, PEER], COPIES) as (_, systems):
+        for turn in range(1 + results.MIN_ROUNDS):
+            for system in rounds.in_turn(systems, turn):
                 measured = large(system, turn)
-                measured |= small_by_client(system) if system.name == "synod" else small_by_mount(system, turn)
-                for load, rate in measured.items():
-                    rates[load, system.name].append(rate)
+                measured |= small_by_mount(system, turn) if system.name == PEER else small_by_client(system)
+                # The first turn is the warm-up.
+                for load, sample in measured.items() if turn else []:
+                    samples[load, system.name].append(sample)
 
     version = re.findall(r"\d+\.\d+\.\d+", mounts.run("mfsmaster", "-v"))[0]
     for load, (work, unit) in ROWS.items():
-        report_row(results.Comparison(work, f"MooseFS {version} with syncs", unit, rates[load, "synod"], rates[load, PEER]))
+        ours = {build: samples[load, build] for build in builds}
+        rounds.publish(rounds.comparison(work, f"MooseFS {version} with syncs", unit, ours, samples[load, PEER]))

@@ -4,7 +4,6 @@ import contextlib
 import os
 import pathlib
 import random
-import time
 
 MIB = 1 << 20
 BLOCK = random.Random(1).randbytes(MIB)
@@ -35,20 +34,3 @@ def evict(directory: pathlib.Path) -> None:
     for path in directory.rglob("*"):
         with contextlib.suppress(OSError), open(path, "rb") as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-
-
-def idle_s() -> float:
-    """The time that all processors together have been idle."""
-    return float(pathlib.Path("/proc/uptime").read_text().split()[1])
-
-
-def settle(limit_s: float) -> float:
-    """Waits until background work has ended, so that it does not slow down the next system. Returns the wait."""
-    start, interval_s = time.monotonic(), 0.25
-    while time.monotonic() - start < limit_s:
-        os.sync()
-        before = idle_s()
-        time.sleep(interval_s)
-        if idle_s() - before > interval_s * ((os.cpu_count() or 1) - 0.2):
-            break
-    return time.monotonic() - start

@@ -28,9 +28,9 @@ def free_ports(count: int) -> list[int]:
 
 
 class Ensemble:
-    """`command` is the server's, without the file. Everything listens on the loopback interface."""
+    """`command` is the server's, without the file, and `settings` are further lines. Everything listens on loopback."""
 
-    def __init__(self, command: list[str], folder: Path) -> None:
+    def __init__(self, command: list[str], folder: Path, settings: str = "") -> None:
         self.command, self.folder = command, folder
         ports = free_ports(9)
         self.ports = ports[:3]
@@ -42,7 +42,7 @@ class Ensemble:
             (data / "myid").write_text(f"{n + 1}\n")
             (folder / f"zoo{n}.cfg").write_text(
                 f"tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={data}\nclientPort={port}\n"
-                f"clientPortAddress=127.0.0.1\nadmin.enableServer=false\n{servers}"
+                f"clientPortAddress=127.0.0.1\nadmin.enableServer=false\n{settings}{servers}"
             )
         self.processes = [self.spawn(n) for n in range(3)]
         self.start_seconds = self.wait()

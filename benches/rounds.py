@@ -1,0 +1,178 @@
+"""The method of the headline rows: a warm-up, the shape that suits the peer, and long rounds in turns.
+
+SYNOD_EARLIER names an earlier build of synod, which then takes part in the same rounds. BENCH_SCALE multiplies all
+lengths and numbers of keys. A small one, such as 0.002, shows that a benchmark works, and its figures mean nothing.
+"""
+
+import json
+import os
+import subprocess
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple, TypeVar
+
+import cluster as local
+import report
+import results
+
+SCALE_VARIABLE = "BENCH_SCALE"
+EARLIER_VARIABLE = "SYNOD_EARLIER"
+CURRENT, EARLIER = "synod", "earlier"
+# The longest wait for the background work of the previous system.
+SETTLE_S = 30
+# A round is planned for this many times the operations that it needs, because the rate varies.
+MARGIN = 1.2
+# A round that is scaled below this might complete no request.
+MIN_SECONDS = 0.5
+
+T = TypeVar("T")
+
+
+class Sample(NamedTuple):
+    """The figures of one system in one round."""
+
+    rate: float
+    p99_ms: float | None = None
+
+
+# Runs for the given number of seconds.
+Load = Callable[[float], Sample]
+# The same load on each build of synod, by the names of `builds`.
+Builds = Mapping[str, Load]
+
+
+class Length(NamedTuple):
+    """A round lasts at least this long, and has at least this many operations."""
+
+    seconds: float = 20
+    operations: int = 0
+
+    def scaled_seconds(self) -> float:
+        return max(MIN_SECONDS, self.seconds * scale())
+
+
+# etcd and ZooKeeper write a snapshot every 100,000 writes. This many values of 256 bytes also exceed the 64 MiB of log
+# from which synod writes one.
+WITH_SNAPSHOTS = Length(operations=250_000)
+
+
+def scale() -> float:
+    return float(os.environ.get(SCALE_VARIABLE, "1"))
+
+
+def scaled(count: int) -> int:
+    return max(1, round(count * scale()))
+
+
+def builds() -> dict[str, str]:
+    """The programs that take part, by name."""
+    programs = {CURRENT: local.synod()}
+    if EARLIER_VARIABLE in os.environ:
+        programs[EARLIER] = os.environ[EARLIER_VARIABLE]
+    return programs
+
+
+def idle_s() -> float:
+    """The time that all processors together have been idle."""
+    return float(Path("/proc/uptime").read_text().split()[1])
+
+
+def settle(limit_s: float) -> float:
+    """Waits until background work has ended, so that it does not slow down the next system. Returns the wait."""
+    start, interval_s = time.monotonic(), 0.25
+    while time.monotonic() - start < limit_s:
+        os.sync()
+        before = idle_s()
+        time.sleep(interval_s)
+        if idle_s() - before > interval_s * ((os.cpu_count() or 1) - 0.2):
+            break
+    return time.monotonic() - start
+
+
+def run(load: Load, seconds: float) -> Sample:
+    settle(SETTLE_S * scale())
+    return load(seconds)
+
+
+def in_turn(systems: Sequence[T], number: int) -> list[T]:
+    """The order of the systems in a round. Each round begins with the next one."""
+    first = number % len(systems)
+    return [*systems[first:], *systems[:first]]
+
+
+def best_shape(shapes: Mapping[str, Load], length: Length) -> str:
+    """The shape of a load in which the peer is fastest."""
+    names = list(shapes)
+    if len(names) == 1:
+        return names[0]
+    seconds = length.scaled_seconds()
+    run(shapes[names[0]], seconds)
+
+    # Trying the shapes there and back cancels a steady change of the peer's speed.
+    rates = dict.fromkeys(names, 0.0)
+    for name in names + names[::-1]:
+        rates[name] += run(shapes[name], seconds / 4).rate / 2
+    print("the peer's rates: " + "; ".join(f"{name}: {rate:,.0f}" for name, rate in rates.items()), flush=True)
+    return max(names, key=rates.__getitem__)
+
+
+def measure(loads: Sequence[Load], length: Length) -> list[list[Sample]]:
+    """For each load, the sample of each round. A warm-up comes first, whose rate determines the length of a round."""
+    least_s, operations = length.scaled_seconds(), length.operations * scale()
+    rates = [run(load, least_s).rate for load in loads]
+    samples: list[list[Sample]] = [[] for _ in loads]
+    for number in range(results.MIN_ROUNDS):
+        for index in in_turn(range(len(loads)), number):
+            # A round with too few operations may have missed the snapshot, and is repeated at its own rate.
+            while len(samples[index]) == number:
+                seconds = max(least_s, MARGIN * operations / rates[index])
+                sample = run(loads[index], seconds)
+                rates[index] = sample.rate
+                if sample.rate * seconds >= operations:
+                    samples[index].append(sample)
+    return samples
+
+
+def publish(row: results.Comparison) -> None:
+    """Prints a row, and passes it to `benches/all`."""
+    print(report.sentence(row), flush=True)
+    results.record(row)
+
+
+def comparison(work: str, peer: str, unit: str, ours: Mapping[str, list[Sample]], theirs: list[Sample]) -> results.Comparison:
+    def rates(samples: list[Sample]) -> list[float]:
+        return [sample.rate for sample in samples]
+
+    def tails(samples: list[Sample]) -> list[float]:
+        return [sample.p99_ms for sample in samples if sample.p99_ms is not None]
+
+    current, earlier = ours[CURRENT], ours.get(EARLIER, [])
+    return results.Comparison(
+        work, peer, unit, rates(current), rates(theirs), earlier=rates(earlier),
+        ours_p99_ms=tails(current), theirs_p99_ms=tails(theirs), earlier_p99_ms=tails(earlier),
+    )  # fmt: skip
+
+
+def compare(works: Mapping[str, Builds], peers: Mapping[str, Load], unit: str, length: Length, shape: str = "") -> None:
+    """Measures all these in the same rounds, and publishes a row for each work and each peer."""
+    own_loads = [load for loads in works.values() for load in loads.values()]
+    samples = iter(measure([*own_loads, *peers.values()], length))
+    ours = {work: {build: next(samples) for build in loads} for work, loads in works.items()}
+    for peer, theirs in zip(peers, samples, strict=True):
+        for work, own in ours.items():
+            publish(comparison(work, peer, unit, own, theirs)._replace(shape=shape))
+
+
+def go_client() -> Path:
+    """Builds `benches/load` with Debian's sources of etcd's client and of MinIO's."""
+    program = Path(local.target(), "bench-load").resolve()
+    environment = {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "CGO_ENABLED": "0"}
+    subprocess.run(["go", "build", "-o", program], cwd=local.ROOT / "benches" / "load", env=environment, check=True)
+    return program
+
+
+def drive(client: Path, flags: Mapping[str, object], seconds: float) -> Sample:
+    """Runs the program of `go_client`, which fails if a request does."""
+    words = [f"--{flag}={value}" for flag, value in {**flags, "seconds": seconds}.items()]
+    return Sample(**json.loads(subprocess.check_output([str(client), *words])))
