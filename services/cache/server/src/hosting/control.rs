@@ -63,6 +63,8 @@ pub(super) struct State {
     /// The reason why the data threads do not run.
     pub failure: Option<String>,
     is_stopping: bool,
+    /// Whether the election was told to send its heartbeats as deltas.
+    uses_deltas: bool,
     /// The input of the duties, while this node leads the log.
     duties: Option<DutiesSender<DutyInput>>,
 }
@@ -238,12 +240,18 @@ impl Control {
         }
     }
 
-    /// Requests are repeated with each status, so one that an engine refuses is dropped.
+    /// A status that an engine refuses is replaced by the next one.
     fn send_status(&self, status: HostStatus) {
-        let reads_deltas =
-            |cluster: &ClusterState| cluster.require(FeatureLevel::DISCOVERY).is_ok();
-        if self.state().cluster.as_ref().is_some_and(reads_deltas) {
-            self.election.request(Token(0), MessengerRequest::UseDeltas).ok();
+        let mut state = self.state();
+        let has_level = |cluster: &ClusterState| cluster.require(FeatureLevel::DISCOVERY).is_ok();
+        if !state.uses_deltas && state.cluster.as_ref().is_some_and(has_level) {
+            state.uses_deltas =
+                self.election.request(Token(0), MessengerRequest::UseDeltas).is_ok();
+        }
+        let uses_deltas = state.uses_deltas;
+        drop(state);
+
+        if uses_deltas {
             self.election.request(Token(0), MessengerRequest::Status(status)).ok();
         } else {
             self.exchange.request(Token(0), status).ok();
