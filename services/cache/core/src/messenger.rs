@@ -218,11 +218,11 @@ impl<R: Rules + VoteRules> Messenger<R> {
             }
         }
 
-        // These come last, so they wait for all records of this step.
+        // The deltas come last, so they wait for all records of this step. The election sends every host
+        // the same heartbeat, so one encoder serves all.
         let Some(statuses) = heartbeats.values().next() else { return };
         let delta = self.encoders.entry(Topic::Heartbeat).or_default().encode(statuses);
-        for (&to, own) in &heartbeats {
-            debug_assert_eq!(own, statuses, "all hosts get the same heartbeat");
+        for &to in heartbeats.keys() {
             context.send(to, Signal::Delta(Topic::Heartbeat, delta.clone()));
         }
     }

@@ -180,7 +180,7 @@ impl<'a> Connection<'a> {
                 send_and_close(&mut reader.unsplit(writer), &[]).await;
                 break;
             }
-            // A closed connection tells the client that the outcome is unknown.
+            // For the client, a closed connection means that the outcome is unknown.
             let may_be_early = self.reconfigures && sent < output.len();
             if may_be_early && !members::wait_for_listed_majority(self.host).await {
                 break;

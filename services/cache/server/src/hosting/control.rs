@@ -63,7 +63,7 @@ pub(super) struct State {
     /// The reason why the data threads do not run.
     pub failure: Option<String>,
     is_stopping: bool,
-    /// Whether the election was told to send its heartbeats as deltas.
+    /// Whether the election sends its heartbeats as deltas.
     uses_deltas: bool,
     /// The input of the duties, while this node leads the log.
     duties: Option<DutiesSender<DutyInput>>,
