@@ -62,7 +62,7 @@ fn wait_for_room<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T>
     loop {
         match attempt() {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                std::thread::sleep(RETRY_PAUSE)
+                std::thread::sleep(RETRY_PAUSE);
             }
             result => return result,
         }
