@@ -318,7 +318,7 @@ async fn the_master_vouches_for_an_instance_whose_agent_is_down() {
     let (task, worker) = one_instance(&cluster, port).await;
     let other = worker % 3 + 1;
 
-    // Nobody has used the instance, so no forwarder and no DNS server has a confirmation.
+    // The instance has had no connection, so no forwarder and no DNS server has a confirmation.
     cluster.kill(worker);
     let settings = cluster.path(&format!("node{other}/tasks.toml"));
     let before = fs::read_to_string(&settings).unwrap();

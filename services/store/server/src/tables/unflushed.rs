@@ -64,7 +64,7 @@ impl Unflushed {
         self.sealed.iter().chain([&self.active]).any(|filter| filter.0[word] & mask != 0)
     }
 
-    /// The same as `rows.get(key)`.
+    /// Returns what `rows.get(key)` would, but skips the memtables if no filter has the key.
     pub(super) fn get(&self, rows: &Keyspace, key: &[u8]) -> fjall::Result<Option<Slice>> {
         if self.may_contain(key) {
             return rows.get(key);
