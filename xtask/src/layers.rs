@@ -9,6 +9,7 @@ use crate::{Finding, Repository};
 const ALLOWED: &[(&str, &[&str])] = &[
     ("core/engine", &[]),
     ("core/codec", &[]),
+    ("core/error", &[]),
     ("core/quorum", &["core/engine"]),
     ("core/lifecycle", &["core/engine"]),
     ("core/consensus", &["core/engine", "core/quorum"]),
@@ -176,7 +177,7 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
         };
         for dependency in &package.dependencies {
             match &dependency.home {
-                Some(to) if is_service_exception(home, to) => {}
+                Some(to) if is_service_exception(home, to) || to == "core/error" => {}
                 Some(_) if enables(repository, home, "deprecated", &dependency.name) => {}
                 Some(to) if allows(SERVICE_FREE, home) && allows(SERVICES, to) => {
                     report(format!(
