@@ -2,7 +2,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`process`] | start, signal, stop and reap child processes |
+//! | [`process`] | start, signal, stop and reap child processes; find the running program |
 //! | [`mod@file`] | replace a file atomically; make directory changes durable |
 //! | [`journal`] | keep records in a small append-only file |
 //! | [`driver`] | run one engine and its timers in a program's own event loop |
@@ -13,6 +13,7 @@
 //! | `panic` | describe or tolerate a panic, for the hook of a server |
 //! | `task` | start Tokio tasks without compiling Tokio's code for each (feature `tokio`) |
 //! | [`size`], [`duration`] | parse and format values such as `64M` and `1h30m` |
+//! | [`statistics`], [`hex`] | the median of measurements; bytes as hexadecimal text |
 //! | [`html`] | escape text for HTML and SVG |
 //!
 //! The async types of [`process`] need the feature `tokio`. This crate depends only on synod's
@@ -30,6 +31,9 @@ pub mod panic;
 pub mod process;
 pub mod random;
 pub mod size;
+pub mod statistics;
 pub mod sync;
 #[cfg(feature = "tokio")]
 pub mod task;
+
+pub use synod_codec::hex;

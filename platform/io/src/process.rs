@@ -5,8 +5,9 @@
 //! | `Child` | a process that one async task owns (feature `tokio`) |
 //! | `Monitor` | a shared handle to a process that is reaped in the background (feature `tokio`) |
 //! | [`BlockingGroup`] | a process and its descendants, in a program without an async runtime |
+//! | [`KillOnDrop`] | a process that the caller has started with the standard library |
 //!
-//! Each child gets its own process group, so Ctrl-C reaches only the parent, which then stops its
+//! Each other child gets its own process group, so Ctrl-C reaches only the parent, which then stops its
 //! children in order. A child is killed when its handle is dropped. To end also when the parent is
 //! killed, the child calls [`die_with_parent`].
 
@@ -17,10 +18,10 @@ mod child;
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
-pub use blocking::BlockingGroup;
+pub use blocking::{BlockingGroup, KillOnDrop};
 #[cfg(feature = "tokio")]
 pub use child::{Child, Monitor};
 use rustix::fs::{Access, access};
@@ -62,6 +63,24 @@ pub fn die_with_parent(parent: u32) -> io::Result<()> {
         (Some(actual), Ok(expected)) if actual == expected => Ok(()),
         _ => Err(io::Error::other("the parent process has exited")),
     }
+}
+
+/// The file of the running program, or [`running_image`] if an upgrade has removed or replaced it.
+/// Call this right before each start: the file may be replaced at any time.
+///
+/// # Errors
+/// If the system does not reveal the program's path.
+pub fn own_program() -> io::Result<PathBuf> {
+    std::env::current_exe().ok().filter(|file| file.exists()).map_or_else(running_image, Ok)
+}
+
+/// A path with which this process starts its own program again. On Linux the path stays valid
+/// during upgrades, but the new process is named `exe`, and other programs cannot use the path.
+///
+/// # Errors
+/// If the system does not reveal the program's path.
+pub fn running_image() -> io::Result<PathBuf> {
+    if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
 }
 
 /// Whether `program` can be started: as a path if it has a slash, and from `PATH` otherwise.

@@ -1,10 +1,35 @@
-//! A process group for programs without an async runtime.
+//! Child processes for programs without an async runtime.
 
 use std::io;
+use std::ops::{Deref, DerefMut};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus};
 
 use super::{Signal, signal_group};
+
+/// A child process that is killed and reaped when this value is dropped. Its descendants are not.
+#[derive(Debug)]
+pub struct KillOnDrop(pub Child);
+
+impl Deref for KillOnDrop {
+    type Target = Child;
+
+    fn deref(&self) -> &Child {
+        &self.0
+    }
+}
+
+impl DerefMut for KillOnDrop {
+    fn deref_mut(&mut self) -> &mut Child {
+        &mut self.0
+    }
+}
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        self.0.kill().and_then(|()| self.0.wait()).ok();
+    }
+}
 
 /// A child process and its descendants. Dropping this value kills them and reaps the child.
 #[derive(Debug)]
