@@ -14,6 +14,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("core/lifecycle", &["core/engine"]),
     ("core/consensus", &["core/engine", "core/quorum"]),
     ("core/replica", &["core/consensus", "core/engine"]),
+    ("core/api", &["core/codec", "core/consensus", "core/engine", "core/lifecycle"]),
+    ("core/rights", &["core/codec", "core/consensus"]),
     ("core/log", &["core/codec", "core/consensus", "core/engine", "core/quorum"]),
     ("protocols/*", &["core/*"]),
     ("protocols/zab", &["protocols/election"]),
@@ -36,6 +38,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("services/fs/namespace", &["core/*", "services/fs/chunks"]),
     ("services/fs/core", &["services/fs/chunks", "services/fs/namespace"]),
     ("services/*/client", &["core/*", "drivers/tls", "services/OWN/core"]),
+    ("services/kv/client", &["platform/client"]),
     ("services/fs/client", &["services/fs/chunks", "services/fs/namespace"]),
     ("services/*/server", SERVER),
     ("services/fs/mount", &["services/fs/client"]),
@@ -76,15 +79,8 @@ const SERVICE_FREE: &[&str] = &["platform/*", "testkit/*"];
 /// The crates of services. The example is a service too.
 const SERVICES: &[&str] = &["services/*/*", "examples/*"];
 
-/// The only exceptions: routes check permissions, and the list of members is reached through the
-/// key-value store's protocol. The guide's service, a test of `platform/service`, extends the example.
-const SERVICE_EXCEPTIONS: &[(&str, &[&str])] = &[
-    ("platform/http", &["services/auth/core"]),
-    ("platform/cluster", &["services/kv/core", "services/kv/client", "services/kv/server"]),
-    ("platform/cli", &["services/kv/client"]),
-    ("platform/service", &["examples/queue"]),
-    ("testkit/kit", &["services/kv/client"]),
-];
+/// The only exception: the guide's service, a test of `platform/service`, extends the example.
+const SERVICE_EXCEPTIONS: &[(&str, &[&str])] = &[("platform/service", &["examples/queue"])];
 
 /// Shared I/O code, and the only crates of the workspace that it may depend on. Every impure crate
 /// may use it, except those dependencies.
@@ -318,28 +314,14 @@ mod tests {
     }
 
     #[test]
-    fn the_platform_may_depend_on_no_service_but_members_and_permissions() {
-        for from in ["platform/service", "platform/cluster", "platform/net", "platform/new"] {
-            for to in [on("services/kv/etcd"), in_tests(on("services/cache/core"))] {
-                assert!(findings(from, vec![to])[0].contains("names no service"), "{from}");
+    fn the_platform_and_the_test_kit_may_depend_on_no_service() {
+        for from in ["platform/cluster", "platform/http", "platform/new", "testkit/kit"] {
+            for to in ["services/kv/client", "services/auth/core", "examples/queue"] {
+                for to in [on(to), in_tests(on(to))] {
+                    assert!(findings(from, vec![to])[0].contains("names no service"), "{from}");
+                }
             }
         }
-        assert_eq!(findings("platform/cluster", vec![on("services/kv/client")]), [""; 0]);
-        assert_eq!(findings("platform/http", vec![on("services/auth/core")]), [""; 0]);
-        assert_eq!(findings("platform/service", vec![on("services/kv/client")]).len(), 1);
-    }
-
-    #[test]
-    fn the_test_kit_may_depend_on_no_service_but_members() {
-        for from in ["testkit/harness", "testkit/kit", "testkit/new"] {
-            for to in
-                [on("services/fs/sim"), on("examples/queue"), in_tests(on("services/kv/core"))]
-            {
-                assert!(findings(from, vec![to])[0].contains("names no service"), "{from}");
-            }
-        }
-        assert_eq!(findings("testkit/kit", vec![on("services/kv/client")]), [""; 0]);
-        assert_eq!(findings("testkit/harness", vec![on("services/kv/client")]).len(), 1);
     }
 
     #[test]

@@ -121,11 +121,7 @@ export async function newPage(browser, options = {}) {
       // A page is `pages/SERVICE.js`, and its further modules are `pages/SERVICE-PART.js`.
       const [, service, part] = /^pages\/(\w+)(-.+)?\.js$/.exec(name) ?? [];
       const file = part ? `${service}${part}.js` : "page.js";
-      const paths = [
-        `apps/console/web/${name}`,
-        `services/${service}/server/src/${file}`,
-        `apps/host/src/${service}/${file}`,
-      ];
+      const paths = [`apps/console/web/${name}`, `services/${service}/server/src/${file}`];
       const path = paths.map((path) => join(ROOT, path)).find(existsSync);
       if (!path) return route.continue();
       // The node makes the same replacement in `src/files.rs`.

@@ -6,8 +6,6 @@
 
 pub mod backup;
 mod front;
-mod kv;
-mod queue;
 mod registration;
 mod rejected;
 mod service;

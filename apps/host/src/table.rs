@@ -9,11 +9,10 @@
 //! `synod up` lists services and their flags in this order.
 
 use crate::registration::register;
-use crate::{kv, queue};
 
 register! {
-    (true) [], node: kv::DECLARATION, cli: kv::COMMANDS, kit: synod_kv_kit::KIT;
-    (true) [], node: queue::DECLARATION, cli: queue::COMMANDS, kit: synod_queue_kit::KIT;
+    (true) [], node: synod_kv_server::DECLARATION, cli: synod_kv_cli::COMMANDS, kit: synod_kv_kit::KIT;
+    (true) [], node: synod_queue_server::DECLARATION, cli: synod_queue_cli::COMMANDS, kit: synod_queue_kit::KIT;
     (feature = "store") ["store", "up store"], node: synod_store_server::DECLARATION, cli: synod_store_cli::COMMANDS, kit: synod_store_cli::kit::KIT;
     (feature = "fs") ["fs", "up fs"], node: synod_fs_server::DECLARATION, cli: synod_fs_cli::COMMANDS, kit: synod_fs_cli::kit::KIT;
     (feature = "s3") ["up s3"], node: synod_fs_s3::DECLARATION;

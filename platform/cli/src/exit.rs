@@ -5,7 +5,7 @@ use std::fmt;
 use std::process::ExitCode;
 
 use serde_json::json;
-use synod_kv_client::{
+use synod_client::{
     ConnectError, NotAllDeleted, NotOperated, ReadError, Reason, RequestError, Trouble, WatchError,
     WriteError, mvcc,
 };

@@ -6,11 +6,11 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use synod_client::{Clerk, Operator, Options};
 use synod_cluster::config::{Cluster, is_host_and_port};
 use synod_cluster::discovery::{local, runner_of, serves};
 use synod_cluster::lock::Holder;
 use synod_engine::{ClusterId, NodeId};
-use synod_kv_client::{Clerk, Operator, Options};
 use synod_tls::Connector;
 
 use crate::exit::{Exit, Failure, Result};

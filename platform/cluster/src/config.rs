@@ -11,11 +11,11 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use synod_api::limits::MAX_COMMAND_BYTES;
 use synod_consensus::Contact;
 use synod_engine::{ClusterId, Incarnation, NodeId, Sound};
 use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
-use synod_kv_core::limits::MAX_COMMAND_BYTES;
 use synod_log::Part;
 use synod_runtime::Resolver;
 
@@ -27,6 +27,7 @@ pub use crate::deprecated::{LimitKnobs, TlsKnobs};
 use crate::error::{Error, Kind, Result};
 
 mod budget;
+mod client_limits;
 mod hosted;
 mod hosts;
 mod limits;
@@ -38,6 +39,7 @@ mod settings;
 pub(crate) mod tables;
 mod tls;
 
+pub use client_limits::ClientLimits;
 pub use limits::LimitSettings;
 pub use own_ports::{OwnPort, PortAddresses};
 pub use profile::Profile;

@@ -7,13 +7,16 @@
 
 use std::time::Duration;
 
+use synod_client::{Clerk, Expect, Nodes, Operator, Options, ReadError, Reason, Swap};
 use synod_consensus::{Member, Membership};
 use synod_engine::GroupId;
-use synod_kv_client::{Clerk, Expect, Nodes, Operator, Options, ReadError, Reason, Swap};
 use synod_runtime::AnyNode;
 use tokio::time::sleep;
 
 use crate::config::Node;
+
+/// The start of the key that lists the founding members of a service. The name of the service follows.
+pub const FOUNDERS_PREFIX: &str = "synod/services/";
 
 /// The first pause between checks. It doubles up to `MAX_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -81,7 +84,7 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
 }
 
 fn key(service: &str) -> String {
-    format!("{}{service}", synod_kv_server::FOUNDERS_PREFIX)
+    format!("{FOUNDERS_PREFIX}{service}")
 }
 
 /// Deletes the lists of founders that have all begun their service. Returns `None` if one may be left.

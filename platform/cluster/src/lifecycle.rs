@@ -3,11 +3,10 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use synod_client::{Operator, Options};
 use synod_http::HttpServer;
-use synod_kv_client::{Operator, Options};
-use synod_kv_server::peer_version_of;
 use synod_lifecycle::{ClusterCommand, ClusterState, FeatureLevel};
-use synod_runtime::{AnyNode, NodeStatus};
+use synod_runtime::{AnyNode, NodeStatus, PeerVersion};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -19,6 +18,21 @@ const ANNOUNCE_TIMEOUT_MS: u64 = 6_000;
 const SETTLE_DELAY: Duration = Duration::from_secs(5);
 /// Time for which a stopping node waits for other nodes to lead its services.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The oldest peer version whose programs support `level`; `None` if this program does not.
+#[must_use]
+pub fn peer_version_of(level: FeatureLevel) -> Option<PeerVersion> {
+    match level {
+        FeatureLevel::INITIAL => Some(PeerVersion::OLDEST),
+        FeatureLevel::LIFECYCLE => Some(PeerVersion(6)),
+        FeatureLevel::LEASES => Some(PeerVersion(7)),
+        FeatureLevel::INODES => Some(PeerVersion(8)),
+        FeatureLevel::MIGRATION => Some(PeerVersion(10)),
+        FeatureLevel::OBJECTS => Some(PeerVersion(11)),
+        FeatureLevel::DISCOVERY => Some(PeerVersion(12)),
+        _ => None,
+    }
+}
 
 /// Keeps out peers that cannot read the commands of the cluster's feature level.
 ///

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use synod_client::{Options, Surveyed, ask_admin, survey};
 use synod_consensus::Role;
 use synod_engine::ClusterId;
-use synod_kv_client::{Options, Surveyed, ask_admin, survey};
 use synod_lifecycle::{AdminReply, AdminRequest};
 use synod_tls::Connector;
 use tokio::time::sleep;

@@ -22,9 +22,9 @@ mod successor;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use synod_client::{Nodes, Operator, Options};
 use synod_consensus::Status;
 use synod_consensus::rejoin::confirmed_leader;
-use synod_kv_client::{Nodes, Operator, Options};
 
 use crate::config::{Node, STORE};
 pub use damaged::{Damaged, report_damage};

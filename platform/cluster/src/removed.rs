@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use synod_client::{Options, Surveyed, survey};
 use synod_consensus::Role;
 use synod_engine::ClusterId;
-use synod_kv_client::{Options, Surveyed, survey};
 use tokio::time::sleep;
 
 use crate::local::Local;

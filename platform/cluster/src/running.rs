@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
+use synod_client::{Options, status_of, survey};
 use synod_engine::ClusterId;
-use synod_kv_client::{Options, status_of, survey};
 use tokio::time::sleep;
 
 use crate::config::{AUTH, Cluster, Member, Node, Setting};

@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 
-use synod_auth_core::{Batch, Digest, Password, Response};
+use synod_rights::{Batch, Digest, Password, Response};
 use synod_runtime::Outcome;
 use tokio::sync::watch;
 

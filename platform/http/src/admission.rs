@@ -9,8 +9,8 @@ use axum::http::header::{AUTHORIZATION, HeaderName, UPGRADE, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use synod_auth_core::{AUTH, CLUSTER, Kind, Names};
 use synod_io::sync::lock;
+use synod_rights::{AUTH, CLUSTER, Kind, Names};
 use synod_tls::Credential;
 
 use crate::{Caller, Denial, Origin, RequestContext, Security, Service, Unidentified, refuse};
@@ -122,9 +122,7 @@ pub(crate) async fn admit(
         (None, path) if path.starts_with("/console/") => (CLUSTER, Needs::User),
         (None, "/metrics") => (CLUSTER, Needs::Right(Kind::Read)),
         // A backup holds all data and all password hashes.
-        (None, "/backup" | "/backup/settings") => {
-            (synod_auth_core::BACKUP, Needs::Right(Kind::Admin))
-        }
+        (None, "/backup" | "/backup/settings") => (synod_rights::BACKUP, Needs::Right(Kind::Admin)),
         (None, _) => (CLUSTER, Needs::Right(Kind::Admin)),
     };
     let caller = match context.identify(request.headers()).await {

@@ -9,11 +9,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_auth_core::{
-    AUTH, Digest, KV, KeySet, Kind, NODE, Need, Permission, Proof, Rights, Standing,
-};
 use synod_io::clock;
 use synod_io::sync::lock;
+use synod_rights::{
+    AUTH, Digest, KV, KeySet, Kind, NODE, Need, Permission, Proof, Rights, Standing,
+};
 use synod_tls::DENIED;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -306,8 +306,7 @@ impl Caller {
             Identity::Anonymous { .. } if self.is_closed_administration(need) => false,
             Identity::Anonymous { may_use_keys, .. } => {
                 need.service != AUTH
-                    && (*may_use_keys
-                        || ![KV, synod_auth_core::BACKUP, "*"].contains(&need.service))
+                    && (*may_use_keys || ![KV, synod_rights::BACKUP, "*"].contains(&need.service))
             }
             Identity::Unchecked { is_valid, .. } => *is_valid,
             Identity::Superuser(_) => true,

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_engine::NodeId;
 use synod_io::task::next_tick;
 use synod_lifecycle::{ClusterState, Departure, FeatureLevel, NodeHealth, Problem, ServiceHealth};
+use synod_rights::{CLUSTER, Kind, Names};
 use synod_runtime::{DiskReserve, PeerVersion};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures_util::future::join;
-use synod_auth_core::CLUSTER;
 use synod_io::size;
 use synod_io::task::next_tick;
 use synod_lifecycle::{Health, Problem};
+use synod_rights::CLUSTER;
 use synod_runtime::budget::{Account, Budget, Resource};
 use synod_runtime::{Disk, DiskReserve};
 

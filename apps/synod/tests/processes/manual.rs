@@ -53,7 +53,7 @@ const SOURCES: &[&str] = &[
     "examples/queue/src/duties.rs",
     "examples/queue/tests/queue/main.rs",
     "drivers/runtime/tests/duties.rs",
-    "apps/host/src/queue.rs",
+    "services/queue/server/src/lib.rs",
     "apps/host/src/table.rs",
     "platform/service/tests/guide/inbox.rs",
     "services/cache/cli/src/declaration.rs",

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use synod_engines::settings::apply_settings;
 use synod_runtime::{CompareSchedule, PeerVersion};
 
-/// Bounds; see [`synod_runtime::Limits`] and [`synod_kv_server::Limits`].
+/// Bounds; see [`synod_runtime::Limits`] and [`super::ClientLimits`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LimitSettings {
@@ -92,8 +92,8 @@ impl LimitSettings {
 
     /// The limits of the client protocol's server.
     #[must_use]
-    pub fn native(&self) -> synod_kv_server::Limits {
-        let mut limits = synod_kv_server::Limits::default();
+    pub fn native(&self) -> super::ClientLimits {
+        let mut limits = super::ClientLimits::default();
         apply_settings!(
             limits,
             self,

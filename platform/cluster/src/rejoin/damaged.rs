@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
 
+use synod_client::Nodes;
 use synod_consensus::rejoin::{Obstacle, Step, can_have_majority};
 use synod_consensus::{Change, MemberRole};
 use synod_engine::{Incarnation, NodeId, Sound};
 use synod_http::rejoin::{answer_as_damaged, find_damaged};
 use synod_io::file::write_atomically;
-use synod_kv_client::Nodes;
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand};
 use synod_runtime::{Identity, Lock, repair};
 use tokio::net::TcpListener;

@@ -6,12 +6,11 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use synod_consensus::Membership;
+use synod_consensus::{Membership, StateMachine};
 use synod_engine::{ClusterId, NodeId};
 use synod_http::HttpServer;
 use synod_io::task::{next_tick, spawn_blocking};
-use synod_kv_server::{ReplyTo, Watched};
-use synod_runtime::{GroupKind, Handle, Lock};
+use synod_runtime::{GroupKind, Handle, Lock, Reply};
 
 use super::record::{load, save};
 use crate::config::Node;
@@ -67,10 +66,10 @@ impl LastMembers {
 }
 
 /// Keeps the list of members in the node's directory up to date.
-pub async fn remember_members(
+pub async fn remember_members<S: StateMachine, R: Reply<S>>(
     config: &Node,
     http: &HttpServer,
-    store: &Handle<Watched, ReplyTo>,
+    store: &Handle<S, R>,
 ) -> Infallible {
     let mut saved = LastMembers::read(config);
     loop {
@@ -88,10 +87,10 @@ pub async fn remember_members(
     }
 }
 
-fn current(
+fn current<S: StateMachine, R: Reply<S>>(
     config: &Node,
     http: &HttpServer,
-    store: &Handle<Watched, ReplyTo>,
+    store: &Handle<S, R>,
     saved: Option<&LastMembers>,
 ) -> Option<LastMembers> {
     let log = store.status().log;

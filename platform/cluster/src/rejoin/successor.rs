@@ -3,14 +3,14 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use synod_consensus::StateMachine;
 use synod_consensus::rejoin::Step;
 use synod_engine::Sound;
 use synod_http::HttpServer;
 use synod_http::rejoin::Progress;
 use synod_io::clock;
 use synod_io::task::{next_tick, spawn_blocking};
-use synod_kv_server::{ReplyTo, Watched};
-use synod_runtime::{Disk, Handle, Identity};
+use synod_runtime::{Disk, Handle, Identity, Reply};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -55,7 +55,10 @@ impl Successor {
 
 /// Deletes the files that rejoins have kept whenever the disk is low. They belong to no service, so
 /// nothing else would free their space. Call it only once the node has rejoined.
-pub async fn free_room(config: &Node, store: &Handle<Watched, ReplyTo>) -> Infallible {
+pub async fn free_room<S: StateMachine, R: Reply<S>>(
+    config: &Node,
+    store: &Handle<S, R>,
+) -> Infallible {
     loop {
         if store.status().disk == Disk::Low {
             // After a failure the next round tries again.

@@ -8,8 +8,8 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
-use synod_auth_core::{Kind, Names, Need};
 use synod_io::sync::lock;
+use synod_rights::{Kind, Names, Need};
 
 use super::{Caller, Denial};
 

@@ -31,7 +31,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use synod_kv_core::message::{Action, Compare, Relation, Span, Target, Txn};
+use synod_api::message::{Action, Compare, Relation, Span, Target, Txn};
 
 mod nested;
 

@@ -56,18 +56,18 @@ impl Keys {
         let mut found = self.within(&compare.keys).map(|record| &record.entry);
         let Some(first) = found.next() else {
             let is_of_value = matches!(compare.target, Target::Value(_));
-            return Some(!is_of_value && compare.holds(&Entry::default()));
+            return Some(!is_of_value && holds(compare, &Entry::default()));
         };
-        if !compare.holds(first) || compare.holds_of_all(self.revision) {
-            return Some(compare.holds(first));
+        if !holds(compare, first) || holds_of_all(compare, self.revision) {
+            return Some(holds(compare, first));
         }
-        let since = compare.since().filter(|since| *since >= self.history.compacted());
+        let since = since(compare).filter(|since| *since >= self.history.compacted());
         let mut events = since.map(|since| self.history.after(since));
         loop {
             *left = left.checked_sub(1)?;
             match found.next() {
                 None => return Some(true),
-                Some(entry) if !compare.holds(entry) => return Some(false),
+                Some(entry) if !holds(compare, entry) => return Some(false),
                 Some(_) => {}
             }
             match events.as_mut().map(Iterator::next) {
@@ -82,43 +82,41 @@ impl Keys {
     fn breaks(&self, compare: &Compare, event: &Event) -> bool {
         let key = event.key();
         compare.keys.contains(key)
-            && self.records.get(&key.into()).is_some_and(|record| !compare.holds(&record.entry))
+            && self.records.get(&key.into()).is_some_and(|record| !holds(compare, &record.entry))
     }
 }
 
-impl Compare {
-    fn holds(&self, entry: &Entry) -> bool {
-        let ordering = match &self.target {
-            Target::Value(value) => entry.value.cmp(value),
-            Target::Version(version) => entry.version.cmp(version),
-            Target::Created(revision) => entry.create_revision.cmp(revision),
-            Target::Modified(revision) => entry.mod_revision.cmp(revision),
-        };
-        self.relation.accepts(ordering)
-    }
+fn holds(compare: &Compare, entry: &Entry) -> bool {
+    let ordering = match &compare.target {
+        Target::Value(value) => entry.value.cmp(value),
+        Target::Version(version) => entry.version.cmp(version),
+        Target::Created(revision) => entry.create_revision.cmp(revision),
+        Target::Modified(revision) => entry.mod_revision.cmp(revision),
+    };
+    compare.relation.accepts(ordering)
+}
 
-    /// Whether the comparison holds for every key that can exist at `revision`. Versions and
-    /// revisions of keys range from 1 to `revision`.
-    fn holds_of_all(&self, revision: Revision) -> bool {
-        let target = match self.target {
-            Target::Value(_) => return false,
-            Target::Version(target) | Target::Created(target) | Target::Modified(target) => target,
-        };
-        match self.relation {
-            Relation::Equal => false,
-            Relation::NotEqual => target == 0 || target > revision,
-            Relation::Less => target > revision,
-            Relation::Greater => target == 0,
-        }
+/// Whether the comparison holds for every key that can exist at `revision`. Versions and
+/// revisions of keys range from 1 to `revision`.
+fn holds_of_all(compare: &Compare, revision: Revision) -> bool {
+    let target = match compare.target {
+        Target::Value(_) => return false,
+        Target::Version(target) | Target::Created(target) | Target::Modified(target) => target,
+    };
+    match compare.relation {
+        Relation::Equal => false,
+        Relation::NotEqual => target == 0 || target > revision,
+        Relation::Less => target > revision,
+        Relation::Greater => target == 0,
     }
+}
 
-    /// A revision such that every key that fails the comparison has an event after it.
-    fn since(&self) -> Option<Revision> {
-        match (self.relation, &self.target) {
-            (Relation::Less, Target::Created(revision) | Target::Modified(revision)) => {
-                revision.checked_sub(1)
-            }
-            _ => None,
+/// A revision such that every key that fails the comparison has an event after it.
+fn since(compare: &Compare) -> Option<Revision> {
+    match (compare.relation, &compare.target) {
+        (Relation::Less, Target::Created(revision) | Target::Modified(revision)) => {
+            revision.checked_sub(1)
         }
+        _ => None,
     }
 }

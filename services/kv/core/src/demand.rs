@@ -59,6 +59,7 @@ impl Demand {
     #[must_use]
     pub fn of_write(write: &Write) -> Self {
         let mut demand = Self::default();
+        #[deny(clippy::wildcard_enum_match_arm)]
         match write {
             Write::Put(put) => demand.add_put(put),
             Write::Delete(delete) => demand.add_span(&delete.keys),
@@ -83,6 +84,7 @@ impl Demand {
             | Write::Defragment
             | Write::Configure(_)
             | Write::Import(_) => {}
+            _ => {}
         }
         demand
     }

@@ -24,6 +24,7 @@ pub(crate) struct Staged {
 }
 
 impl Keys {
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn import(&mut self, step: Import, now: Moment) -> Result<Output, Error> {
         match step {
             Import::Begin { revision } => {
@@ -49,6 +50,7 @@ impl Keys {
             Import::Switch { import, revision, expected } => {
                 self.switch(import, revision, expected, now)
             }
+            _ => Err(Error::NotUpgraded),
         }
     }
 

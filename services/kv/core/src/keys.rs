@@ -17,8 +17,8 @@ use crate::import::Staged;
 use crate::key::Key;
 use crate::leases::Leases;
 use crate::limits::{
-    MAX_CHANGES_LOOKED_AT, MAX_HISTORY_BYTES, MAX_KEY_BYTES, MAX_PAIR_BYTES, MAX_RANGE_BYTES,
-    MAX_RANGE_ENTRIES, MAX_VALUE_BYTES,
+    MAX_CHANGES_LOOKED_AT, MAX_HISTORY_BYTES, MAX_KEY_BYTES, MAX_RANGE_BYTES, MAX_RANGE_ENTRIES,
+    MAX_VALUE_BYTES,
 };
 use crate::message::{
     Answer, Entry, Event, Expect, Op, Query, Record, Rejected, Revision, Span, Written,
@@ -285,18 +285,6 @@ impl Keys {
             }
         }
         Answer::Changes { revision, through: revision.max(after), events }
-    }
-}
-
-impl Record {
-    /// Whether a store at `revision` could hold this record.
-    pub(crate) fn is_possible(&self, revision: Revision) -> bool {
-        let Entry { ref value, create_revision, mod_revision, version } = self.entry;
-        !self.key.is_empty()
-            && self.key.len() + value.len() <= MAX_PAIR_BYTES
-            && (1..=mod_revision).contains(&create_revision)
-            && mod_revision <= revision
-            && (1..=mod_revision - create_revision + 1).contains(&version)
     }
 }
 

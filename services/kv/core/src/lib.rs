@@ -22,6 +22,8 @@
 //! | [`snapshot`] | serialization of the state |
 //! | [`wire`] | the protocol between clients and servers |
 //!
+//! [`message`], [`mvcc`] and [`wire`] are defined in `core/api`, because the platform uses them too.
+//!
 //! Invariants, each with the module that enforces it:
 //!
 //! 1. A command takes effect at most once, however often and in whatever order its copies commit
@@ -55,8 +57,6 @@ mod keys;
 mod lease_timers;
 mod leases;
 pub mod limits;
-pub mod message;
-pub mod mvcc;
 mod nested;
 mod reads;
 pub mod rules;
@@ -65,10 +65,10 @@ pub mod snapshot;
 mod store;
 mod tree;
 mod txn;
-pub mod wire;
 mod writes;
 
 pub use compare::Cost;
 pub use demand::Demand;
 pub use lease_timers::LeaseTimers;
 pub use store::Store;
+pub use synod_api::{message, mvcc, wire};

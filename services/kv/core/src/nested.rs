@@ -2,11 +2,10 @@
 //! operations against the state before the transaction, and run them.
 
 use alloc::vec::Vec;
-use core::cmp::Ordering;
 
 use crate::keys::Keys;
 use crate::limits::MAX_FLAT_TXN_ACTIONS;
-use crate::message::{Record, Relation};
+use crate::message::Record;
 use crate::mvcc::{Compare, Done, Error, NO_LEASE, Op, Output, Target, Txn};
 use crate::reads::Budget;
 
@@ -80,13 +79,13 @@ impl Keys {
         let mut is_empty = true;
         for record in self.within(&compare.keys) {
             budget.spend(1)?;
-            if !compare.holds(record) {
+            if !holds(compare, record) {
                 return Ok(false);
             }
             is_empty = false;
         }
         let is_of_value = matches!(compare.target, Target::Value(_));
-        Ok(!is_empty || !is_of_value && compare.holds(&Record::default()))
+        Ok(!is_empty || !is_of_value && holds(compare, &Record::default()))
     }
 
     fn run(&mut self, plan: &Plan<'_>, budget: &mut Budget) -> Result<Output, Error> {
@@ -121,27 +120,13 @@ impl Keys {
     }
 }
 
-impl Compare {
-    fn holds(&self, Record { entry, lease, .. }: &Record) -> bool {
-        let ordering = match &self.target {
-            Target::Value(value) => entry.value.cmp(value),
-            Target::Version(version) => (entry.version as i64).cmp(version),
-            Target::Created(revision) => (entry.create_revision as i64).cmp(revision),
-            Target::Modified(revision) => (entry.mod_revision as i64).cmp(revision),
-            Target::Lease(id) => lease.cmp(id),
-        };
-        self.relation.accepts(ordering)
-    }
-}
-
-impl Relation {
-    /// Whether a field that compares so with the operand satisfies the relation.
-    pub(crate) fn accepts(self, ordering: Ordering) -> bool {
-        match self {
-            Self::Equal => ordering.is_eq(),
-            Self::NotEqual => ordering.is_ne(),
-            Self::Less => ordering.is_lt(),
-            Self::Greater => ordering.is_gt(),
-        }
-    }
+fn holds(compare: &Compare, Record { entry, lease, .. }: &Record) -> bool {
+    let ordering = match &compare.target {
+        Target::Value(value) => entry.value.cmp(value),
+        Target::Version(version) => (entry.version as i64).cmp(version),
+        Target::Created(revision) => (entry.create_revision as i64).cmp(revision),
+        Target::Modified(revision) => (entry.mod_revision as i64).cmp(revision),
+        Target::Lease(id) => lease.cmp(id),
+    };
+    compare.relation.accepts(ordering)
 }

@@ -63,6 +63,7 @@ impl Keys {
         }
     }
 
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn evaluate(
         &self,
         read: &Read,
@@ -85,13 +86,16 @@ impl Keys {
             }
             Read::Hash { revision } => self.hash(*revision, budget)?,
             Read::Settings => Output::Settings(self.settings.clone()),
-            Read::Stats => Output::Stats(Stats {
-                keys: self.records.len() as u64,
-                leases: self.leases.table.len() as u64,
-                key_bytes: self.size_bytes as u64,
-                history_bytes: self.history.size_bytes() as u64,
-                compact_revision: self.compact_revision(),
-            }),
+            Read::Stats => {
+                let mut stats = Stats::default();
+                stats.keys = self.records.len() as u64;
+                stats.leases = self.leases.table.len() as u64;
+                stats.key_bytes = self.size_bytes as u64;
+                stats.history_bytes = self.history.size_bytes() as u64;
+                stats.compact_revision = self.compact_revision();
+                Output::Stats(stats)
+            }
+            _ => return Err(Error::NotUpgraded),
         })
     }
 
@@ -99,8 +103,8 @@ impl Keys {
     pub(crate) fn page(&self, range: &Range, budget: &mut Budget) -> Result<Page, Error> {
         if let (Span::One(key), 0) = (&range.keys, range.revision) {
             let record = self.records.get(&key.into());
-            let returned = record.filter(|record| !range.count_only && range.admits(record));
-            let keys = Vec::from_iter(returned.map(|record| range.key_value(record)));
+            let returned = record.filter(|record| !range.count_only && admits(range, record));
+            let keys = Vec::from_iter(returned.map(|record| key_value(range, record)));
             return Ok(Page { keys, count: record.is_some().into(), more: false });
         }
         let overlay = self.overlay(&range.keys, range.revision, budget)?;
@@ -110,7 +114,7 @@ impl Keys {
         }
         let (limit, max_bytes) = (or_unlimited(range.limit), or_unlimited(range.max_bytes));
         let is_in_key_order = range.sort_by == SortTarget::Key && range.order != SortOrder::Descend;
-        let stops_early = is_in_key_order || range.order == SortOrder::None && !range.has_filters();
+        let stops_early = is_in_key_order || range.order == SortOrder::None && !has_filters(range);
         let (mut found, mut found_bytes, mut seen) = (Vec::new(), 0, 0);
         let mut records = self.overlaid(&range.keys, &overlay);
         let count = loop {
@@ -121,20 +125,20 @@ impl Keys {
             let Some(record) = records.next() else { break seen };
             budget.spend(1)?;
             seen += 1;
-            if range.admits(record) {
-                found_bytes += range.size_bytes(record);
+            if admits(range, record) {
+                found_bytes += size_bytes(range, record);
                 found.push(record);
             }
         };
         if !is_in_key_order {
-            found.sort_by(|one, other| range.compare(one, other));
+            found.sort_by(|one, other| compare(range, one, other));
         }
         let mut returned_bytes = 0;
         let fitting = found.iter().take(limit).enumerate().take_while(|(position, record)| {
-            returned_bytes += range.size_bytes(record);
+            returned_bytes += size_bytes(range, record);
             *position == 0 || returned_bytes <= max_bytes
         });
-        let keys: Vec<_> = fitting.map(|(_, record)| range.key_value(record)).collect();
+        let keys: Vec<_> = fitting.map(|(_, record)| key_value(range, record)).collect();
         Ok(Page { more: keys.len() < found.len(), keys, count })
     }
 
@@ -220,41 +224,39 @@ fn or_unlimited(limit: u64) -> usize {
     usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
 }
 
-impl Range {
-    fn has_filters(&self) -> bool {
-        let Self { min_mod_revision, max_mod_revision, .. } = *self;
-        [min_mod_revision, max_mod_revision, self.min_create_revision, self.max_create_revision]
-            != [0; 4]
-    }
+fn has_filters(range: &Range) -> bool {
+    let Range { min_mod_revision, max_mod_revision, .. } = *range;
+    [min_mod_revision, max_mod_revision, range.min_create_revision, range.max_create_revision]
+        != [0; 4]
+}
 
-    /// Whether `record` passes the revision filters.
-    fn admits(&self, record: &Record) -> bool {
-        let is_within = |revision: Revision, min: i64, max: i64| {
-            revision as i64 >= min && (max == 0 || revision as i64 <= max)
-        };
-        let entry = &record.entry;
-        is_within(entry.mod_revision, self.min_mod_revision, self.max_mod_revision)
-            && is_within(entry.create_revision, self.min_create_revision, self.max_create_revision)
-    }
+/// Whether `record` passes the revision filters.
+fn admits(range: &Range, record: &Record) -> bool {
+    let is_within = |revision: Revision, min: i64, max: i64| {
+        revision as i64 >= min && (max == 0 || revision as i64 <= max)
+    };
+    let entry = &record.entry;
+    is_within(entry.mod_revision, range.min_mod_revision, range.max_mod_revision)
+        && is_within(entry.create_revision, range.min_create_revision, range.max_create_revision)
+}
 
-    fn compare(&self, one: &Record, other: &Record) -> Ordering {
-        let ordering = match self.sort_by {
-            SortTarget::Key => one.key.cmp(&other.key),
-            SortTarget::Version => one.entry.version.cmp(&other.entry.version),
-            SortTarget::Created => one.entry.create_revision.cmp(&other.entry.create_revision),
-            SortTarget::Modified => one.entry.mod_revision.cmp(&other.entry.mod_revision),
-            SortTarget::Value => one.entry.value.cmp(&other.entry.value),
-        };
-        if self.order == SortOrder::Descend { ordering.reverse() } else { ordering }
-    }
+fn compare(range: &Range, one: &Record, other: &Record) -> Ordering {
+    let ordering = match range.sort_by {
+        SortTarget::Key => one.key.cmp(&other.key),
+        SortTarget::Version => one.entry.version.cmp(&other.entry.version),
+        SortTarget::Created => one.entry.create_revision.cmp(&other.entry.create_revision),
+        SortTarget::Modified => one.entry.mod_revision.cmp(&other.entry.mod_revision),
+        SortTarget::Value => one.entry.value.cmp(&other.entry.value),
+    };
+    if range.order == SortOrder::Descend { ordering.reverse() } else { ordering }
+}
 
-    fn key_value(&self, record: &Arc<Record>) -> KeyValue {
-        KeyValue::of(record).with_value(!self.keys_only)
-    }
+fn key_value(range: &Range, record: &Arc<Record>) -> KeyValue {
+    KeyValue::of(record).with_value(!range.keys_only)
+}
 
-    /// The [size](KeyValue::size_bytes) of `record` in the answer.
-    fn size_bytes(&self, record: &Record) -> usize {
-        let value_bytes = if self.keys_only { 0 } else { record.entry.value.len() };
-        KeyValue::OVERHEAD_BYTES + record.key.len() + value_bytes
-    }
+/// The [size](KeyValue::size_bytes) of `record` in the answer.
+fn size_bytes(range: &Range, record: &Record) -> usize {
+    let value_bytes = if range.keys_only { 0 } else { record.entry.value.len() };
+    KeyValue::OVERHEAD_BYTES + record.key.len() + value_bytes
 }

@@ -138,7 +138,7 @@ fn check_branch(branch: &[Action]) -> Result<(), Rejected> {
                 check_value(value.len())?;
                 let others = branch.iter().enumerate().filter(|(other, _)| *other != position);
                 let mut others = others.map(|(_, other)| other);
-                if others.any(|other| other.changes(key)) {
+                if others.any(|other| changes(other, key)) {
                     return Err(Rejected::SetTwice);
                 }
             }
@@ -157,12 +157,10 @@ fn check_span(span: &Span) -> Result<(), Rejected> {
     }
 }
 
-impl Action {
-    fn changes(&self, key: &Bytes) -> bool {
-        match self {
-            Self::Put { key: other, .. } => other == key,
-            Self::Delete { keys, .. } => keys.contains(key),
-            Self::Get { .. } => false,
-        }
+fn changes(action: &Action, key: &Bytes) -> bool {
+    match action {
+        Action::Put { key: other, .. } => other == key,
+        Action::Delete { keys, .. } => keys.contains(key),
+        Action::Get { .. } => false,
     }
 }

@@ -30,6 +30,8 @@ impl Keys {
         if self.is_following() && !matches!(write, Write::Import(_) | Write::Configure(_)) {
             return Err(Error::Following);
         }
+        // Clippy reports a new variant that the last arm would swallow.
+        #[deny(clippy::wildcard_enum_match_arm)]
         let output = match write {
             Write::Put(put) => self.change(max_answer_bytes, |keys| {
                 put.check()?;
@@ -53,6 +55,7 @@ impl Keys {
                 self.history.compact(self.requested_compaction.unwrap_or(0));
                 Ok(Output::Empty)
             }
+            _ => Err(Error::NotUpgraded),
         }?;
         Ok(Done { revision: self.revision, output })
     }
@@ -143,6 +146,7 @@ impl Keys {
 
     fn configure(&mut self, configure: Configure) -> Result<Output, Error> {
         let settings = Arc::make_mut(&mut self.settings);
+        #[deny(clippy::wildcard_enum_match_arm)]
         match configure {
             Configure::EnableEtcd => {
                 settings.is_etcd_enabled = true;
@@ -170,6 +174,7 @@ impl Keys {
             Configure::MaxHistoryBytes(_) | Configure::RaiseAlarm(..) | Configure::Metadata(..) => {
                 return Err(Error::BadSetting);
             }
+            _ => return Err(Error::NotUpgraded),
         }
         Ok(Output::Empty)
     }
@@ -179,11 +184,13 @@ impl Keys {
         if alarms.is_empty() {
             return Ok(());
         }
+        #[deny(clippy::wildcard_enum_match_arm)]
         let grows = match write {
             Write::KeepAlive { .. } | Write::Configure(_) | Write::Defragment => return Ok(()),
             Write::Put(_) | Write::Grant { .. } | Write::Import(_) => true,
             Write::Txn(txn) => txn.any(&mut |op| matches!(op, Op::Put(_))),
             Write::Delete(_) | Write::Revoke { .. } | Write::Compact { .. } => false,
+            _ => return Err(Error::NotUpgraded),
         };
         match alarms.iter().any(|(_, alarm)| *alarm == Alarm::Corrupt) {
             true => Err(Error::Corrupt),

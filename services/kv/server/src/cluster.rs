@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use synod_cluster::lifecycle::peer_version_of;
 use synod_consensus::{MemberRole, Role};
 use synod_engine::NodeId;
 use synod_http::HttpServer;
@@ -26,21 +27,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time for which a removed node stays marked as draining, while services catch up with the removal.
 const REMOVED_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The oldest peer version whose programs support `level`; `None` if this program does not.
-#[must_use]
-pub fn peer_version_of(level: FeatureLevel) -> Option<PeerVersion> {
-    match level {
-        FeatureLevel::INITIAL => Some(PeerVersion::OLDEST),
-        FeatureLevel::LIFECYCLE => Some(PeerVersion(6)),
-        FeatureLevel::LEASES => Some(PeerVersion(7)),
-        FeatureLevel::INODES => Some(PeerVersion(8)),
-        FeatureLevel::MIGRATION => Some(PeerVersion(10)),
-        FeatureLevel::OBJECTS => Some(PeerVersion(11)),
-        FeatureLevel::DISCOVERY => Some(PeerVersion(12)),
-        _ => None,
-    }
-}
 
 /// The other members that are not known to support `level`.
 pub(crate) fn not_upgraded(status: &NodeStatus, level: FeatureLevel) -> Vec<NodeId> {

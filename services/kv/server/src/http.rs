@@ -36,9 +36,9 @@ use synod_runtime::Handle;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
+use crate::Limits;
 use crate::addresses::Addresses;
 use crate::feed::Feed;
-use crate::limits::Limits;
 use crate::outbox::ReplyTo;
 use crate::permit::Permit;
 use crate::watched::Watched;

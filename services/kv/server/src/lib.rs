@@ -16,6 +16,8 @@
 //! the store's time and expires leases. [`StoreHandle`] lets other front ends use the store. `shown` reports the store's status over HTTP. `permit` defines the permission
 //! that each request needs. `http` serves the keys over HTTP.
 //!
+//! `service` has the store's [`DECLARATION`], with which a node starts and restores it.
+//!
 //! Every write passes `admission`. `memory` bounds the history and the cached responses, and
 //! `unread` the replies to all clients together.
 //!
@@ -34,7 +36,6 @@ mod feed;
 mod handle;
 mod http;
 mod input;
-mod limits;
 mod memory;
 mod metrics;
 mod mvcc;
@@ -45,20 +46,22 @@ mod queue;
 mod removal;
 mod requests;
 mod server;
+mod service;
 mod shown;
 mod ticks;
 mod unread;
 mod watched;
 mod watches;
 
-pub use cluster::peer_version_of;
 pub use feed::{Batch, Compacted, Feed};
 pub use handle::{CallError, Consistency, StoreHandle};
-pub use limits::Limits;
 pub use outbox::ReplyTo;
 #[doc(hidden)]
 pub use permit::check_lease;
-pub use requests::FOUNDERS_PREFIX;
 pub use server::{Config, Server};
+pub use service::DECLARATION;
+pub use synod_cluster::config::ClientLimits as Limits;
+pub use synod_cluster::founding::FOUNDERS_PREFIX;
+pub use synod_cluster::lifecycle::peer_version_of;
 pub use ticks::{ClockTimer, SessionClock};
 pub use watched::{Answered, Question, Watched};

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use synod_cluster::founding::FOUNDERS_PREFIX;
 use synod_consensus::Refusal;
 use synod_kv_core::Demand;
 use synod_kv_core::limits::{MAX_COMMAND_BYTES, MAX_KEY_BYTES};
@@ -32,9 +33,6 @@ use crate::watches::Watches;
 
 /// Longest request: the longest command that the store takes.
 pub(crate) const MAX_REQUEST_BYTES: usize = MAX_COMMAND_BYTES;
-
-/// The start of the key that lists the founding members of a service. The name of the service follows.
-pub const FOUNDERS_PREFIX: &str = "synod/services/";
 
 /// Refreshes the client's permissions, and ends watches that are no longer permitted.
 pub(crate) fn follow_rights(permit: &mut Permit, watches: &mut Watches, output: &mut Vec<u8>) {

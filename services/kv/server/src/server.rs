@@ -21,12 +21,12 @@ use tokio::runtime;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::Limits;
 use crate::addresses::Addresses;
 use crate::connection;
 use crate::feed::Feed;
 use crate::handle::StoreHandle;
 use crate::http::Gateway;
-use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::outbox::{Outbox, ReplyTo};
 use crate::pace::next_check;

@@ -20,8 +20,8 @@ use synod_kv_core::wire::{
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::Limits;
 use crate::feed::{Block, Compacted, Feed, Shared};
-use crate::limits::Limits;
 
 /// Maximum blocks processed per turn, before yielding to other tasks.
 const MAX_BLOCKS: usize = 64;

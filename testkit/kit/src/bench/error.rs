@@ -1,6 +1,6 @@
 //! Errors of benchmarks.
 
-use synod_kv_client::WriteError;
+use synod_client::WriteError;
 
 /// The reason why a measurement failed.
 #[derive(Debug)]

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::{Mutex, MutexGuard};
 
+use synod_client::Options;
 use synod_cluster::config::{self, Listen, Member, Node, Services, resolve};
 use synod_cluster::layout::{self, CLUSTER_FILE};
 use synod_cluster::lock::{DirLock, acquire};
@@ -14,7 +15,6 @@ use synod_engine::ClusterId;
 use synod_harness::workload::Server;
 use synod_io::process::{Monitor, Signal};
 use synod_io::sync::lock;
-use synod_kv_client::Options;
 use synod_network::Network;
 
 use crate::torture::disk::Disk;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use synod_client::{NodeReport, Options, status_of};
 use synod_consensus::Role;
 use synod_engine::Random;
 use synod_harness::workload::Server;
 use synod_io::sync::lock;
-use synod_kv_client::{NodeReport, Options, status_of};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

@@ -1,8 +1,8 @@
 //! The syntax of transactions with leases, old revisions and nesting.
 
-use synod_kv_core::limits::MAX_TXN_ACTIONS;
-use synod_kv_core::message::{self, Action};
-use synod_kv_core::mvcc::{Compare, Delete, LeaseId, NO_LEASE, Op, Put, Range, Target, Txn};
+use synod_api::limits::MAX_TXN_ACTIONS;
+use synod_api::message::{self, Action};
+use synod_api::mvcc::{Compare, Delete, LeaseId, NO_LEASE, Op, Put, Range, Target, Txn};
 
 use super::{Mistake, Section, Word, action, compare, words};
 
@@ -132,7 +132,7 @@ fn lease(text: &[u8]) -> Result<LeaseId, String> {
 
 #[cfg(test)]
 mod tests {
-    use synod_kv_core::message::{Relation, Span};
+    use synod_api::message::{Relation, Span};
 
     use super::*;
 

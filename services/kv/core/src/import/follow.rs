@@ -26,7 +26,12 @@ impl Keys {
         following.zip(staged).ok_or(Error::NoImport)
     }
 
-    fn note(&mut self, following: Following) {
+    fn note(&mut self, import: u64, source: u64, revision: Revision) {
+        let mut following = Following::default();
+        following.import = import;
+        following.source = source;
+        following.revision = revision;
+
         let mut bytes = Vec::new();
         synod_codec::encode(&following, &mut bytes);
         Arc::make_mut(&mut self.settings).metadata.insert(Following::NAME.into(), bytes.into());
@@ -35,7 +40,7 @@ impl Keys {
     pub(super) fn follow(&mut self, import: u64, source: u64) -> Result<Output, Error> {
         self.staged.as_ref().filter(|staged| staged.id == import).ok_or(Error::NoImport)?;
         if !self.is_following() {
-            self.note(Following { import, source, revision: 0 });
+            self.note(import, source, 0);
         }
         Ok(Output::Empty)
     }
@@ -83,7 +88,7 @@ impl Keys {
         }
         keys.history = History::default();
         self.staged = Some(Arc::new(Staged { id: import, keys }));
-        self.note(Following { revision: following.revision.max(through), ..following });
+        self.note(following.import, following.source, following.revision.max(through));
         Ok(Output::Empty)
     }
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use synod_client::{operate, status_of};
 use synod_cluster::config::Node;
 use synod_consensus::MemberRole;
 use synod_engine::{NodeId, Random};
 use synod_io::process::Signal;
-use synod_kv_client::{operate, status_of};
 use tokio::time::sleep;
 
 use super::Kind;
@@ -59,7 +59,7 @@ pub(super) async fn lead(target: &Target, random: &mut Random) {
     let to = others[random.below(others.len() as u64) as usize];
     let what = format!("from node {} to node {}", leader.log.node.0, to.0);
     let _fault = target.timeline.fault(Kind::Lead, what);
-    let transfer = synod_kv_client::Operation::Transfer(Some(to));
+    let transfer = synod_client::Operation::Transfer(Some(to));
     // The transfer may be refused or fail.
     operate(&leader.contact.client_address, &transfer, &target.options).await.ok();
 }

@@ -1,0 +1,126 @@
+//! Admin requests: the health of nodes, and changes of the cluster's state.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use synod_api::wire::FromServer;
+use synod_api::wire::admin::{self, Message};
+use synod_engine::NodeId;
+use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand};
+use synod_tls::Connector;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::members::{ANSWER, PAUSE};
+use crate::operator::{leader_of, open};
+use crate::{Nodes, NotOperated, OpenError, Operator, Options};
+
+/// Time for which a refusal for want of an upgrade is retried. A new cluster reaches its feature
+/// level a moment after its last node has started.
+const LEVEL_DELAY: Duration = Duration::from_secs(1);
+
+/// Sends one admin request to the node that serves clients at `address`. Returns `None` if the
+/// node's program is too old to have admin requests.
+///
+/// # Errors
+/// [`OpenError`] if the node cannot be reached or does not answer in time.
+pub async fn ask_admin(
+    address: &str,
+    request: &AdminRequest,
+    options: &Options,
+) -> Result<Option<AdminReply>, OpenError> {
+    let exchange = async {
+        let mut connection = open(address, options).await?;
+        if connection.welcome.protocol < admin::SINCE_PROTOCOL {
+            return Ok(None);
+        }
+        let request = serde_json::to_vec(request).expect("requests are valid JSON");
+        connection.write(|out| admin::write(&request, out));
+        loop {
+            match connection.read_admin()? {
+                Some(Message::Admin(reply)) => {
+                    return Ok(serde_json::from_slice(&reply).map_err(std::io::Error::from)?);
+                }
+                Some(Message::Clerk(FromServer::Goodbye(goodbye))) => {
+                    return Err(OpenError::Goodbye(goodbye));
+                }
+                Some(_) => {}
+                None => connection.progress().await?,
+            }
+        }
+    };
+    timeout(options.timeout(), exchange).await.unwrap_or(Err(OpenError::Timeout))
+}
+
+impl Operator {
+    /// Sends `request` to all `nodes` that answered, at the same time. Nodes that are too old or do
+    /// not reply within `most` are left out.
+    pub async fn ask_all(
+        &self,
+        nodes: &Nodes,
+        request: &AdminRequest,
+        most: Duration,
+    ) -> BTreeMap<NodeId, AdminReply> {
+        let mut asked = JoinSet::new();
+        for node in nodes.iter() {
+            let Ok(report) = &node.report else { continue };
+            let (id, address, request) = (report.log.node, node.address.clone(), request.clone());
+            let options = self.rest(most);
+            asked.spawn(Connector::current().scope(async move {
+                Some((id, ask_admin(&address, &request, &options).await.ok()??))
+            }));
+        }
+        asked.join_all().await.into_iter().flatten().collect()
+    }
+
+    /// Has the leader change the cluster's state, retrying until the deadline.
+    ///
+    /// # Errors
+    /// [`NotOperated::NotDone`] if the change is refused, for example during an upgrade.
+    pub async fn change_cluster(&self, command: ClusterCommand) -> Result<(), NotOperated> {
+        let (request, start) = (AdminRequest::Change(command), Instant::now());
+        let refused = |why: &str| Err(NotOperated::NotDone(format!("{why}; nothing was changed")));
+        let mut was_sent = false;
+        loop {
+            let options = self.rest(ANSWER);
+            let trouble = match leader_of(self.addresses.clone(), &options).await {
+                Err(error) => error.to_string(),
+                Ok(leader) => match ask_admin(&leader, &request, &options).await {
+                    Ok(Some(AdminReply::Changed)) => return Ok(()),
+                    Ok(Some(AdminReply::NotUpgraded(_)))
+                        if self.may_retry() && start.elapsed() < LEVEL_DELAY =>
+                    {
+                        sleep(PAUSE).await;
+                        continue;
+                    }
+                    Ok(Some(AdminReply::NotUpgraded(why) | AdminReply::Refused(why))) => {
+                        return refused(&why);
+                    }
+                    Ok(Some(AdminReply::Retry(why))) => {
+                        was_sent = true;
+                        why
+                    }
+                    Ok(_) => {
+                        return refused(
+                            "this needs feature level 1, which the cluster reaches when every node is \
+                             upgraded and running (waiting for the leader)",
+                        );
+                    }
+                    Err(error) => {
+                        was_sent = true;
+                        format!("{leader}: {error}")
+                    }
+                },
+            };
+            if !self.may_retry() {
+                let what = format!("not done in time: {trouble}; it is safe to try again");
+                return Err(if was_sent {
+                    NotOperated::Unknown(what)
+                } else {
+                    NotOperated::Unreachable(what)
+                });
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}

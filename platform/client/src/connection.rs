@@ -1,0 +1,251 @@
+//! A connection to one server: handshake and buffered I/O.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::task::Poll;
+
+use bytes::BytesMut;
+use synod_api::wire::{
+    FromServer, Garbled, Goodbye, Hello, Limits, OLDEST_PROTOCOL, PROTOCOL, Welcome, admin,
+};
+use synod_engine::ClusterId;
+use synod_tls::{Connector, DENIED, Stream};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::{Instant, timeout};
+
+use crate::options::Options;
+
+const READ_BYTES: usize = 64 << 10;
+/// Bytes that wait to be sent before more calls are held back.
+const MAX_UNSENT_BYTES: usize = 256 << 10;
+
+/// An error in connecting to or communicating with a server.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// No connection, or it broke.
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    /// The server did not answer in time.
+    #[error("no answer in time")]
+    Timeout,
+    /// The server closed the connection with a reason.
+    #[error("{0}")]
+    Goodbye(Goodbye),
+    /// The server belongs to another cluster.
+    #[error("the server belongs to cluster {id:016x}", id = .0.0)]
+    OtherCluster(ClusterId),
+    /// The server does not use the clerk's protocol.
+    #[error("not a server of this protocol: {0}")]
+    Garbled(#[from] Garbled),
+    /// The server sent an unexpected message, such as a second welcome.
+    #[error("not a server of this protocol: it sent its welcome out of order")]
+    NoWelcome,
+}
+
+impl OpenError {
+    /// The server's cluster, if it is not the one that was asked for.
+    #[must_use]
+    pub fn other_cluster(&self) -> Option<ClusterId> {
+        match self {
+            Self::OtherCluster(cluster) | Self::Goodbye(Goodbye::OtherCluster { cluster }) => {
+                Some(*cluster)
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether access was denied because of a certificate, a password or a missing permission.
+    #[must_use]
+    pub fn is_denial(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::PermissionDenied)
+    }
+
+    /// Whether the server rejected the credentials. The protocol marks this only by its prefix: a
+    /// node that has not loaded its users yet sends another one.
+    pub(crate) fn is_rejection(&self) -> bool {
+        self.is_denial() && self.to_string().starts_with(&format!("{DENIED}:"))
+    }
+
+    /// Whether a retry would be denied too. A node that has not loaded its users yet denies
+    /// credentials only for the time being.
+    #[must_use]
+    pub fn is_lasting_denial(&self) -> bool {
+        self.is_rejection() || self.is_denial() && !self.to_string().starts_with(DENIED)
+    }
+
+    pub(crate) fn denial(why: String) -> Self {
+        io::Error::new(io::ErrorKind::PermissionDenied, why).into()
+    }
+}
+
+/// A connection that a server has welcomed.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    stream: Stream,
+    input: BytesMut,
+    output: Vec<u8>,
+    /// Bytes of `output` already written to the socket.
+    taken: usize,
+    /// Total bytes written to the socket.
+    sent: u64,
+    pub(crate) welcome: Welcome,
+    pub(crate) address: String,
+    /// Time of the last input from the server, or of the first request after an idle period.
+    pub(crate) last_received: Instant,
+    /// Whether the connection has ended without a goodbye.
+    pub(crate) has_broken: bool,
+}
+
+impl Connection {
+    /// Connects and waits for the welcome.
+    pub(crate) async fn open(address: String, options: &Options) -> Result<Self, OpenError> {
+        let cluster = options.cluster;
+        let shake_hands = async {
+            match Self::shake_hands(address.clone(), cluster, PROTOCOL).await {
+                Err(OpenError::Goodbye(Goodbye::Protocol { speaks }))
+                    if (OLDEST_PROTOCOL..PROTOCOL).contains(&speaks) =>
+                {
+                    Self::shake_hands(address, cluster, speaks).await
+                }
+                result => result,
+            }
+        };
+        match timeout(options.open_timeout(), shake_hands).await {
+            Ok(result) => result,
+            Err(_) => Err(OpenError::Timeout),
+        }
+    }
+
+    async fn shake_hands(
+        address: String,
+        cluster: Option<ClusterId>,
+        protocol: u16,
+    ) -> Result<Self, OpenError> {
+        let connector = Connector::current();
+        let mut stream = connector.connect(&address).await?;
+        let mut output = Vec::new();
+        connector.credential().inspect(|credential| credential.write(&mut output));
+        Hello { protocol, cluster }.write(&mut output);
+        stream.write_all(&output).await?;
+        output.clear();
+        let mut input = BytesMut::with_capacity(READ_BYTES);
+        let welcome = loop {
+            if input.starts_with(b"HTTP/") {
+                let what = "this address speaks HTTP; clients have one of their own";
+                return Err(io::Error::new(io::ErrorKind::InvalidData, what).into());
+            }
+            match FromServer::read(&mut input)? {
+                Some(FromServer::Welcome(welcome)) => break welcome,
+                Some(FromServer::Goodbye(Goodbye::Malformed(why))) if why.starts_with(DENIED) => {
+                    return Err(OpenError::denial(why));
+                }
+                Some(FromServer::Goodbye(goodbye)) => return Err(OpenError::Goodbye(goodbye)),
+                Some(
+                    FromServer::Reply(_)
+                    | FromServer::Told(..)
+                    | FromServer::Progress(_)
+                    | FromServer::Members(_),
+                ) => return Err(OpenError::NoWelcome),
+                None if stream.read_buf(&mut input).await? == 0 => {
+                    return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+                }
+                None => {}
+            }
+        };
+        if cluster.is_some_and(|cluster| cluster != welcome.cluster) {
+            return Err(OpenError::OtherCluster(welcome.cluster));
+        }
+        let last_received = Instant::now();
+        Ok(Self {
+            stream,
+            input,
+            output,
+            taken: 0,
+            sent: 0,
+            welcome,
+            address,
+            last_received,
+            has_broken: false,
+        })
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        self.welcome.limits
+    }
+
+    /// Whether more may be written before what waits has been sent.
+    pub(crate) fn has_room(&self) -> bool {
+        self.output.len() - self.taken < MAX_UNSENT_BYTES
+    }
+
+    /// Appends a request. Returns the stream offset of its end.
+    pub(crate) fn write(&mut self, request: impl FnOnce(&mut Vec<u8>)) -> u64 {
+        if self.taken >= MAX_UNSENT_BYTES {
+            self.output.drain(..self.taken);
+            self.taken = 0;
+        }
+        request(&mut self.output);
+        self.sent + (self.output.len() - self.taken) as u64
+    }
+
+    /// Whether the kernel has taken everything up to `ends_at`. If not, the server cannot have got
+    /// the request that ends there.
+    pub(crate) fn has_sent(&self, ends_at: u64) -> bool {
+        ends_at <= self.sent
+    }
+
+    /// Writes as much as the socket accepts without blocking.
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
+        while self.taken < self.output.len() {
+            match self.stream.try_write(&self.output[self.taken..]) {
+                Ok(count) => self.took(count),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until bytes came in or went out. Safe to cancel.
+    pub(crate) async fn progress(&mut self) -> io::Result<()> {
+        if self.input.capacity() - self.input.len() < READ_BYTES / 4 {
+            self.input.reserve(READ_BYTES);
+        }
+        poll_fn(|context| {
+            if let Poll::Ready(count) = pin!(self.stream.read_buf(&mut self.input)).poll(context) {
+                if count? == 0 {
+                    return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+                }
+                self.last_received = Instant::now();
+                return Poll::Ready(Ok(()));
+            }
+            let unsent = &self.output[self.taken..];
+            if unsent.is_empty() {
+                return Poll::Pending;
+            }
+            let written = Pin::new(&mut self.stream).poll_write(context, unsent);
+            written.map_ok(|count| self.took(count))
+        })
+        .await
+    }
+
+    /// The next message that has come in whole.
+    pub(crate) fn read(&mut self) -> Result<Option<FromServer>, Garbled> {
+        FromServer::read(&mut self.input)
+    }
+
+    /// Like [`read`](Self::read), on a connection that awaits an admin reply.
+    pub(crate) fn read_admin(&mut self) -> Result<Option<admin::Message<FromServer>>, Garbled> {
+        admin::read_from_server(&mut self.input)
+    }
+
+    fn took(&mut self, count: usize) {
+        self.taken += count;
+        self.sent += count as u64;
+        if self.taken == self.output.len() {
+            self.output.clear();
+            self.taken = 0;
+        }
+    }
+}
