@@ -52,6 +52,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "services/*/cli",
         &["core/*", "drivers/tls", "platform/*", "services/OWN/*", "services/*/client"],
     ),
+    ("services/kv/cli", &["drivers/runtime", "services/auth/core"]),
+    ("services/paxos/cli", &["drivers/runtime"]),
     ("services/*/sim", &["core/*", "drivers/sim", "testkit/*", "services/OWN/core"]),
     ("services/fs/sim", &["protocols/raft", "services/fs/chunks", "services/fs/namespace"]),
     ("services/mapreduce/sim", &["protocols/raft"]),
@@ -64,12 +66,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("apps/*", LIBRARIES),
     ("apps/lab", &["apps/lab-systems"]),
     ("apps/lab-cli", &["apps/course", "apps/lab", "apps/lab-systems"]),
+    ("apps/admin", &["apps/host"]),
     ("apps/ops", &["apps/host"]),
     ("apps/console", &["apps/ops"]),
     ("apps/synod", &["apps/console", "apps/lab-cli", "apps/lab-systems", "apps/host", "apps/ops"]),
     ("sdk", LIBRARIES),
     ("sdk/shapes", &[]),
-    ("apps/synod", &["apps/simulations"]),
+    ("apps/synod", &["apps/admin", "apps/simulations"]),
     ("xtask", &[]),
 ];
 

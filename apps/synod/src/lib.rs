@@ -1,7 +1,7 @@
 //! The `synod` binary: parses the command line and runs the command.
 //!
-//! `cli` defines the arguments. `commands` has a module for each subcommand that runs or contacts
-//! nodes, and `tools` has simulators, checkers and benchmarks. `arguments` reorders flags, `aliases`,
+//! `cli` defines the arguments. `commands` dispatches them and assembles a node,
+//! and `tools` has simulators, checkers and benchmarks. `arguments` reorders flags, `aliases`,
 //! `timeout` and `units` make all commands take the same words, and `hints` answers wrong guesses.
 //! `help` and `reference` describe the commands. Shared helpers are in [`synod_cli`]. Services declare their own commands, and the table in
 //! [`synod_host`] registers them, each behind a feature of this crate.

@@ -4,6 +4,7 @@
 //! default of that flag, and the command line is parsed again.
 
 use clap::{Arg, ArgMatches, Command};
+use synod_error::ErrorMessage;
 
 const ID: &str = "timeout_with_unit";
 
@@ -28,7 +29,7 @@ pub(crate) fn add_flag(command: Command) -> Command {
     command.arg(flag)
 }
 
-fn milliseconds(text: &str) -> Result<u32, String> {
+fn milliseconds(text: &str) -> Result<u32, ErrorMessage> {
     match u32::try_from(synod_io::duration::parse(text)?.as_millis()) {
         Ok(0) | Err(_) => Err("a timeout is between 1ms and 49 days".into()),
         Ok(milliseconds) => Ok(milliseconds),

@@ -11,6 +11,7 @@
 //! | [`oom`] | the kernel's choice of a process to kill for memory |
 //! | [`target`], [`hosting`] | selection of the cluster, and the message for a service that it lacks |
 //! | [`program`] | printing commands that can be pasted into a shell |
+//! | `guarded` | a command that must not outlive this process |
 //! | `usage` | the table of the resources that services use |
 //!
 //! A service's commands are a crate on top of this one, which declares them with the types of
@@ -23,6 +24,8 @@ pub mod backlog;
 mod deprecated;
 pub mod exit;
 pub mod footprint;
+#[doc(hidden)]
+pub mod guarded;
 pub mod hosting;
 pub mod input;
 pub mod interrupt;

@@ -5,6 +5,8 @@ use tracing_subscriber::filter::Targets;
 /// The former and the current path of the packages in `compat/`, and of modules that log and
 /// have moved to another crate.
 const RENAMED: &[(&str, &str)] = &[
+    ("synod::commands::etcd", "synod_kv_cli::etcd"),
+    ("synod::tools::paxos", "synod_paxos_cli"),
     ("synod_agent", "synod_tasks_agent"),
     ("synod_auth", "synod_auth_core"),
     ("synod_cast", "synod_cast_server"),

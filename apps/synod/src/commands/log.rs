@@ -1,5 +1,6 @@
 //! `synod log`: the logs of a cluster's nodes, or the trace of a simulated run, side by side.
 
+use std::convert::Infallible;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -82,7 +83,7 @@ pub(crate) struct LogArgs {
 }
 
 /// Converts a node id such as `1` to its column name, `n1`.
-fn node(text: &str) -> std::result::Result<String, String> {
+fn node(text: &str) -> std::result::Result<String, Infallible> {
     let is_id = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     Ok(if is_id { format!("n{text}") } else { text.to_owned() })
 }

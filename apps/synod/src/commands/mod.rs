@@ -1,25 +1,19 @@
-//! One module per subcommand.
+//! The dispatch of all commands, and a module for each that belongs to no other crate.
 
 pub(crate) mod declared;
 #[cfg(feature = "etcd")]
 mod etcd;
-mod guarded;
 pub(crate) mod key;
-mod kinds;
-mod kv;
 pub(crate) mod log;
-mod members;
 pub(crate) mod node;
-mod queue;
-mod recover;
-mod repair;
-mod status;
 pub(crate) mod ui;
 pub(crate) mod up;
 
+use synod_admin::{members, recover, repair};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::write_raw;
 use synod_cli::{block_on, outln};
+use synod_kv_cli::status;
 use synod_service::commands::Commands;
 
 use crate::LONG_VERSION;
@@ -44,7 +38,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         Command::Repair(args) => repair::run(&args),
         #[cfg(all(feature = "ops", feature = "etcd"))]
         Command::Ops(synod_ops::Command::Restore(args)) if args.member().is_some() => {
-            etcd::restore::run(&args).map_err(|failure| failure.in_json(args.is_json()))
+            etcd::restore(&args).map_err(|failure| failure.in_json(args.is_json()))
         }
         #[cfg(feature = "ops")]
         Command::Ops(command) => synod_ops::run(command),

@@ -12,7 +12,6 @@ mod injected_bugs;
 mod kits;
 mod lab;
 mod machine;
-mod paxos;
 mod runs;
 mod script;
 mod sim;
@@ -24,6 +23,7 @@ use synod_cli::exit::{Exit, Result};
 use synod_cli::{LogFormat, block_on};
 use synod_elect_cli::{ElectArgs, WatchdogArgs};
 use synod_kit::command::Command;
+use synod_paxos_cli::PaxosArgs;
 
 use check::CheckArgs;
 use compare::CompareArgs;
@@ -33,7 +33,6 @@ use injected_bugs::CanariesArgs;
 use kits::{Extended, ServiceCommand};
 use lab::LabArgs;
 use machine::MachineArgs;
-use paxos::Paxos;
 use script::ScriptArgs;
 use sim::SimArgs;
 use swarm::SwarmArgs;
@@ -63,10 +62,7 @@ pub(crate) enum Tool {
     #[command(hide = true)]
     Watchdog(WatchdogArgs),
     /// Agree on a single value with Basic Paxos, and watch each phase
-    Paxos {
-        #[command(subcommand)]
-        what: Paxos,
-    },
+    Paxos(PaxosArgs),
     /// Check whether a recorded history is linearizable
     Check(CheckArgs),
     /// Inject faults into a cluster of real processes, and check what its clients saw
@@ -131,7 +127,7 @@ pub(crate) fn run(tool: Tool, log_format: LogFormat) -> Result<Exit> {
         Tool::Lab(args) => block_on(lab::run(args)),
         Tool::Elect(args) => synod_elect_cli::run(&args, log_format),
         Tool::Watchdog(args) => synod_elect_cli::watch(&args),
-        Tool::Paxos { what } => paxos::run(what, log_format),
+        Tool::Paxos(args) => synod_paxos_cli::run(args, log_format),
         Tool::Check(args) => check::run(&args),
         Tool::Torture(args) => torture::run(&args),
     }

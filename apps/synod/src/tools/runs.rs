@@ -47,10 +47,10 @@ fn mix(of: Subject, name: &str) -> Result<Mix> {
     })
 }
 
-fn transport(name: &str) -> std::result::Result<Transport, String> {
+fn transport(name: &str) -> std::result::Result<Transport, &'static str> {
     match name {
         "sessions" => Ok(Transport::Sessions),
         "datagrams" => Ok(Transport::Datagrams),
-        _ => Err("the transport must be sessions or datagrams".into()),
+        _ => Err("the transport must be sessions or datagrams"),
     }
 }

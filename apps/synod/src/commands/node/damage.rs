@@ -6,6 +6,7 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use synod_admin::repair::find_damage;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
 use synod_cli::output::cannot_start;
@@ -13,13 +14,11 @@ use synod_cluster::config::Node;
 use synod_cluster::listening::{Listening, listen};
 use synod_cluster::rejoin::{Damaged, report_damage};
 use synod_runtime::repair::Damage;
-use synod_runtime::{IdentityError, Lock, StartError};
+use synod_runtime::{IdentityError, StartError};
 use synod_wal::OpenError;
 use synod_wal::scrub::is_lost;
 
 use super::Ending;
-use crate::commands::kinds::Kinds;
-use crate::commands::repair::examine;
 
 /// The ending of a node that did not start.
 pub(super) fn after_start(config: &Node, error: StartError) -> Result<Ending> {
@@ -45,7 +44,10 @@ pub(super) fn after_start(config: &Node, error: StartError) -> Result<Ending> {
 
 /// The ending of a node that stopped because `what` happened to its data.
 pub(super) fn after_stop(config: &Node, what: &str) -> Result<Ending> {
-    if let Some(Damage { file, why, .. }) = config.limits.rejoins().then(|| find(config)).flatten()
+    // A node also stops if its whole directory is gone, or if this release cannot decode an intact
+    // snapshot. A rejoin helps in neither case, so the files must show damage.
+    if config.limits.rejoins()
+        && let Some(Damage { file, why, .. }) = find_damage(&config.dir)
     {
         return restart_for(config, &format!("{} is damaged: {why}", file.display()));
     }
@@ -54,13 +56,6 @@ pub(super) fn after_stop(config: &Node, what: &str) -> Result<Ending> {
          `synod repair` so that the node can rejoin"
     );
     Err(Failure::new(Exit::Data, what))
-}
-
-/// Looks for damage in the files. A node also stops if its whole directory is gone, or if this
-/// release cannot decode an intact snapshot. A rejoin helps in neither case.
-fn find(config: &Node) -> Option<Damage> {
-    let lock = Lock::take_existing(&config.dir).ok()?;
-    examine(&lock, &Kinds::of(&lock).ok()?).ok()?.damage.into_iter().next()
 }
 
 fn restart_for(config: &Node, cause: &str) -> Result<Ending> {
@@ -86,9 +81,10 @@ pub(super) fn restart() -> Failure {
     synod_logging::finish();
     synod_runtime::private::restore_umask();
 
-    // After an upgrade of the package, the program's file is gone, and only Linux can still run it.
-    let program = std::env::current_exe().ok().filter(|program| program.exists());
-    let mut command = Command::new(program.unwrap_or("/proc/self/exe".into()));
+    let mut command = match synod_io::process::own_program() {
+        Ok(program) => Command::new(program),
+        Err(error) => return cannot_start(&error),
+    };
 
     // The name under which the program was called selects its command line.
     let mut args = std::env::args_os();

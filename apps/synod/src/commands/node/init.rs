@@ -20,7 +20,7 @@ pub(super) async fn supervise() -> io::Result<i32> {
     let mut hangup = signal(SignalKind::hangup())?;
     // The name under which the program was called selects its command line.
     let mut args = std::env::args_os();
-    let node = Command::new(std::env::current_exe()?)
+    let node = Command::new(synod_io::process::own_program()?)
         .arg0(args.next().unwrap_or_default())
         .args(args)
         .spawn()?;

@@ -1,0 +1,128 @@
+//! The command that runs under a lock, or for a task of a queue. It must not outlive the process that
+//! holds the lock or the task.
+//!
+//! A watchdog kills the command if this process dies, and needs the command's pid for that. The child
+//! therefore begins as a *gate*: a copy of this program that turns into the command only once the
+//! watchdog runs.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::io::{self, IsTerminal, PipeReader, Read, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
+use std::process::{ExitCode, ExitStatus, Stdio};
+
+use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionread};
+use synod_io::process::{self, Child, Signal};
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+
+use crate::exit::{Exit, Failure};
+
+/// Kills its argument once its input is closed, which happens when this process dies.
+const WATCHDOG: &str = r#"read -r _; kill -s KILL -- "$1""#;
+/// The program name of a gate. Its arguments are the paths of two pipes, `json` or `text` for the
+/// format of errors, and the command. The first pipe opens the gate, and the second reports a failure.
+const GATE: &str = "synod-kv-lock-gate";
+
+/// If this process is a gate, waits for a byte from its parent, and executes the command.
+pub fn run_as_gate() -> Option<ExitCode> {
+    let mut words = std::env::args_os();
+    words.next().filter(|name| name == GATE)?;
+    let pipe = words.next()?;
+    let failure = words.next()?;
+    let json = words.next()? == "json";
+    let program = words.next()?;
+
+    // The pipe ends without a byte if the holder has died.
+    let error = match File::open(pipe).and_then(|mut pipe| pipe.read_exact(&mut [0])) {
+        Ok(()) => std::process::Command::new(&program).args(words).exec(),
+        Err(error) => error,
+    };
+    // The exit code alone could be the command's own. The write fails only if the holder has died.
+    std::fs::write(failure, [1]).ok();
+    cannot_start(&program, &error).in_json(json).report();
+    Some(Exit::Usage.into())
+}
+
+/// The failure for a command that could not be started.
+#[must_use]
+pub fn cannot_start(program: &OsStr, error: &io::Error) -> Failure {
+    Failure::usage(format!("cannot start {}: {error}; nothing was changed", program.display()))
+}
+
+/// A started command.
+pub struct Running {
+    process: tokio::process::Child,
+    /// The command's own process group. A command that reads from a terminal has none, because only
+    /// the foreground group may read.
+    group: Option<u32>,
+    /// Gets a byte if the gate cannot execute the command.
+    failure: PipeReader,
+    /// Dropping this kills the watchdog before its input is closed.
+    _watchdog: Child,
+}
+
+impl Running {
+    /// Starts the command. Without `input`, it shares this process's standard input.
+    pub fn start(
+        program: &OsStr,
+        arguments: &[OsString],
+        environment: impl IntoIterator<Item = (&'static str, String)>,
+        input: Option<Vec<u8>>,
+        json: bool,
+    ) -> io::Result<Self> {
+        let has_group = input.is_some() || !io::stdin().is_terminal();
+        let (gate, mut opener) = io::pipe()?;
+        let (failure, reporter) = io::pipe()?;
+        fcntl_setfd(&gate, FdFlags::empty())?;
+        fcntl_setfd(&reporter, FdFlags::empty())?;
+        // An upgrade may have replaced the program's file during the wait for the lock.
+        let mut command = Command::new(process::running_image()?);
+        let pipes = [gate.as_raw_fd(), reporter.as_raw_fd()].map(|fd| format!("/dev/fd/{fd}"));
+        command.arg0(GATE).args(pipes);
+        command.arg(if json { "json" } else { "text" }).arg(program);
+        command.args(arguments).envs(environment).kill_on_drop(true);
+        if has_group {
+            command.process_group(0);
+        }
+        if input.is_some() {
+            command.stdin(Stdio::piped());
+        }
+        let mut process = command.spawn()?;
+        drop((gate, reporter));
+
+        let pid = process.id().expect("a new child has not been reaped");
+        let target = if has_group { format!("-{pid}") } else { pid.to_string() };
+        let mut watchdog = Command::new("/bin/sh");
+        watchdog.args(["-c", WATCHDOG, "synod-kv-lock", &target]);
+        watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        let watchdog = Child::spawn(&mut watchdog)?;
+
+        opener.write_all(&[1])?;
+        if let Some((mut stdin, input)) = process.stdin.take().zip(input) {
+            // A command need not read its input.
+            synod_io::task::spawn(async move { drop(stdin.write_all(&input).await) });
+        }
+        Ok(Self { process, group: has_group.then_some(pid), failure, _watchdog: watchdog })
+    }
+
+    /// Signals the command's group, or else the command. Does nothing if they have exited.
+    pub fn signal(&self, signal: Signal) {
+        if let Some(group) = self.group {
+            process::signal_group(group, signal).ok();
+        } else if let Some(pid) = self.process.id() {
+            process::signal(pid, signal).ok();
+        }
+    }
+
+    /// Whether the gate has exited without running the command, as when a script lacks its interpreter.
+    pub fn failed_to_start(&self) -> bool {
+        ioctl_fionread(&self.failure).is_ok_and(|bytes| bytes > 0)
+    }
+
+    /// Waits for the exit. Safe to cancel and to repeat.
+    pub async fn wait(&mut self) -> io::Result<ExitStatus> {
+        self.process.wait().await
+    }
+}

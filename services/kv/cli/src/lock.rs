@@ -1,0 +1,154 @@
+//! `synod kv lock`: holds a lock while a command runs, or until a stop signal.
+
+use std::ffi::OsString;
+use std::future::pending;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use serde_json::json;
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::guarded::{Running, cannot_start};
+use synod_cli::interrupt::Stop;
+use synod_cli::output::{self, print_json};
+use synod_cli::{note, outln};
+use synod_io::duration;
+use synod_io::process::Signal;
+use synod_kv_client::{Clerk, Lock, LockError, Lost};
+use tokio::time::{sleep, timeout};
+
+use super::lease::{format_id, parse_ttl};
+
+/// Maximum time between SIGTERM and SIGKILL after the lock is lost.
+const MAX_GRACE: Duration = Duration::from_secs(1);
+
+const HELP: &str = "\
+The command gets SYNOD_LOCK_KEY, SYNOD_LOCK_LEASE and SYNOD_LOCK_REVISION. Every later holder has
+a higher revision. The exit code is that of the command.
+
+If the lock is lost, the command gets SIGTERM, and SIGKILL within a second. The exit code is then 4.";
+
+#[derive(Args, Debug)]
+#[command(after_help = HELP)]
+pub(crate) struct LockArgs {
+    /// The lock's name, as for `etcdctl lock`
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    name: String,
+    /// Time after which the lock is released if this process dies
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_ttl)]
+    ttl: Duration,
+    /// Exit with code 1 if the lock is not free within this time; 0s tries once [default: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    wait: Option<Duration>,
+    /// The command to run, with its arguments
+    #[arg(last = true)]
+    command: Vec<OsString>,
+}
+
+pub(super) async fn run(clerk: &Clerk, args: LockArgs, json: bool) -> Result<Exit> {
+    let mut stop = Stop::listen()?;
+    let lock = acquire(clerk, &args, &mut stop).await?;
+    let (key, lease) = (String::from_utf8_lossy(lock.key()), format_id(lock.lease().id()));
+    let revision = lock.revision();
+    if json {
+        print_json(&json!({ "key": key, "lease": lease, "revision": revision }));
+    } else if args.command.is_empty() {
+        outln!("locked {key}, revision {revision}");
+    }
+    let environment = [
+        ("SYNOD_LOCK_KEY", key.into_owned()),
+        ("SYNOD_LOCK_LEASE", lease),
+        ("SYNOD_LOCK_REVISION", revision.to_string()),
+    ];
+    let held = match args.command.split_first() {
+        None => tokio::select! {
+            lost = lock.lost() => Err(Interrupted::Lost(lost)),
+            () = stop.requested() => Ok(ExitStatus::default()),
+        },
+        Some((program, arguments)) => {
+            match Running::start(program, arguments, environment, None, json) {
+                Ok(command) => supervise(command, &lock, &mut stop).await,
+                Err(error) => Err(Interrupted::Failed(cannot_start(program, &error))),
+            }
+        }
+    };
+    // Without a cluster or a permission, a release would only delay the exit.
+    if !matches!(held, Err(Interrupted::Lost(Lost::Unconfirmed | Lost::Denied)))
+        && let Err(error) = lock.unlock().await
+    {
+        note!("warning: the lock is released only when its lease expires: {error}");
+    }
+    match held {
+        Ok(status) => {
+            clerk.without_deadline().close().await;
+            if status.success() {
+                return Ok(Exit::Done);
+            }
+            output::is_lost();
+            // A shell reports a death by signal in the same way.
+            std::process::exit(status.code().unwrap_or(128 + status.signal().unwrap_or(0)))
+        }
+        Err(Interrupted::Lost(lost)) => {
+            let stopped = if args.command.is_empty() { "" } else { "; the command was stopped" };
+            let what = format!("the lock {:?} was lost: {lost}{stopped}", args.name);
+            Err(Failure::new(Exit::Unknown, what))
+        }
+        Err(Interrupted::Failed(failure)) => Err(failure),
+    }
+}
+
+/// The reason why the lock was not held until the end of the work.
+enum Interrupted {
+    Lost(Lost),
+    Failed(Failure),
+}
+
+async fn acquire(clerk: &Clerk, args: &LockArgs, stop: &mut Stop) -> Result<Lock> {
+    let wait = async {
+        match args.wait {
+            Some(wait) => sleep(wait).await,
+            None => pending().await,
+        }
+    };
+    let give_up = async {
+        tokio::select! {
+            () = wait => {}
+            () = stop.requested() => {}
+        }
+    };
+    match clerk.lock_until(&args.name, args.ttl, give_up).await {
+        Ok(Some(lock)) => Ok(lock),
+        Ok(None) => {
+            Err(Failure::new(Exit::No, format!("another client holds the lock {:?}", args.name)))
+        }
+        Err(LockError::Request(error)) => Err(error.into()),
+        Err(error) => Err(Failure::new(Exit::NotDone, error)),
+    }
+}
+
+/// Waits for the command's exit. Passes a stop signal on as SIGTERM, and a second one as SIGKILL.
+async fn supervise(
+    mut command: Running,
+    lock: &Lock,
+    stop: &mut Stop,
+) -> std::result::Result<ExitStatus, Interrupted> {
+    let mut next_signal = Signal::TERM;
+    let lost = loop {
+        tokio::select! {
+            lost = lock.lost() => break lost,
+            status = command.wait() => {
+                let cannot = |error| Failure::new(Exit::Fatal, format!("cannot wait for the command: {error}"));
+                return status.map_err(cannot).map_err(Interrupted::Failed);
+            }
+            () = stop.requested() => command.signal(std::mem::replace(&mut next_signal, Signal::KILL)),
+        }
+    };
+    // The command must be gone before the lease can expire.
+    let remaining = lock.lease().valid_until().saturating_duration_since(Instant::now());
+    command.signal(Signal::TERM);
+    timeout(MAX_GRACE.min(remaining / 2), command.wait()).await.ok();
+    command.signal(Signal::KILL);
+    command.wait().await.ok();
+    Err(Interrupted::Lost(lost))
+}
