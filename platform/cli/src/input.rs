@@ -20,11 +20,15 @@ pub fn read_text(path: &Path) -> Result<String> {
 
 /// Reads a file as bytes; `-` is standard input.
 pub fn read_bytes(path: &Path) -> Result<Vec<u8>> {
-    let read = match path == Path::new("-") {
+    read_file_or_stdin(path).map_err(|error| unreadable(path, &error))
+}
+
+/// Like [`read_bytes`], for a caller that writes its own message.
+pub fn read_file_or_stdin(path: &Path) -> io::Result<Vec<u8>> {
+    match path == Path::new("-") {
         true => stdin(MAX_TEXT_BYTES),
         false => File::open(path).and_then(|file| read_bounded(file, MAX_TEXT_BYTES)),
-    };
-    read.map_err(|error| unreadable(path, &error))
+    }
 }
 
 fn unreadable(path: &Path, why: &dyn std::fmt::Display) -> Failure {

@@ -10,8 +10,9 @@ use synod_cache_client::{Client, Error, Outcome, reply};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::{note, outln};
+use synod_error::ErrorMessage;
 
-use self::source::{Address, Source, databases};
+use self::source::{Address, Source, SourceError, databases};
 use crate::read_failure;
 
 /// The number of databases of the durable mode.
@@ -60,14 +61,13 @@ struct Tally {
 pub(crate) async fn run(target: &Client, args: &ImportArgs, json: bool) -> Result<Exit> {
     let address = Address::parse(args)
         .map_err(|why| Failure::usage(format!("{why}; nothing was changed")))?;
-    let unreachable = |why: String| {
-        let is_denied = ["NOAUTH", "WRONGPASS", "NOPERM"].iter().any(|code| why.contains(code));
-        Failure::new(
-            if is_denied { Exit::NotDone } else { Exit::Unreachable },
-            format!("{why}; nothing was changed"),
-        )
-    };
-    let mut sources = Source::connect_all(&address).await.map_err(unreachable)?;
+    let mut sources = Source::connect_all(&address).await.map_err(|error| {
+        let (exit, why) = match error {
+            SourceError::Denied(why) => (Exit::NotDone, why),
+            SourceError::Other(why) => (Exit::Unreachable, why),
+        };
+        Failure::new(exit, format!("{why}; nothing was changed"))
+    })?;
     let is_wanted = |database: &u64| address.database.is_none_or(|wanted| wanted == *database);
     let wanted = Vec::from_iter(
         sources.iter().flat_map(|source| source.databases.iter().copied()).filter(is_wanted),
@@ -137,7 +137,7 @@ async fn copy_database(
     target: &Client,
     is_sharded: bool,
     tally: &mut Tally,
-) -> std::result::Result<(), String> {
+) -> std::result::Result<(), ErrorMessage> {
     let select = vec![b"SELECT".to_vec(), database.to_string().into()];
     // A cluster has only database 0, and refuses to select it.
     if database > 0 {
@@ -165,7 +165,7 @@ async fn copy_database(
                 .clamp(1, MAX_BATCH_KEYS.min(2 * batch_keys));
             restore(target, (!is_sharded).then(|| select.clone()), restores, tally)
                 .await
-                .map_err(|error| error.to_string())?;
+                .map_err(ErrorMessage::new)?;
         }
         if cursor == b"0" {
             return Ok(());

@@ -189,7 +189,7 @@ impl Map {
         let mut pieces: Vec<_> = self.ranges.iter().flat_map(remainders).collect();
         pieces.push(SlotRange { slots, shard });
         pieces.retain(|piece| !piece.slots.is_empty());
-        pieces.sort_by_key(|piece| piece.slots.start);
+        pieces.sort_unstable_by_key(|piece| piece.slots.start);
         pieces.dedup_by(|next, kept| {
             let is_joined = next.shard == kept.shard && next.slots.start == kept.slots.end;
             if is_joined {

@@ -5,6 +5,7 @@ use std::fmt;
 use mlua::{Lua, MultiValue, Value};
 use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Flags, Keyspace, Now, OOM_ERROR, Protocol, Reply, key_slot, parse_i64};
+use synod_error::{ErrorMessage, bail};
 
 use crate::convert::to_lua;
 use crate::source::Shebang;
@@ -117,9 +118,9 @@ impl<'a> Bridge<'a> {
         shebang: Option<Shebang>,
         keys: &[&[u8]],
         max_bytes: usize,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ErrorMessage> {
         if shebang.is_some_and(|flags| flags.no_cluster) && target.has_slots() {
-            return Err("ERR Can not run script on cluster, 'no-cluster' flag is set.".into());
+            bail!("ERR Can not run script on cluster, 'no-cluster' flag is set.");
         } else if shebang.is_some_and(|flags| !flags.no_writes && !flags.allows_oom)
             && !target.admit()
         {
@@ -147,7 +148,7 @@ impl<'a> Bridge<'a> {
     ) -> mlua::Result<Value> {
         self.reply.clear();
         if let Err(error) = self.run(values, protocol) {
-            Reply::new(&mut self.reply, protocol).error(&error);
+            Reply::new(&mut self.reply, protocol).error(&error.to_string());
         }
         match self.reply.as_slice() {
             [] => Err(mlua::Error::MemoryError(String::new())),
@@ -158,7 +159,7 @@ impl<'a> Bridge<'a> {
         }
     }
 
-    fn run(&mut self, values: &MultiValue, protocol: Protocol) -> Result<(), String> {
+    fn run(&mut self, values: &MultiValue, protocol: Protocol) -> Result<(), ErrorMessage> {
         let (bytes, lengths) = self.arguments(values)?;
         let mut rest = bytes.as_slice();
         let args: Vec<_> = lengths.iter().filter_map(|length| rest.split_off(..*length)).collect();
@@ -168,10 +169,10 @@ impl<'a> Bridge<'a> {
             format!("ERR Unknown command called from script: '{name}'")
         })?;
         if !command.accepts(args.len()) {
-            return Err("ERR Wrong number of args calling command from script".into());
+            bail!("ERR Wrong number of args calling command from script");
         }
         if command.flags.contains(Flags::NOSCRIPT) && command.id != Id::Wait {
-            return Err("ERR This command is not allowed from script".into());
+            bail!("ERR This command is not allowed from script");
         }
         self.target.check(command, &args)?;
         self.check_slots(command, &args)?;
@@ -191,7 +192,7 @@ impl<'a> Bridge<'a> {
     }
 
     /// The concatenated arguments, and their lengths.
-    fn arguments(&self, values: &MultiValue) -> Result<(Vec<u8>, Vec<usize>), String> {
+    fn arguments(&self, values: &MultiValue) -> Result<(Vec<u8>, Vec<usize>), ErrorMessage> {
         let (mut bytes, mut lengths) = (Vec::with_capacity(128), Vec::with_capacity(values.len()));
         for value in values {
             let start = bytes.len();
@@ -201,10 +202,10 @@ impl<'a> Bridge<'a> {
                     bytes.extend(crate::convert::number_text(*number as f64).bytes());
                 }
                 Value::Number(number) => bytes.extend(crate::convert::number_text(*number).bytes()),
-                _ => return Err("ERR Command arguments must be strings or integers".into()),
+                _ => bail!("ERR Command arguments must be strings or integers"),
             }
             if bytes.len() > self.max_bytes {
-                return Err(format!("ERR The command is longer than {} bytes", self.max_bytes));
+                bail!("ERR The command is longer than {} bytes", self.max_bytes);
             }
             lengths.push(bytes.len() - start);
         }
@@ -224,15 +225,15 @@ impl<'a> Bridge<'a> {
         Ok(())
     }
 
-    fn admit_write(&mut self, command: &Command) -> Result<(), String> {
+    fn admit_write(&mut self, command: &Command) -> Result<(), ErrorMessage> {
         if self.shebang.is_some_and(|flags| flags.no_writes) {
-            return Err("ERR Write commands are not allowed from read-only scripts.".into());
+            bail!("ERR Write commands are not allowed from read-only scripts.");
         }
         let (effect_bytes, used_bytes) = self.target.sizes();
         let growth = used_bytes.saturating_sub(self.start_bytes.1) as usize;
         if growth.max(effect_bytes - self.start_bytes.0) > self.max_bytes {
             self.has_written_too_much = true;
-            return Err(format!("ERR Script has written more than {} bytes", self.max_bytes));
+            bail!("ERR Script has written more than {} bytes", self.max_bytes);
         }
         if !self.is_admitted && command.flags.contains(Flags::DENYOOM) && !self.target.admit() {
             return Err(self.target.refusal().into());

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mlua::{Lua, LuaOptions, StdLib};
 use synod_cache_keyspace::Reply;
 use synod_cache_keyspace::command::{Command, Id};
+use synod_error::{Context, ErrorMessage};
 
 use crate::source::{Sha, compile_script, parse_sha, sha1_hex};
 
@@ -140,11 +141,11 @@ impl ScriptCache {
         self.lock().add(sha, source, false);
     }
 
-    fn check_and_add(&self, source: &[u8], is_loaded: bool) -> Result<Sha, String> {
+    fn check_and_add(&self, source: &[u8], is_loaded: bool) -> Result<Sha, ErrorMessage> {
         let sha = sha1_hex(source);
         if self.lock().touch(&sha, is_loaded).is_none() {
             let lua = Lua::new_with(StdLib::NONE, LuaOptions::new());
-            let lua = lua.map_err(|error| format!("ERR Lua could not start: {error}"))?;
+            let lua = lua.context("ERR Lua could not start")?;
             compile_script(&lua, source, &lua.globals())?;
             self.lock().add(sha, source, is_loaded);
         }
@@ -168,7 +169,7 @@ impl ScriptCache {
             }
             (Id::Script, "load", [source]) => match self.check_and_add(source, true) {
                 Ok(sha) => reply.bulk(&sha),
-                Err(error) => reply.error(&error),
+                Err(error) => reply.error(&error.to_string()),
             },
             (Id::Script, "exists", [_, ..]) => {
                 reply.array(rest.len());

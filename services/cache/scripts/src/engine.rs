@@ -9,6 +9,7 @@ use std::time::Duration;
 use mlua::{Lua, MultiValue, Table, Value};
 use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Protocol, Reply, parse_i64};
+use synod_error::{Context, ErrorMessage, message};
 
 use crate::bridge::{Bridge, Call, Target};
 use crate::cache::{NO_SCRIPT, ScriptCache};
@@ -103,7 +104,7 @@ impl Scripts {
             reply.wrong_arity(command.name);
         } else if let Err(error) = self.eval(command.id, args, (target, &mut ending), reply) {
             reply.rewind(start);
-            reply.error(&error);
+            reply.error(&error.to_string());
         }
         // One script's garbage must not count against the limit of the next.
         self.engine.take_if(|engine| {
@@ -119,7 +120,7 @@ impl Scripts {
         args: &[&[u8]],
         (target, ending): (&mut dyn Target, &mut Ending),
         reply: &mut Reply<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ErrorMessage> {
         let count = parse_i64(args[2]).ok_or("ERR value is not an integer or out of range")?;
         let count = usize::try_from(count).or(Err("ERR Number of keys can't be negative"))?;
         let (keys, arguments) = args[3..]
@@ -137,8 +138,7 @@ impl Scripts {
             Some(engine) => engine,
             empty => {
                 let sandbox = Sandbox::new(self.limits);
-                let sandbox =
-                    sandbox.map_err(|error| format!("ERR Lua could not start: {error}"))?;
+                let sandbox = sandbox.context("ERR Lua could not start")?;
                 empty.insert(Engine { sandbox, compiled: HashMap::new() })
             }
         };
@@ -164,8 +164,8 @@ impl Scripts {
                 *ending = Ending::Stopped;
             }
             match sandbox.failed_line.take() {
-                Some(line) => format!("{error} script: {sha}, on @user_script:{line}."),
-                None => format!("{error} script: {sha}"),
+                Some(line) => message!("{error} script: {sha}, on @user_script:{line}."),
+                None => message!("{error} script: {sha}"),
             }
         })
     }

@@ -158,7 +158,7 @@ fn add_library(
     let compile = lua.create_function(move |lua, code: LuaString| {
         Ok(match compile(lua, &code.as_bytes(), "=loadstring", &environment) {
             Ok(function) => (Some(function), None),
-            Err(error) => (None, Some(error)),
+            Err(error) => (None, Some(error.to_string())),
         })
     })?;
     let use_resp3 = lua.create_function(move |_, is_resp3: bool| {

@@ -3,6 +3,7 @@
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, Table};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use synod_error::{Context, ErrorMessage, bail};
 
 /// The compiler cannot be interrupted, and takes quadratic time for a long chain of `or`.
 const MAX_SOURCE_BYTES: usize = 128 << 10;
@@ -34,7 +35,7 @@ pub(crate) struct Shebang {
 }
 
 /// Splits a script into its flags and its code. The code keeps its line numbers.
-fn split_shebang(source: &[u8]) -> Result<(Option<Shebang>, &[u8]), String> {
+fn split_shebang(source: &[u8]) -> Result<(Option<Shebang>, &[u8]), ErrorMessage> {
     if !source.starts_with(b"#!") {
         return Ok((None, source));
     }
@@ -42,7 +43,7 @@ fn split_shebang(source: &[u8]) -> Result<(Option<Shebang>, &[u8]), String> {
     let line = String::from_utf8_lossy(&source[..end]);
     let mut words = line.split_whitespace();
     if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
-        return Err(format!("ERR Unexpected engine in script shebang: {engine}"));
+        bail!("ERR Unexpected engine in script shebang: {engine}");
     }
     let mut shebang = Shebang::default();
     for word in words {
@@ -56,7 +57,7 @@ fn split_shebang(source: &[u8]) -> Result<(Option<Shebang>, &[u8]), String> {
                 // Scripts run on primaries only, which are never stale.
                 "allow-stale" => {}
                 "no-cluster" => shebang.no_cluster = true,
-                _ => return Err(format!("ERR Unexpected flag in script shebang: {flag}")),
+                _ => bail!("ERR Unexpected flag in script shebang: {flag}"),
             }
         }
     }
@@ -74,10 +75,10 @@ pub(crate) fn compile_script(
     lua: &Lua,
     source: &[u8],
     globals: &Table,
-) -> Result<Compiled, String> {
+) -> Result<Compiled, ErrorMessage> {
     let (shebang, code) = split_shebang(source)?;
     let function = compile(lua, code, CHUNK_NAME, globals)
-        .map_err(|error| format!("ERR Error compiling script (new function): {error}"))?;
+        .context("ERR Error compiling script (new function)")?;
     Ok(Compiled { function, shebang })
 }
 
@@ -87,12 +88,12 @@ pub(crate) fn compile(
     code: &[u8],
     name: &str,
     globals: &Table,
-) -> Result<Function, String> {
+) -> Result<Function, ErrorMessage> {
     if code.len() > MAX_SOURCE_BYTES {
-        return Err(format!("the script is longer than {MAX_SOURCE_BYTES} bytes"));
+        bail!("the script is longer than {MAX_SOURCE_BYTES} bytes");
     }
     if code.first() == Some(&0x1b) {
-        return Err("attempt to load a binary chunk".into());
+        bail!("attempt to load a binary chunk");
     }
     // The parser of Lua 5.1 does not protect the chunk's name from the collector.
     lua.gc_stop();
@@ -100,7 +101,7 @@ pub(crate) fn compile(
     let function = chunk.set_environment(globals.clone()).into_function();
     lua.gc_restart();
     function.map_err(|error| match error {
-        mlua::Error::SyntaxError { message, .. } => message,
-        other => other.to_string(),
+        mlua::Error::SyntaxError { message, .. } => message.into(),
+        other => ErrorMessage::new(other),
     })
 }

@@ -2,6 +2,7 @@
 
 use synod_auth_core::{CLUSTER, Kind, Names, Need, Permission};
 use synod_cache_keyspace::command::{Command, Id};
+use synod_error::{ErrorMessage, bail, message};
 use synod_http::Caller;
 
 /// The clients to whom the port for Sentinel shows the nodes' addresses and its events.
@@ -80,9 +81,11 @@ impl Access {
     }
 
     /// Checks the right to change a leader. A denial is logged, and returned as an error reply.
-    pub(crate) fn check_cluster_admin(&self) -> Result<(), String> {
+    pub(crate) fn check_cluster_admin(&self) -> Result<(), ErrorMessage> {
         let caller = self.caller.as_ref().ok_or("NOAUTH Authentication required.")?;
-        caller.may(Kind::Admin.on(CLUSTER, Names::All)).map_err(|denial| format!("NOPERM {denial}"))
+        caller
+            .may(Kind::Admin.on(CLUSTER, Names::All))
+            .map_err(|denial| message!("NOPERM {denial}"))
     }
 
     /// Whether the connection may send the commands that nodes use among themselves.
@@ -102,16 +105,16 @@ impl Access {
     }
 
     /// Like [`allows`](Self::allows). A denial is logged, and returned as an error reply.
-    pub(crate) fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), String> {
+    pub(crate) fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), ErrorMessage> {
         let Some(need) = (!self.is_unlimited).then(|| self.missing(command, args)).flatten() else {
             return Ok(());
         };
         let Some(caller) = &self.caller else {
-            return Err("NOAUTH Authentication required.".into());
+            bail!("NOAUTH Authentication required.");
         };
         let denial = caller.may(need).err();
         let denial = denial.unwrap_or_else(|| caller.deny(format!("the user lacks {need}")));
-        Err(format!("NOPERM {denial}"))
+        Err(message!("NOPERM {denial}"))
     }
 
     /// The command that limits another connection to this one's rights, if they are limited.

@@ -226,7 +226,7 @@ impl Client {
                 command.name
             )),
             Some(command) => {
-                let denial = self.access.check(command, args).err();
+                let denial = self.access.check(command, args).err().map(String::from);
                 reply.error(denial.as_deref().unwrap_or("NOAUTH Authentication required."));
             }
         }
@@ -325,7 +325,7 @@ impl Client {
             if let Some(Err(denial)) =
                 Command::find(args[0]).map(|command| self.access.check(command, args))
             {
-                return Interruption::Error(denial);
+                return Interruption::Error(denial.into());
             }
         }
     }

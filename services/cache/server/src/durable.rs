@@ -30,6 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
+use synod_error::{Context, ErrorMessage};
 use synod_http::HttpServer;
 use synod_io::sync::lock;
 use synod_runtime::{AnySeed, Frozen, Resolver};
@@ -78,7 +79,7 @@ static PROFILE: Profile = Profile {
 
 /// The durable mode of the cache as a service of a node.
 pub static DURABLE: Service = Service {
-    check_settings: |file| Settings::of(file).map(drop),
+    check_settings: |file| Settings::of(file).map(drop).map_err(String::from),
     backup: StateBackup { facts, ..StateBackup::unchanged::<Replica>() },
     startup_text: Some(startup_text),
     hints: &["{synod} cache set greeting hello --durable{cluster}"],
@@ -127,9 +128,9 @@ fn announced_address(
     file: &File,
     port: &Profile,
     listeners: &[TcpListener],
-) -> Result<String, String> {
+) -> Result<String, ErrorMessage> {
     let announced = port.addresses(file)?.remove(0).announced;
-    let bound = listeners[0].local_addr().map_err(|error| error.to_string())?.port();
+    let bound = listeners[0].local_addr().map_err(ErrorMessage::new)?.port();
     Ok(announced.strip_suffix(":0").map_or(announced.clone(), |host| format!("{host}:{bound}")))
 }
 
@@ -148,11 +149,10 @@ fn reachable(file: &File, announced: &str, bound: Option<&str>) -> String {
 }
 
 /// Opens the profile's only port.
-fn listen(file: &File, port: &Profile) -> Result<Vec<TcpListener>, String> {
+fn listen(file: &File, port: &Profile) -> Result<Vec<TcpListener>, ErrorMessage> {
     let reserved = port.reserve(file, &Resolver::default()).map_err(|error| error.what)?.remove(0);
-    let listeners = reserved
-        .into_iter()
-        .map(|port| port.listen().map_err(|why| format!("cannot listen for Redis clients: {why}")));
+    let listeners =
+        reserved.into_iter().map(|port| port.listen().context("cannot listen for Redis clients"));
     listeners.collect()
 }
 
@@ -182,7 +182,7 @@ fn start(
     file: &File,
     listeners: Vec<TcpListener>,
     http: &HttpServer,
-) -> Result<(), String> {
+) -> Result<(), ErrorMessage> {
     let cannot = |error: std::io::Error| format!("cannot serve Redis clients: {error}");
     let address = announced_address(file, &DATA_PORT, &listeners)?;
     let options = FrontOptions {
@@ -242,17 +242,17 @@ fn startup_text(up: &Startup<'_>) -> String {
 mod tests {
     use super::*;
 
-    fn file_with(settings: &str) -> Result<File, String> {
+    fn file_with(settings: &str) -> Result<File, ErrorMessage> {
         PROFILE.declare();
         let text = format!(
             "id = 1\ndir = 'd'\ncluster = '1'\nservices = ['kv', 'redis']\n\
              node = [{{ id = 1, client = 'db:7101', peer = 'db:7201' }}]\n{settings}"
         );
-        File::of("node.toml".as_ref(), &text).map_err(|error| error.what)
+        File::of("node.toml".as_ref(), &text).map_err(|error| error.what.into())
     }
 
     /// The listen address and the announced address of the port for Sentinel.
-    fn sentinel_of(settings: &str) -> Result<String, String> {
+    fn sentinel_of(settings: &str) -> Result<String, ErrorMessage> {
         let port = PROFILE.addresses(&file_with(settings)?)?.remove(1);
         Ok(format!("{} {}", port.listen, port.announced))
     }
@@ -298,7 +298,7 @@ mod tests {
         ] {
             assert_eq!(sentinel_of(settings).unwrap(), expected, "{settings}");
         }
-        let error = sentinel_of("redis.sentinel_address = 'db:7801'").unwrap_err();
+        let error = sentinel_of("redis.sentinel_address = 'db:7801'").unwrap_err().to_string();
         assert!(error.contains("db:7801 is used twice"), "{error}");
     }
 }

@@ -19,6 +19,7 @@ use synod_cache_core::{
 use synod_cluster::config::Node;
 use synod_election::failover::hosted::{self, Assignments};
 use synod_engine::{GroupId, NodeId, Sound};
+use synod_error::{Context, ErrorMessage};
 use synod_http::{Hosted, HttpServer, Security};
 use synod_runtime::solo::User;
 use synod_runtime::{
@@ -175,7 +176,7 @@ impl Opened {
                 let start = move || start(&owner, &file, listeners?, &security, http, connector);
                 let started = synod_io::task::spawn_blocking(start)
                     .await
-                    .unwrap_or_else(|error| Err(error.to_string()));
+                    .unwrap_or_else(|error| Err(ErrorMessage::new(error)));
                 control.set_failure(started.as_ref().err());
                 match started {
                     Ok(addresses) => break addresses,
@@ -188,12 +189,12 @@ impl Opened {
 }
 
 /// Opens the cluster port and the plain port.
-fn listen(file: &Node) -> Result<Listeners, String> {
+fn listen(file: &Node) -> Result<Listeners, ErrorMessage> {
     let reserved = PROFILE.reserve(file, &Resolver::default()).map_err(|error| error.what)?;
     let [cluster, plain] = reserved.try_into().expect("the cache has two ports");
     let open = |port: Vec<Reserved>| {
         let listeners: io::Result<_> = port.into_iter().map(Reserved::listen).collect();
-        listeners.map_err(|error| format!("cannot listen for the cache: {error}"))
+        listeners.context("cannot listen for the cache")
     };
     Ok([open(cluster)?, open(plain)?])
 }
@@ -206,7 +207,7 @@ fn start(
     security: &Arc<Security>,
     http: Option<HttpServer>,
     connector: Connector,
-) -> Result<Addresses, String> {
+) -> Result<Addresses, ErrorMessage> {
     let cannot = |error: io::Error| format!("cannot start the cache: {error}");
     let announce = |address: String, listeners: &[TcpListener]| match address.strip_suffix(":0") {
         Some(host) => listeners[0].local_addr().map(|bound| format!("{host}:{}", bound.port())),

@@ -34,6 +34,7 @@ use std::sync::{Arc, Mutex};
 use synod_cache_keyspace::Reply;
 use synod_cache_keyspace::command::{Command, Id};
 use synod_engine::NodeId;
+use synod_error::{ErrorMessage, message};
 use synod_io::sync::lock;
 use tokio::net::TcpStream;
 
@@ -46,7 +47,7 @@ use lane::Route;
 pub(crate) use link::{Link, Settings};
 pub(crate) use pool::{Pool, serve_links};
 pub(crate) use split::borrow;
-use split::{Args, Merge, Split, command};
+use split::{Args, Merge, Split, SplitError, command};
 use transaction::Watch;
 
 /// The reply of the cluster port to a forwarded command that did not run. It is a blob error,
@@ -239,7 +240,7 @@ impl Proxy {
 
     /// Splits a command. A script travels as source, because its primary may have restarted since
     /// the client loaded it.
-    fn plan(&self, mut args: Args) -> Result<Split, String> {
+    fn plan(&self, mut args: Args) -> Result<Split, ErrorMessage> {
         match command(&args).id {
             Id::Eval | Id::EvalRo => self.host.scripts.insert(&args[1]),
             id @ (Id::Evalsha | Id::EvalshaRo) => {
@@ -255,23 +256,28 @@ impl Proxy {
             }
             _ => {}
         }
-        split::split(args).map_err(|error| self.advise(error))
+        split::split(args).map_err(|error| match error {
+            SplitError::KeyWithoutValue => {
+                message!("ERR wrong number of arguments for 'mset' command")
+            }
+            SplitError::CrossSlot(name) => self.cross_slot(&name.to_uppercase()),
+        })
     }
 
-    /// Adds the way out to the refusal of keys in several slots.
-    fn advise(&self, error: String) -> String {
-        if error.starts_with("CROSSSLOT") {
-            format!("{error}, or {}", self.host.durable_advice())
-        } else {
-            error
-        }
+    /// The error reply for keys that must share a slot.
+    fn cross_slot(&self, subject: &str) -> ErrorMessage {
+        message!(
+            "CROSSSLOT the keys of {subject} must be in one slot; give them the same hash tag, as in \
+             {{user1}}:a and {{user1}}:b, or {}",
+            self.host.durable_advice()
+        )
     }
 
     /// Runs commands on all their hosts at once. An `Err` is the error reply of its command.
     async fn run_pipeline(
         &mut self,
         session: &mut Session,
-        pipeline: Vec<Result<Split, String>>,
+        pipeline: Vec<Result<Split, ErrorMessage>>,
         socket: &TcpStream,
         out: &mut Vec<u8>,
     ) {
@@ -292,7 +298,7 @@ impl Proxy {
         for merge in merges {
             match merge {
                 Ok((merge, pieces)) => merge.write(&replies[pieces], &mut out),
-                Err(message) => out.error(&message),
+                Err(message) => out.error(&message.to_string()),
             }
         }
     }

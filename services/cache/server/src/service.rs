@@ -36,7 +36,8 @@ pub(crate) static PROFILE: Profile = Profile {
 pub static DECLARATION: Service = Service {
     other_groups: &[GROUPS.election, GROUPS.exchange],
     check_settings: |file| {
-        Settings::checked(&file.settings(PROFILE.name)?)?.passwords(file).map(drop)
+        Settings::checked(&file.settings(PROFILE.name)?)?.passwords(file)?;
+        Ok(())
     },
     offline: Offline::of::<CacheLifecycle>(),
     without_backup: Some("its keys may be lost by design, and a restored cache starts empty"),

@@ -118,7 +118,7 @@ const LETTERS: [(char, i32); 5] = [
     ('a', Acl::ADMIN),
 ];
 
-fn parse_acl(text: &str) -> std::result::Result<Acl, String> {
+fn parse_acl(text: &str) -> std::result::Result<Acl, &'static str> {
     let parts =
         text.split_once(':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
     let (scheme, (id, letters)) =
@@ -285,7 +285,7 @@ impl Session {
         let Response::Names(mut names, _) = found else {
             unreachable!("the client decodes by operation")
         };
-        names.sort();
+        names.sort_unstable();
         Ok(names)
     }
 

@@ -21,15 +21,17 @@ mod tls;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
 
 use synod_cli::LogFormat;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::cannot_start;
 use synod_cluster::config::{Cluster, Node};
+use synod_error::ErrorMessage;
 use synod_io::file::{PRIVATE_MODE, Replacement, create_dir_durably};
+use synod_io::process::own_program;
 use synod_zookeeper_server::{
-    CONFIG_VARIABLE, DECLARATION, SERVERS_VARIABLE, TRIAL_VARIABLE, WAITING_CLUSTER, own_program,
-    pending_step,
+    CONFIG_VARIABLE, DECLARATION, SERVERS_VARIABLE, TRIAL_VARIABLE, WAITING_CLUSTER, pending_step,
 };
 
 use properties::{Properties, Reading};
@@ -45,8 +47,9 @@ fn unusable(why: impl std::fmt::Display) -> Failure {
 }
 
 pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
-    let refused =
-        |why: String| Failure::usage(format!("{}: {why}; nothing was changed", config.display()));
+    let refused = |why: ErrorMessage| {
+        Failure::usage(format!("{}: {why}; nothing was changed", config.display()))
+    };
     let flags = properties::jvm_flags(|name| {
         std::env::var_os(name).unwrap_or_default().to_string_lossy().into()
     });
@@ -61,7 +64,7 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     let data_dir = &translation.data_dir;
     let stored = membership::stored(data_dir).map_err(unusable)?;
     if stored.is_none() && !properties.objections.is_empty() {
-        return Err(refused(properties.objections.join("; ")));
+        return Err(refused(properties.objections.join("; ").into()));
     }
     let objections =
         properties.objections.iter().map(|why| format!("ZooKeeper would not start: {why}"));
@@ -71,7 +74,7 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     let previous = Node::read(&file).ok().filter(|_| stored.is_some());
     let node = moves::node(&translation, stored, previous.as_ref(), &mut properties.warnings)
         .map_err(refused)?;
-    DECLARATION.check(&Node::of(&file, &node.to_toml())?).map_err(refused)?;
+    DECLARATION.check(&Node::of(&file, &node.to_toml())?).map_err(|why| refused(why.into()))?;
 
     let cluster =
         Cluster { cluster: node.cluster, engine: node.engine, tls, nodes: node.nodes.clone() };
@@ -96,7 +99,7 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
         }
         .ok();
     }
-    let mut command = own_program();
+    let mut command = Command::new(own_program().map_err(|why| cannot_start(&why))?);
     command.args(["node", "--log-format", log_format.name(), "--config"]).arg(file);
     command.args(translation.overrides.iter().flat_map(|setting| ["--set", setting]));
     // The node runs this command again if it has to change its cluster.
@@ -105,7 +108,10 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     Err(cannot_start(&command.exec()))
 }
 
-fn translate(config: &Path, flags: &str) -> std::result::Result<(Translation, Properties), String> {
+fn translate(
+    config: &Path,
+    flags: &str,
+) -> std::result::Result<(Translation, Properties), ErrorMessage> {
     let read = |reading| {
         let mut properties = Properties::read(config, flags, reading)?;
         Translation::of(&mut properties).map(|translation| (translation, properties))

@@ -248,7 +248,7 @@ fn list(folder: &Path, prefix: &str) -> Result<Vec<(i64, PathBuf)>, Error> {
     };
     let mut files =
         Vec::from_iter(entries.map_err(|why| error(folder, why))?.into_iter().filter_map(file));
-    files.sort();
+    files.sort_unstable();
     Ok(files)
 }
 

@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use adler2::{Adler32, adler32_slice};
+use synod_error::{ErrorMessage, bail};
 use synod_io::capacity::own_memory_bytes;
 use synod_io::file::{PRIVATE_MODE, Replacement, create_dir_durably};
 use synod_zookeeper_core::jute::{Reader, Writer};
@@ -24,14 +25,15 @@ pub(crate) fn missing_acl() -> [Acl; 1] {
     [Acl { permissions: 0, identity: Identity::new("missing", "") }]
 }
 
-pub(crate) fn read(path: &Path, zxid: i64) -> Result<State, String> {
-    let file = File::open(path).map_err(|why| why.to_string())?;
+pub(crate) fn read(path: &Path, zxid: i64) -> Result<State, ErrorMessage> {
+    let file = File::open(path).map_err(ErrorMessage::new)?;
     let input: Box<dyn Read> = match path.extension().and_then(|ending| ending.to_str()) {
         Some("gz") => Box::new(flate2::read::GzDecoder::new(file)),
         Some("snappy") => {
-            let why = "Snappy is not supported; restart ZooKeeper without snapshot.compression.method, \
-                       so that it writes a plain snapshot";
-            return Err(why.into());
+            bail!(
+                "Snappy is not supported; restart ZooKeeper without snapshot.compression.method, \
+                 so that it writes a plain snapshot"
+            );
         }
         _ => Box::new(file),
     };
@@ -39,9 +41,9 @@ pub(crate) fn read(path: &Path, zxid: i64) -> Result<State, String> {
     // The file and its tree are in memory together.
     let max_bytes = own_memory_bytes() / 2;
     let mut bytes = Vec::new();
-    input.take(max_bytes as u64).read_to_end(&mut bytes).map_err(|why| why.to_string())?;
+    input.take(max_bytes as u64).read_to_end(&mut bytes).map_err(ErrorMessage::new)?;
     if bytes.len() == max_bytes {
-        return Err("it is larger than half of this machine's memory".into());
+        bail!("it is larger than half of this machine's memory");
     }
     let mut state = decode(&bytes).map_err(|_| "it is damaged or incomplete")?;
     state.zxid = zxid;
@@ -60,8 +62,8 @@ fn decode(bytes: &[u8]) -> Result<State, Malformed> {
     state
         .sessions
         .extend(sessions.into_iter().map(|(id, timeout_ms)| (id, session(id, timeout_ms))));
-    let mut acls =
-        BTreeMap::from_iter(input.list(|input| Ok((input.long()?, Acl::read_list(input)?)))?);
+    let mut acls = BTreeMap::new();
+    acls.extend(input.list(|input| Ok((input.long()?, Acl::read_list(input)?)))?);
     acls.insert(OPEN_ACL, Acl::for_anyone(Acl::ALL));
 
     // The root has the empty path, and a slash ends the list.

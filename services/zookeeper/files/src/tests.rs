@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use synod_error::ErrorMessage;
 use synod_zookeeper_core::jute::Writer;
 use synod_zookeeper_core::{Acl, State};
 
@@ -37,19 +38,15 @@ fn log_from(first: i64, numbers: &[i64], digest: &[u8]) -> Vec<u8> {
 }
 
 /// The number of nodes that a log adds to the empty tree.
-fn replayed(log: &[u8]) -> Result<usize, String> {
+fn replayed(log: &[u8]) -> Result<usize, ErrorMessage> {
     let dir = tempfile::tempdir().unwrap();
     write_snapshot(&State::default(), dir.path()).unwrap();
     fs::write(dir.path().join(format!("version-2/log.{FIRST:x}")), log).unwrap();
     Ok(read(dir.path())?.tree.node_count() - State::default().tree.node_count())
 }
 
-fn read(dir: &Path) -> Result<State, String> {
-    Directory::list(dir, None)
-        .unwrap()
-        .read()
-        .map(|(state, _)| state)
-        .map_err(|why| why.to_string())
+fn read(dir: &Path) -> Result<State, ErrorMessage> {
+    Directory::list(dir, None).unwrap().read().map(|(state, _)| state).map_err(ErrorMessage::new)
 }
 
 #[test]
@@ -66,8 +63,9 @@ fn a_log_may_end_anywhere_in_its_last_record() {
 fn damage_and_gaps_within_a_log_are_refused() {
     let mut damaged = log(&[0, 1, 2]);
     damaged[log(&[0]).len() + 30] ^= 1;
-    assert!(replayed(&damaged).unwrap_err().contains("damaged after the transaction 0x100000001"));
-    assert!(replayed(&log(&[0, 2])).unwrap_err().contains("are missing"));
+    let refusal = replayed(&damaged).unwrap_err().to_string();
+    assert!(refusal.contains("damaged after the transaction 0x100000001"));
+    assert!(replayed(&log(&[0, 2])).unwrap_err().to_string().contains("are missing"));
 }
 
 #[test]
@@ -80,7 +78,7 @@ fn a_snapshot_is_checked_and_never_overwritten() {
     let mut bytes = fs::read(&file).unwrap();
     bytes[9] ^= 1;
     fs::write(file, bytes).unwrap();
-    assert!(read(dir.path()).unwrap_err().contains("damaged"));
+    assert!(read(dir.path()).unwrap_err().to_string().contains("damaged"));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use adler2::adler32_slice;
+use synod_error::{ErrorMessage, bail, message};
 use synod_zookeeper_core::jute::Reader;
 use synod_zookeeper_core::{Acl, Error, Node, Owner, State, Tree, parent};
 
@@ -44,17 +45,17 @@ pub(crate) fn replay(
     path: &Path,
     state: &mut State,
     unverified: &mut Option<i64>,
-) -> Result<(), String> {
-    let bytes = std::fs::read(path).map_err(|why| why.to_string())?;
+) -> Result<(), ErrorMessage> {
+    let bytes = std::fs::read(path).map_err(ErrorMessage::new)?;
     // A crash or a full disk can leave a log without its header. A later gap would still be found.
     let Some((header, records)) = bytes.split_at_checked(HEADER_BYTES) else { return Ok(()) };
     if !header.starts_with(MAGIC) {
-        return Err("it is no transaction log".into());
+        bail!("it is no transaction log");
     }
 
     let input = &mut Reader(records);
     loop {
-        let damaged = |last: i64| format!("it is damaged after the transaction 0x{last:x}");
+        let damaged = |last: i64| message!("it is damaged after the transaction 0x{last:x}");
         let rest = input.0;
         let Ok((checksum, record, end)) = read_record(input) else {
             // A record that the file cuts off was never acknowledged. In a file that still has its
@@ -74,7 +75,7 @@ pub(crate) fn replay(
             continue;
         }
         let missing = |last: i64| {
-            format!("transactions between 0x{last:x} and 0x{:x} are missing", header.zxid)
+            message!("transactions between 0x{last:x} and 0x{:x} are missing", header.zxid)
         };
         if header.zxid != state.zxid + 1 {
             // The transactions of an epoch count from 1, without gaps.
@@ -85,9 +86,9 @@ pub(crate) fn replay(
         }
         apply(state, &header, kind, input).map_err(|error| match error {
             Error::Unimplemented => {
-                format!("the transaction 0x{:x} is of an unknown kind", header.zxid)
+                message!("the transaction 0x{:x} is of an unknown kind", header.zxid)
             }
-            Error::BadVersion => format!(
+            Error::BadVersion => message!(
                 "the transaction 0x{:x} builds on earlier ones that are missing",
                 header.zxid
             ),
@@ -99,7 +100,7 @@ pub(crate) fn replay(
             && let Some(last) = unverified.take()
             && digest::differs(&state.tree, header.zxid, stored)
         {
-            return Err(missing(last) + ": the tree does not match the log's digest");
+            bail!("{}: the tree does not match the log's digest", missing(last));
         }
     }
 }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use synod_consensus::{Outcome, Refusal};
+use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_lifecycle::Problem;
@@ -64,9 +65,9 @@ pub(crate) async fn propose(shared: &Shared, step: Import<'_>) -> Result<(), Not
     }
 }
 
-fn directory(settings: &Settings) -> Option<Result<Directory, String>> {
+fn directory(settings: &Settings) -> Option<Result<Directory, ErrorMessage>> {
     let listed = Directory::list(settings.data_dir.as_ref()?, settings.data_log_dir.as_deref());
-    Some(listed.map_err(|why| why.to_string()))
+    Some(listed.map_err(ErrorMessage::new))
 }
 
 pub(crate) fn has_old_data(settings: &Settings) -> bool {
@@ -115,15 +116,15 @@ pub(crate) async fn run(host: &Host) {
 }
 
 /// This server's files, which are read once.
-async fn load<'a>(host: &Host, own: &'a mut Option<State>) -> Result<&'a State, String> {
+async fn load<'a>(host: &Host, own: &'a mut Option<State>) -> Result<&'a State, ErrorMessage> {
     if let Some(state) = own {
         return Ok(state);
     }
     let directory = directory(&host.settings).expect("the settings name a directory")?;
     let read = spawn_blocking(move || {
-        directory.check_listing().map_err(|why| why.to_string())?;
+        directory.check_listing().map_err(ErrorMessage::new)?;
         if !directory.is_empty() {
-            return directory.read().map(|(state, _)| state).map_err(|why| why.to_string());
+            return directory.read().map(|(state, _)| state).map_err(ErrorMessage::new);
         }
         let mut state = State::default();
         state.zxid = 0;
@@ -132,7 +133,7 @@ async fn load<'a>(host: &Host, own: &'a mut Option<State>) -> Result<&'a State, 
     Ok(own.insert(read.await.map_err(|_| "the files were not read")??))
 }
 
-async fn offer(host: &Host, own: &mut Option<State>) -> Result<(), String> {
+async fn offer(host: &Host, own: &mut Option<State>) -> Result<(), ErrorMessage> {
     let voters = host.shared.log().status().log.members.quorum();
     if !voters.contains(host.file.id()) {
         return Ok(());
@@ -141,17 +142,17 @@ async fn offer(host: &Host, own: &mut Option<State>) -> Result<(), String> {
     let step = Import::Offer { server: host.file.id, zxid: load(host, own).await?.zxid, needed };
     match propose(&host.shared, step).await {
         Ok(()) | Err(NotImported::Unavailable) => Ok(()),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(ErrorMessage::new(error)),
     }
 }
 
-async fn upload(host: &Host, own: &mut Option<State>) -> Result<(), String> {
+async fn upload(host: &Host, own: &mut Option<State>) -> Result<(), ErrorMessage> {
     let state = load(host, own).await?;
     let upload = synod_io::random::u64();
     let repeat = async |step: Import<'_>| loop {
         match propose(&host.shared, step).await {
             Err(NotImported::Unavailable) => sleep(CHECK_INTERVAL).await,
-            result => return result.map_err(|error| error.to_string()),
+            result => return result.map_err(ErrorMessage::new),
         }
     };
     for (number, piece) in (0..).zip(state.pieces()) {

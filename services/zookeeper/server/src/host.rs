@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use synod_cluster::config::Node;
 use synod_consensus::Role;
+use synod_error::{Context, ErrorMessage};
 use synod_http::{ConnectionSlots, HttpServer, SlotLimits};
 use synod_io::sync::lock;
 use synod_io::task::spawn;
@@ -43,9 +44,9 @@ pub(crate) struct Facts {
     /// The address for clients, once the port is open.
     pub(crate) announced: Mutex<Option<String>>,
     /// The reason why the port is not where `reconfig` has put it, if any.
-    pub(crate) unmoved: Mutex<Option<String>>,
+    pub(crate) unmoved: Mutex<Option<ErrorMessage>>,
     /// The reason why the service cannot start on this node, if any.
-    pub(crate) failure: Mutex<Option<String>>,
+    pub(crate) failure: Mutex<Option<ErrorMessage>>,
     /// Whether ZooKeeper has left data on this server.
     pub(crate) has_old_data: bool,
     pub(crate) placement: Placement,
@@ -90,7 +91,7 @@ impl Dormant {
         shared: Arc<Shared>,
         settings: Settings,
         file: &Node,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ErrorMessage> {
         let limits =
             |max| SlotLimits { max, min_rest_ms: 1_000, patience_ms: 100, silence_ms: 60_000 };
         let facts = Arc::new(Facts {
@@ -151,10 +152,10 @@ impl Dormant {
 }
 
 /// Opens a port beside the declared one.
-pub(crate) fn open(address: &str) -> Result<TcpListener, String> {
+pub(crate) fn open(address: &str) -> Result<TcpListener, ErrorMessage> {
     let found = Resolver::default().find(address);
     let listener = found.and_then(|found| Reserved::take(found[0])?.listen());
-    listener.map_err(|why| format!("cannot listen on {address} for ZooKeeper's clients: {why}"))
+    listener.with_context(|| format!("cannot listen on {address} for ZooKeeper's clients"))
 }
 
 impl Facts {
@@ -163,15 +164,13 @@ impl Facts {
         lock(&self.announced).clone()
     }
 
-    fn listen(&self) -> Result<Listeners, String> {
+    fn listen(&self) -> Result<Listeners, ErrorMessage> {
         let Self { file, settings, .. } = self;
         let mut clients = Vec::new();
         for reserved in
             PROFILE.reserve(file, &Resolver::default()).map_err(|error| error.what)?.remove(0)
         {
-            let listener = reserved
-                .listen()
-                .map_err(|why| format!("cannot listen for ZooKeeper's clients: {why}"))?;
+            let listener = reserved.listen().context("cannot listen for ZooKeeper's clients")?;
             clients.push((listener, settings.tls));
         }
         if let Some(address) = &settings.tls_listen {
@@ -181,7 +180,7 @@ impl Facts {
             settings.admin_listen.iter().map(|address| open(address)).collect::<Result<_, _>>()?;
 
         let announced = PROFILE.addresses(file)?.remove(0).announced;
-        let bound = clients[0].0.local_addr().map_err(|why| why.to_string())?;
+        let bound = clients[0].0.local_addr().map_err(ErrorMessage::new)?;
         let with_port = announced.strip_suffix(":0").map(|host| format!("{host}:{}", bound.port()));
         let address = with_port.unwrap_or(announced);
         tracing::info!(address, "zookeeper: listening");
@@ -190,7 +189,7 @@ impl Facts {
     }
 }
 
-fn start(facts: &Arc<Facts>, http: &HttpServer, listeners: Listeners) -> Result<(), String> {
+fn start(facts: &Arc<Facts>, http: &HttpServer, listeners: Listeners) -> Result<(), ErrorMessage> {
     http.share_descriptors(PROFILE.name, &facts.slots);
     let host = Arc::new(Host {
         facts: facts.clone(),
@@ -238,7 +237,7 @@ fn start(facts: &Arc<Facts>, http: &HttpServer, listeners: Listeners) -> Result<
             runtime.shutdown_background();
         })
     };
-    run().map(drop).map_err(|why| format!("cannot start the thread for ZooKeeper's clients: {why}"))
+    run().map(drop).context("cannot start the thread for ZooKeeper's clients")
 }
 
 async fn tick(host: &Host) {

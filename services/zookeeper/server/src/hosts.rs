@@ -5,6 +5,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant};
 
+use synod_error::{ErrorMessage, message};
 use synod_io::sync::lock;
 use x509_parser::extensions::GeneralName;
 
@@ -100,9 +101,9 @@ pub(crate) struct Network {
 }
 
 impl TryFrom<String> for Network {
-    type Error = String;
+    type Error = ErrorMessage;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, ErrorMessage> {
         let parse = || {
             let (first, prefix) =
                 text.split_once('/').map_or((&*text, None), |(a, b)| (a, Some(b)));
@@ -111,7 +112,7 @@ impl TryFrom<String> for Network {
             let prefix = prefix.map_or(Ok(bits), str::parse).ok()?;
             Some(Self { first, host_bits: bits.checked_sub(prefix)? })
         };
-        parse().ok_or_else(|| format!("{text:?} is not a network such as 10.0.0.0/8"))
+        parse().ok_or_else(|| message!("{text:?} is not a network such as 10.0.0.0/8"))
     }
 }
 

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
 
+use synod_error::{Context, ErrorMessage, bail};
+
 const MAX_FILE_BYTES: u64 = 4 << 20;
 
 #[derive(PartialEq, Eq, Debug)]
@@ -16,7 +18,7 @@ enum Token {
 type Options = BTreeMap<String, String>;
 
 /// Reads the secrets by their users' names. A file without the section `Server` has none.
-pub(crate) fn read(path: &Path) -> Result<Options, String> {
+pub(crate) fn read(path: &Path) -> Result<Options, ErrorMessage> {
     with_text(path, parse)
 }
 
@@ -24,29 +26,32 @@ pub(crate) fn read(path: &Path) -> Result<Options, String> {
 pub(crate) fn quorum_logins(
     path: &Path,
     [learner, server]: &[String; 2],
-) -> Result<Vec<(String, String)>, String> {
+) -> Result<Vec<(String, String)>, ErrorMessage> {
     with_text(path, |text| {
         let mut own = section(text, learner)?;
         let own = own.remove("username").zip(own.remove("password"));
         let own = own.ok_or(format!("there is no section {learner} with username and password"))?;
         let accepted = users(section(text, server)?);
         if accepted.is_empty() {
-            return Err(format!("there is no section {server} with user_NAME=\"PASSWORD\""));
+            bail!("there is no section {server} with user_NAME=\"PASSWORD\"");
         }
         let others = Vec::from_iter(accepted.into_iter().filter(|login| *login != own));
         Ok([vec![own], others].concat())
     })
 }
 
-fn with_text<T>(path: &Path, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<T, String> {
+fn with_text<T>(
+    path: &Path,
+    parse: impl FnOnce(&str) -> Result<T, ErrorMessage>,
+) -> Result<T, ErrorMessage> {
     let mut text = String::new();
     let read = std::fs::File::open(path)
         .and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
-    let parsed = read.map_err(|why| why.to_string()).and_then(|_| parse(&text));
-    parsed.map_err(|why| format!("{}: {why}", path.display()))
+    let parsed = read.map_err(ErrorMessage::new).and_then(|_| parse(&text));
+    parsed.context(path.display())
 }
 
-fn parse(text: &str) -> Result<Options, String> {
+fn parse(text: &str) -> Result<Options, ErrorMessage> {
     section(text, "Server").map(users)
 }
 
@@ -56,7 +61,7 @@ fn users(options: Options) -> Options {
 }
 
 /// The options of all entries of a section. A missing section has none.
-fn section(text: &str, name: &str) -> Result<Options, String> {
+fn section(text: &str, name: &str) -> Result<Options, ErrorMessage> {
     let tokens = tokens(text.trim_start_matches('\u{feff}'))?;
     let start = [Token::Word(name.into()), Token::Sign('{')];
     let Some(position) = tokens.windows(2).position(|pair| pair == start) else {
@@ -70,20 +75,18 @@ fn section(text: &str, name: &str) -> Result<Options, String> {
     for entry in section.split(|token| *token == Token::Sign(';')).filter(|entry| !entry.is_empty())
     {
         let [Token::Word(module), Token::Word(_flag), options @ ..] = entry else {
-            return Err(format!("an entry of {name} must start with a module and `required`"));
+            bail!("an entry of {name} must start with a module and `required`");
         };
         if module.ends_with("Krb5LoginModule") {
-            return Err("Kerberos (GSSAPI) is not supported; use DIGEST-MD5 or certificates".into());
+            bail!("Kerberos (GSSAPI) is not supported; use DIGEST-MD5 or certificates");
         }
         for option in options.chunks(3) {
             let [Token::Word(key), Token::Sign('='), Token::Word(value)] = option else {
-                return Err(format!("an option of {name} must be NAME=\"VALUE\""));
+                bail!("an option of {name} must be NAME=\"VALUE\"");
             };
             // Java inserts a system property here. The placeholder itself is a password that anybody can guess.
             if value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
-                return Err(format!(
-                    "{key} in {name} has ${{…}}, which is not supported: write the value"
-                ));
+                bail!("{key} in {name} has ${{…}}, which is not supported: write the value");
             }
             all.insert(key.clone(), value.clone());
         }
@@ -91,7 +94,7 @@ fn section(text: &str, name: &str) -> Result<Options, String> {
     Ok(all)
 }
 
-fn tokens(mut text: &str) -> Result<Vec<Token>, String> {
+fn tokens(mut text: &str) -> Result<Vec<Token>, ErrorMessage> {
     let mut tokens = Vec::new();
     loop {
         text = text.trim_start();
@@ -152,7 +155,7 @@ mod tests {
             ("Server { a.B required user_ann=\"${password}\"; };", "write the value"),
             ("Server { a.B required", "closing brace"),
         ] {
-            assert!(parse(text).unwrap_err().contains(why), "{text}");
+            assert!(parse(text).unwrap_err().to_string().contains(why), "{text}");
         }
     }
 }

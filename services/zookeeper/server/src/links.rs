@@ -19,6 +19,7 @@ use std::time::Duration;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use ring::{hmac, pbkdf2};
 use synod_cluster::config::{Node, Setting, TlsSettings};
+use synod_error::{ErrorMessage, bail, message};
 use synod_io::file::{PRIVATE_MODE, Replacement};
 use synod_io::sync::lock;
 use synod_tls::{Connector, Files, Mode, Pem, Policy, Remote, Tls, address};
@@ -62,7 +63,7 @@ struct Links {
     unwritten: Passwords,
     /// This server's election port, once the node runs.
     election_port: Option<u16>,
-    decoded: Cached<Inputs, Result<Arc<Credentials>, String>>,
+    decoded: Cached<Inputs, Result<Arc<Credentials>, ErrorMessage>>,
     /// The last credentials that could be decoded.
     current: Mutex<Option<Arc<Credentials>>>,
 }
@@ -75,11 +76,10 @@ struct Links {
 pub fn check_links(
     settings: &[Setting],
     unwritten: &Passwords,
-) -> Result<Option<TlsSettings>, String> {
+) -> Result<Option<TlsSettings>, ErrorMessage> {
     let own = settings.iter().filter_map(|setting| setting.entry_of(NAME));
     let table = own.map(|(key, value)| (key, serde_json::json!(value)));
-    let settings: Settings =
-        serde_json::from_value(table.collect()).map_err(|why| why.to_string())?;
+    let settings: Settings = serde_json::from_value(table.collect()).map_err(ErrorMessage::new)?;
     settings.load_tls_with(unwritten.clone())?;
 
     let connector = Links::open(settings, unwritten.clone(), None)?;
@@ -95,7 +95,7 @@ pub fn check_links(
 }
 
 /// The connector of a node that runs under `serve`.
-pub(crate) fn connector(file: &Node) -> Result<Option<Connector>, String> {
+pub(crate) fn connector(file: &Node) -> Result<Option<Connector>, ErrorMessage> {
     let settings = Settings::of(file)?;
     if settings.ensemble().is_none() || file.tls.is_some() {
         return Ok(None);
@@ -125,7 +125,7 @@ impl Links {
         settings: Settings,
         unwritten: Passwords,
         election_port: Option<u16>,
-    ) -> Result<Connector, String> {
+    ) -> Result<Connector, ErrorMessage> {
         let (decoded, current) = (Cached::new(), Mutex::default());
         let links = Arc::new(Self { settings, unwritten, election_port, decoded, current });
         let modes = [links.settings.quorum_tls, links.settings.quorum_login];
@@ -137,7 +137,7 @@ impl Links {
         Ok(connector.checking(move |remote| links.check(remote)))
     }
 
-    fn tls(self: &Arc<Self>, mode: Mode) -> Result<Tls, String> {
+    fn tls(self: &Arc<Self>, mode: Mode) -> Result<Tls, ErrorMessage> {
         let settings = &self.settings;
         let (names, policy) = match settings.quorum_tls {
             PortTls::Off => {
@@ -154,11 +154,11 @@ impl Links {
             }
         };
         let links = self.clone();
-        Tls::peer_from(names, mode, policy, move || links.load()).map_err(|why| why.to_string())
+        Tls::peer_from(names, mode, policy, move || links.load()).map_err(ErrorMessage::new)
     }
 
     /// Reads the files, and decodes them if they have changed. The node does this every second.
-    fn load(&self) -> Result<Pem, String> {
+    fn load(&self) -> Result<Pem, ErrorMessage> {
         let settings = &self.settings;
         let stores = match settings.quorum_tls {
             PortTls::Off => None,
@@ -169,7 +169,7 @@ impl Links {
         let logins = match (settings.quorum_login, &settings.sasl_file) {
             (PortTls::Off, _) => Vec::new(),
             (_, Some(file)) => jaas::quorum_logins(file, &settings.quorum_login_sections)?,
-            (_, None) => return Err("the login between servers needs a JAAS file".into()),
+            (_, None) => bail!("the login between servers needs a JAAS file"),
         };
         // A check before the start sends nothing, and can save the time.
         let rounds = if self.election_port.is_some() { ROUNDS } else { NonZeroU32::MIN };
@@ -198,13 +198,13 @@ impl Links {
         let own = self.settings.ensemble().unwrap_or_default().members.into_values();
         let mut hosts = lock(&REPLICATED_HOSTS).clone();
         hosts.extend(own.map(|member| member.host));
-        hosts.sort();
+        hosts.sort_unstable();
         hosts.dedup();
         hosts
     }
 
     /// Returns the reason why the other side is no server.
-    fn check(&self, remote: &Remote) -> Result<(), String> {
+    fn check(&self, remote: &Remote) -> Result<(), ErrorMessage> {
         let (settings, address) = (&self.settings, remote.address.ip());
         let Some((certificate, others)) = remote.chain.split_first() else {
             let is_server = remote.is_local
@@ -212,7 +212,7 @@ impl Links {
                 || sources::includes(address)
                 || hosts::includes(&self.listed_hosts(), address);
             return is_server.then_some(()).ok_or_else(|| {
-                format!(
+                message!(
                     "{address} is no listed server: run commands on a server's machine; admit a \
                      server by its line in all files, by sslQuorum or quorum.auth, or by \
                      synod.zookeeper.server_networks"
@@ -235,7 +235,7 @@ impl Links {
             others.iter().any(|proof| proof.windows(key.len()).any(|bytes| bytes == key))
         };
         if settings.quorum_login == PortTls::Require && !credentials.secrets.iter().any(is_proven) {
-            return Err(format!("{address} has no user and password of the section QuorumServer"));
+            bail!("{address} has no user and password of the section QuorumServer");
         }
 
         let verifies_host = match remote.is_dialled {
@@ -251,7 +251,7 @@ impl Links {
         }
         let named = hosts::named_in(certificate, &self.listed_hosts());
         hosts::includes(&named, address).then_some(()).ok_or_else(|| {
-            format!(
+            message!(
                 "the certificate of {address} is for other hosts ({}); see \
                  ssl.quorum.hostnameVerification",
                 named.join(", ").escape_debug()
@@ -265,7 +265,7 @@ impl Credentials {
         (stores, logins): &Inputs,
         rounds: NonZeroU32,
         settings: &Settings,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ErrorMessage> {
         let derive = |(user, password): &(String, String)| {
             let (salt, mut secret) = (format!("synod zookeeper quorum {user}"), Secret::default());
             let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use synod_cluster::lifecycle::hand_over_services;
 use synod_consensus::{Change, Contact};
+use synod_error::{Context, ErrorMessage, message};
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_kv_client::status_of;
@@ -119,7 +120,7 @@ impl Mover {
         report.is_ok_and(|report| report.contact.incarnation == incarnation)
     }
 
-    async fn stay(&mut self, stored: &Ensemble, own: Member) -> Result<(), String> {
+    async fn stay(&mut self, stored: &Ensemble, own: Member) -> Result<(), ErrorMessage> {
         self.waits_since = None;
 
         // The log is wrong after a move that was given up, or that the operator has made in the file.
@@ -137,7 +138,7 @@ impl Mover {
     }
 
     /// Returns only if the server has not restarted.
-    async fn leave(&mut self, stored: &Ensemble, wanted: Member) -> Result<(), String> {
+    async fn leave(&mut self, stored: &Ensemble, wanted: Member) -> Result<(), ErrorMessage> {
         self.record(stored, None).await?;
         self.check_ports(&wanted).await?;
         if !self.has_turn(stored) {
@@ -155,7 +156,7 @@ impl Mover {
             "zookeeper: restarting where `reconfig` has listed this server"
         );
         hand_over_services(&self.host.http).await;
-        Err(format!("it cannot restart: {}", placement::exec(None)))
+        Err(message!("it cannot restart: {}", placement::exec(None)))
     }
 
     fn has_turn(&mut self, stored: &Ensemble) -> bool {
@@ -177,7 +178,7 @@ impl Mover {
         self.waits_since.get_or_insert_with(Instant::now).elapsed() >= TURN_TIMEOUT * ahead as u32
     }
 
-    async fn check_ports(&self, wanted: &Member) -> Result<(), String> {
+    async fn check_ports(&self, wanted: &Member) -> Result<(), ErrorMessage> {
         let wildcard = self.host.file.listen.peer.as_deref().and_then(|at| at.rsplit_once(':'));
         let bound = |line: &Member| {
             let host = wildcard.map_or(&*line.host, |(host, _)| host);
@@ -193,7 +194,7 @@ impl Mover {
                     true => Ok(()),
                     false => Reserved::take(found).map(drop),
                 });
-                is_free.map_err(|why| format!("it cannot listen on {at}: {why}"))?;
+                is_free.with_context(|| format!("it cannot listen on {at}"))?;
             }
             Ok(())
         };
@@ -206,18 +207,18 @@ impl Mover {
     }
 
     /// Enters the addresses of `line` into the log. The server keeps its role.
-    async fn announce(&self, stored: &Ensemble, line: &Member) -> Result<(), String> {
+    async fn announce(&self, stored: &Ensemble, line: &Member) -> Result<(), ErrorMessage> {
         let [address, client_address] = addresses(line);
         let incarnation = self.host.shared.log().status().incarnation;
         let contact = Contact { incarnation, address, client_address };
         let add = Change::Add { node: self.host.file.id(), contact };
         let announced = members::operator(&self.host, stored).change(vec![add]).await;
-        announced.map_err(|why| format!("the others have not stored its addresses: {why}"))
+        announced.context("the others have not stored its addresses")
     }
 
     /// Records the servers that have announced their listed addresses, and this one's line if it is
     /// given. A server that loses its log can then still find the others.
-    async fn record(&mut self, stored: &Ensemble, own: Option<Member>) -> Result<(), String> {
+    async fn record(&mut self, stored: &Ensemble, own: Option<Member>) -> Result<(), ErrorMessage> {
         let started = self.host.settings.ensemble().unwrap_or_default();
         let mut moved = self.moved.clone();
         moved.members.retain(|id, _| stored.members.contains_key(id));
@@ -241,13 +242,13 @@ impl Mover {
 }
 
 /// The file may have been edited since the start. A restart that fails would end a working server.
-async fn check_file() -> Result<(), String> {
-    let mut command = placement::serve_command(None).map_err(|why| why.to_string())?;
+async fn check_file() -> Result<(), ErrorMessage> {
+    let mut command = placement::serve_command(None).map_err(ErrorMessage::new)?;
     let trial = spawn_blocking(move || command.env(TRIAL_VARIABLE, "1").output()).await;
     let output = trial.map_err(|_| "its file was not checked")?;
-    let output = output.map_err(|why| format!("it cannot restart: {why}"))?;
+    let output = output.context("it cannot restart")?;
     if output.status.success() {
         return Ok(());
     }
-    Err(format!("it would not start again: {}", String::from_utf8_lossy(&output.stderr).trim()))
+    Err(message!("it would not start again: {}", String::from_utf8_lossy(&output.stderr).trim()))
 }

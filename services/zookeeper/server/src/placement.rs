@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use futures_util::future::join_all;
 use synod_engine::{ClusterId, NodeId, Sound};
+use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use synod_kv_client::{Options, status_of};
 use synod_lifecycle::Problem;
@@ -62,7 +63,7 @@ pub(crate) struct Placement {
     /// has noticed a second tree, and has become a witness of the free seats.
     pub(crate) has_asked: AtomicBool,
     /// The reason why the ports between servers are not where `reconfig` has put them, if any.
-    pub(crate) unmoved: Mutex<Option<String>>,
+    pub(crate) unmoved: Mutex<Option<ErrorMessage>>,
 }
 
 impl Placement {
@@ -291,20 +292,12 @@ pub(crate) fn exec(step: Option<Step>) -> io::Error {
     error
 }
 
-/// The program of this process.
-#[must_use]
-pub fn own_program() -> Command {
-    // After an upgrade of the package, the program's file is gone, and only Linux can still run it.
-    let program = std::env::current_exe().ok().filter(|program| program.exists());
-    Command::new(program.unwrap_or("/proc/self/exe".into()))
-}
-
 pub(crate) fn serve_command(step: Option<Step>) -> io::Result<Command> {
     let config = std::env::var_os(CONFIG_VARIABLE)
         .ok_or_else(|| io::Error::other("start this server with `synod zookeeper serve`"))?;
 
     // The step for which this process has started must not be repeated.
-    let mut command = own_program();
+    let mut command = Command::new(synod_io::process::own_program()?);
     command.args(["zookeeper", "serve", "--"]).arg(config).env_remove(STEP_VARIABLE);
     if let Some(step) = step {
         command

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use synod_zookeeper_core::Mode;
 use synod_zookeeper_core::ensemble::{Ensemble, Member, node_id};
@@ -83,12 +84,11 @@ fn own_line(host: &Host, ensemble: &Ensemble) -> Option<(u64, Member)> {
     own.map(|(id, line)| (*id, line.clone()))
 }
 
-async fn listen(address: String) -> Result<TcpListener, String> {
+async fn listen(address: String) -> Result<TcpListener, ErrorMessage> {
     // Looking up a name must not delay the clients of this thread.
-    let listener =
-        spawn_blocking(move || open(&address)).await.map_err(|why| why.to_string())??;
+    let listener = spawn_blocking(move || open(&address)).await.map_err(ErrorMessage::new)??;
     let registered = listener.set_nonblocking(true).and_then(|()| TcpListener::from_std(listener));
-    registered.map_err(|why| why.to_string())
+    registered.map_err(ErrorMessage::new)
 }
 
 fn accept(host: &Arc<Host>, listener: TcpListener) -> JoinHandle<()> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use md5::{Digest, Md5};
+use synod_io::hex;
 
 /// The realm of every ZooKeeper server.
 const REALM: &str = "zk-sasl-md5";
@@ -12,10 +13,6 @@ const MAX_RESPONSE_BYTES: usize = 4_096;
 /// A challenge that waits for its response. It is good for one attempt.
 pub(crate) struct Challenge {
     nonce: String,
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The hash of these parts, with colons between them.

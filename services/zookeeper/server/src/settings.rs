@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 use synod_cluster::config::{Node, is_host_and_port};
+use synod_error::{Context, ErrorMessage, message};
 use synod_zookeeper_core::ensemble::{Ensemble, Listing, Member};
 use synod_zookeeper_core::{Config, Identity};
 
@@ -143,13 +144,13 @@ impl Default for Settings {
     }
 }
 
-fn require(holds: bool, rule: impl std::fmt::Display) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(format!("[{NAME}] {rule}")) }
+fn require(holds: bool, rule: impl std::fmt::Display) -> Result<(), ErrorMessage> {
+    if holds { Ok(()) } else { Err(message!("[{NAME}] {rule}")) }
 }
 
 impl Settings {
     /// Reads and checks the table, and the files that it names. An error names the invalid key.
-    pub(crate) fn of(file: &Node) -> Result<Self, String> {
+    pub(crate) fn of(file: &Node) -> Result<Self, ErrorMessage> {
         let mut own: Self = file.settings(NAME)?;
         let (min_ms, max_ms) = (own.min_session_timeout_ms, own.max_session_timeout_ms);
         require(
@@ -193,7 +194,7 @@ impl Settings {
             "required_schemes are digest, sasl or x509",
         )?;
         if let Some(path) = &own.sasl_file {
-            jaas::read(path).map_err(|why| format!("[{NAME}] sasl_file: {why}"))?;
+            jaas::read(path).with_context(|| format!("[{NAME}] sasl_file"))?;
         }
 
         let is_listed = own.ensemble().is_some();

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use synod_error::{Context, ErrorMessage, bail};
 use synod_tls::Pem;
 
 const MAX_FILE_BYTES: u64 = 8 << 20;
@@ -36,15 +37,15 @@ pub(crate) struct Contents {
 /// A private key and its chain, in DER.
 type KeyEntry = (Vec<u8>, Vec<Vec<u8>>);
 
-pub(crate) fn read(path: &Path) -> Result<Vec<u8>, String> {
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, ErrorMessage> {
     let mut bytes = Vec::new();
     let file = std::fs::File::open(path);
     let read = file.and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
-    read.map(|_| bytes).map_err(|why| format!("cannot read {}: {why}", path.display()))
+    read.map(|_| bytes).with_context(|| format!("cannot read {}", path.display()))
 }
 
 impl Store {
-    pub(crate) fn read(&self, unwritten: &Passwords) -> Result<Contents, String> {
+    pub(crate) fn read(&self, unwritten: &Passwords) -> Result<Contents, ErrorMessage> {
         let text = match &self.password_file {
             Some(path) if unwritten.contains_key(path) => unwritten[path].clone(),
             Some(path) => String::from_utf8_lossy(&read(path)?).into(),
@@ -56,11 +57,10 @@ impl Store {
 }
 
 /// The certificates of a key store and a trust store. Without the latter, the own chain stands in.
-pub(crate) fn decode(keys: &Contents, trust: Option<&Contents>) -> Result<Pem, String> {
-    let about = |store: &Contents, why| format!("{}: {why}", store.file.display());
-    let (chain, key) = keys.own().map_err(|why| about(keys, why))?;
+pub(crate) fn decode(keys: &Contents, trust: Option<&Contents>) -> Result<Pem, ErrorMessage> {
+    let (chain, key) = keys.own().context(keys.file.display())?;
     let authorities = match trust {
-        Some(trust) => trust.trusted().map_err(|why| about(trust, why))?,
+        Some(trust) => trust.trusted().context(trust.file.display())?,
         None => chain.clone(),
     };
     Ok(Pem { authorities, chain, key })
@@ -73,7 +73,7 @@ impl Contents {
     }
 
     /// The chain and the key.
-    fn own(&self) -> Result<(String, String), String> {
+    fn own(&self) -> Result<(String, String), ErrorMessage> {
         if let Some(text) = self.as_pem() {
             return Ok((text.clone(), text));
         }
@@ -83,19 +83,19 @@ impl Contents {
     }
 
     /// Java trusts the entries that are marked as trusted, and the first certificate of each key.
-    fn trusted(&self) -> Result<String, String> {
+    fn trusted(&self) -> Result<String, ErrorMessage> {
         if let Some(text) = self.as_pem() {
             return Ok(text);
         }
         let is_jks = self.bytes.starts_with(&JKS_MAGIC);
         let trusted = if is_jks { self.jks_trusted() } else { self.pkcs12_trusted() }?;
         if trusted.is_empty() {
-            return Err("it has no trusted certificate".into());
+            bail!("it has no trusted certificate");
         }
         Ok(encode("CERTIFICATE", &trusted))
     }
 
-    fn pkcs12_key(&self) -> Result<KeyEntry, String> {
+    fn pkcs12_key(&self) -> Result<KeyEntry, ErrorMessage> {
         let store = KeyStore::from_pkcs12(&self.bytes, &self.password, Pkcs12ImportPolicy::Strict);
         let store = store.map_err(|error| explain(&error))?;
         let (_, entry) = store.private_key_chain().ok_or(NO_KEY)?;
@@ -103,7 +103,7 @@ impl Contents {
         Ok((entry.key().as_der().into(), chain.collect()))
     }
 
-    fn pkcs12_trusted(&self) -> Result<Vec<Vec<u8>>, String> {
+    fn pkcs12_trusted(&self) -> Result<Vec<Vec<u8>>, ErrorMessage> {
         let archive = Pkcs12Archive::from_pkcs12(&self.bytes, &self.password);
         let mut bags = archive.map_err(|error| explain(&error))?.certs;
         // `openssl pkcs12 -export -nokeys` marks nothing, and such a file can only mean all of them.
@@ -114,7 +114,7 @@ impl Contents {
     }
 
     /// The store, and its password as the library takes it.
-    fn jks(&self) -> Result<(jks::KeyStore, Vec<u8>), String> {
+    fn jks(&self) -> Result<(jks::KeyStore, Vec<u8>), ErrorMessage> {
         let password: Result<Vec<_>, _> = self.password.chars().map(u8::try_from).collect();
         let password = password.map_err(|_| "the password of a JKS file must be in ISO 8859-1")?;
 
@@ -127,11 +127,11 @@ impl Contents {
         }
         let options = jks::KeyStoreOptions { ordered_aliases: true, ..Default::default() };
         let mut store = jks::KeyStore::with_options(options);
-        store.load(&self.bytes[..], &password).map_err(|why| format!("it is damaged: {why}"))?;
+        store.load(&self.bytes[..], &password).context("it is damaged")?;
         Ok((store, password))
     }
 
-    fn jks_key(&self) -> Result<KeyEntry, String> {
+    fn jks_key(&self) -> Result<KeyEntry, ErrorMessage> {
         let (store, password) = self.jks()?;
         let alias = store.aliases().into_iter().find(|alias| store.is_private_key_entry(alias));
         let entry = store.get_private_key_entry(&alias.ok_or(NO_KEY)?, &password);
@@ -140,7 +140,7 @@ impl Contents {
         Ok((entry.private_key, chain.collect()))
     }
 
-    fn jks_trusted(&self) -> Result<Vec<Vec<u8>>, String> {
+    fn jks_trusted(&self) -> Result<Vec<Vec<u8>>, ErrorMessage> {
         let (store, _) = self.jks()?;
         let first = |alias: String| match store.get_trusted_certificate_entry(&alias) {
             Ok(entry) => Some(entry.certificate),

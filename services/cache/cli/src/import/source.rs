@@ -5,6 +5,7 @@ use std::time::Duration;
 use percent_encoding::percent_decode_str;
 use synod_cache_client::{Connection, reply};
 use synod_cli::note;
+use synod_error::{Context, ErrorMessage, bail};
 use synod_tls::{Connector, Credential, Files, Tls};
 use tokio::time::timeout;
 
@@ -24,40 +25,40 @@ pub(super) struct Address {
 }
 
 impl Address {
-    pub(super) fn parse(args: &ImportArgs) -> Result<Self, String> {
+    pub(super) fn parse(args: &ImportArgs) -> Result<Self, ErrorMessage> {
         let (scheme, rest) = args.url.trim().split_once("://").unwrap_or_default();
         let connector = match (scheme.to_ascii_lowercase().as_str(), &args.source_ca) {
             ("redis" | "valkey", None) => Connector::default(),
-            ("redis" | "valkey", Some(_)) => {
-                return Err("--source-ca needs a URL with rediss://".into());
-            }
+            ("redis" | "valkey", Some(_)) => bail!("--source-ca needs a URL with rediss://"),
             ("rediss" | "valkeys", None) => {
-                return Err("rediss:// needs --source-ca; for a public authority, name the system's bundle of certificates".into());
+                bail!(
+                    "rediss:// needs --source-ca; for a public authority, name the system's bundle of certificates"
+                );
             }
             ("rediss" | "valkeys", Some(ca)) => {
                 let files = Files {
                     own: args.source_cert.clone().zip(args.source_key.clone()),
                     ..Files::trusting(ca)
                 };
-                Connector::new(Tls::client(files).map_err(|why| why.to_string())?)
+                Connector::new(Tls::client(files).map_err(ErrorMessage::new)?)
             }
-            _ => return Err("the source must be a URL such as redis://127.0.0.1:6379".into()),
+            _ => bail!("the source must be a URL such as redis://127.0.0.1:6379"),
         };
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
         let (server, database) = rest.split_once('/').unwrap_or((rest, ""));
         if server.is_empty() || rest.contains('?') {
-            return Err("the source's URL needs a host, and takes no options after `?`".into());
+            bail!("the source's URL needs a host, and takes no options after `?`");
         }
         let database = Some(database).filter(|text| !text.is_empty()).map(str::parse).transpose();
 
         let decode = |text| Vec::from_iter(percent_decode_str(text));
         let mut login = match (login.split_once(':'), &args.source_password_file) {
             (Some((_, password)), Some(_)) if !password.is_empty() => {
-                return Err("the password is both in the URL and in --source-password-file".into());
+                bail!("the password is both in the URL and in --source-password-file")
             }
             (_, Some(file)) => {
                 let text = std::fs::read_to_string(file)
-                    .map_err(|why| format!("cannot read {}: {why}", file.display()))?;
+                    .with_context(|| format!("cannot read {}", file.display()))?;
                 vec![decode(login.trim_end_matches(':')), Credential::trimmed(&text).into()]
             }
             (Some((user, password)), None) => vec![decode(user), decode(password)],
@@ -72,6 +73,20 @@ impl Address {
             login,
             connector,
         })
+    }
+}
+
+/// A failed exchange with the source.
+pub(super) enum SourceError {
+    /// The source has refused the login, or the user lacks a permission.
+    Denied(String),
+    Other(String),
+}
+
+impl From<SourceError> for ErrorMessage {
+    fn from(error: SourceError) -> Self {
+        let (SourceError::Denied(why) | SourceError::Other(why)) = error;
+        why.into()
     }
 }
 
@@ -119,13 +134,13 @@ fn may_have_changed(before: &str, after: &str) -> bool {
 
 impl Source {
     /// Connects to the server, or to all primaries if it belongs to a cluster.
-    pub(super) async fn connect_all(address: &Address) -> Result<Vec<Self>, String> {
+    pub(super) async fn connect_all(address: &Address) -> Result<Vec<Self>, SourceError> {
         let mut first = Self::connect(address, &address.server).await?;
         if field(&first.info, "cluster_enabled") != Some("1") {
             return Ok(vec![first]);
         }
         if let Some(why) = lacks_keys(&first.text(&["CLUSTER", "INFO"]).await?) {
-            return Err(format!("the source {} {why}", address.server));
+            return Err(SourceError::Other(format!("the source {} {why}", address.server)));
         }
         let mut primaries = Vec::new();
         for line in first.text(&["CLUSTER", "NODES"]).await?.lines() {
@@ -135,7 +150,8 @@ impl Source {
                 && !slots.is_empty()
             {
                 if slots.iter().any(|slot| slot.starts_with('[')) {
-                    return Err("slots of the source are moving between its nodes".into());
+                    let why = "slots of the source are moving between its nodes";
+                    return Err(SourceError::Other(why.into()));
                 }
                 let server = if flags.contains("myself") {
                     &address.server
@@ -148,11 +164,11 @@ impl Source {
         Ok(primaries)
     }
 
-    async fn connect(address: &Address, server: &str) -> Result<Self, String> {
+    async fn connect(address: &Address, server: &str) -> Result<Self, SourceError> {
         let opened = timeout(CONNECT_TIMEOUT, Connection::open(&address.connector, server)).await;
-        let connection = opened
-            .unwrap_or_else(|elapsed| Err(elapsed.into()))
-            .map_err(|why| format!("cannot reach the source {server}: {why}"))?;
+        let connection = opened.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|why| {
+            SourceError::Other(format!("cannot reach the source {server}: {why}"))
+        })?;
         let mut source =
             Self { server: server.into(), connection, databases: Vec::new(), info: String::new() };
         if !address.login.is_empty() {
@@ -161,7 +177,7 @@ impl Source {
         source.info = source.text(&["INFO"]).await?;
         source.databases = databases(&source.info);
         if let Some(why) = lacks_keys(&source.info) {
-            return Err(format!("the source {server} {why}"));
+            return Err(SourceError::Other(format!("the source {server} {why}")));
         }
         if field(&source.info, "number_of_libraries").is_some_and(|count| count != "0") {
             note!("warning: the source {server} has functions, which are not copied");
@@ -173,24 +189,31 @@ impl Source {
     pub(super) async fn pipeline(
         &mut self,
         commands: &[Vec<impl AsRef<[u8]>>],
-    ) -> Result<Vec<Vec<u8>>, String> {
+    ) -> Result<Vec<Vec<u8>>, SourceError> {
         let exchanged = timeout(TIMEOUT, self.connection.pipeline(commands)).await;
         let failed = |why: &dyn std::fmt::Display| format!("the source {}: {why}", self.server);
-        let replies =
-            exchanged.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|why| failed(&why))?;
-        match replies.iter().find_map(|reply| reply::error(reply)) {
-            Some(error) => Err(failed(&String::from_utf8_lossy(error))),
-            None => Ok(replies),
-        }
+        let replies = exchanged
+            .unwrap_or_else(|elapsed| Err(elapsed.into()))
+            .map_err(|why| SourceError::Other(failed(&why)))?;
+        let Some(error) = replies.iter().find_map(|reply| reply::error(reply)) else {
+            return Ok(replies);
+        };
+
+        // The first word of an error reply is its code in the protocol.
+        let error = String::from_utf8_lossy(error);
+        Err(match error.split(' ').next() {
+            Some("NOAUTH" | "WRONGPASS" | "NOPERM") => SourceError::Denied(failed(&error)),
+            _ => SourceError::Other(failed(&error)),
+        })
     }
 
-    async fn text(&mut self, args: &[&str]) -> Result<String, String> {
+    async fn text(&mut self, args: &[&str]) -> Result<String, SourceError> {
         let replies = self.pipeline(&[args.to_vec()]).await?;
         Ok(String::from_utf8_lossy(reply::bulk(&replies[0]).unwrap_or_default()).into_owned())
     }
 
     /// The `RESTORE` commands for those of the keys that still exist.
-    pub(super) async fn dump(&mut self, keys: &[&[u8]]) -> Result<Vec<Vec<Vec<u8>>>, String> {
+    pub(super) async fn dump(&mut self, keys: &[&[u8]]) -> Result<Vec<Vec<Vec<u8>>>, ErrorMessage> {
         let commands = Vec::from_iter(
             keys.iter().flat_map(|key| [vec![&b"DUMP"[..], key], vec![b"PTTL", key]]),
         );
@@ -213,7 +236,7 @@ impl Source {
     }
 
     /// Whether the source has taken writes since the connection was made.
-    pub(super) async fn has_changed(&mut self) -> Result<bool, String> {
+    pub(super) async fn has_changed(&mut self) -> Result<bool, ErrorMessage> {
         let after = self.text(&["INFO"]).await?;
         if field(&after, "rdb_changes_since_last_save").is_none() {
             note!(

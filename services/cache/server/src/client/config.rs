@@ -11,6 +11,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use synod_cache_keyspace::{EventClasses, Policy, Reply, glob_match, parse_i64};
+use synod_error::{ErrorMessage, bail, message};
 use synod_io::sync::lock;
 
 use super::{shown, subcommand};
@@ -73,7 +74,7 @@ pub(crate) fn run(
                     changes.retain(|change| !apply_shared(front, change));
                     return Some(changes);
                 }
-                Err(error) => reply.error(&error),
+                Err(error) => reply.error(&error.to_string()),
             }
         }
         ("help", []) => reply.help("CONFIG", &["GET <pattern> ...", "SET <name> <value> ..."]),
@@ -123,17 +124,14 @@ fn changes(
     current: &[Setting],
     refusal: impl Fn(&Setting) -> Option<&'static str>,
     pairs: &[&[u8]],
-) -> Result<Vec<Setting>, String> {
+) -> Result<Vec<Setting>, ErrorMessage> {
     let mut changes = Vec::new();
     for [name, value] in pairs.as_chunks().0 {
         let Some((name, old)) = current.iter().find(|(known, _)| is_word(name, known)) else {
-            return Err(format!(
-                "ERR Unknown option or number of arguments for CONFIG SET - '{}'",
-                shown(name)
-            ));
+            bail!("ERR Unknown option or number of arguments for CONFIG SET - '{}'", shown(name));
         };
         let failed =
-            |why| format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {why}");
+            |why| message!("ERR CONFIG SET failed (possibly related to argument '{name}') - {why}");
         let change = match normalized(name, value) {
             Ok(value) => (*name, value),
             Err(_) if is_word(value, old) => continue,

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use synod_cache_keyspace::command::COMMANDS;
 use synod_cache_keyspace::{Protocol, Reply, parse_i64};
+use synod_error::{ErrorMessage, bail};
 use synod_io::sync::lock;
 use tokio::net::TcpStream;
 
@@ -104,7 +105,7 @@ impl ClientInfo {
 
 type Filter<'a> = Box<dyn Fn(u64, &ClientInfo) -> bool + 'a>;
 
-fn parse_filter<'a>(name: &[u8], value: &'a [u8]) -> Result<Filter<'a>, String> {
+fn parse_filter<'a>(name: &[u8], value: &'a [u8]) -> Result<Filter<'a>, ErrorMessage> {
     let positive = || {
         parse_i64(value).and_then(|number| u64::try_from(number).ok()).filter(|number| *number > 0)
     };
@@ -120,23 +121,21 @@ fn parse_filter<'a>(name: &[u8], value: &'a [u8]) -> Result<Filter<'a>, String> 
         (b"type", b"normal") => Box::new(|_, info| !info.is_subscriber()),
         (b"type", b"pubsub") => Box::new(|_, info| info.is_subscriber()),
         (b"type", b"master" | b"primary" | b"replica" | b"slave") => Box::new(|_, _| false),
-        (b"type", _) => return Err(format!("ERR Unknown client type '{}'", shown(value))),
+        (b"type", _) => bail!("ERR Unknown client type '{}'", shown(value)),
         (b"user", _) => Box::new(move |_, info| info.user.as_bytes() == value),
         (b"addr", _) => Box::new(move |_, info| info.remote.as_bytes() == value),
         (b"laddr", _) => Box::new(move |_, info| info.local.as_bytes() == value),
-        _ => return Err("ERR syntax error".into()),
+        _ => bail!("ERR syntax error"),
     })
 }
 
 /// Checks a name that appears in `CLIENT LIST`.
-pub(super) fn check_name(name: &[u8]) -> Result<String, String> {
+pub(super) fn check_name(name: &[u8]) -> Result<String, ErrorMessage> {
     if name.len() > MAX_NAME_BYTES {
-        return Err(format!("ERR Client names have at most {MAX_NAME_BYTES} bytes."));
+        bail!("ERR Client names have at most {MAX_NAME_BYTES} bytes.");
     }
     if !name.iter().all(u8::is_ascii_graphic) {
-        return Err(
-            "ERR Client names cannot contain spaces, newlines or special characters.".into()
-        );
+        bail!("ERR Client names cannot contain spaces, newlines or special characters.");
     }
     Ok(String::from_utf8_lossy(name).into_owned())
 }
@@ -163,11 +162,11 @@ impl Client {
 
     pub(super) fn client(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) {
         if let Err(error) = self.try_client(args, reply) {
-            reply.error(&error);
+            reply.error(&error.to_string());
         }
     }
 
-    fn try_client(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Result<(), String> {
+    fn try_client(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Result<(), ErrorMessage> {
         let uptime_s = self.front.started.elapsed().as_secs();
         let mut set = |name, field: fn(&mut ClientInfo) -> &mut String| {
             let name = check_name(name)?;
@@ -183,16 +182,14 @@ impl Client {
             ("setinfo", [option, name]) if is_word(option, "lib-ver") => {
                 return set(name, |info| &mut info.library_version);
             }
-            ("setinfo", [option, _]) => {
-                return Err(format!("ERR Unrecognized option '{}'", shown(option)));
-            }
+            ("setinfo", [option, _]) => bail!("ERR Unrecognized option '{}'", shown(option)),
             ("id", []) => reply.integer(self.id as i64),
             ("getname", []) => match self.update_info(|info| info.name.clone()) {
                 name if name.is_empty() => reply.null(),
                 name => reply.bulk(name.as_bytes()),
             },
             ("info", []) => reply.verbatim(&self.update_info(|info| info.line(self.id, uptime_s))),
-            ("list", [_]) => return Err("ERR syntax error".into()),
+            ("list", [_]) => bail!("ERR syntax error"),
             ("list", options) => {
                 let filters = options.iter().skip(1).map(|value| parse_filter(options[0], value));
                 let filters = filters.collect::<Result<Vec<_>, _>>()?;
@@ -205,7 +202,7 @@ impl Client {
                 );
             }
             ("kill", [address]) => match self.kill(&[b"addr", address, b"skipme", b"no"])? {
-                0 => return Err("ERR No such client".into()),
+                0 => bail!("ERR No such client"),
                 _ => reply.ok(),
             },
             ("kill", options @ [_, ..]) => reply.integer(self.kill(options)?),
@@ -213,7 +210,7 @@ impl Client {
                 let how = match how.first() {
                     Some(how) if is_word(how, "error") => Unblock::Error,
                     how if how.is_none_or(|how| is_word(how, "timeout")) => Unblock::Timeout,
-                    _ => return Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR".into()),
+                    _ => bail!("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
                 };
                 let (id, clients) =
                     (parse_i64(id).ok_or(NOT_AN_INTEGER)? as u64, lock(&self.front.clients));
@@ -228,7 +225,7 @@ impl Client {
             ("reply", [mode]) if is_word(mode, "skip") => {
                 self.muted_requests = self.muted_requests.max(1);
             }
-            ("reply", _) => return Err("ERR syntax error".into()),
+            ("reply", _) => bail!("ERR syntax error"),
             ("help", []) => reply.help("CLIENT", &SUBCOMMANDS),
             (
                 name @ ("id" | "getname" | "setname" | "setinfo" | "info" | "kill" | "unblock"),
@@ -242,8 +239,8 @@ impl Client {
     }
 
     /// Closes the connections that pass all filters, and returns their number.
-    fn kill(&mut self, options: &[&[u8]]) -> Result<i64, String> {
-        let (pairs, []) = options.as_chunks::<2>() else { return Err("ERR syntax error".into()) };
+    fn kill(&mut self, options: &[&[u8]]) -> Result<i64, ErrorMessage> {
+        let (pairs, []) = options.as_chunks::<2>() else { bail!("ERR syntax error") };
         let (mut filters, mut skips_self) = (Vec::new(), true);
         for [name, value] in pairs {
             match is_word(name, "skipme") && (is_word(value, "yes") || is_word(value, "no")) {

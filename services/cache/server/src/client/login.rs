@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use synod_cache_keyspace::{Protocol, Reply, parse_i64};
+use synod_error::{ErrorMessage, bail, message};
 use synod_http::{Caller, Origin, Unidentified};
 use synod_tls::Credential;
 
@@ -38,19 +39,19 @@ impl Passwords {
         is_secure: bool,
         allows_plain: Option<bool>,
         file: Option<&Path>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ErrorMessage> {
         match (is_secure, allows_plain, file) {
-            (true, _, Some(_)) => Err(format!(
+            (true, _, Some(_)) => Err(message!(
                 "[{table}] {key} is for clusters without TLS. A secure cluster has users: add one called `default`"
             )),
-            (false, Some(true), _) => Err(format!(
+            (false, Some(true), _) => Err(message!(
                 "[{table}] allow_plain_passwords is for the users of a secure cluster. Without TLS, set password_file"
             )),
             (true, Some(true), None) => Ok(Self::OfUsers),
             (_, _, None) => Ok(Self::NeedTls),
             (false, _, Some(file)) => {
                 let named = |why: &dyn std::fmt::Display| {
-                    format!("[{table}] {key} {}: {why}", file.display())
+                    message!("[{table}] {key} {}: {why}", file.display())
                 };
                 if file.is_relative() {
                     return Err(named(&"write the full path"));
@@ -88,7 +89,7 @@ impl Client {
         let reply = &mut Reply::new(out, self.protocol);
         match result {
             Ok(()) => reply.ok(),
-            Err(error) => reply.error(&error),
+            Err(error) => reply.error(&error.to_string()),
         }
     }
 
@@ -97,7 +98,7 @@ impl Client {
         let result = self.apply_hello(&args[1..]).await;
         let reply = &mut Reply::new(out, self.protocol);
         if let Err(error) = result {
-            return reply.error(&error);
+            return reply.error(&error.to_string());
         }
         reply.map(6 + usize::from(role.is_some()));
         for text in ["server", "redis", "version", REDIS_VERSION, "proto"] {
@@ -114,15 +115,13 @@ impl Client {
     }
 
     /// Applies all arguments of `HELLO`, or none.
-    async fn apply_hello(&mut self, args: &[&[u8]]) -> Result<(), String> {
+    async fn apply_hello(&mut self, args: &[&[u8]]) -> Result<(), ErrorMessage> {
         let protocol = match args.first().map(|version| parse_i64(version)) {
             None => self.protocol,
             Some(Some(2)) => Protocol::Resp2,
             Some(Some(3)) => Protocol::Resp3,
-            Some(Some(_)) => return Err("NOPROTO unsupported protocol version".into()),
-            Some(None) => {
-                return Err("ERR Protocol version is not an integer or out of range".into());
-            }
+            Some(Some(_)) => bail!("NOPROTO unsupported protocol version"),
+            Some(None) => bail!("ERR Protocol version is not an integer or out of range"),
         };
         let (mut options, mut login, mut name) = (args.get(1..).unwrap_or_default(), None, None);
         loop {
@@ -134,16 +133,14 @@ impl Client {
                 [option, value, rest @ ..] if is_word(option, "setname") => {
                     (name, options) = (Some(check_name(value)?), rest);
                 }
-                [option, ..] => {
-                    return Err(format!("ERR Syntax error in HELLO option '{}'", shown(option)));
-                }
+                [option, ..] => bail!("ERR Syntax error in HELLO option '{}'", shown(option)),
             }
         }
         if let Some((user, secret)) = login {
             self.log_in(user, secret).await?;
         }
         if !self.access.is_authenticated() {
-            return Err("NOAUTH HELLO needs the option AUTH, or an earlier AUTH command".into());
+            bail!("NOAUTH HELLO needs the option AUTH, or an earlier AUTH command");
         }
         self.set_protocol(protocol);
         if let Some(name) = name {
@@ -154,7 +151,7 @@ impl Client {
 
     /// Changes the connection's user. Clients that are given no user name send `default`, with
     /// a token or with the password of the user of that name.
-    async fn log_in(&mut self, user: &[u8], secret: &[u8]) -> Result<(), String> {
+    async fn log_in(&mut self, user: &[u8], secret: &[u8]) -> Result<(), ErrorMessage> {
         let origin = match &self.front.passwords {
             _ if self.origin.is_secure() => self.origin.clone(),
             Passwords::OfUsers => Origin::new(self.origin.address(), true, None),
@@ -173,10 +170,10 @@ impl Client {
             }
             Passwords::NeedTls => {
                 let service = self.front.service;
-                return Err(format!(
+                bail!(
                     "ERR AUTH needs TLS, because no password is set: connect without one, use rediss:// on a \
                      secure cluster, or set password_file in [{service}]"
-                ));
+                );
             }
         };
         let text = |bytes| {
@@ -194,11 +191,15 @@ impl Client {
         self.identify(&origin, Some(credential.to_header().as_bytes())).await
     }
 
-    async fn identify(&mut self, origin: &Origin, header: Option<&[u8]>) -> Result<(), String> {
+    async fn identify(
+        &mut self,
+        origin: &Origin,
+        header: Option<&[u8]>,
+    ) -> Result<(), ErrorMessage> {
         match self.front.security.identify(origin, header).await {
             Ok(caller) => self.set_caller(Some(caller)),
             Err(Unidentified::Denied(_)) => return Err(WRONG.into()),
-            Err(error @ Unidentified::NotYet) => return Err(format!("LOADING {error}")),
+            Err(error @ Unidentified::NotYet) => bail!("LOADING {error}"),
         }
         self.has_sent_password = true;
         Ok(())

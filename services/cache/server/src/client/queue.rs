@@ -2,6 +2,7 @@
 
 use synod_cache_keyspace::Reply;
 use synod_cache_keyspace::command::{Command, Id};
+use synod_error::ErrorMessage;
 
 use super::Client;
 use crate::access::is_word;
@@ -76,14 +77,16 @@ impl Client {
     }
 
     /// Checks that no command was refused, and that the user may still run all of them.
-    pub(crate) fn check_queue(&self, queue: &Queue) -> Result<(), String> {
+    pub(crate) fn check_queue(&self, queue: &Queue) -> Result<(), ErrorMessage> {
         if queue.has_failed {
             return Err(ABORTED.into());
         }
         queue.commands.iter().filter(|_| !self.access.is_unlimited()).try_for_each(|args| {
             let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
             let command = Command::find(args[0]).expect("only known commands are queued");
-            self.access.check(command, &args).map_err(|denial| discarded(&denial))
+            self.access
+                .check(command, &args)
+                .map_err(|denial| discarded(&denial.to_string()).into())
         })
     }
 

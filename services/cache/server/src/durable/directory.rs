@@ -13,6 +13,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use synod_consensus::{Index, Member, MemberRole, Peer, Role};
 use synod_engine::NodeId;
+use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -116,7 +117,7 @@ pub(super) struct Announcement {
 pub(super) struct Directory {
     pub(super) own: OnceLock<Announcement>,
     /// The announced address of the port for Sentinel, or the reason why that is not open.
-    pub(super) sentinel_port: Mutex<Option<Result<String, String>>>,
+    pub(super) sentinel_port: Mutex<Option<Result<String, ErrorMessage>>>,
     view: watch::Sender<Option<Arc<View>>>,
     /// The times at which the last view arrived, and at which the node last lost its view.
     received_at: Mutex<Option<Instant>>,

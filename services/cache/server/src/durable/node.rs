@@ -16,6 +16,7 @@ use synod_cache_durable::{
 };
 use synod_cache_scripts::{Limits, Scripts};
 use synod_engine::NodeId;
+use synod_error::ErrorMessage;
 use synod_io::random;
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, FeatureLevel};
@@ -107,7 +108,7 @@ pub(crate) struct Node {
     pub(super) log: OnceLock<Log>,
     pub(super) serving: OnceLock<Serving>,
     /// The reason why the port is not open.
-    pub(super) failure: Mutex<Option<String>>,
+    pub(super) failure: Mutex<Option<ErrorMessage>>,
     pub(super) figures: Figures,
     pub(super) directory: Directory,
     pub(super) absence: Absence,

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use synod_cache_keyspace::Reply;
 use synod_cache_keyspace::command::{Command, Id};
 use synod_cluster::config::Setting;
+use synod_error::{Context, ErrorMessage};
 use synod_http::HttpServer;
 use synod_io::sync::lock;
 use tokio::net::TcpStream;
@@ -39,7 +40,11 @@ const MAX_SUBSCRIPTION_BYTES: usize = 24 << 10;
 const MAX_CHANNEL_BYTES: usize = 64;
 
 /// Starts the thread of the port. The port is not open yet.
-pub(super) fn start(node: &Node, file: &File, http: &HttpServer) -> Result<Arc<Front>, String> {
+pub(super) fn start(
+    node: &Node,
+    file: &File,
+    http: &HttpServer,
+) -> Result<Arc<Front>, ErrorMessage> {
     // Clients may be anonymous, and no request here is large.
     let request = RequestLimits { bytes: 16 << 10, arguments: 40 };
     let options = FrontOptions {
@@ -52,7 +57,7 @@ pub(super) fn start(node: &Node, file: &File, http: &HttpServer) -> Result<Arc<F
         account: node.log().memory().account().clone(),
         http: Some(http.clone()),
     };
-    Front::start(options).map_err(|error| format!("cannot start Sentinel's thread: {error}"))
+    Front::start(options).context("cannot start Sentinel's thread")
 }
 
 /// Opens the port, and tries again until that succeeds. The port for data does not depend on it.
@@ -79,7 +84,7 @@ pub(super) async fn serve(node: Arc<Node>, mut file: File) {
     }
 }
 
-fn open(node: &Arc<Node>, file: &File) -> Result<String, String> {
+fn open(node: &Arc<Node>, file: &File) -> Result<String, ErrorMessage> {
     let listeners = listen(file, &SENTINEL_PORT)?;
     let address = announced_address(file, &SENTINEL_PORT, &listeners)?;
     let front = &node.announcement().sentinel;
@@ -87,7 +92,7 @@ fn open(node: &Arc<Node>, file: &File) -> Result<String, String> {
         let owner = node.clone();
         let open = move |client| Session::new(&owner, client);
         let listening = Listener { front: front.clone(), kind: PortKind::Sentinel, open };
-        front.listen(listener, listening).map_err(|error| error.to_string())?;
+        front.listen(listener, listening).map_err(ErrorMessage::new)?;
     }
     Ok(reachable(file, &address, node.settings.unannounced_sentinel_listen()))
 }

@@ -240,7 +240,7 @@ impl Session {
         let queue = self.client.queue.take().expect("a transaction is open");
         if let Err(error) = self.client.check_queue(&queue) {
             self.unwatch();
-            Reply::new(out, self.client.protocol).error(&error);
+            Reply::new(out, self.client.protocol).error(&error.to_string());
             return Ok(());
         }
         let is_sent = |command: &Command| is_for_leader(command) || command.id == Id::Select;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::Deserialize;
+use synod_error::{ErrorMessage, bail};
 
 use super::{File, NAME};
 use crate::client::Passwords;
@@ -49,7 +50,7 @@ pub(super) struct Settings {
 
 impl Settings {
     /// Reads and checks the table. An error names the invalid key.
-    pub(super) fn of(file: &File) -> Result<Self, String> {
+    pub(super) fn of(file: &File) -> Result<Self, ErrorMessage> {
         let settings: Self = file.settings(NAME)?;
         within("[redis] max_connections", settings.max_connections, 1..=1 << 20)?;
         // A longer script would make the other nodes give up their links.
@@ -59,14 +60,14 @@ impl Settings {
         Ok(settings)
     }
 
-    fn check_sentinel(&self, file: &File) -> Result<(), String> {
+    fn check_sentinel(&self, file: &File) -> Result<(), ErrorMessage> {
         // Events separate their fields by spaces, and `INFO` by commas and equals signs.
         let name = self.master_name();
         let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b",=".contains(&byte);
         if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
-            return Err(format!(
+            bail!(
                 "[redis] master_name must have 1 to {MAX_NAME_BYTES} ASCII characters, and no space, `,` or `=`"
-            ));
+            );
         }
         let has_login =
             file.tls.is_some() || matches!(self.sentinel_passwords(file)?, Passwords::Shared(_));
@@ -106,12 +107,12 @@ impl Settings {
         self.sentinel_needs_login.unwrap_or(is_secure || self.sentinel_password_file.is_some())
     }
 
-    pub(super) fn sentinel_passwords(&self, file: &File) -> Result<Passwords, String> {
+    pub(super) fn sentinel_passwords(&self, file: &File) -> Result<Passwords, ErrorMessage> {
         let Some(path) = &self.sentinel_password_file else { return self.passwords(file) };
         Passwords::new(NAME, "sentinel_password_file", file.tls.is_some(), None, Some(path))
     }
 
-    pub(super) fn passwords(&self, file: &File) -> Result<Passwords, String> {
+    pub(super) fn passwords(&self, file: &File) -> Result<Passwords, ErrorMessage> {
         Passwords::new(
             NAME,
             "password_file",

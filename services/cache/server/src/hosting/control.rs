@@ -12,6 +12,7 @@ use synod_cache_core::{
 use synod_consensus::{MemberRole, Role};
 use synod_election::failover::hosted::Request;
 use synod_engine::{Instant, NodeId, Token};
+use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, FeatureLevel};
 use synod_runtime::{DutiesSender, EngineHandle, Outcome};
@@ -61,7 +62,7 @@ pub(super) struct State {
     pub survey: Survey,
     pub history: History,
     /// The reason why the data threads do not run.
-    pub failure: Option<String>,
+    pub failure: Option<ErrorMessage>,
     is_stopping: bool,
     /// Whether the election sends its heartbeats as deltas.
     uses_deltas: bool,
@@ -93,7 +94,7 @@ impl Control {
     }
 
     /// Records why the data threads do not run, and logs each new reason.
-    pub(super) fn set_failure(&self, failure: Option<&String>) {
+    pub(super) fn set_failure(&self, failure: Option<&ErrorMessage>) {
         let earlier = std::mem::replace(&mut self.state().failure, failure.cloned());
         if let Some(why) = failure.filter(|why| earlier.as_ref() != Some(why)) {
             tracing::error!("cache: {why}");

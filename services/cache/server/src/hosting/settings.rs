@@ -7,6 +7,7 @@ use serde::Deserialize;
 use synod_cache_core::PlannerConfig;
 use synod_cache_keyspace::{EventClasses, Policy};
 use synod_cluster::config::Node;
+use synod_error::{ErrorMessage, bail, message};
 
 use crate::client::Passwords;
 use crate::host::Tunables;
@@ -81,11 +82,11 @@ impl Settings {
     #[allow(deprecated)]
     pub fn new(file: &synod_cluster::config::CacheSettings) -> Result<Self, String> {
         let table = serde_json::to_value(file).and_then(serde_json::from_value);
-        Self::checked(&table.expect("every released key is still accepted"))
+        Self::checked(&table.expect("every released key is still accepted")).map_err(String::from)
     }
 
     /// Reads the password, if there is one. An error names the invalid key.
-    pub(crate) fn passwords(&self, file: &Node) -> Result<Passwords, String> {
+    pub(crate) fn passwords(&self, file: &Node) -> Result<Passwords, ErrorMessage> {
         Passwords::new(
             "cache",
             "password_file",
@@ -96,14 +97,12 @@ impl Settings {
     }
 
     /// Checks the table, and fills in the defaults. An error names the invalid key.
-    pub(crate) fn checked(file: &CacheSettings) -> Result<Self, String> {
+    pub(crate) fn checked(file: &CacheSettings) -> Result<Self, ErrorMessage> {
         // The cache shares the node's memory with the other services.
         let default_bytes = (synod_io::capacity::own_memory_bytes() as u64 / 8).min(1 << 30);
         let max_memory_bytes = file.max_memory_bytes.unwrap_or(default_bytes);
         if (1..MIN_MEMORY_BYTES).contains(&max_memory_bytes) {
-            return Err(format!(
-                "[cache] max_memory_bytes must be 0 (no limit) or at least {MIN_MEMORY_BYTES}"
-            ));
+            bail!("[cache] max_memory_bytes must be 0 (no limit) or at least {MIN_MEMORY_BYTES}");
         }
         let eviction = file.eviction.as_deref().map(|name| {
             name.parse::<Policy>().map_err(|_| {
@@ -160,10 +159,10 @@ pub(crate) fn within<T: PartialOrd + std::fmt::Display>(
     key: &str,
     value: Option<T>,
     range: RangeInclusive<T>,
-) -> Result<Option<T>, String> {
+) -> Result<Option<T>, ErrorMessage> {
     match value {
         Some(value) if !range.contains(&value) => {
-            Err(format!("{key} is {value}; it must be from {} to {}", range.start(), range.end()))
+            Err(message!("{key} is {value}; it must be from {} to {}", range.start(), range.end()))
         }
         value => Ok(value),
     }

@@ -26,7 +26,7 @@ impl Proxy {
     ) {
         let slot = match self.plan(args.iter().map(|arg| arg.to_vec()).collect()) {
             Ok(split) => split.pieces[0].0.unwrap_or(0),
-            Err(error) => return Reply::new(out, session.protocol).error(&error),
+            Err(error) => return Reply::new(out, session.protocol).error(&error.to_string()),
         };
         let settings = Settings::of(session);
         let attempts = async {

@@ -81,22 +81,26 @@ pub(super) struct Split {
     pub(super) merge: Merge,
 }
 
+/// The reason why a command with keys in several slots cannot be split.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum SplitError {
+    /// The last key of `MSET` has no value.
+    KeyWithoutValue,
+    /// The command with this name must be atomic.
+    CrossSlot(&'static str),
+}
+
 /// Splits a command.
-///
-/// # Errors
-/// The error message for a command whose keys have several slots, and which must be atomic.
-pub(super) fn split(args: Args) -> Result<Split, String> {
+pub(super) fn split(args: Args) -> Result<Split, SplitError> {
     let (command, slots) = (command(&args), slots(&args));
     if slots.iter().all(|slot| *slot == slots[0]) {
         return Ok(Split { pieces: vec![(slots.first().copied(), args)], merge: Merge::First });
     }
     let args_per_key = match command.id {
-        Id::Mset if args.len().is_multiple_of(2) => {
-            return Err("ERR wrong number of arguments for 'mset' command".into());
-        }
+        Id::Mset if args.len().is_multiple_of(2) => return Err(SplitError::KeyWithoutValue),
         Id::Mset => 2,
         Id::Mget | Id::Del | Id::Unlink | Id::Exists | Id::Touch => 1,
-        _ => return Err(cross_slot(&command.name.to_uppercase())),
+        _ => return Err(SplitError::CrossSlot(command.name)),
     };
     let (mut pieces, mut indices, mut order) = (Vec::new(), BTreeMap::new(), Vec::new());
     let mut rest = args.into_iter().skip(1);
@@ -114,14 +118,6 @@ pub(super) fn split(args: Args) -> Result<Split, String> {
         _ => Merge::Sum,
     };
     Ok(Split { pieces, merge })
-}
-
-/// The error message for keys that must share a slot.
-pub(super) fn cross_slot(subject: &str) -> String {
-    format!(
-        "CROSSSLOT the keys of {subject} must be in one slot; give them the same hash tag, as in \
-         {{user1}}:a and {{user1}}:b"
-    )
 }
 
 /// The consequence of running a command twice.
@@ -200,9 +196,9 @@ mod tests {
     #[test]
     fn atomic_and_malformed_commands_are_not_split() {
         for line in ["RENAME a b", "MSETNX a 1 b 2", "EVAL s 2 a b"] {
-            assert!(split(args(line)).unwrap_err().starts_with("CROSSSLOT"), "{line}");
+            assert!(matches!(split(args(line)), Err(SplitError::CrossSlot(_))), "{line}");
         }
-        assert!(split(args("MSET a 1 b 2 c")).unwrap_err().starts_with("ERR wrong number"));
+        assert_eq!(split(args("MSET a 1 b 2 c")).unwrap_err(), SplitError::KeyWithoutValue);
     }
 
     #[test]

@@ -8,11 +8,12 @@ use synod_cache_client::reply;
 use synod_cache_keyspace::Reply;
 use synod_cache_keyspace::command::Id;
 use synod_engine::NodeId;
+use synod_error::{ErrorMessage, bail};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::dispatch::{Request, Target};
-use super::split::{Args, Merge, Split, command, cross_slot, slots};
+use super::split::{Args, Merge, Split, command, slots};
 use super::{Proxy, is_routed_by_keys};
 use crate::session::Session;
 
@@ -55,7 +56,7 @@ impl Proxy {
         let slots = slots(&args);
         let slot = self.watch.map_or(slots[0], |watch| watch.slot);
         if slots.iter().any(|other| *other != slot) {
-            return Reply::new(out, session.protocol).error(&self.advise(cross_slot("WATCH")));
+            return Reply::new(out, session.protocol).error(&self.cross_slot("WATCH").to_string());
         }
         let mut requests = [Request::command(Target::Slot(slot), args)];
         self.deliver(session, &mut requests, socket).await;
@@ -101,7 +102,7 @@ impl Proxy {
         match (self.plan_transaction(commands), self.watch) {
             (Ok(plan), Some(watch)) => self.exec_watched(session, plan, watch, out).await,
             (Ok(plan), None) => self.exec_by_slot(session, plan, socket, out).await,
-            (Err(message), _) => Reply::new(out, session.protocol).error(&message),
+            (Err(message), _) => Reply::new(out, session.protocol).error(&message.to_string()),
         }
         self.unwatch(session).await;
         self.give_back_links();
@@ -109,17 +110,17 @@ impl Proxy {
     }
 
     /// Sorts the pieces of a transaction by slot, or refuses all of it.
-    fn plan_transaction(&self, commands: &[Args]) -> Result<Plan, String> {
+    fn plan_transaction(&self, commands: &[Args]) -> Result<Plan, ErrorMessage> {
         let first = commands.iter().find_map(|args| slots(args).first().copied());
         let home = self.watch.map(|watch| watch.slot).or(first).unwrap_or(0);
         let mut plan = Plan { slots: BTreeMap::new(), merges: Vec::new() };
         for args in commands {
             let command = command(args);
             if !is_routed_by_keys(command.id) && command.id != Id::Wait {
-                return Err(format!(
+                bail!(
                     "EXECABORT {} concerns all shards, and cannot be part of a transaction",
                     command.name.to_uppercase()
-                ));
+                );
             }
             if !self.memory.add(super::size_when_forwarded(args)) {
                 return Err(super::OUT_OF_MEMORY.into());
@@ -133,9 +134,9 @@ impl Proxy {
             plan.merges.push((merge, slots));
         }
         if self.watch.is_some() && plan.slots.keys().any(|slot| *slot != home) {
-            return Err(self.advise(cross_slot("WATCH and its transaction")));
+            return Err(self.cross_slot("WATCH and its transaction"));
         } else if plan.slots.len() > 1 && !self.host.splits_transactions() {
-            return Err(self.advise(cross_slot("a transaction")));
+            return Err(self.cross_slot("a transaction"));
         }
         Ok(plan)
     }

@@ -46,7 +46,8 @@ fn nodes(picture: &Picture) -> BTreeMap<NodeId, Node<'_>> {
         let (host, port) = endpoint(address);
         Node { host, port, slots: Vec::new(), leaderless_slots: 0, epoch: 0 }
     };
-    let mut nodes = BTreeMap::from([(picture.me, new(picture.me))]);
+    let mut nodes = BTreeMap::new();
+    nodes.insert(picture.me, new(picture.me));
     for range in &picture.map.ranges {
         let primary = picture.primary(range.shard).filter(|id| picture.map.hosts.contains_key(id));
         let copy = || picture.map.shards.get(&range.shard)?.copies.last().copied();
@@ -162,7 +163,7 @@ fn write_slots(picture: &Picture, reply: &mut Reply<'_>) {
     let ranges =
         nodes.iter().flat_map(|(id, node)| node.slots.iter().map(move |slots| (slots, id, node)));
     let mut ranges: Vec<_> = ranges.collect();
-    ranges.sort_by_key(|(slots, ..)| *slots.start());
+    ranges.sort_unstable_by_key(|(slots, ..)| *slots.start());
     reply.array(ranges.len());
     for (slots, id, node) in ranges {
         reply.array(3);

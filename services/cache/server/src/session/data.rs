@@ -152,7 +152,7 @@ impl Session {
         let is_quick = command.flags.contains(Flags::FAST) || command.id == Id::Set;
         let began = (!is_quick || self.front.observers.times_all()).then(Instant::now);
         if let Err(error) = self.host.check_support(command, args) {
-            reply.error(&error);
+            reply.error(&error.to_string());
         } else if command.kind == Kind::Script {
             self.execute_script(state, slot, command, args, now, reply);
         } else if !command.is_write() {

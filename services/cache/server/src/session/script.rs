@@ -3,13 +3,14 @@
 use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Keyspace, Now, Reply, key_slot, parse_i64};
 use synod_cache_scripts::{NON_LOCAL_KEY, Target};
+use synod_error::{ErrorMessage, bail, message};
 
 use super::{Forwarding, Session};
 use crate::connection::PortKind;
 use crate::host::Host;
 use crate::shard::ShardState;
 
-type Check<'a> = dyn Fn(&Command, &[&[u8]]) -> Result<(), String> + 'a;
+type Check<'a> = dyn Fn(&Command, &[&[u8]]) -> Result<(), ErrorMessage> + 'a;
 
 /// The shard on which a script runs, with the way to the subscribers.
 pub(super) struct OnShard<'a> {
@@ -33,7 +34,7 @@ impl Target for OnShard<'_> {
 
     fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), String> {
         self.host.check_support(command, args)?;
-        (self.check)(command, args)
+        (self.check)(command, args).map_err(String::from)
     }
 
     fn admit(&mut self) -> bool {
@@ -57,17 +58,21 @@ impl Target for OnShard<'_> {
 impl Host {
     /// Refuses a command that would give a wrong result on a shard, or break its replica.
     #[inline]
-    pub(crate) fn check_support(&self, command: &Command, args: &[&[u8]]) -> Result<(), String> {
+    pub(crate) fn check_support(
+        &self,
+        command: &Command,
+        args: &[&[u8]],
+    ) -> Result<(), ErrorMessage> {
         // The commands up to `WAIT` are those of the first release.
         if command.index() <= Id::Wait as usize {
             Ok(())
         } else if command.reads_unnamed_keys(args) {
-            Err(format!(
+            Err(message!(
                 "ERR BY and GET of SORT could name keys of other shards; {}",
                 self.durable_advice()
             ))
         } else if command.is_write() && !self.is_upgraded() {
-            Err(format!(
+            Err(message!(
                 "ERR {} needs every node to be upgraded; see `synod status`",
                 command.name.to_uppercase()
             ))
@@ -103,18 +108,15 @@ impl Session {
                 )
             {
                 let advice = self.host.durable_advice();
-                return Err(format!(
-                    "ERR a script sees one shard, and cannot call {}; {advice}",
-                    called.name
-                ));
+                bail!("ERR a script sees one shard, and cannot call {}; {advice}", called.name);
             }
             // Whether another slot is on this shard is chance, so a script would fail for some keys only.
             let mut slots = called.key_positions(args).map(|position| key_slot(args[position]));
             if is_strict && !slots.all(|other| Some(other) == slot) {
                 let advice = self.host.durable_advice();
-                return Err(format!(
+                bail!(
                     "ERR a script may use only keys in the slot of those that it declares; {advice}"
-                ));
+                );
             }
             let is_served = |other: Option<u16>| {
                 (other.is_some() && other == slot)

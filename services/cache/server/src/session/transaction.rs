@@ -129,7 +129,7 @@ impl Session {
         let reply = &mut Reply::new(out, self.protocol);
         match (self.host.check_support(command, args), self.check_route(view, command, args)) {
             (Ok(()), Ok(())) => return self.enqueue(command, args, out),
-            (Err(error), _) => reply.error(&error),
+            (Err(error), _) => reply.error(&error.to_string()),
             (_, Err(refusal)) => self.refuse(view, refusal, reply),
         }
         self.fail_transaction();
@@ -142,7 +142,7 @@ impl Session {
             Err(Refusal::TryAgain)
         } else if let Err(error) = self.check_queue(&queue) {
             self.unwatch_local();
-            Reply::new(out, self.protocol).error(&error);
+            Reply::new(out, self.protocol).error(&error.to_string());
             Ok(())
         } else {
             self.run_transaction(view, &queue.commands, out)
@@ -172,7 +172,7 @@ impl Session {
         let reply = &mut Reply::new(out, self.protocol);
         match checked {
             Ok(()) => reply.ok(),
-            Err(error) => reply.error(&error),
+            Err(error) => reply.error(&error.to_string()),
         }
     }
 

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_error::ErrorMessage;
 use synod_harness::workload::{Calls, Live, Outcome, Server, Workload};
 use synod_kit::torture::{
     self, Checked, Driver, NextRound, Pending, Service, Subject, Verdict, keep_violation,
@@ -63,9 +64,8 @@ impl Connection {
     }
 
     /// Opens a session. The servers are looked up each time, because the members change.
-    async fn open(&self) -> Result<Client, String> {
-        let status =
-            status(&self.nodes, &Connector::current()).await.map_err(|error| error.to_string())?;
+    async fn open(&self) -> Result<Client, ErrorMessage> {
+        let status = status(&self.nodes, &Connector::current()).await.map_err(ErrorMessage::new)?;
         let mut servers = servers_in(&status);
         let first = (self.number as usize)
             .checked_rem(servers.len())
@@ -75,12 +75,16 @@ impl Connection {
             servers,
             Options { session_timeout: SESSION_TIMEOUT, ..Options::default() },
         );
-        client.send(&Request::Ping).await.map_err(|why| why.to_string())?;
+        client.send(&Request::Ping).await.map_err(ErrorMessage::new)?;
         Ok(client)
     }
 
     /// Makes a request in a session of its own, until that succeeds.
-    async fn insist(&self, request: &Request<'_>, deadline: Instant) -> Result<Response, String> {
+    async fn insist(
+        &self,
+        request: &Request<'_>,
+        deadline: Instant,
+    ) -> Result<Response, ErrorMessage> {
         loop {
             let attempt = async {
                 let client = self.open().await?;
@@ -88,7 +92,7 @@ impl Connection {
                 client.close().await;
                 match result {
                     Err(Error::NodeExists) => Ok(Response::Empty),
-                    result => result.map_err(|error| error.to_string()),
+                    result => result.map_err(ErrorMessage::new),
                 }
             };
             match attempt.await {
@@ -150,7 +154,7 @@ impl Live for Tree {
             Some(client) => client,
             None => match connection.open().await {
                 Ok(client) => client,
-                Err(why) => return Outcome::NotDone(why),
+                Err(why) => return Outcome::NotDone(why.into()),
             },
         };
         let session = client.session();
@@ -191,8 +195,8 @@ impl Service for Tree {
         let parts = paths.iter().map(|path| Request::create(path, &[0; 8], 0));
         Connection::new(servers, 0)
             .insist(&Request::Multi(parts.collect()), Instant::now() + START_TIMEOUT)
-            .await
-            .map(drop)
+            .await?;
+        Ok(())
     }
 
     /// A new session has every acknowledged write, so these reads would show a lost one.

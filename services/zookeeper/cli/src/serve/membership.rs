@@ -7,6 +7,7 @@ use std::path::Path;
 
 use synod_cluster::config::{Listen, Member, Node, Services};
 use synod_engines::EngineName;
+use synod_error::{Context, ErrorMessage, message};
 use synod_zookeeper_core::ensemble::{self, Ensemble, node_id};
 use synod_zookeeper_core::membership::Step;
 use synod_zookeeper_server::{WAITING_CLUSTER, pending_step, stored_cluster};
@@ -21,11 +22,11 @@ const WAITING_DIR: &str = "synod-waiting";
 const UNUSED_DIR: &str = "synod-unused";
 
 /// The cluster of the server's directory, unless it has none or has just given it up.
-pub(super) fn stored(data_dir: &Path) -> Result<Option<u64>, String> {
+pub(super) fn stored(data_dir: &Path) -> Result<Option<u64>, ErrorMessage> {
     let (own, unused) = (data_dir.join(NODE_DIR), data_dir.join(UNUSED_DIR));
     let remove = |dir: &Path| match std::fs::remove_dir_all(dir) {
         Err(why) if why.kind() != ErrorKind::NotFound => {
-            Err(format!("cannot remove {}: {why}", dir.display()))
+            Err(message!("cannot remove {}: {why}", dir.display()))
         }
         _ => Ok(()),
     };
@@ -45,7 +46,7 @@ pub(super) fn stored(data_dir: &Path) -> Result<Option<u64>, String> {
     // A link or a mount point must stay, or the next directory would be on another disk.
     if is_own_disk(&own) || is_own_disk(&own.join("log")) || std::fs::rename(&own, &unused).is_err()
     {
-        empty(&own).map_err(|why| format!("cannot empty {}: {why}", own.display()))?;
+        empty(&own).with_context(|| format!("cannot empty {}", own.display()))?;
     }
 
     // The next start is a first one again. If the file stays, its check names it.
@@ -85,12 +86,10 @@ pub(super) fn node(
     client: &str,
     stored: Option<u64>,
     previous: Option<&Node>,
-) -> Result<Node, String> {
+) -> Result<Node, ErrorMessage> {
     let id = translation.id;
     if ensemble.members.is_empty() {
-        ensemble
-            .members
-            .insert(id, standalone(previous).map_err(|why| format!("no port is free: {why}"))?);
+        ensemble.members.insert(id, standalone(previous).context("no port is free")?);
     }
 
     // Containers list themselves under the wildcard. The others must be given an address that they can reach.

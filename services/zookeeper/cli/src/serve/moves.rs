@@ -1,6 +1,7 @@
 //! Starts a server at the addresses to which `reconfig` has moved it, and the others.
 
 use synod_cluster::config::{Node, Setting};
+use synod_error::ErrorMessage;
 use synod_zookeeper_core::ensemble::{Ensemble, Member};
 use synod_zookeeper_server::{check_ports, moved_servers};
 
@@ -16,7 +17,7 @@ pub(super) fn node(
     stored: Option<u64>,
     previous: Option<&Node>,
     warnings: &mut Vec<String>,
-) -> Result<Node, String> {
+) -> Result<Node, ErrorMessage> {
     let Translation { id, data_dir, ensemble: in_file, .. } = translation;
     let mut moved = match translation.reconfigures {
         true => moved_servers(data_dir, in_file),
@@ -57,7 +58,7 @@ fn build(
     moved: &Ensemble,
     stored: Option<u64>,
     previous: Option<&Node>,
-) -> Result<Node, String> {
+) -> Result<Node, ErrorMessage> {
     let mut ensemble = translation.ensemble.clone();
     let mut client = None;
     for (id, line) in &mut ensemble.members {

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::str::FromStr;
 
+use synod_error::{Context, ErrorMessage, bail};
+
 use super::rest::is_tuning;
 use super::syntax::{decode, entries, latin1, unescape};
 
@@ -87,17 +89,21 @@ fn is_member_key(key: &str) -> bool {
     ["server.", "group", "weight"].iter().any(|start| key.starts_with(start))
 }
 
-fn read_text(path: &Path) -> Result<String, String> {
-    let bytes = synod_cli::input::read_bytes(path)
-        .map_err(|failure| failure.what.replace("; nothing was changed", ""))?;
+fn read_text(path: &Path) -> Result<String, ErrorMessage> {
+    let bytes = synod_cli::input::read_file_or_stdin(path)
+        .with_context(|| format!("cannot read {}", path.display()))?;
     if bytes.contains(&0) {
-        return Err("the file is no plain text; save it as UTF-8".into());
+        bail!("the file is no plain text; save it as UTF-8");
     }
     Ok(str::from_utf8(&bytes).map_or_else(|_| latin1(&bytes), Into::into))
 }
 
 impl Properties {
-    pub(super) fn read(path: &Path, jvm_flags: &str, reading: Reading) -> Result<Self, String> {
+    pub(super) fn read(
+        path: &Path,
+        jvm_flags: &str,
+        reading: Reading,
+    ) -> Result<Self, ErrorMessage> {
         let mut properties = Self { reading, ..Self::default() };
         let others = jvm_flags.split_whitespace().filter(|flag| !properties.take_flag(flag));
         let others = Vec::from_iter(others.map(|flag| flag.split('=').next().unwrap_or(flag)));
@@ -111,28 +117,28 @@ impl Properties {
         if let Some(dynamic) = properties.take("dynamicConfigFile") {
             properties
                 .load_members(Path::new(&dynamic), &path.with_added_extension("dynamic.next"))
-                .map_err(|why| format!("dynamicConfigFile: {why}"))?;
+                .context("dynamicConfigFile")?;
         }
         SCRIPTS.iter().for_each(|name| properties.check_script(&path.with_file_name(name)));
         Ok(properties)
     }
 
     /// Adds the servers of the dynamic file. `next` holds those of a `reconfig` that is not committed yet.
-    fn load_members(&mut self, path: &Path, next: &Path) -> Result<(), String> {
+    fn load_members(&mut self, path: &Path, next: &Path) -> Result<(), ErrorMessage> {
         let load = |path| {
             let mut file = Self::default();
             file.parse(&read_text(path)?);
             file.refusals.pop().map_or(Ok(file.values), Err)
         };
         if let Some(key) = self.values.keys().find(|key| is_member_key(key)) {
-            return Err(format!("{key} must be in that file"));
+            bail!("{key} must be in that file");
         }
         let mut members = load(path)?;
         if members.remove("version").is_some() {
             self.objections.push("dynamicConfigFile must not contain version".into());
         }
         if let Some(key) = members.keys().find(|key| !is_member_key(key)) {
-            return Err(format!("{key} must not be in that file, which lists only servers"));
+            bail!("{key} must not be in that file, which lists only servers");
         }
 
         // A majority of the old servers need not have the writes that the new ones have committed.

@@ -1,6 +1,7 @@
 //! Translates the settings that protect the servers' ports: `sslQuorum` and `quorum.auth.*`.
 
 use synod_cluster::config::TlsSettings;
+use synod_error::ErrorMessage;
 use synod_zookeeper_server::check_links;
 
 use super::properties::Properties;
@@ -97,7 +98,7 @@ impl Translation {
     }
 
     /// Opens all stores. Returns the table `[tls]` for the commands on this machine.
-    pub(super) fn secure(&self) -> Result<Option<TlsSettings>, String> {
+    pub(super) fn secure(&self) -> Result<Option<TlsSettings>, ErrorMessage> {
         check_links(&self.settings, &self.passwords)
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use synod_cluster::config::Setting;
+use synod_error::{ErrorMessage, message};
 use synod_zookeeper_core::ensemble::{Ensemble, Member};
 
 use super::checks;
@@ -78,7 +79,7 @@ fn address(
 
 impl Translation {
     /// Takes all properties. An error lists everything that is refused.
-    pub(super) fn of(properties: &mut Properties) -> Result<Self, String> {
+    pub(super) fn of(properties: &mut Properties) -> Result<Self, ErrorMessage> {
         let data_dir = absolute(&properties.take("dataDir").ok_or("dataDir is not set")?);
         let log_dir = properties.take("dataLogDir").map(|dir| absolute(&dir));
         let ensemble = servers(properties);
@@ -117,7 +118,7 @@ impl Translation {
         if properties.refusals.is_empty() {
             Ok(translation)
         } else {
-            Err(properties.refusals.join("; "))
+            Err(properties.refusals.join("; ").into())
         }
     }
 
@@ -322,7 +323,7 @@ fn servers(properties: &mut Properties) -> Ensemble {
     ensemble
 }
 
-fn own_id(data_dir: &Path, ensemble: &Ensemble) -> Result<u64, String> {
+fn own_id(data_dir: &Path, ensemble: &Ensemble) -> Result<u64, ErrorMessage> {
     let file = data_dir.join("myid");
     let text = std::fs::read_to_string(&file);
     let id =
@@ -333,9 +334,9 @@ fn own_id(data_dir: &Path, ensemble: &Ensemble) -> Result<u64, String> {
         (id, _) if ensemble.members.is_empty() => Ok(id.unwrap_or(1)),
         (None, Err(_)) if ensemble.members.len() == 1 => Ok(ensemble.voters().next().unwrap_or(1)),
         (Some(id), _) => {
-            Err(format!("{} holds {id}, and there is no line server.{id}", file.display()))
+            Err(message!("{} holds {id}, and there is no line server.{id}", file.display()))
         }
-        (None, Ok(_)) => Err(format!("{} must hold this server's number", file.display())),
-        (None, Err(why)) => Err(format!("cannot read {}: {why}", file.display())),
+        (None, Ok(_)) => Err(message!("{} must hold this server's number", file.display())),
+        (None, Err(why)) => Err(message!("cannot read {}: {why}", file.display())),
     }
 }

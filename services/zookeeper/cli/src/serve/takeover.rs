@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use synod_cli::exit::Failure;
+use synod_error::{ErrorMessage, bail, message};
 use synod_zookeeper_files::{Directory, FOLDER, LISTING_FILE};
 use synod_zookeeper_server::pending_step;
 
@@ -72,11 +73,11 @@ pub(super) fn record(translation: &Translation, directory: &Directory) -> Result
 }
 
 /// Finds volumes that are not mounted.
-fn check_folders(translation: &Translation, directory: &Directory) -> Result<(), String> {
+fn check_folders(translation: &Translation, directory: &Directory) -> Result<(), ErrorMessage> {
     let Translation { data_dir, guards, .. } = translation;
     let missing = |dir: &Path| Some(dir.join(FOLDER)).filter(|folder| !folder.exists());
     let mount = |folder: PathBuf, why: &str| {
-        Err(format!(
+        Err(message!(
             "{} is missing, {why}: mount its volume, or create it if it never had files",
             folder.display()
         ))
@@ -87,11 +88,11 @@ fn check_folders(translation: &Translation, directory: &Directory) -> Result<(),
             return mount(folder, "and datadir.autocreate is false");
         }
         if data_dir.join(ORIGIN_FILE).exists() {
-            return Err(format!(
+            bail!(
                 "{0}/{NODE_DIR} is missing, and datadir.autocreate is false: put it back, or remove \
                  {0}/{ORIGIN_FILE} to start without it",
                 data_dir.display()
-            ));
+            );
         }
     }
     // ZooKeeper creates the folder at each start. It would serve the last snapshot here, and so lose writes.
@@ -103,7 +104,7 @@ fn check_folders(translation: &Translation, directory: &Directory) -> Result<(),
     }
 }
 
-fn check_contents(translation: &Translation, directory: &Directory) -> Result<(), String> {
+fn check_contents(translation: &Translation, directory: &Directory) -> Result<(), ErrorMessage> {
     let Translation { data_dir, guards, .. } = translation;
     let initialize = log_dir(translation).join(INITIALIZE_FILE);
     if directory.is_empty() {
@@ -112,38 +113,38 @@ fn check_contents(translation: &Translation, directory: &Directory) -> Result<()
         if guards.creates_database || directory.has_snapshot() || is_allowed {
             return Ok(());
         }
-        return Err(format!(
+        bail!(
             "{} has no data, and db.autocreate is false: create the file {} if the ensemble is new, or \
              if its other servers run",
             data_dir.display(),
             initialize.display()
-        ));
+        );
     }
 
     // The node reads the files again if it needs them. Damage should stop its start, not its cluster.
     // A restart for the next step must be quick, or the other servers found an ensemble without this one.
     if pending_step().is_none() {
-        directory.read().map_err(|why| why.to_string())?;
+        directory.read().map_err(ErrorMessage::new)?;
     }
     if guards.needs_snapshot && !directory.has_snapshot() {
-        return Err(format!(
+        bail!(
             "{} has no snapshot for the transaction logs: put the snapshots back, or set \
              snapshot.trust.empty=true for the files of ZooKeeper 3.4",
             data_dir.display()
-        ));
+        );
     }
     if directory.has_lost_logs() {
-        return Err(format!(
+        bail!(
             "{} lacks the transaction logs of the snapshots: correct dataLogDir, or keep only the \
              newest snapshot to start without the writes after it",
             log_dir(translation).display()
-        ));
+        );
     }
     Ok(())
 }
 
 /// Files may be removed once they are taken over, but a new one holds data that synod lacks.
-fn check_unchanged(data_dir: &Path, directory: &Directory) -> Result<(), String> {
+fn check_unchanged(data_dir: &Path, directory: &Directory) -> Result<(), ErrorMessage> {
     let read = |name| std::fs::read_to_string(data_dir.join(name)).ok();
     let has_new_file = match read(LISTING_FILE) {
         Some(first) => {
@@ -159,7 +160,7 @@ fn check_unchanged(data_dir: &Path, directory: &Directory) -> Result<(), String>
     if !has_new_file || directory.is_empty() {
         return Ok(());
     }
-    Err(format!(
+    Err(message!(
         "there are files of ZooKeeper that synod did not find at its first start in {0}, so the two have \
          different data. To go on with synod's, move {FOLDER} out of dataDir and dataLogDir. To go on \
          with ZooKeeper's, and lose the writes that synod took, remove {0}/{NODE_DIR} on every server",

@@ -13,7 +13,7 @@ fn parsed(text: &str) -> Properties {
 
 fn refusal(lines: &str) -> String {
     let mut properties = parsed(&format!("dataDir=/nonexistent\nclientPort=2181\n{lines}"));
-    Translation::of(&mut properties).err().unwrap_or_default()
+    Translation::of(&mut properties).err().map(String::from).unwrap_or_default()
 }
 
 #[test]

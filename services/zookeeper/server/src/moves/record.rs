@@ -8,6 +8,7 @@ use std::path::Path;
 
 use synod_cluster::config::Node;
 use synod_cluster::listening::Listening;
+use synod_error::{Context, ErrorMessage};
 use synod_io::task::spawn_blocking;
 use synod_runtime::Resolver;
 use synod_zookeeper_core::ensemble::Ensemble;
@@ -35,8 +36,8 @@ pub fn moved_servers(data_dir: &Path, in_file: &Ensemble) -> Ensemble {
 ///
 /// # Errors
 /// A message that names the address.
-pub fn check_ports(node: &Node) -> Result<(), String> {
-    Listening::check(node, &Resolver::default()).map_err(|error| error.what)
+pub fn check_ports(node: &Node) -> Result<(), ErrorMessage> {
+    Listening::check(node, &Resolver::default()).map_err(|error| error.what.into())
 }
 
 fn in_file() -> Ensemble {
@@ -47,11 +48,11 @@ pub(super) fn read(settings: &Settings) -> Ensemble {
     settings.data_dir.as_ref().map(|dir| moved_servers(dir, &in_file())).unwrap_or_default()
 }
 
-pub(super) async fn write(settings: &Settings, moved: &Ensemble) -> Result<(), String> {
+pub(super) async fn write(settings: &Settings, moved: &Ensemble) -> Result<(), ErrorMessage> {
     let path = settings.data_dir.as_ref().ok_or("it has no dataDir")?.join(FILE);
     let text = format!("{}\n\n{moved}\n", in_file());
     let written = spawn_blocking(move || {
-        write_private(&path, &text).map_err(|why| format!("cannot write {}: {why}", path.display()))
+        write_private(&path, &text).with_context(|| format!("cannot write {}", path.display()))
     });
     written.await.map_err(|_| "the moved addresses were not written")?
 }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use synod_error::ErrorMessage;
 use synod_tls::{Files, Policy, Tls};
 
 use super::{ClientAuth, PortTls, Settings, require};
@@ -26,7 +27,7 @@ impl Stores {
         trust: Option<Store>,
         versions: &[String],
         suites: Option<&[String]>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ErrorMessage> {
         let is_version = |version: &String| matches!(&**version, "1.2" | "1.3");
         require(versions.iter().all(is_version), "tls_versions are 1.2 and 1.3")?;
         let implemented = [Policy::TLS12_SUITES, Policy::TLS13_SUITES].concat();
@@ -59,7 +60,7 @@ impl Stores {
     pub(crate) fn read(
         &self,
         unwritten: &Passwords,
-    ) -> Result<(Contents, Option<Contents>), String> {
+    ) -> Result<(Contents, Option<Contents>), ErrorMessage> {
         let trust = self.trust.as_ref().map(|trust| trust.read(unwritten));
         Ok((self.keys.read(unwritten)?, trust.transpose()?))
     }
@@ -67,11 +68,11 @@ impl Stores {
 
 impl Settings {
     /// The service's own certificate, if a port uses it.
-    pub(crate) fn load_tls(&self) -> Result<Option<Tls>, String> {
+    pub(crate) fn load_tls(&self) -> Result<Option<Tls>, ErrorMessage> {
         self.load_tls_with(Passwords::new())
     }
 
-    pub(crate) fn load_tls_with(&self, unwritten: Passwords) -> Result<Option<Tls>, String> {
+    pub(crate) fn load_tls_with(&self, unwritten: Passwords) -> Result<Option<Tls>, ErrorMessage> {
         let keys = store(self.tls_key_file.as_ref(), self.tls_key_password_file.as_ref());
         let trust = store(self.tls_ca_file.as_ref(), self.tls_ca_password_file.as_ref());
         let is_used = self.tls != PortTls::Off || self.tls_listen.is_some();
@@ -89,10 +90,10 @@ impl Settings {
             decoded
                 .get(stores.read(&unwritten)?, |(keys, trust)| stores::decode(keys, trust.as_ref()))
         };
-        Tls::server_from(names, policy, source).map(Some).map_err(|why| why.to_string())
+        Tls::server_from(names, policy, source).map(Some).map_err(ErrorMessage::new)
     }
 
-    pub(crate) fn quorum_stores(&self) -> Result<Stores, String> {
+    pub(crate) fn quorum_stores(&self) -> Result<Stores, ErrorMessage> {
         let keys =
             store(self.quorum_tls_key_file.as_ref(), self.quorum_tls_key_password_file.as_ref());
         let trust =

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synod_check::{Operation, Return};
+use synod_error::{Context, ErrorMessage, bail, message};
 
 use super::{Answer, Call, LOCK_TTL};
 
@@ -16,7 +17,7 @@ type Recorded = Operation<Call, Answer>;
 const ROUNDING_NS: u64 = 2_000_000;
 
 /// Checks the calls of all clients together. Times are in nanoseconds.
-pub(super) fn check(history: &[Recorded]) -> Result<(), String> {
+pub(super) fn check(history: &[Recorded]) -> Result<(), ErrorMessage> {
     let (mut lists, mut locks) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
     for operation in history {
         match operation.input {
@@ -27,15 +28,15 @@ pub(super) fn check(history: &[Recorded]) -> Result<(), String> {
         .push(operation);
     }
     for (list, operations) in lists {
-        check_list(&operations).map_err(|what| format!("list {list}: {what}"))?;
+        check_list(&operations).with_context(|| format!("list {list}"))?;
     }
     for (lock, operations) in locks {
-        check_lock(&operations).map_err(|what| format!("lock {lock}: {what}"))?;
+        check_lock(&operations).with_context(|| format!("lock {lock}"))?;
     }
     Ok(())
 }
 
-fn check_list(operations: &[&Recorded]) -> Result<(), String> {
+fn check_list(operations: &[&Recorded]) -> Result<(), ErrorMessage> {
     let reads = operations.iter().filter_map(|operation| match operation.output() {
         Some(Answer::Values(values)) => Some(&values[..]),
         _ => None,
@@ -52,33 +53,33 @@ fn check_list(operations: &[&Recorded]) -> Result<(), String> {
         match (operation.input, output) {
             (Call::Append { value, .. }, Answer::Length(length)) => {
                 if longest.get(length.saturating_sub(1)).is_some_and(|found| *found != value) {
-                    return Err(format!("the acknowledged value {value} was lost"));
+                    bail!("the acknowledged value {value} was lost");
                 }
                 lengths.push((*at, operation.invoked, *length));
             }
             (_, Answer::Values(values)) if longest.starts_with(values) => {
                 lengths.push((*at, operation.invoked, values.len()));
             }
-            _ => return Err(format!("the read that returned at {at} saw values that were lost")),
+            _ => bail!("the read that returned at {at} saw values that were lost"),
         }
     }
     if let Some(value) = longest.iter().find(|value| !unused.remove(value)) {
-        return Err(format!("the value {value} was appended twice, or by a call that was refused"));
+        bail!("the value {value} was appended twice, or by a call that was refused");
     }
     check_growth(lengths)
 }
 
 /// Checks that each call sees at least the length that an earlier call has seen.
-fn check_growth(mut lengths: Vec<(u64, u64, usize)>) -> Result<(), String> {
+fn check_growth(mut lengths: Vec<(u64, u64, usize)>) -> Result<(), ErrorMessage> {
     lengths.sort_unstable();
     let mut maxima: Vec<usize> = Vec::new();
     for (_, invoked, length) in &lengths {
         let earlier = lengths.partition_point(|(returned, ..)| returned < invoked);
         if let Some(before) = maxima[..earlier].last().filter(|before| *before > length) {
-            return Err(format!(
+            bail!(
                 "the call at {invoked} saw {length} values after {before} were acknowledged: a \
                  write was lost, or the read was stale"
-            ));
+            );
         }
         maxima.push(*length.max(maxima.last().unwrap_or(&0)));
     }
@@ -87,7 +88,7 @@ fn check_growth(mut lengths: Vec<(u64, u64, usize)>) -> Result<(), String> {
 
 /// A client certainly holds a lock from the reply to its request until it begins to release it, or
 /// until the time to live has passed since it sent the request.
-fn check_lock(operations: &[&Recorded]) -> Result<(), String> {
+fn check_lock(operations: &[&Recorded]) -> Result<(), ErrorMessage> {
     let mut releases = BTreeMap::new();
     for operation in operations {
         if let Call::Release { token, .. } = operation.input {
@@ -107,7 +108,7 @@ fn check_lock(operations: &[&Recorded]) -> Result<(), String> {
             release.and_then(|release| release.returned.as_ref())
             && *at < expiry
         {
-            return Err(format!("client {} lost it before it expired", operation.client));
+            bail!("client {} lost it before it expired", operation.client);
         }
         let end = release.map_or(expiry, |release| release.invoked.min(expiry));
         holds.extend((*at < end).then_some((*at, end, operation.client)));
@@ -115,7 +116,7 @@ fn check_lock(operations: &[&Recorded]) -> Result<(), String> {
     holds.sort_unstable();
     match holds.windows(2).find(|pair| pair[1].0 < pair[0].1) {
         Some([(_, _, holder), (at, _, other)]) => {
-            Err(format!("client {other} got it at {at}, while client {holder} held it"))
+            Err(message!("client {other} got it at {at}, while client {holder} held it"))
         }
         _ => Ok(()),
     }
@@ -134,7 +135,10 @@ mod tests {
                 None => Operation::unknown(second, at, *call),
             }
         };
-        check(&Vec::from_iter((0..).zip(calls).map(record))).err().unwrap_or_default()
+        check(&Vec::from_iter((0..).zip(calls).map(record)))
+            .err()
+            .map(String::from)
+            .unwrap_or_default()
     }
 
     fn append(value: u64, length: Option<usize>) -> (Call, Option<Answer>) {

@@ -107,13 +107,13 @@ pub(in crate::durable) fn has_older_peer(node: &Node) -> bool {
 /// Makes the leader hand over, and waits for that. An error is the reply for the client.
 pub(in crate::durable) async fn fail_over(node: &Arc<Node>, leader: NodeId) -> Result<(), String> {
     if leader == node.id {
-        return hand_over(node).await;
+        return hand_over(node).await.map_err(String::from);
     }
     let response = ask(node, leader, &mut None, true, HANDOVER_TIMEOUT + EXCHANGE_TIMEOUT).await;
     response.unwrap_or(Err(UNCONFIRMED.into()))
 }
 
-async fn hand_over(node: &Arc<Node>) -> Result<(), String> {
+async fn hand_over(node: &Arc<Node>) -> Result<(), &'static str> {
     let _only_one =
         node.directory.handover.try_lock().or(Err("INPROG Failover already in progress"))?;
     let followers = node.own_view().ok_or(UNCONFIRMED)?.followers;
@@ -125,7 +125,7 @@ async fn hand_over(node: &Arc<Node>) -> Result<(), String> {
     let operation = Operation::Transfer(Some(successor));
     node.log().call(Call::Operate { operation, reply: Waiter::Task(sender) });
     let has_succeeded = timeout(HANDOVER_TIMEOUT, receiver).await == Ok(Ok(true));
-    has_succeeded.then_some(()).ok_or(UNCONFIRMED.into())
+    has_succeeded.then_some(()).ok_or(UNCONFIRMED)
 }
 
 /// Sends one request over `link`, which is opened if need be and dropped after a failure.

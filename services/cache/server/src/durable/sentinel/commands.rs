@@ -4,6 +4,7 @@
 
 use synod_cache_keyspace::Reply;
 use synod_engine::NodeId;
+use synod_error::ErrorMessage;
 
 use super::Session;
 use crate::client::{shown, subcommand};
@@ -167,7 +168,7 @@ impl Session {
             ("ckquorum", [_]) => check_quorum(view.await.as_deref(), reply),
             ("failover", [_]) => match self.fail_over().await {
                 Ok(()) => reply.ok(),
-                Err(error) => reply.error(&error),
+                Err(error) => reply.error(&error.to_string()),
             },
             (name @ ("master" | "replicas" | "sentinels"), [_]) => match (name, view.await) {
                 (_, None) => reply.error(NO_LEADER),
@@ -188,7 +189,7 @@ impl Session {
         }
     }
 
-    async fn fail_over(&mut self) -> Result<(), String> {
+    async fn fail_over(&mut self) -> Result<(), ErrorMessage> {
         self.client.access.check_cluster_admin()?;
         let directory = &self.node.directory;
         let old_leader = directory.usable_view().await.ok_or(NO_LEADER)?.leader.node;

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use synod_error::ErrorMessage;
 use synod_zookeeper_core::State;
 use synod_zookeeper_files::write_snapshot;
 use tempfile::TempDir;
@@ -35,7 +36,7 @@ fn add(dir: &TempDir, files: &str) {
 }
 
 /// Reads lines of the file, and those that start with `-` or `@` as flags. `DIR` stands for `dir`.
-fn translate(dir: &TempDir, input: &str) -> (Result<Translation, String>, Properties) {
+fn translate(dir: &TempDir, input: &str) -> (Result<Translation, ErrorMessage>, Properties) {
     let input = format!("{input}\ndataDir=DIR/data\nclientPort=2181");
     let input = input.replace("DIR", dir.path().to_str().unwrap());
     let (flags, lines): (Vec<_>, Vec<_>) =
@@ -109,7 +110,8 @@ fn a_setting_that_zookeeper_reads_otherwise_is_refused() {
         ("dynamicConfigFile=DIR/dynamic", "skipACL must not be in that file"),
         ("dynamicConfigFile=DIR/dynamic\nserver.1=a:1:2", "server.1 must be in that file"),
     ] {
-        assert_names(&translate(&dir, input).0.err().unwrap_or_default(), words, input);
+        let refusal = translate(&dir, input).0.err().map(String::from);
+        assert_names(&refusal.unwrap_or_default(), words, input);
     }
 }
 
