@@ -1,5 +1,6 @@
 //! The types with which a program configures a node, starts it and sends it requests.
 
+pub(crate) mod bounds;
 pub(crate) mod config;
 pub(crate) mod control;
 pub(crate) mod duties;
@@ -8,6 +9,5 @@ pub(crate) mod freeze;
 pub(crate) mod groups;
 pub(crate) mod handle;
 pub(crate) mod health;
-pub(crate) mod hosted;
 pub(crate) mod node;
 pub(crate) mod reply;

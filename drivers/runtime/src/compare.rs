@@ -33,6 +33,7 @@ use std::time::Duration;
 use prometheus_client::registry::Registry;
 use synod_consensus::Snapshot;
 use synod_engine::{GroupId, Instant, NodeId};
+use synod_error::ErrorMessage;
 
 use crate::AnySeed;
 use crate::api::groups::GroupSlot;
@@ -133,7 +134,7 @@ pub(crate) enum Input {
     /// The attempt to install a peer's state has ended.
     Installed {
         slot: GroupSlot,
-        result: Result<(), String>,
+        result: Result<(), ErrorMessage>,
     },
 }
 

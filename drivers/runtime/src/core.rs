@@ -6,11 +6,12 @@
 //! cost nothing. All records of a turn go to the disk together.
 //!
 //! Next: [`input`], the handling of each kind of input; [`crate::core::group`], the state per group;
-//! [`crate::core::links`], the peers; [`crate::core::outlets`], the effects; [`crate::core::publish`], the published
+//! [`crate::core::links`], the peers; [`crate::core::effects`], the effects; [`crate::core::publish`], the published
 //! status; [`verdict`], the health of each group.
 
 mod deferral;
 mod disk;
+pub(crate) mod effects;
 pub(crate) mod followers;
 pub(crate) mod group;
 pub(crate) mod inbox;
@@ -19,7 +20,6 @@ mod input;
 pub(crate) mod link;
 pub(crate) mod links;
 pub(crate) mod log;
-pub(crate) mod outlets;
 pub(crate) mod publish;
 pub(crate) mod stall;
 pub(crate) mod verdict;
@@ -37,12 +37,12 @@ use tokio::time::{Sleep, sleep_until, timeout};
 
 use crate::api::groups::GroupSlot;
 use crate::compare::Comparisons;
+use crate::core::effects::Shared;
 use crate::core::followers::Followers;
 use crate::core::group::Group;
 use crate::core::inbox::{Arrivals, Inbox, Stop};
 use crate::core::links::Dial;
 use crate::core::log::LogInput;
-use crate::core::outlets::Shared;
 use crate::core::stall::Stall;
 use crate::core::verdict::Checks;
 use crate::host::timers::Wheel;

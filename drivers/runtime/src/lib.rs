@@ -49,6 +49,7 @@ mod startup;
 mod storage;
 mod transport;
 
+pub use api::bounds::{HostedDuties, HostedEngine, HostedLog, HostedState, HostedWorker};
 pub use api::config::{Limits, NodeConfig};
 #[doc(hidden)]
 pub use api::control::NodeControl;
@@ -59,7 +60,6 @@ pub use api::groups::{AnySeed, Seed, SoundLog};
 pub use api::handle::{Call, Disk, Handle, Look, NodeStatus, Operation, PeerStatus};
 #[doc(hidden)]
 pub use api::health::{FaultReport, Health, Unfit};
-pub use api::hosted::{HostedDuties, HostedEngine, HostedLog, HostedState, HostedWorker};
 pub use api::node::{
     AnyNode, Node, StartError, StopReason, start, start_at, start_groups, start_mixed,
 };

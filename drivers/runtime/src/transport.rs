@@ -132,7 +132,7 @@ pub(crate) struct Net {
     pub(crate) stopped: Arc<AtomicBool>,
     /// A random nonzero id that distinguishes processes with the same node identity.
     pub(crate) process: u32,
-    pub(crate) twins: Arc<DuplicateDetector>,
+    pub(crate) duplicates: Arc<DuplicateDetector>,
 }
 
 impl Net {

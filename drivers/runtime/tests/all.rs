@@ -3,21 +3,22 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
-mod beside;
-mod brief;
+mod brief_commands;
 mod budget;
 mod bulk;
 mod compare;
 mod disk;
 mod duties;
+mod faulty_disk;
 mod fixed_groups;
 mod followers;
 mod full_disk;
 mod handshake;
 mod harness;
-mod held;
+mod held_messages;
 mod interactive;
 mod links;
+mod log_with_gossip;
 mod many_groups;
 mod members;
 mod mixed;
@@ -25,7 +26,6 @@ mod one_node;
 mod operations;
 mod raw_peer;
 mod repair;
-mod rig;
 mod slow_install;
 mod small_files;
 mod solo;

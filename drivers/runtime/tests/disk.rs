@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::faulty_disk::Rig;
 use crate::harness::{
     LineNode, TIMEOUT, addresses, begin, config, leader, leads, lines, steady, until, write,
 };
-use crate::rig::Rig;
 use synod_consensus::Role;
 use synod_runtime::{FreeSpace, Outcome, StopReason, Unfit};
 

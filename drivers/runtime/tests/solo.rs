@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-use crate::rig::Rig;
+use crate::faulty_disk::Rig;
 use bytes::BytesMut;
 use synod_codec::frame;
 use synod_engine::{ClusterId, Incarnation, NodeId, Token};

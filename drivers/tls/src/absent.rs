@@ -5,6 +5,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use synod_error::ErrorMessage;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -20,7 +21,7 @@ pub(crate) enum Session {}
 
 #[allow(missing_docs, reason = "see the crate with its feature")]
 impl Pem {
-    pub fn of_group(_: &[[u8; 32]]) -> Result<Self, String> {
+    pub fn of_group(_: &[[u8; 32]]) -> Result<Self, ErrorMessage> {
         Err("this program was built without TLS".into())
     }
 }
@@ -59,7 +60,7 @@ impl Tls {
     pub fn server_from(
         names: Files,
         _: Policy,
-        _: impl Fn() -> Result<Pem, String> + Send + Sync + 'static,
+        _: impl Fn() -> Result<Pem, ErrorMessage> + Send + Sync + 'static,
     ) -> io::Result<Self> {
         Self::client(names)
     }
@@ -68,7 +69,7 @@ impl Tls {
         names: Files,
         _: Mode,
         _: Policy,
-        _: impl Fn() -> Result<Pem, String> + Send + Sync + 'static,
+        _: impl Fn() -> Result<Pem, ErrorMessage> + Send + Sync + 'static,
     ) -> io::Result<Self> {
         Self::client(names)
     }

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
@@ -62,7 +63,7 @@ impl Connector {
     #[must_use]
     pub fn checking(
         self,
-        check: impl Fn(&Remote) -> Result<(), String> + Send + Sync + 'static,
+        check: impl Fn(&Remote) -> Result<(), ErrorMessage> + Send + Sync + 'static,
     ) -> Self {
         Self { check: Some(Check(Arc::new(check))), ..self }
     }
@@ -71,7 +72,7 @@ impl Connector {
     pub async fn screen(&self, stream: &mut Stream) {
         if let Some(check) = &self.check {
             let remote = Remote::of(stream);
-            stream.distrust = check.run(remote).await.err().map(Into::into);
+            stream.distrust = check.run(remote).await.err().map(|why| why.to_string().into());
         }
     }
 
@@ -258,7 +259,7 @@ impl Connector {
     }
 }
 
-fn denied(why: String) -> io::Error {
+fn denied(why: ErrorMessage) -> io::Error {
     io::Error::new(ErrorKind::PermissionDenied, why)
 }
 

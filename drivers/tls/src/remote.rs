@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::{fmt, io};
 
+use synod_error::ErrorMessage;
+
 use crate::Stream;
 
 /// The other side of a connection, for [`Connector::checking`](crate::Connector::checking).
@@ -38,18 +40,18 @@ impl Remote {
     }
 }
 
-type CheckFn = dyn Fn(&Remote) -> Result<(), String> + Send + Sync;
+type CheckFn = dyn Fn(&Remote) -> Result<(), ErrorMessage> + Send + Sync;
 
 /// Returns the reason why the other side is no node. May block.
 #[derive(Clone)]
 pub(crate) struct Check(pub(crate) Arc<CheckFn>);
 
 impl Check {
-    pub(crate) async fn run(&self, remote: io::Result<Remote>) -> Result<(), String> {
-        let remote = remote.map_err(|error| error.to_string())?;
+    pub(crate) async fn run(&self, remote: io::Result<Remote>) -> Result<(), ErrorMessage> {
+        let remote = remote.map_err(ErrorMessage::new)?;
         let check = self.0.clone();
         let verdict = synod_io::task::spawn_blocking(move || check(&remote)).await;
-        verdict.map_err(|error| error.to_string())?
+        verdict.map_err(ErrorMessage::new)?
     }
 }
 

@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
+use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 
 use crate::{Certificate, Files, Mode, Pem, Policy};
@@ -50,7 +51,7 @@ enum Usage {
 }
 
 /// Returns the certificates that are valid now.
-type Source = Box<dyn Fn() -> Result<Pem, String> + Send + Sync>;
+type Source = Box<dyn Fn() -> Result<Pem, ErrorMessage> + Send + Sync>;
 
 struct Shared {
     files: Files,
@@ -68,7 +69,7 @@ struct Shared {
 struct Current {
     configs: Arc<Configs>,
     /// The file contents last read, whether valid or not.
-    texts: Result<Texts, String>,
+    texts: Result<Texts, ErrorMessage>,
     read_at: Instant,
     checked_at: Instant,
 }
@@ -136,7 +137,7 @@ impl Tls {
     pub fn server_from(
         names: Files,
         policy: Policy,
-        source: impl Fn() -> Result<Pem, String> + Send + Sync + 'static,
+        source: impl Fn() -> Result<Pem, ErrorMessage> + Send + Sync + 'static,
     ) -> io::Result<Self> {
         let asks_for_certificates = policy.requires_certificate || policy.asks_for_certificate;
         let usage = Usage::Server { asks_for_certificates };
@@ -151,7 +152,7 @@ impl Tls {
         names: Files,
         mode: Mode,
         policy: Policy,
-        source: impl Fn() -> Result<Pem, String> + Send + Sync + 'static,
+        source: impl Fn() -> Result<Pem, ErrorMessage> + Send + Sync + 'static,
     ) -> io::Result<Self> {
         Self::open_with(names, Some(Box::new(source)), Usage::Peer, Some(mode), policy)
     }
@@ -248,7 +249,7 @@ impl Tls {
     }
 }
 
-fn load(files: &Files, source: Option<&Source>, policy: &Policy) -> Result<Texts, String> {
+fn load(files: &Files, source: Option<&Source>, policy: &Policy) -> Result<Texts, ErrorMessage> {
     source.map_or_else(|| Texts::read(files, policy), |source| source().map(Texts::in_memory))
 }
 

@@ -99,7 +99,7 @@ impl Log {
         preparation: Preparation,
         horizon: Horizon,
     ) -> Result<(Self, Recovered), OpenError> {
-        options.check().map_err(OpenError::Options)?;
+        options.check().map_err(|why| OpenError::Options(why.into()))?;
         let io = |doing| {
             let file = disk.path().to_owned();
             move |error| OpenError::Io { doing, file, error }

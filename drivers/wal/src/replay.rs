@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use synod_engine::GroupId;
+use synod_error::{ErrorMessage, bail};
 
 use crate::format::{Kind, RECORD_HEADER_BYTES, RawRecord};
 use crate::ledger::Ledger;
@@ -67,7 +68,7 @@ impl Replay {
     }
 
     /// Orders the records, drops duplicates, and checks that none is missing.
-    pub(crate) fn check(&mut self) -> Result<(), String> {
+    pub(crate) fn check(&mut self) -> Result<(), ErrorMessage> {
         for (group, found) in &mut self.groups {
             // Keep the newest copy, because the segments of older copies may be free.
             found.records.sort_by_key(|record| (record.position, Reverse(record.segment)));
@@ -77,9 +78,7 @@ impl Replay {
             let first = found.oldest_live.max(1);
             for (record, position) in found.records.iter().zip(first..) {
                 if record.position != position {
-                    return Err(format!(
-                        "record {position} of group {group} is nowhere in the log"
-                    ));
+                    bail!("record {position} of group {group} is nowhere in the log");
                 }
             }
         }
@@ -151,6 +150,6 @@ mod tests {
         let mut replay = Replay::default();
         replay.take(record(1, Kind::Fact, b"a"), 1);
         replay.take(record(3, Kind::Fact, b"c"), 1);
-        assert!(replay.check().unwrap_err().contains("record 2"));
+        assert!(replay.check().unwrap_err().to_string().contains("record 2"));
     }
 }

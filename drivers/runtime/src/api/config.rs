@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use synod_engine::{ClusterId, NodeId};
+use synod_error::{ErrorMessage, message};
 
 use crate::{FreeSpace, LogDisk, PeerVersion};
 
@@ -183,7 +184,7 @@ impl Limits {
     }
 
     /// Checks the limits against each other: any accepted input must fit in a record.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), ErrorMessage> {
         let max = usize::try_from(self.max_record_bytes()).unwrap_or(usize::MAX);
         let turn = self.max_command_bytes_per_turn.saturating_add(self.max_command_bytes);
         // Each command has some bytes of bookkeeping in the record that holds it.
@@ -196,7 +197,7 @@ impl Limits {
             ),
         ];
         match faults.into_iter().find(|(fault, _)| *fault) {
-            Some((_, what)) => Err(format!(
+            Some((_, what)) => Err(message!(
                 "{what} must stay below log_segment_bytes ({}): an accepted request must fit in the log",
                 self.log_segment_bytes
             )),

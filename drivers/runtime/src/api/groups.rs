@@ -7,7 +7,7 @@
 
 use synod_engine::{Engine, GroupId, Sound};
 
-use crate::api::hosted::{HostedDuties, HostedLog, HostedState};
+use crate::api::bounds::{HostedDuties, HostedLog, HostedState};
 use crate::core::log::{Replay, Replaying};
 use crate::startup::service::{Empty, Service};
 use crate::{CompareSchedule, Reply};

@@ -75,7 +75,7 @@ pub enum Operation {
 /// Sends requests to one group of a node and reports its status. Clones refer to the same group.
 pub struct Handle<S: StateMachine, R> {
     request_queue: Arc<RequestQueue<S, R>>,
-    twins: Arc<DuplicateDetector>,
+    duplicates: Arc<DuplicateDetector>,
     contacts: Arc<Contacts>,
     memory: MemoryQuota,
     control: Arc<NodeControl>,
@@ -83,10 +83,10 @@ pub struct Handle<S: StateMachine, R> {
 
 impl<S: StateMachine, R> Clone for Handle<S, R> {
     fn clone(&self) -> Self {
-        let Self { request_queue, twins, contacts, memory, control } = self;
+        let Self { request_queue, duplicates, contacts, memory, control } = self;
         Self {
             request_queue: request_queue.clone(),
-            twins: twins.clone(),
+            duplicates: duplicates.clone(),
             contacts: contacts.clone(),
             memory: memory.clone(),
             control: control.clone(),
@@ -97,12 +97,12 @@ impl<S: StateMachine, R> Clone for Handle<S, R> {
 impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
     pub(crate) fn new(
         request_queue: Arc<RequestQueue<S, R>>,
-        twins: Arc<DuplicateDetector>,
+        duplicates: Arc<DuplicateDetector>,
         contacts: Arc<Contacts>,
         memory: MemoryQuota,
         control: Arc<NodeControl>,
     ) -> Self {
-        Self { request_queue, twins, contacts, memory, control }
+        Self { request_queue, duplicates, contacts, memory, control }
     }
 
     /// The handle of the whole node.
@@ -186,7 +186,7 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
     /// process can be relied on.
     #[must_use]
     pub fn twins(&self) -> Vec<NodeId> {
-        self.twins.now()
+        self.duplicates.now()
     }
 
     /// The client address that `node` has advertised since this node started. May be newer than the

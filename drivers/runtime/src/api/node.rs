@@ -16,8 +16,8 @@ use synod_consensus::{Membership, StateMachine};
 use synod_engine::{Blob, Engine, GroupId, Sound};
 use tokio::sync::watch;
 
+use crate::api::bounds::{HostedLog, HostedState, HostedWorker};
 use crate::api::groups::{GroupSlot, Groups, Seed};
-use crate::api::hosted::{HostedLog, HostedState, HostedWorker};
 use crate::core::inbox::{Control, Inbox, Stop};
 use crate::core::log::Replay;
 use crate::startup::assembly::NodeParts;
@@ -243,7 +243,7 @@ impl NodeConfig {
     }
 
     fn check_settings(&self) -> Result<(), StartError> {
-        self.limits.check().map_err(StartError::Limits)?;
+        self.limits.check().map_err(|why| StartError::Limits(why.into()))?;
         match PeerVersion::SPOKEN.contains(&self.peer_version) {
             true => Ok(()),
             false => Err(StartError::Version(self.peer_version)),
@@ -289,7 +289,7 @@ fn begin(
     for AnySeed { group, names, .. } in &seeds {
         let Some((service, log)) = names else { continue };
         let wrong = |why| StartError::Replay { dir: config.dir.join("log"), why };
-        kinds.name(*group, service, log).map_err(wrong)?;
+        kinds.name(*group, service, log).map_err(|why| wrong(why.into()))?;
     }
 
     let mut logs: Vec<_> = seeds.iter_mut().map(|seed| &mut *seed.log as &mut dyn Replay).collect();

@@ -9,14 +9,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use synod_consensus::{Batch, Epoch, Index, Outcome, Snapshot, StateMachine};
+use synod_error::ErrorMessage;
 use synod_io::panic::{Explained, explain};
 use synod_replica::Duties;
 use synod_replica::Work::{Commit, Install, Lead, Read};
 
+use crate::api::bounds::{HostedDuties, HostedState};
 use crate::api::duties::Waker;
 use crate::api::freeze::{self, Frozen};
 use crate::api::groups::GroupSlot;
-use crate::api::hosted::{HostedDuties, HostedState};
 use crate::apply::duties_port::{DutyRequests, Port};
 use crate::apply::snapshots::GroupSnapshots;
 use crate::apply::work::Work;
@@ -67,7 +68,7 @@ impl DutySchedule {
 
 impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
     /// Runs `works` in order and replies. After a failure, the remaining work was not done.
-    pub(crate) fn serve(&mut self, works: &mut VecDeque<Work<S, R>>) -> Result<(), String> {
+    pub(crate) fn serve(&mut self, works: &mut VecDeque<Work<S, R>>) -> Result<(), ErrorMessage> {
         if D::EXIST {
             self.machine.set_time(self.schedule.now());
         }
@@ -123,7 +124,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         self.snapshots.finish();
     }
 
-    fn perform(&mut self, work: Work<S, R>) -> Result<(), String> {
+    fn perform(&mut self, work: Work<S, R>) -> Result<(), ErrorMessage> {
         let Some(work) = self.filter_while_rejected(work) else { return Ok(()) };
 
         // A violation means that the log broke its contract, and the state cannot be trusted. The

@@ -13,8 +13,8 @@ use synod_io::sync::lock;
 use synod_replica::Work::{Commit, Install, Lead, Read};
 use synod_replica::{Confirmation, Duties};
 
+use crate::api::bounds::{HostedDuties, HostedState};
 use crate::api::freeze::FreezeReply;
-use crate::api::hosted::{HostedDuties, HostedState};
 use crate::apply::pool::{Lane, PIECE};
 use crate::apply::replica::Replica;
 use crate::blobs::Claim;
@@ -163,7 +163,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Lane for Works<S, R, D> {
         replica.report_applied();
         match served {
             // The only error is a snapshot that cannot be read.
-            Ok(served) => served.map_err(Stop::Damaged),
+            Ok(served) => served.map_err(|why| Stop::Damaged(why.into())),
             Err(_) => Err(Stop::Fatal(
                 "the state machine panicked while it applied a command: a bug; the log is intact"
                     .into(),

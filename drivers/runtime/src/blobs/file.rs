@@ -16,6 +16,7 @@ use bytes::Bytes;
 use synod_codec::{Hash, hash};
 use synod_consensus::StateMachine;
 use synod_engine::Blob;
+use synod_error::{Context, ErrorMessage, bail, message};
 use synod_wal::pace::{Activity, Pacer, Step};
 
 use super::{Claim, SYNC_EVERY_BYTES, Store};
@@ -168,14 +169,14 @@ pub(crate) fn read<S: StateMachine>(
     claim: &Claim,
     blob: Blob,
     stopped: &AtomicBool,
-) -> Result<S, String> {
+) -> Result<S, ErrorMessage> {
     let path = claim.path();
     let file = File::open(&path).map_err(|error| error.to_string());
     let read = file.and_then(|file| {
         let input = BufReader::with_capacity(BUFFER_BYTES, file);
         read_snapshot(machine, UntilStopped { input, stopped }, blob)
     });
-    read.map_err(|what| format!("snapshot {}: {what}", path.display()))
+    read.with_context(|| format!("snapshot {}", path.display()))
 }
 
 /// Fails once the node stops. The core has ended by then, so the failure is not taken for damage.
@@ -215,7 +216,7 @@ pub fn read_snapshot<S: StateMachine>(
 struct Chunks<'a> {
     input: Summing<&'a mut dyn Read>,
     /// The result of reading, once it has ended.
-    end: Option<Result<(), String>>,
+    end: Option<Result<(), ErrorMessage>>,
 }
 
 impl Iterator for Chunks<'_> {
@@ -235,7 +236,7 @@ impl Iterator for Chunks<'_> {
 }
 
 impl<'a> Chunks<'a> {
-    fn open(input: &'a mut dyn Read) -> Result<Self, String> {
+    fn open(input: &'a mut dyn Read) -> Result<Self, ErrorMessage> {
         let input = Summing { out: input, hash: Hash::default(), size: 0 };
         let mut chunks = Self { input, end: None };
         chunks.header()?;
@@ -243,35 +244,35 @@ impl<'a> Chunks<'a> {
     }
 
     /// Checks that the input is undamaged, and is the file that `blob` describes.
-    fn verify(mut self, blob: Blob) -> Result<(), String> {
+    fn verify(mut self, blob: Blob) -> Result<(), ErrorMessage> {
         // The state machine may stop reading early, but the checksum covers the whole file.
         self.by_ref().for_each(drop);
         self.end.expect("all chunks were read")?;
 
         let Summing { hash, size, .. } = self.input;
         if size != blob.size_bytes || hash.finish() != blob.checksum {
-            return Err("it is not the file that was written".into());
+            bail!("it is not the file that was written");
         }
         Ok(())
     }
 
-    fn header(&mut self) -> Result<(), String> {
+    fn header(&mut self) -> Result<(), ErrorMessage> {
         let mut magic = [0; 8];
         let mut version = [0; 4];
         let read = self.input.read(&mut magic).and_then(|()| self.input.read(&mut version));
-        read.map_err(|error| error.to_string())?;
+        read.map_err(ErrorMessage::new)?;
         if &magic != MAGIC {
-            return Err("it is not a snapshot".into());
+            bail!("it is not a snapshot");
         }
         match u32::from_le_bytes(version) {
             VERSION => Ok(()),
-            other => Err(format!("it has format {other}; this version reads format {VERSION}")),
+            other => Err(message!("it has format {other}; this version reads format {VERSION}")),
         }
     }
 
-    fn read_chunk(&mut self) -> Result<Option<Bytes>, String> {
+    fn read_chunk(&mut self) -> Result<Option<Bytes>, ErrorMessage> {
         let mut length = [0; 4];
-        self.input.read(&mut length).map_err(|error| error.to_string())?;
+        self.input.read(&mut length).map_err(ErrorMessage::new)?;
         let length = u32::from_le_bytes(length) as usize;
         if length == 0 {
             return Ok(None);
@@ -279,16 +280,16 @@ impl<'a> Chunks<'a> {
 
         // No checksum has covered the length yet, so it is bounded before the allocation.
         if length > MAX_CHUNK_BYTES {
-            return Err(format!("a chunk of {length} bytes at byte {}", self.input.size));
+            bail!("a chunk of {length} bytes at byte {}", self.input.size);
         }
 
         let at = self.input.size;
         let mut checksum = [0; 8];
-        self.input.read(&mut checksum).map_err(|error| error.to_string())?;
+        self.input.read(&mut checksum).map_err(ErrorMessage::new)?;
         let mut bytes = vec![0; length];
-        self.input.read(&mut bytes).map_err(|error| error.to_string())?;
+        self.input.read(&mut bytes).map_err(ErrorMessage::new)?;
         if hash(&bytes) != u64::from_le_bytes(checksum) {
-            return Err(format!("the chunk at byte {at} is damaged"));
+            bail!("the chunk at byte {at} is damaged");
         }
         Ok(Some(bytes.into()))
     }

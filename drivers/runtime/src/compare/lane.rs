@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use synod_consensus::{Batch, Epoch, Index, Refusal, Snapshot};
 use synod_engine::NodeId;
+use synod_error::{ErrorMessage, bail};
 use synod_replica::Work::{Commit, Install, Lead, Read};
 use tracing::{error, warn};
 
@@ -15,8 +16,8 @@ use super::marker::Marker;
 use super::message::{Digest, RoundId};
 use super::worker::{Digester, Job};
 use crate::Reply;
+use crate::api::bounds::{HostedDuties, HostedState};
 use crate::api::freeze::{self, Frozen};
-use crate::api::hosted::{HostedDuties, HostedState};
 use crate::apply::replica::Replica;
 use crate::apply::work::Work;
 use crate::blobs::{Claim, file};
@@ -210,10 +211,10 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         }
     }
 
-    fn replace(&mut self, snapshot: Snapshot, claim: &Claim) -> Result<(), String> {
+    fn replace(&mut self, snapshot: Snapshot, claim: &Claim) -> Result<(), ErrorMessage> {
         // The leader may have sent a later snapshot since the request.
         if snapshot.index < self.machine.applied().max(self.compare.skipped) {
-            return Err(format!("it ends at entry {}, which is too old", snapshot.index));
+            bail!("it ends at entry {}, which is too old", snapshot.index);
         }
         let stopped = self.snapshots.stopped();
         let state = file::read(self.machine.state(), claim, snapshot.blob, stopped)?;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use synod_consensus::{Index, Snapshot};
 use synod_engine::{Blob, Instant, NodeId, Position};
+use synod_error::ErrorMessage;
 use tracing::{info, warn};
 
 use super::lane::Step;
@@ -171,7 +172,7 @@ impl Core {
         &mut self,
         now: Instant,
         check: &mut Check,
-        result: Result<(), String>,
+        result: Result<(), ErrorMessage>,
     ) {
         // The replica may have been rejected again meanwhile.
         let is_awaited = |next: &&mut Replacement| matches!(next.phase, Phase::Installing);

@@ -10,12 +10,12 @@ use synod_engine::{Instant, LinkState, NodeId, Position, Token};
 
 use crate::api::freeze::{self, FreezeReply};
 use crate::apply::duties_port::DutyRequests;
+use crate::core::effects::{GroupOutlets, GroupState, Shared};
 use crate::core::log::GroupLog;
-use crate::core::outlets::{GroupOutlets, GroupState, Shared};
 use crate::core::verdict::Vitals;
 use crate::requests::admission::RequestLimits;
 use crate::requests::user::{GroupUser, Portion, Taken};
-use crate::storage::commit_marks::Mark;
+use crate::storage::commit_marks::CommitMark;
 use crate::{Disk, NodeStatus};
 
 /// A group of this node.
@@ -24,7 +24,7 @@ pub(crate) struct Group {
     pub(crate) user: Box<dyn GroupUser>,
     pub(crate) own: GroupState,
     /// The commit mark for the next run.
-    pub(crate) mark: Arc<Mark>,
+    pub(crate) mark: Arc<CommitMark>,
     /// The position of the previous run's last record.
     start_position: u64,
     /// Whether it had input in this turn, and is to be flushed.

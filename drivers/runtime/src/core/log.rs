@@ -4,7 +4,7 @@
 //! [`Replay`] during recovery, [`GroupLog`] while running, and [`Decoder`] for its bytes. The rest
 //! of a node is shared. These methods are called per message, batch or turn, never per entry.
 //!
-//! Next: [`crate::requests::user`], the other half of a group; [`crate::core::outlets`], which performs effects.
+//! Next: [`crate::requests::user`], the other half of a group; [`crate::core::effects`], which performs effects.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -16,9 +16,10 @@ use synod_engine::{
     Blob, Class, Engine, GroupId, Input, Instant, LinkState, Message, NodeId, Position, Random,
     Record as _, TaskId, Token,
 };
+use synod_error::ErrorMessage;
 
-use crate::api::hosted::{HostedLog, HostedWorker};
-use crate::core::outlets::GroupOutlets;
+use crate::api::bounds::{HostedLog, HostedWorker};
+use crate::core::effects::GroupOutlets;
 use crate::host::Host;
 use crate::requests::user::Taken;
 
@@ -89,7 +90,7 @@ fn entries<L: HostedLog>(record: &[u8]) -> Result<Option<Batch>, Malformed> {
 /// A group's engine while it replays the records of earlier runs. Most such engines are logs.
 pub(crate) trait Replay: Send {
     /// Replays the next record.
-    fn replay(&mut self, record: &[u8]) -> Result<Replayed, String>;
+    fn replay(&mut self, record: &[u8]) -> Result<Replayed, ErrorMessage>;
 
     /// Restores the commit index saved by the previous run.
     fn recall(&mut self, committed: synod_consensus::Index) {
@@ -131,11 +132,11 @@ pub(crate) struct Replayed {
 pub(crate) fn replay_record<E: Engine<Record: DeserializeOwned>>(
     engine: &mut E,
     record: &[u8],
-) -> Result<Replayed, String> {
-    let record: E::Record = synod_codec::decode(record).map_err(|error| error.to_string())?;
+) -> Result<Replayed, ErrorMessage> {
+    let record: E::Record = synod_codec::decode(record).map_err(ErrorMessage::new)?;
     let is_checkpoint = record.checkpoint().is_some();
     let replayed = Replayed { is_checkpoint, blob: record.blob() };
-    engine.replay(record).map_err(|error| error.to_string())?;
+    engine.replay(record).map_err(ErrorMessage::new)?;
     Ok(replayed)
 }
 
@@ -143,7 +144,7 @@ pub(crate) fn replay_record<E: Engine<Record: DeserializeOwned>>(
 pub(crate) struct Replaying<L>(pub(crate) L);
 
 impl<L: HostedLog> Replay for Replaying<L> {
-    fn replay(&mut self, record: &[u8]) -> Result<Replayed, String> {
+    fn replay(&mut self, record: &[u8]) -> Result<Replayed, ErrorMessage> {
         replay_record(&mut self.0, record)
     }
 

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use synod_engine::{ClusterId, Context, Effect, GroupId, Instant, Random, Record as _};
 use synod_wal::{Kind, Log, OpenError};
 
+use crate::api::bounds::HostedLog;
 use crate::api::groups::Groups;
-use crate::api::hosted::HostedLog;
 use crate::core::log::{Replay, Replaying};
 use crate::startup::recovery::Recovery;
 use crate::storage::group_kinds::Kinds;

@@ -14,11 +14,12 @@ use std::sync::Arc;
 
 use synod_codec::Hash;
 use synod_engine::{Blob, ClusterId, GroupId, Incarnation};
+use synod_error::{Context, ErrorMessage, bail};
 use synod_io::file::create_dir_durably;
 use synod_wal::{Cut, Entry, Log, OpenError};
 
+use crate::api::bounds::{HostedLog, HostedWorker};
 use crate::api::engine_group;
-use crate::api::hosted::{HostedLog, HostedWorker};
 use crate::core::log::{Replay, Replayed, Replaying};
 use crate::solo::mail::Mail;
 use crate::storage::{commit_marks, group_kinds};
@@ -150,12 +151,12 @@ pub fn examine_mixed(
         recovered.entries.retain(|entry| kinds.is_log(entry.group));
     }
     match replay(&recovered.entries, &|group| log_of(&checkup.identity, group)) {
-        Err(why) => checkup.damage.push(Damage { file: log, offset: None, why }),
+        Err(why) => checkup.damage.push(Damage { file: log, offset: None, why: why.into() }),
         Ok(needed) => {
             for blob in needed.into_values() {
                 let file = blobs.join(format!("{:016x}", blob.id));
                 if let Err(why) = check(&file, blob) {
-                    checkup.damage.push(Damage { file, offset: None, why });
+                    checkup.damage.push(Damage { file, offset: None, why: why.into() });
                 }
             }
         }
@@ -182,14 +183,14 @@ pub fn looks_emptied(lock: &Lock, Checkup { identity, records, .. }: &Checkup) -
 fn replay(
     entries: &[Entry],
     log: &dyn Fn(GroupId) -> AnyLog,
-) -> Result<BTreeMap<u64, Blob>, String> {
+) -> Result<BTreeMap<u64, Blob>, ErrorMessage> {
     let mut groups: BTreeMap<GroupId, (_, BTreeMap<u64, Blob>)> = BTreeMap::new();
     for entry in entries {
         let new = || (log(entry.group), BTreeMap::new());
         let (AnyLog(log), needed) = groups.entry(entry.group).or_insert_with(new);
         let Replayed { is_checkpoint, blob } = log
             .replay(&entry.payload)
-            .map_err(|why| format!("record {} of {}: {why}", entry.position, entry.group))?;
+            .with_context(|| format!("record {} of {}", entry.position, entry.group))?;
         if is_checkpoint {
             needed.clear();
         }
@@ -199,8 +200,8 @@ fn replay(
 }
 
 /// Verifies the file's size and checksum.
-pub(crate) fn check(path: &Path, blob: Blob) -> Result<(), String> {
-    check_paced(File::open(path).map_err(|error| error.to_string())?, blob, &mut |_| true)
+pub(crate) fn check(path: &Path, blob: Blob) -> Result<(), ErrorMessage> {
+    check_paced(File::open(path).map_err(ErrorMessage::new)?, blob, &mut |_| true)
 }
 
 /// Like [`check`]. `pace` gets the bytes of each read, and may end the check without a finding.
@@ -208,12 +209,12 @@ pub(crate) fn check_paced(
     mut file: File,
     blob: Blob,
     pace: &mut dyn FnMut(u64) -> bool,
-) -> Result<(), String> {
+) -> Result<(), ErrorMessage> {
     let mut hash = Hash::default();
     let mut size = 0;
     let mut piece = vec![0; 64 << 10];
     loop {
-        match file.read(&mut piece).map_err(|error| error.to_string())? {
+        match file.read(&mut piece).map_err(ErrorMessage::new)? {
             0 => break,
             read if !pace(read as u64) => return Ok(()),
             read => {
@@ -223,10 +224,10 @@ pub(crate) fn check_paced(
         }
     }
     if size != blob.size_bytes {
-        return Err(format!("it has {size} bytes of {}", blob.size_bytes));
+        bail!("it has {size} bytes of {}", blob.size_bytes);
     }
     if hash.finish() != blob.checksum {
-        return Err("its bytes are not what was written".into());
+        bail!("its bytes are not what was written");
     }
     Ok(())
 }

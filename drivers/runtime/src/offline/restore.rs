@@ -76,7 +76,7 @@ fn restore_encoded(
     let mut batch = log.batch();
     let unwritten = |why: String| failed(&log_dir)(io::Error::other(why));
     for Restored { group, service, state } in restored {
-        kinds.name(*group, service, log_name).map_err(unwritten)?;
+        kinds.name(*group, service, log_name).map_err(|why| unwritten(why.into()))?;
 
         // The blob is durable before the record that names it.
         let written = file::write(&store, state, &AtomicBool::new(false));

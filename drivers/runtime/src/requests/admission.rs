@@ -4,7 +4,7 @@
 use synod_consensus::{BadChange, Change, Membership, Refusal};
 use synod_engine::{Incarnation, NodeId};
 
-use crate::core::outlets::{GroupState, Shared};
+use crate::core::effects::{GroupState, Shared};
 use crate::{Disk, PeerVersion};
 
 /// Maximum size of a command that is accepted while the log is flooded by larger ones.

@@ -13,9 +13,9 @@ use synod_consensus::{Event, Refusal, Request, StateMachine};
 use synod_engine::{TaskId, Token, Violation};
 use synod_replica::{Action, Asked, Callers, Duties};
 
+use crate::api::bounds::{HostedDuties, HostedState};
 use crate::api::freeze::{self, FreezeReply, Freezes};
 use crate::api::groups::GroupSlot;
-use crate::api::hosted::{HostedDuties, HostedState};
 use crate::apply::duties_port::DutyRequests;
 use crate::apply::pool::{BRIEF, Filling, Pool};
 use crate::apply::work::{Work, Works};

@@ -23,7 +23,7 @@ use super::space::Need;
 use crate::blobs::Store;
 use crate::core::inbox::{Inbox, Stop};
 use crate::metrics::Metrics;
-use crate::storage::commit_marks::Marks;
+use crate::storage::commit_marks::CommitMarks;
 use crate::storage::directory::Home;
 use crate::{Disk, Limits};
 
@@ -239,7 +239,7 @@ impl DiskMonitor {
 
     /// The thread's main loop. A message on `stop` ends it after saving the marks. A closed channel
     /// ends it at once.
-    pub(crate) fn run(self, mut marks: Marks, mut disk: Disk, stop: &Receiver<()>) {
+    pub(crate) fn run(self, mut marks: CommitMarks, mut disk: Disk, stop: &Receiver<()>) {
         let pause = Duration::from_millis(self.limits.disk_watch_ms.max(1));
         let mut reported_at: Option<Instant> = None;
         let mut asked = BTreeMap::new();

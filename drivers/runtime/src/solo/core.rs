@@ -15,7 +15,7 @@ use synod_engine::{
 use tokio::time::{sleep_until, timeout};
 use tracing::{debug, warn};
 
-use crate::api::hosted::HostedEngine;
+use crate::api::bounds::HostedEngine;
 use crate::core::Clock;
 use crate::core::inbox::Stop;
 use crate::host::{Host, Outlets};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use synod_engine::NodeId;
 use tokio::time::sleep;
 
-use crate::api::hosted::HostedEngine;
+use crate::api::bounds::HostedEngine;
 use crate::solo::mail::Mail;
 use crate::transport::names::Names;
 use crate::{Endpoints, OwnAddresses, Resolver};

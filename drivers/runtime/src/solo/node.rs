@@ -16,7 +16,7 @@ use tokio::runtime;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
-use crate::api::hosted::HostedEngine;
+use crate::api::bounds::HostedEngine;
 use crate::core::Clock;
 use crate::core::inbox::Stop;
 use crate::host::Host;

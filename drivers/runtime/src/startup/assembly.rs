@@ -26,12 +26,12 @@ use crate::apply::pool::{Lane, Pool};
 use crate::apply::snapshots::Snapshots;
 use crate::compare::worker::{Job, Worker};
 use crate::compare::{Comparisons, Trust};
+use crate::core::effects::{GroupState, Shared};
 use crate::core::followers::{Followers, Freshness};
 use crate::core::group::Group;
 use crate::core::inbox::{Arrivals, Inbox, Stop};
 use crate::core::incarnations::{Admissions, Incarnations};
 use crate::core::links::Dial;
-use crate::core::outlets::{GroupState, Shared};
 use crate::core::stall::Stall;
 use crate::core::verdict::Checks;
 use crate::core::{Clock, Core};
@@ -46,7 +46,7 @@ use crate::resources::queue_budget::QueueBudget;
 use crate::startup::recovery::{Recovered, Recovery};
 use crate::startup::service::NodeResources;
 use crate::startup::threads::{Workers, run_core, spawn};
-use crate::storage::commit_marks::{Mark, Marks};
+use crate::storage::commit_marks::{CommitMark, CommitMarks};
 use crate::storage::directory::Home;
 use crate::storage::known_peers::KnownPeers;
 use crate::storage::old_log::{Counted, OldLog};
@@ -132,7 +132,7 @@ impl NodeParts {
             disk_low: AtomicBool::new(false),
             stopped: Arc::default(),
             process: (synod_io::random::u64() as u32).max(1),
-            twins: Arc::default(),
+            duplicates: Arc::default(),
         });
 
         let random = Random::new(synod_io::random::u64());
@@ -245,7 +245,7 @@ impl NodeParts {
             store: self.recovery.store.clone(),
             log_activity: self.recovery.log.activity(),
             stopped: self.net.stopped.clone(),
-            twins: self.net.twins.clone(),
+            duplicates: self.net.duplicates.clone(),
             contacts: self.net.contacts.clone(),
             control: Arc::new(NodeControl {
                 inbox: self.inbox.clone(),
@@ -422,15 +422,20 @@ impl NodeParts {
         }
     }
 
-    fn marks(&self, config: &NodeConfig, incarnation: Incarnation, groups: &[Group]) -> Marks {
+    fn marks(
+        &self,
+        config: &NodeConfig,
+        incarnation: Incarnation,
+        groups: &[Group],
+    ) -> CommitMarks {
         let running = groups.iter().map(|group| (group.own.group, group.mark.clone()));
 
         // The file is rewritten as a whole, so it must include the groups that are switched off.
         let absent = self.recovery.marks.iter().map(|(&group, &(committed, position))| {
-            (group, Arc::new(Mark::new(committed, position)))
+            (group, Arc::new(CommitMark::new(committed, position)))
         });
         let horizon = self.recovery.log.horizon();
-        Marks::new(&config.dir, incarnation, running.chain(absent).collect(), horizon)
+        CommitMarks::new(&config.dir, incarnation, running.chain(absent).collect(), horizon)
     }
 
     fn watch(&self, config: &NodeConfig) -> io::Result<DiskMonitor> {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use synod_consensus::{Index, Status};
 use synod_engine::{Blob, GroupId, Incarnation};
+use synod_error::ErrorMessage;
 use synod_io::file::create_dir_durably;
 use synod_wal::{Entry, Log, Options, Preparation};
 use tracing::{info, warn};
@@ -152,7 +153,7 @@ impl Recovered {
         }
     }
 
-    fn replay(&mut self, log: &mut dyn Replay, entry: &Entry) -> Result<(), String> {
+    fn replay(&mut self, log: &mut dyn Replay, entry: &Entry) -> Result<(), ErrorMessage> {
         self.before.get_or_insert(entry.position - 1);
         let Replayed { is_checkpoint, blob } = log.replay(&entry.payload)?;
 

@@ -10,9 +10,9 @@ use synod_consensus::{Epoch, Index, StateMachine};
 use synod_replica::Duties;
 use synod_wal::pace::Activity;
 
+use crate::api::bounds::{HostedDuties, HostedState};
 use crate::api::duties::Waker;
 use crate::api::groups::GroupSlot;
-use crate::api::hosted::{HostedDuties, HostedState};
 use crate::apply::duties_port::Port;
 use crate::apply::pool::Lane;
 use crate::apply::replica::{DutySchedule, Replica};
@@ -37,7 +37,7 @@ pub(crate) struct NodeResources {
     pub(crate) store: Store,
     pub(crate) log_activity: Activity,
     pub(crate) stopped: Arc<AtomicBool>,
-    pub(crate) twins: Arc<DuplicateDetector>,
+    pub(crate) duplicates: Arc<DuplicateDetector>,
     pub(crate) contacts: Arc<Contacts>,
     pub(crate) control: Arc<crate::NodeControl>,
     pub(crate) compare_jobs: mpsc::Sender<Job>,
@@ -121,7 +121,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
             published_state: Some(request_queue.published_state().clone()),
             handle: Box::new(Handle::new(
                 request_queue,
-                resources.twins.clone(),
+                resources.duplicates.clone(),
                 resources.contacts.clone(),
                 memory,
                 resources.control.clone(),

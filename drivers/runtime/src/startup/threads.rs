@@ -17,7 +17,7 @@ use crate::core::inbox::{Backlog, Inbox, Stop};
 use crate::metrics::Metrics;
 use crate::resources::disk::DiskMonitor;
 use crate::resources::pressure::LogSizer;
-use crate::storage::commit_marks::Marks;
+use crate::storage::commit_marks::CommitMarks;
 use crate::storage::old_log::{self, Counted, OldLog};
 use crate::storage::scrub::{Scrub, ScrubThread};
 use crate::storage::sync::{self, Handover, SyncReport, Synced};
@@ -75,7 +75,7 @@ impl Workers {
     pub(crate) fn watch(
         mut self,
         watch: DiskMonitor,
-        marks: Marks,
+        marks: CommitMarks,
         disk: Disk,
     ) -> io::Result<Self> {
         let (unwatch, unwatched) = mpsc::channel();

@@ -37,12 +37,12 @@ const MAX_BYTES: usize = 32 << 20;
 
 /// The commit progress of one group. The core updates it and another thread saves it.
 #[derive(Debug, Default)]
-pub(crate) struct Mark {
+pub(crate) struct CommitMark {
     committed: AtomicU64,
     position: AtomicU64,
 }
 
-impl Mark {
+impl CommitMark {
     /// Creates a mark with these values, for a group that is not running.
     pub(crate) fn new(committed: Index, position: u64) -> Self {
         Self { committed: committed.0.into(), position: position.into() }
@@ -63,10 +63,10 @@ impl Mark {
 
 /// The marks of all groups, and the file.
 #[derive(Debug)]
-pub(crate) struct Marks {
+pub(crate) struct CommitMarks {
     file: PathBuf,
     incarnation: Incarnation,
-    groups: Vec<(GroupId, Arc<Mark>)>,
+    groups: Vec<(GroupId, Arc<CommitMark>)>,
     horizon: HorizonWatch,
     /// The time of the last call of `write`.
     checked_at: Instant,
@@ -74,11 +74,11 @@ pub(crate) struct Marks {
     written: Vec<u8>,
 }
 
-impl Marks {
+impl CommitMarks {
     pub(crate) fn new(
         dir: &Path,
         incarnation: Incarnation,
-        groups: Vec<(GroupId, Arc<Mark>)>,
+        groups: Vec<(GroupId, Arc<CommitMark>)>,
         horizon: HorizonWatch,
     ) -> Self {
         Self {
@@ -155,12 +155,12 @@ mod tests {
     #[test]
     fn marks_round_trip_and_damaged_ones_are_ignored() {
         let dir = tempfile::tempdir().unwrap();
-        let marks: Vec<(_, Arc<Mark>)> =
+        let marks: Vec<(_, Arc<CommitMark>)> =
             (1..=3).map(|group| (GroupId(group), Arc::default())).collect();
         marks[0].1.set(Index(7), 9);
         marks[2].1.set(Index(1 << 40), 1 << 41);
         let mut file =
-            Marks::new(dir.path(), Incarnation(5), marks.clone(), HorizonWatch::default());
+            CommitMarks::new(dir.path(), Incarnation(5), marks.clone(), HorizonWatch::default());
         let read = |incarnation| read(dir.path(), Incarnation(incarnation));
         assert!(read(5).is_empty());
         file.write_if_due();

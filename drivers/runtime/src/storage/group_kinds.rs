@@ -18,6 +18,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use synod_engine::GroupId;
+use synod_error::{ErrorMessage, bail, message};
 
 use crate::api::groups::Groups;
 use crate::{IdentityError, Lock, SealedFile};
@@ -119,15 +120,20 @@ impl Kinds {
     ///
     /// # Errors
     /// If that contradicts the file.
-    pub(crate) fn name(&mut self, group: GroupId, service: &str, log: &str) -> Result<(), String> {
+    pub(crate) fn name(
+        &mut self,
+        group: GroupId,
+        service: &str,
+        log: &str,
+    ) -> Result<(), ErrorMessage> {
         let is_it = |row: &Row| row.service == service && row.log == log;
         if let Some(row) = self.groups.get(&group) {
             let Row { service: had, log: on, .. } = row;
-            let why = || format!("{group} is {had} on {on} there, not {service} on {log}");
+            let why = || message!("{group} is {had} on {on} there, not {service} on {log}");
             return if is_it(row) { Ok(()) } else { Err(why()) };
         }
         if let Some(row) = self.groups.values().find(|row| row.service == service) {
-            return Err(format!("{service} is {} there, not {group}", GroupId(row.id)));
+            bail!("{service} is {} there, not {group}", GroupId(row.id));
         }
         let row = Row { id: group.0, service: service.into(), log: log.into(), blobs: None };
         self.groups.insert(group, row);
@@ -200,9 +206,12 @@ mod tests {
         let mut kinds = Kinds::read(dir.path()).unwrap();
         kinds.name(KV, "kv", "raft").unwrap();
         let why = kinds.name(KV, "queue", "raft").unwrap_err();
-        assert_eq!(why, "g0 is kv on raft there, not queue on raft");
+        assert_eq!(why.to_string(), "g0 is kv on raft there, not queue on raft");
         assert!(kinds.name(KV, "kv", "zab").is_err());
-        assert_eq!(kinds.name(QUEUE, "kv", "raft").unwrap_err(), "kv is g0 there, not g1");
+        assert_eq!(
+            kinds.name(QUEUE, "kv", "raft").unwrap_err().to_string(),
+            "kv is g0 there, not g1"
+        );
         assert_eq!((kinds.service(KV), kinds.service(QUEUE)), (Some("kv"), None));
     }
 

@@ -10,6 +10,7 @@ use std::sync::{Condvar, Mutex, MutexGuard};
 
 use synod_consensus::Output;
 use synod_engine::{GroupId, TaskId};
+use synod_error::ErrorMessage;
 use synod_io::sync::{lock, wait};
 use synod_wal::Reader;
 use tracing::warn;
@@ -128,8 +129,13 @@ pub(crate) fn run(
     }
 }
 
-fn read(reader: &mut Reader, counted: &Counted, first: u64, last: u64) -> Result<Output, String> {
-    let payloads = reader.read(counted.group, first, last).map_err(|error| error.to_string())?;
+fn read(
+    reader: &mut Reader,
+    counted: &Counted,
+    first: u64,
+    last: u64,
+) -> Result<Output, ErrorMessage> {
+    let payloads = reader.read(counted.group, first, last).map_err(ErrorMessage::new)?;
 
     // A checkpoint may have replaced the records since the engine asked for them.
     let Some(payloads) = payloads else { return Ok(Output::LogFailed) };
@@ -137,7 +143,7 @@ fn read(reader: &mut Reader, counted: &Counted, first: u64, last: u64) -> Result
     // Records without entries, such as votes, are skipped.
     let entries = payloads.into_iter().map(|record| counted.decoder.entries(&record));
     let batches: Result<Vec<_>, _> = entries.filter_map(Result::transpose).collect();
-    batches.map(Output::Log).map_err(|error| error.to_string())
+    batches.map(Output::Log).map_err(ErrorMessage::new)
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use synod_engine::{Blob, GroupId};
+use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use synod_wal::disk::DiskFile;
 use synod_wal::scrub::{Scrubber, is_lost};
@@ -131,7 +132,7 @@ impl ScrubThread {
                     file.evict(blob.size_bytes);
                     check_paced(file, blob, &mut pace).err()?
                 }
-                Err(error) if is_lost(&error) => error.to_string(),
+                Err(error) if is_lost(&error) => ErrorMessage::new(error),
                 // The next pass tries again.
                 Err(_) => return None,
             };

@@ -130,9 +130,9 @@ mod tests {
     const FROM: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
     fn after(processes: &[u32]) -> Vec<NodeId> {
-        let twins = DuplicateDetector::default();
-        processes.iter().for_each(|process| twins.called(PEER, INCARNATION, *process, FROM));
-        twins.now()
+        let duplicates = DuplicateDetector::default();
+        processes.iter().for_each(|process| duplicates.called(PEER, INCARNATION, *process, FROM));
+        duplicates.now()
     }
 
     #[test]
@@ -144,14 +144,14 @@ mod tests {
 
     #[test]
     fn repeated_dials_during_a_session_reveal_a_duplicate() {
-        let twins = DuplicateDetector::default();
+        let duplicates = DuplicateDetector::default();
         for session in [1, 1, 2, 2, 3] {
-            twins.called_again(PEER, INCARNATION, session, FROM);
+            duplicates.called_again(PEER, INCARNATION, session, FROM);
         }
-        assert!(twins.now().is_empty(), "a session may be over for one side only");
-        (0..2).for_each(|_| twins.called_again(PEER, INCARNATION, 3, FROM));
-        assert_eq!(twins.now(), [PEER]);
-        twins.called(PEER, Incarnation(8), 5, FROM);
-        assert!(twins.now().is_empty(), "its directory was replaced");
+        assert!(duplicates.now().is_empty(), "a session may be over for one side only");
+        (0..2).for_each(|_| duplicates.called_again(PEER, INCARNATION, 3, FROM));
+        assert_eq!(duplicates.now(), [PEER]);
+        duplicates.called(PEER, Incarnation(8), 5, FROM);
+        assert!(duplicates.now().is_empty(), "its directory was replaced");
     }
 }

@@ -133,7 +133,7 @@ async fn greet(
     match checked {
         Ok(hello) => {
             if let (Purpose::Link, Ok(from)) = (hello.purpose, stream.socket().peer_addr()) {
-                net.twins.called(hello.from, hello.incarnation, process, from.ip());
+                net.duplicates.called(hello.from, hello.incarnation, process, from.ip());
             }
             let incarnation = net.hello(hello.from, hello.purpose).incarnation;
             let welcome = Welcome { incarnation };

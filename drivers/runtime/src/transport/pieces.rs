@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use synod_engine::GroupId;
+use synod_error::{ErrorMessage, bail};
 
 use super::lane::Lane;
 use super::{SLICE_BYTES, kind};
@@ -36,20 +37,18 @@ impl Unfinished {
         group: GroupId,
         payload: &[u8],
         max_bytes: usize,
-    ) -> Result<Option<Bytes>, String> {
+    ) -> Result<Option<Bytes>, ErrorMessage> {
         let (prefix, piece) = payload.split_first_chunk().ok_or("a piece without its prefix")?;
         let later_bytes = u32::from_le_bytes(*prefix) as usize;
         let rest_bytes = later_bytes.saturating_add(piece.len());
         if rest_bytes > max_bytes {
-            return Err(format!(
-                "a message of {rest_bytes} bytes; at most {max_bytes} are allowed"
-            ));
+            bail!("a message of {rest_bytes} bytes; at most {max_bytes} are allowed");
         }
 
         let begin = || (Vec::with_capacity(rest_bytes), rest_bytes);
         let (message, length) = self.0.entry(group).or_insert_with(begin);
         if message.len() + rest_bytes != *length {
-            return Err(format!("a piece that does not continue the message of {group}"));
+            bail!("a piece that does not continue the message of {group}");
         }
         message.extend_from_slice(piece);
         if later_bytes > 0 {

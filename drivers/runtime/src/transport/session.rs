@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use synod_codec::frame::{self, Frame};
 use synod_engine::{Class, GroupId, Incarnation, NodeId};
+use synod_error::{Context, ErrorMessage, bail};
 use synod_tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tracing::{debug, info};
@@ -58,7 +59,7 @@ pub(crate) async fn serve(
     {
         debug!(%peer, "connected already");
         if let (true, Ok(from)) = (caller == peer, stream.socket().peer_addr()) {
-            net.twins.called_again(peer, incarnation, session, from.ip());
+            net.duplicates.called_again(peer, incarnation, session, from.ip());
         }
         return;
     }
@@ -163,27 +164,26 @@ impl Reader<'_> {
     }
 
     /// Handles a frame about the link itself. Returns false for any other frame.
-    fn is_of_link(&self, frame: &Frame) -> Result<bool, String> {
+    fn is_of_link(&self, frame: &Frame) -> Result<bool, ErrorMessage> {
         let SessionPeer { peer, version, .. } = self.session_peer;
         match frame.kind {
             kind::BEAT => {}
             kind::CONTACTS if version.sends_contacts() => {
-                let contacts = synod_codec::decode(&frame.payload)
-                    .map_err(|error| format!("contacts: {error}"))?;
+                let contacts = synod_codec::decode(&frame.payload).context("contacts")?;
                 self.net.contacts.receive(peer, contacts);
                 self.net.inbox.control(Control::ContactsReceived);
             }
             kind::FETCH if version.sends_contacts() => receive::fetch(self.net, peer),
             kind::DISK if version.reports_disk() => {
-                let is_low = synod_codec::decode(&frame.payload)
-                    .map_err(|error| format!("the state of the disk: {error}"))?;
+                let is_low =
+                    synod_codec::decode(&frame.payload).context("the state of the disk")?;
                 if self.outbox.session() == Some(self.session) {
                     self.net.budget.set_peer_low(peer, is_low);
                 }
             }
             kind::COMPARE if version.compares() => {
-                let (group, message) = synod_codec::decode(&frame.payload)
-                    .map_err(|error| format!("a comparison: {error}"))?;
+                let (group, message) =
+                    synod_codec::decode(&frame.payload).context("a comparison")?;
                 let input = compare::Input::Message { from: peer, group, message };
                 self.net.inbox.control(Control::Compare(input));
             }
@@ -193,12 +193,12 @@ impl Reader<'_> {
     }
 
     /// Takes all whole frames out of the buffer.
-    fn parse(&mut self, parsed: &mut Parsed) -> Result<(), String> {
+    fn parse(&mut self, parsed: &mut Parsed) -> Result<(), ErrorMessage> {
         let version = self.session_peer.version;
         let max_message_bytes = self.net.limits.max_message_bytes;
         let max_bytes = lane::max_payload_bytes(max_message_bytes);
         while let Some(frame) =
-            frame::read(&mut self.buffer, max_bytes).map_err(|error| error.to_string())?
+            frame::read(&mut self.buffer, max_bytes).map_err(ErrorMessage::new)?
         {
             if self.is_of_link(&frame)? {
                 continue;
@@ -226,16 +226,21 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn decode(&self, group: GroupId, encoded: &Bytes, parsed: &mut Parsed) -> Result<(), String> {
+    fn decode(
+        &self,
+        group: GroupId,
+        encoded: &Bytes,
+        parsed: &mut Parsed,
+    ) -> Result<(), ErrorMessage> {
         let Some(slot) = self.net.groups.slot(group) else {
             // A peer may host more groups than this node: they must not suffer for it.
             self.net.metrics.dropped.inc();
             return Ok(());
         };
         let message = self.net.decoders[slot.0].message(encoded);
-        let message = message.map_err(|error| format!("a message of {group}: {error}"))?;
+        let message = message.with_context(|| format!("a message of {group}"))?;
         if message.attachment.is_some() {
-            return Err("a message arrived without its attachment".into());
+            bail!("a message arrived without its attachment");
         }
 
         parsed.bytes += encoded.len() + frame::OVERHEAD_BYTES;

@@ -20,6 +20,7 @@ use rcgen::{
 };
 use ring::rand::{SystemRandom, generate};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName};
+use synod_error::{Context, ErrorMessage, bail, message};
 use synod_io::clock;
 use synod_io::file::Replacement;
 
@@ -74,7 +75,7 @@ impl Authority {
         made.map_err(|error| about(dir, error))?;
         let _lock = lock(dir)?;
         if dir.join(CA).exists() {
-            return Err(about(dir, "there is an authority already"));
+            return Err(about(dir, "there is an authority already").into());
         }
         let key = new_key()?;
         let params = own_params(&format!("{MADE_HERE}{}", hexadecimal(&random()?[..4])), valid)?;
@@ -91,10 +92,8 @@ impl Authority {
     pub fn open(dir: &Path) -> Result<Self, String> {
         let (path, key_path) = (dir.join(CA), dir.join(KEY));
         if !key_path.exists() {
-            return Err(about(
-                dir,
-                "there is no authority with its key; `synod certs init` makes one",
-            ));
+            let why = "there is no authority with its key; `synod certs init` makes one";
+            return Err(about(dir, why).into());
         }
         let _lock = lock(dir)?;
         let key = read(&key_path)?;
@@ -107,10 +106,9 @@ impl Authority {
         let own = own.ok_or_else(|| about(&key_path, format!("it is not the key of {CA}")))?;
         let name = describe(&path, own)?.name;
         if !name.starts_with(MADE_HERE) {
-            return Err(about(
-                &path,
-                "another program created this authority: issue certificates with that program",
-            ));
+            let why =
+                "another program created this authority: issue certificates with that program";
+            return Err(about(&path, why).into());
         }
         let issuer = Issuer::new(own_params(&name, Duration::ZERO)?, key);
         Ok(Self { dir: dir.into(), issuer, _lock })
@@ -190,14 +188,14 @@ impl Authority {
         Ok(meant.len())
     }
 
-    fn revoked(&self) -> Result<Vec<Vec<u8>>, String> {
+    fn revoked(&self) -> Result<Vec<Vec<u8>>, ErrorMessage> {
         let path = self.dir.join(REVOKED);
         let lists: Vec<CertificateRevocationListDer<'_>> =
             all(&path, &read(&path)?, "revocation list")?;
         der::revoked(&lists[0]).ok_or_else(|| about(&path, "it is damaged"))
     }
 
-    fn write_list(&self, serials: Vec<Vec<u8>>) -> Result<(), String> {
+    fn write_list(&self, serials: Vec<Vec<u8>>) -> Result<(), ErrorMessage> {
         let this_update = date_time_ymd(1970, 1, 1) + clock::now() - SKEW;
         let entry = |serial| RevokedCertParams {
             serial_number: SerialNumber::from(serial),
@@ -221,16 +219,18 @@ impl Authority {
 /// Formats bytes as hexadecimal digits.
 #[must_use]
 pub fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    synod_io::hex(bytes)
 }
 
-fn params(name: &str, hosts: &[String], valid: Duration) -> Result<CertificateParams, String> {
+fn params(
+    name: &str,
+    hosts: &[String],
+    valid: Duration,
+) -> Result<CertificateParams, ErrorMessage> {
     let is_host =
         |host: &str| ServerName::try_from(host.strip_prefix("*.").unwrap_or(host)).is_ok();
     if let Some(host) = hosts.iter().find(|host| !is_host(host)) {
-        return Err(format!(
-            "{host:?} is neither the name nor the address of a host; give it without a port"
-        ));
+        bail!("{host:?} is neither the name nor the address of a host; give it without a port");
     }
     let mut params = CertificateParams::new(hosts).map_err(failed)?;
     params.distinguished_name = DistinguishedName::new();
@@ -244,38 +244,38 @@ fn params(name: &str, hosts: &[String], valid: Duration) -> Result<CertificatePa
     Ok(params)
 }
 
-fn own_params(name: &str, valid: Duration) -> Result<CertificateParams, String> {
+fn own_params(name: &str, valid: Duration) -> Result<CertificateParams, ErrorMessage> {
     let mut params = params(name, &[], valid)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(params)
 }
 
-fn random() -> Result<[u8; 12], String> {
+fn random() -> Result<[u8; 12], ErrorMessage> {
     generate(&SystemRandom::new()).map(ring::rand::Random::expose).map_err(failed)
 }
 
 /// Generates a P-256 key, which is as strong as the key exchange and the cipher. With rcgen's default,
 /// P-384, handshakes are so slow that the nodes of a busy machine spend all their time on retries.
-fn new_key() -> Result<KeyPair, String> {
+fn new_key() -> Result<KeyPair, ErrorMessage> {
     KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)
 }
 
-fn failed(error: impl std::fmt::Display) -> String {
-    format!("cannot create a certificate: {error}")
+fn failed(error: impl std::fmt::Display) -> ErrorMessage {
+    message!("cannot create a certificate: {error}")
 }
 
 /// Locks the directory. Two concurrent commands would otherwise lose each other's revocations.
-fn lock(dir: &Path) -> Result<File, String> {
+fn lock(dir: &Path) -> Result<File, ErrorMessage> {
     File::open(dir).and_then(|file| file.lock().map(|()| file)).map_err(|error| about(dir, error))
 }
 
 /// Replaces a file atomically and durably, because a node may read it at any moment.
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
+fn write(path: &Path, text: &str, mode: u32) -> Result<(), ErrorMessage> {
     let written = || -> io::Result<()> {
         let mut replacement = Replacement::create(path, mode)?;
         replacement.write_all(text.as_bytes())?;
         replacement.commit().map(drop)
     };
-    written().map_err(|error| format!("cannot write {}: {error}", path.display()))
+    written().with_context(|| format!("cannot write {}", path.display()))
 }

@@ -21,6 +21,7 @@ use rustls::{
     CipherSuite, ClientConfig, Error, InconsistentKeys, RootCertStore, ServerConfig,
     SupportedProtocolVersion,
 };
+use synod_error::{ErrorMessage, message};
 
 use super::any_node::AnyNode;
 use super::{Usage, der, explain, version_1};
@@ -50,9 +51,9 @@ impl Texts {
         Self { ca: authorities.into(), own, outgoing: Default::default(), revoked: Vec::new() }
     }
 
-    pub(super) fn read(files: &Files, policy: &Policy) -> Result<Self, String> {
+    pub(super) fn read(files: &Files, policy: &Policy) -> Result<Self, ErrorMessage> {
         let pair = |paths: &Option<(PathBuf, PathBuf)>| match paths {
-            Some((certificate, key)) => Ok::<_, String>([read(certificate)?, read(key)?]),
+            Some((certificate, key)) => Ok::<_, ErrorMessage>([read(certificate)?, read(key)?]),
             None => Ok(Default::default()),
         };
         Ok(Self {
@@ -65,32 +66,36 @@ impl Texts {
 }
 
 /// Reads a file, without a leading byte order mark.
-pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
+pub(super) fn read(path: &Path) -> Result<Vec<u8>, ErrorMessage> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes)) {
         Ok(count) if count as u64 > MAX_BYTES => Err(about(path, "it has more than 8 MiB")),
         Ok(_) => Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).into()),
-        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+        Err(error) => Err(message!("cannot read {}: {error}", path.display())),
     }
 }
 
-pub(super) fn about(path: &Path, why: impl Display) -> String {
-    format!("{}: {why}", path.display())
+pub(super) fn about(path: &Path, why: impl Display) -> ErrorMessage {
+    message!("{}: {why}", path.display())
 }
 
 /// Parses all PEM objects of one kind. Fails if there are none.
-pub(super) fn all<T: PemObject>(path: &Path, text: &[u8], what: &str) -> Result<Vec<T>, String> {
+pub(super) fn all<T: PemObject>(
+    path: &Path,
+    text: &[u8],
+    what: &str,
+) -> Result<Vec<T>, ErrorMessage> {
     let all: Result<Vec<T>, _> = T::pem_slice_iter(text).collect();
     let all = all.map_err(|error| about(path, format!("it is damaged: {error}")))?;
     if all.is_empty() { Err(about(path, format!("it has no {what} in PEM"))) } else { Ok(all) }
 }
 
-pub(super) fn describe(path: &Path, certificate: &[u8]) -> Result<Certificate, String> {
+pub(super) fn describe(path: &Path, certificate: &[u8]) -> Result<Certificate, ErrorMessage> {
     der::certificate(certificate).ok_or_else(|| about(path, "a certificate in it is damaged"))
 }
 
 /// Refuses a key that has a passphrase, in the PEM of PKCS #8 or in the older one of OpenSSL.
-pub(super) fn check_unencrypted(path: &Path, key: &[u8]) -> Result<(), String> {
+pub(super) fn check_unencrypted(path: &Path, key: &[u8]) -> Result<(), ErrorMessage> {
     let text = String::from_utf8_lossy(key);
     if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
         let why = "the key is encrypted, and synod asks for no passphrase; decrypt it with `openssl pkey -in FILE \
@@ -118,7 +123,7 @@ impl Configs {
         texts: &Texts,
         usage: Usage,
         policy: &Policy,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ErrorMessage> {
         let mut certificates = Vec::new();
         let mut roots = RootCertStore::empty();
         let listed: Vec<CertificateDer<'_>> = all(&files.ca, &texts.ca, "certificate")?;
@@ -269,7 +274,7 @@ impl Trust<'_> {
         (path, key_path): &'a (PathBuf, PathBuf),
         [chain, key]: &[Vec<u8>; 2],
         described: &mut Vec<Certificate>,
-    ) -> Result<Own<'a>, String> {
+    ) -> Result<Own<'a>, ErrorMessage> {
         let chain: Vec<CertificateDer<'_>> = all(path, chain, "certificate")?;
         described.push(describe(path, &chain[0])?);
         let version_1_key = der::version_1(&chain[0]).map(|own| own.encoded_key_info.to_vec());
@@ -305,7 +310,7 @@ impl Trust<'_> {
         &self,
         lists: Vec<CertificateRevocationListDer<'static>>,
         names: Policy,
-    ) -> Result<Verifiers, String> {
+    ) -> Result<Verifiers, ErrorMessage> {
         // Revocation lists cannot be checked for the additional certificates.
         let is_lenient = self.policy.accepts_version_1 && lists.is_empty();
         let servers =
@@ -319,7 +324,7 @@ impl Trust<'_> {
         let is_required = self.usage == Usage::Peer || self.policy.requires_certificate;
         let clients = if is_required { clients } else { clients.allow_unauthenticated() }.build();
         let both = servers.and_then(|servers| Ok((servers, clients?)));
-        let (servers, mut clients) = both.map_err(|error| error.to_string())?;
+        let (servers, mut clients) = both.map_err(ErrorMessage::new)?;
 
         let lenient = is_lenient.then(|| {
             Arc::new(version_1::Verifier {
@@ -345,7 +350,7 @@ impl Trust<'_> {
     }
 
     /// Checks that other nodes would accept `own` from a server, and `outgoing` from a client.
-    fn check_node(&self, own: &Own<'_>, outgoing: &Own<'_>) -> Result<(), String> {
+    fn check_node(&self, own: &Own<'_>, outgoing: &Own<'_>) -> Result<(), ErrorMessage> {
         let name = describe(own.path, &own.key.cert[0])?.name;
         if name != NODE && self.usage == Usage::Node {
             let why = format!("its common name is {name:?}, and that of a node must be {NODE:?}");
@@ -372,7 +377,7 @@ impl Trust<'_> {
         &self,
         clients: Arc<dyn ClientCertVerifier>,
         own: &Own<'_>,
-    ) -> Result<Arc<ServerConfig>, String> {
+    ) -> Result<Arc<ServerConfig>, ErrorMessage> {
         let builder = ServerConfig::builder_with_provider(self.provider.clone());
         let builder = builder.with_protocol_versions(&self.versions()).map_err(|_| NO_SUITE)?;
         let mut config =
@@ -391,7 +396,7 @@ impl Trust<'_> {
         &self,
         servers: Arc<dyn ServerCertVerifier>,
         own: Option<&Own<'_>>,
-    ) -> Result<Arc<ClientConfig>, String> {
+    ) -> Result<Arc<ClientConfig>, ErrorMessage> {
         // TLS 1.2 is for other programs. Every node has TLS 1.3, which also hides the certificates.
         let versions = if self.usage == Usage::Node { vec![&TLS13] } else { self.versions() };
         let builder = ClientConfig::builder_with_provider(self.provider.clone());

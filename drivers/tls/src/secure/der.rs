@@ -145,8 +145,8 @@ fn attribute(bytes: &[u8]) -> Option<String> {
     let first = arcs.next()?;
     let top = (first / 40).min(2);
     let arcs = [top, first - 40 * top].into_iter().chain(arcs).map(|arc| arc.to_string());
-    let encoded = bytes.get(2 + kind.len()..)?.iter().map(|byte| format!("{byte:02x}"));
-    Some(format!("{}=#{}", Vec::from_iter(arcs).join("."), String::from_iter(encoded)))
+    let encoded = synod_io::hex(bytes.get(2 + kind.len()..)?);
+    Some(format!("{}=#{encoded}", Vec::from_iter(arcs).join(".")))
 }
 
 /// The serial numbers that a list names.

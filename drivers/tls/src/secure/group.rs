@@ -12,6 +12,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
     date_time_ymd,
 };
+use synod_error::{ErrorMessage, message};
 
 use super::{Source, Tls, Usage};
 use crate::{Files, Mode, NODE, Pem, Policy};
@@ -56,7 +57,7 @@ impl Pem {
     ///
     /// # Errors
     /// If there is no secret.
-    pub fn of_group(secrets: &[[u8; 32]]) -> Result<Self, String> {
+    pub fn of_group(secrets: &[[u8; 32]]) -> Result<Self, ErrorMessage> {
         let own = secrets.first().ok_or("the group has no secret")?;
         let issue = || {
             let mut authorities = String::new();
@@ -67,7 +68,7 @@ impl Pem {
             let certificate = params(NODE).signed_by(&key, &Issuer::new(authority(), &key))?;
             Ok(Self { authorities, chain: certificate.pem(), key: key.serialize_pem() })
         };
-        issue().map_err(|error: rcgen::Error| format!("cannot create a certificate: {error}"))
+        issue().map_err(|error: rcgen::Error| message!("cannot create a certificate: {error}"))
     }
 }
 

@@ -68,7 +68,7 @@ fn net() -> (Arc<Net>, tempfile::TempDir) {
         disk_low: false.into(),
         stopped: Arc::default(),
         process: 1,
-        twins: Arc::default(),
+        duplicates: Arc::default(),
     };
     net.peers.update([Membership::default()].iter(), []);
     (Arc::new(net), dir)

@@ -15,8 +15,8 @@ use synod_replica::NOBODY;
 use tracing::{error, info};
 
 use crate::Leadership;
+use crate::api::bounds::HostedLog;
 use crate::api::groups::GroupSlot;
-use crate::api::hosted::HostedLog;
 use crate::apply::pool::Pool;
 use crate::apply::snapshots::Snapshots;
 use crate::blobs::ledger::{Ledger, Missing};
