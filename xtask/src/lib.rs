@@ -8,7 +8,7 @@
 //! |---|---|
 //! | [`layers`] | crates depend on each other only as the table allows |
 //! | [`shape`] | files start with a header comment; files and functions stay small |
-//! | [`reach`] | every source file is compiled, every script is run |
+//! | [`reach`] | every source file is compiled, every test and script can run |
 //! | [`purity`] | pure crates name nothing impure |
 //! | [`assertions`] | crates with `unsafe` or debug assertions are tested with them |
 //! | [`words`] | no markers of unfinished work, no machine-specific paths |

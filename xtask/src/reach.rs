@@ -1,17 +1,18 @@
-//! Dead files: sources that nothing compiles, scripts that nothing runs.
+//! Dead files: sources that nothing compiles, tests and scripts that nothing runs.
 
 use std::collections::BTreeSet;
 
+use syn::visit::Visit;
+
 use crate::{Finding, Repository};
 
-/// Reports `.rs` files that no target reaches through its `mod` declarations, and about
-/// `tests/scripts/*.txt` that no test of the same crate names.
+/// Reports `.rs` files that no target reaches through its `mod` declarations, tests that can
+/// never run, and `tests/scripts/*.txt` that no test of the same crate names.
 #[must_use]
 pub fn check(repository: &Repository) -> Vec<Finding> {
-    let mut reached = BTreeSet::new();
-    for root in repository.packages.iter().flat_map(|package| &package.roots) {
-        follow(repository, root, &folder_of(root), &mut reached);
-    }
+    let roots = repository.packages.iter().flat_map(|package| &package.roots);
+    let mut reached = reached_from(repository, roots);
+    let never_run = never_run(repository, &reached);
     for root in apart(repository) {
         follow(repository, &root, &folder_of(&root), &mut reached);
     }
@@ -26,7 +27,69 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
     let unused = scripts.filter(|path| is_script(path) && !is_run(repository, path)).map(|path| {
         Finding::about(path, "is not run; name it in a test of its crate, or delete it")
     });
-    dead.chain(unused).collect()
+    dead.chain(never_run).chain(unused).collect()
+}
+
+/// Reports the `compiled` files with tests or examples that `cargo test` leaves out.
+fn never_run(repository: &Repository, compiled: &BTreeSet<String>) -> Vec<Finding> {
+    let tested = reached_from(repository, &repository.tested_roots);
+    let doctested = reached_from(repository, &repository.doctested_roots);
+    let mut findings = Vec::new();
+    for path in compiled {
+        let text = &repository.files[path];
+        if !tested.contains(path) && has_tests(text) {
+            let what = "has tests that never run; move them, or give its target `test = true`";
+            findings.push(Finding::about(path, what));
+        }
+        if !doctested.contains(path) && has_doctests(text) {
+            let what = "has an example that never runs; mark it `text`, or enable `doctest`";
+            findings.push(Finding::about(path, what));
+        }
+    }
+    findings
+}
+
+/// Whether a file has a test, or code for tests only. A macro that defines tests is neither.
+fn has_tests(text: &str) -> bool {
+    struct Search(bool);
+
+    impl Visit<'_> for Search {
+        fn visit_attribute(&mut self, attribute: &syn::Attribute) {
+            let path = attribute.path();
+            self.0 |= path.segments.last().is_some_and(|name| name.ident == "test");
+            self.0 |= path.is_ident("cfg")
+                && attribute.parse_args::<syn::Ident>().is_ok_and(|name| name == "test");
+        }
+    }
+
+    let mut search = Search(false);
+    if let Ok(file) = syn::parse_file(text) {
+        search.visit_file(&file);
+    }
+    search.0
+}
+
+/// Whether a documentation comment has a block that rustdoc would compile.
+fn has_doctests(text: &str) -> bool {
+    let lines = text.lines().map(str::trim);
+    let comments = lines.filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
+    let fences = comments.filter_map(|comment| comment.trim().strip_prefix("```"));
+    // Every second fence closes a block.
+    let mut languages = fences.step_by(2);
+    languages.any(|language| {
+        matches!(language, "" | "rust" | "no_run" | "should_panic" | "compile_fail")
+    })
+}
+
+fn reached_from<'a>(
+    repository: &Repository,
+    roots: impl IntoIterator<Item = &'a String>,
+) -> BTreeSet<String> {
+    let mut reached = BTreeSet::new();
+    for root in roots {
+        follow(repository, root, &folder_of(root), &mut reached);
+    }
+    reached
 }
 
 /// The root source files of packages with their own workspace. Benchmark baselines, former package
@@ -111,6 +174,7 @@ mod tests {
             dependencies: vec![],
             roots: vec!["a/src/lib.rs".into(), "a/tests/scripts.rs".into()],
         });
+        repository.tested_roots.insert("a/tests/scripts.rs".into());
         check(&repository).iter().map(ToString::to_string).collect()
     }
 
@@ -118,7 +182,7 @@ mod tests {
     fn every_way_to_declare_a_module_is_followed() {
         let files = [
             ("a/src/lib.rs", "mod node; pub mod role; mod inline { mod deep; }"),
-            ("a/src/node.rs", "#[cfg(test)] mod tests;"),
+            ("a/src/node.rs", "#[cfg(unix)] mod tests;"),
             ("a/src/node/tests.rs", ""),
             ("a/src/role/mod.rs", "mod leader;"),
             ("a/src/role/leader.rs", ""),
@@ -133,6 +197,27 @@ mod tests {
         let findings = findings(&files);
         assert!(findings[0].starts_with("a/src/b/old.rs: is not compiled"), "{findings:?}");
         assert!(findings[1].starts_with("a/src/old.rs: is not compiled"), "{findings:?}");
+    }
+
+    #[test]
+    fn a_test_that_can_never_run_is_caught() {
+        for test in ["#[test] fn a() {}", "#[tokio::test] async fn a() {}", "#[cfg(test)] mod a {}"]
+        {
+            // Only the target `scripts` is tested.
+            assert_eq!(findings(&[("a/tests/scripts.rs", test)]), [""; 0]);
+            let untested = findings(&[("a/src/lib.rs", "mod b;"), ("a/src/b.rs", test)]);
+            assert!(untested[0].starts_with("a/src/b.rs: has tests that never run"), "{test}");
+            let without_target = findings(&[("a/tests/b.rs", test)]);
+            assert!(without_target[0].starts_with("a/tests/b.rs: is not compiled"), "{test}");
+        }
+        let definition = "macro_rules! a { () => { #[test] fn a() {} } }";
+        assert_eq!(findings(&[("a/src/lib.rs", definition)]), [""; 0]);
+    }
+
+    #[test]
+    fn an_example_that_can_never_run_is_caught() {
+        assert_eq!(findings(&[("a/src/lib.rs", "//! ```\n//! a();\n//! ```")]).len(), 1);
+        assert_eq!(findings(&[("a/src/lib.rs", "//! ```text\n//! a\n//! ```")]).len(), 0);
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! The input of the checks: the files of the repository and the packages of the workspace.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 use std::{fmt, fs, io};
 
-use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
+use cargo_metadata::{DependencyKind, Metadata, MetadataCommand, Target};
 
 /// The repository, read once. Paths are relative to its root, with forward slashes.
 #[derive(Default)]
@@ -13,6 +13,10 @@ pub struct Repository {
     pub files: BTreeMap<String, String>,
     /// The members of the workspace.
     pub packages: Vec<Package>,
+    /// The root source files of the targets whose tests `cargo test` runs.
+    pub tested_roots: BTreeSet<String>,
+    /// The root source files of the targets whose examples in documentation `cargo test` runs.
+    pub doctested_roots: BTreeSet<String>,
 }
 
 /// A member of the workspace.
@@ -97,14 +101,19 @@ impl Repository {
             .no_deps()
             .exec()
             .map_err(ReadError::Manifests)?;
-        Ok(Self { files, packages: packages(&metadata) })
+        Ok(Self {
+            files,
+            packages: packages(&metadata),
+            tested_roots: roots_where(&metadata, |target| target.test),
+            doctested_roots: roots_where(&metadata, |target| target.doctest),
+        })
     }
 
     /// Creates a repository with only these files, for tests.
     #[must_use]
     pub fn of_files(files: &[(&str, &str)]) -> Self {
         let files = files.iter().map(|(path, text)| (path.to_string(), text.to_string()));
-        Self { files: files.collect(), packages: Vec::new() }
+        Self { files: files.collect(), ..Self::default() }
     }
 
     /// The files whose names end in `ending`: path and text.
@@ -149,6 +158,13 @@ fn relative(root: &Path, path: &Path) -> String {
         }
     }
     parts.join("/")
+}
+
+fn roots_where(metadata: &Metadata, is_chosen: fn(&Target) -> bool) -> BTreeSet<String> {
+    let root = metadata.workspace_root.as_std_path();
+    let targets = metadata.packages.iter().flat_map(|package| &package.targets);
+    let chosen = targets.filter(|target| is_chosen(target));
+    chosen.map(|target| relative(root, target.src_path.as_std_path())).collect()
 }
 
 fn packages(metadata: &Metadata) -> Vec<Package> {
