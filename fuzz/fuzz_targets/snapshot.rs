@@ -8,6 +8,7 @@ use libfuzzer_sys::fuzz_target;
 use synod_codec::hash;
 use synod_consensus::StateMachine;
 use synod_engine::Blob;
+use synod_error::ErrorMessage;
 use synod_kv_core::Store;
 use synod_runtime::read_snapshot;
 
@@ -53,7 +54,7 @@ fuzz_target!(|input: Input| {
 });
 
 /// Restores a store from the snapshot file `bytes`, and returns the chunks of its own snapshot.
-fn read(empty: &Store, bytes: &[u8]) -> Result<Vec<Bytes>, String> {
+fn read(empty: &Store, bytes: &[u8]) -> Result<Vec<Bytes>, ErrorMessage> {
     let blob = Blob { id: 1, size_bytes: bytes.len() as u64, checksum: hash(bytes) };
     let store = read_snapshot(empty, bytes, blob)?;
     Ok(<Store as StateMachine>::chunks(&store.freeze()).collect())

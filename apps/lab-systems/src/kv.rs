@@ -12,6 +12,7 @@ mod server;
 use serde_json::{Value, json};
 use synod_consensus::Scripted;
 use synod_engine::{NodeId, Token, Unchecked, Violation, Without};
+use synod_error::ErrorMessage;
 use synod_lab::{Action, Goal, Setup, SimOf, Spec, System, Textbook, running, value};
 use synod_lab_protocols::{RAFT_FIELDS, RAFT_MESSAGES, raft_text};
 use synod_sim::{Entry, Sim, Transport};
@@ -80,10 +81,10 @@ struct Service {
 }
 
 /// The rules of one layer, without `rule` if the user has removed it.
-fn layer_rules(setup: &Setup, names: &[&str], rule: &str) -> Result<Without, String> {
+fn layer_rules(setup: &Setup, names: &[&str], rule: &str) -> Result<Without, ErrorMessage> {
     let number = setup.spec().rules.iter().position(|known| *known == rule);
     let removed = number.filter(|number| setup.rules().lacks(*number)).map(|_| rule);
-    Without::named(names, removed.as_slice()).map_err(|error| error.to_string())
+    Without::named(names, removed.as_slice()).map_err(ErrorMessage::new)
 }
 
 impl System for Service {

@@ -19,6 +19,8 @@ mod theirs;
 use std::time::Duration;
 
 use load::{By, Found, Shape};
+use synod_error::{ErrorMessage, bail, message};
+use synod_io::statistics::median;
 
 const HELP: &str = "\
 usage: synod-raft-bench [--clients 1,64,1024,4096] [--values 0,256] [--runs 5] [--seconds 1.0]
@@ -38,7 +40,7 @@ struct Args {
 }
 
 impl Args {
-    fn parse() -> Result<Self, String> {
+    fn parse() -> Result<Self, ErrorMessage> {
         let mut args = Self {
             clients: vec![1, 64, 1024, 4096],
             values: vec![0, 256],
@@ -57,7 +59,7 @@ impl Args {
                 "--seconds" => args.seconds = number(&value()?)?,
                 "--cpu" => args.by = By::Cpu,
                 "--only" => args.only = Some(value()?),
-                _ => return Err(format!("unknown: {word}")),
+                _ => bail!("unknown: {word}"),
             }
         }
         Ok(args)
@@ -68,11 +70,11 @@ impl Args {
     }
 }
 
-fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
-    word.parse().map_err(|_| format!("not a number: {word}"))
+fn number<T: std::str::FromStr>(word: &str) -> Result<T, ErrorMessage> {
+    word.parse().map_err(|_| message!("not a number: {word}"))
 }
 
-fn list(words: &str) -> Result<Vec<usize>, String> {
+fn list(words: &str) -> Result<Vec<usize>, ErrorMessage> {
     words.split(',').map(number).collect()
 }
 
@@ -120,7 +122,8 @@ fn row(args: &Args, shape: Shape, cores: usize) {
             }
         }
     }
-    let [ours_, one, many] = [&mut ours, &mut one, &mut many].map(|runs| median(runs));
+    let [ours_, one, many] =
+        [&ours, &one, &many].map(|runs| median(runs.iter().copied()).unwrap_or(0.0));
     println!(
         "| {} | {} | {} | {} | {} | {:.1} | {}..{} |",
         shape.value_bytes,
@@ -141,11 +144,6 @@ fn checked(found: Found) -> f64 {
     assert_eq!(found.states, [first; 3], "the state machines differ");
     assert_eq!(first.applied, found.answered, "each answered write was applied once");
     found.per_second
-}
-
-fn median(runs: &mut [f64]) -> f64 {
-    runs.sort_by(f64::total_cmp);
-    runs.get(runs.len() / 2).copied().unwrap_or(0.0)
 }
 
 /// Formats a rate as an integer with thousands separators.

@@ -17,6 +17,7 @@ use std::marker::PhantomData;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use synod_error::{ErrorMessage, bail};
 
 use crate::Operation;
 use crate::form::{Form, Forms, Notation};
@@ -139,7 +140,7 @@ impl<R: BufRead> Reader<R> {
         I: DeserializeOwned,
         O: DeserializeOwned,
     {
-        Ok(operations(&self.source, pass)?.0)
+        Ok(operations(&self.source, |operation| Ok(pass(operation)?))?.0)
     }
 
     /// Parses all lines and validates each with `pass`.
@@ -150,7 +151,7 @@ impl<R: BufRead> Reader<R> {
         self,
         pass: impl Fn(&T) -> Result<(), String>,
     ) -> Result<Vec<T>, ReadError> {
-        Ok(lines(&self.source, pass)?.0)
+        Ok(lines(&self.source, |line| Ok(pass(line)?))?.0)
     }
 }
 
@@ -186,12 +187,12 @@ pub(crate) type Placed<T> = (Vec<T>, Vec<Place>);
 /// Parses all operations with their positions, and validates each with `pass`.
 pub(crate) fn operations<I: DeserializeOwned, O: DeserializeOwned>(
     source: &Source,
-    pass: impl Fn(&Operation<I, O>) -> Result<(), String>,
+    pass: impl Fn(&Operation<I, O>) -> Result<(), ErrorMessage>,
 ) -> Result<Placed<Operation<I, O>>, ReadError> {
     lines(source, |operation: &Operation<I, O>| {
         let end = operation.returned.as_ref();
         if end.is_some_and(|returned| returned.at < operation.invoked) {
-            return Err("the operation returns before it is invoked".into());
+            bail!("the operation returns before it is invoked");
         }
         pass(operation)
     })
@@ -200,7 +201,7 @@ pub(crate) fn operations<I: DeserializeOwned, O: DeserializeOwned>(
 /// Parses all lines after the header with their positions, and validates each with `pass`.
 pub(crate) fn lines<T: DeserializeOwned>(
     source: &Source,
-    pass: impl Fn(&T) -> Result<(), String>,
+    pass: impl Fn(&T) -> Result<(), ErrorMessage>,
 ) -> Result<Placed<T>, ReadError> {
     let (mut forms, _) = begin(source)?;
     let (mut lines, mut places) = (Vec::new(), Vec::new());

@@ -9,6 +9,7 @@ use std::fmt;
 use clojure_reader::edn::{self, Edn};
 use clojure_reader::error::Code;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
+use synod_error::ErrorMessage;
 
 use crate::file::ReadError;
 use crate::source::Source;
@@ -191,7 +192,7 @@ pub(crate) fn shown(found: &str) -> String {
 }
 
 /// Parses the first EDN value of a line. Returns it with the rest of the line.
-pub(crate) fn first(line: &str) -> Result<(Form<'_>, &str), String> {
+pub(crate) fn first(line: &str) -> Result<(Form<'_>, &str), ErrorMessage> {
     if too_deep(line, Notation::Edn).is_some() {
         return Err(TOO_DEEP.into());
     }

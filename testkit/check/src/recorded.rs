@@ -5,6 +5,8 @@ use std::fmt::{self, Display};
 use std::io::BufRead;
 use std::str::FromStr;
 
+use synod_error::{ErrorMessage, message};
+
 use crate::causal::{self, Level};
 use crate::file::{self, ReadError};
 use crate::lists::Lists;
@@ -332,18 +334,18 @@ pub(crate) fn size<M: Model>(model: &M, history: &[Operation<M::Input, M::Output
 
 type OfRegister = Operation<registers::Input, registers::Output>;
 
-fn is_register(operation: &OfRegister) -> Result<(), String> {
+fn is_register(operation: &OfRegister) -> Result<(), ErrorMessage> {
     match operation.input {
         registers::Input::Get { .. } | registers::Input::Put { .. } => Ok(()),
         registers::Input::Append { .. }
         | registers::Input::Delete { .. }
         | registers::Input::Cas { .. } => {
-            Err(format!("{} is not a read or a write", operation.input))
+            Err(message!("{} is not a read or a write", operation.input))
         }
     }
 }
 
-fn is_cas(operation: &OfRegister) -> Result<(), String> {
+fn is_cas(operation: &OfRegister) -> Result<(), ErrorMessage> {
     match operation.input {
         registers::Input::Cas { .. } => Ok(()),
         registers::Input::Get { .. }
@@ -452,7 +454,7 @@ impl FromStr for Kind {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        named(name, &Self::ALL, "model")
+        Ok(named(name, &Self::ALL, "model")?)
     }
 }
 
@@ -460,7 +462,7 @@ impl FromStr for Consistency {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        named(name, &Self::ALL, "consistency")
+        Ok(named(name, &Self::ALL, "consistency")?)
     }
 }
 
@@ -468,9 +470,9 @@ fn name<T: PartialEq>(one: &T, all: &[(T, &'static str, &str)]) -> &'static str 
     all.iter().find(|(other, ..)| other == one).map_or("unnamed", |(_, name, _)| name)
 }
 
-fn named<T: Copy>(name: &str, all: &[(T, &str, &str)], what: &str) -> Result<T, String> {
+fn named<T: Copy>(name: &str, all: &[(T, &str, &str)], what: &str) -> Result<T, ErrorMessage> {
     all.iter().find(|(_, its, _)| *its == name).map(|(one, ..)| *one).ok_or_else(|| {
         let names: Vec<_> = all.iter().map(|(_, name, _)| *name).collect();
-        format!("{name} is not a {what}; choose from {}", names.join(", "))
+        message!("{name} is not a {what}; choose from {}", names.join(", "))
     })
 }

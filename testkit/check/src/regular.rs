@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use synod_error::{ErrorMessage, bail, message};
 
 use crate::{Model, Operation};
 
@@ -140,7 +141,11 @@ impl Lifetime {
     }
 }
 
-fn check_read(read: &Recorded, lifetimes: &[Lifetime], first_deletion: u64) -> Result<(), String> {
+fn check_read(
+    read: &Recorded,
+    lifetimes: &[Lifetime],
+    first_deletion: u64,
+) -> Result<(), ErrorMessage> {
     let (Act::Read | Act::LastRead, Some(end)) = (&read.input.act, &read.returned) else {
         return Ok(());
     };
@@ -150,10 +155,7 @@ fn check_read(read: &Recorded, lifetimes: &[Lifetime], first_deletion: u64) -> R
             lifetimes.iter().find(|known| known.value == *value && known.written.maybe <= end.at);
         let lifetime = lifetime.ok_or_else(|| format!("no client had written {value}"))?;
         if lifetime.replaced.must_be_seen_by(read) {
-            return Err(format!(
-                "{value} reappeared, replaced at {}",
-                lifetime.replaced.acknowledged
-            ));
+            bail!("{value} reappeared, replaced at {}", lifetime.replaced.acknowledged);
         }
     }
     let has_vanished = shown.is_empty() && end.at < first_deletion;
@@ -162,7 +164,7 @@ fn check_read(read: &Recorded, lifetimes: &[Lifetime], first_deletion: u64) -> R
         has_vanished || end.at < known.replaced.maybe && !shown.contains(&known.value)
     }) {
         Some(Lifetime { value, written, .. }) => {
-            Err(format!("{value} is lost, written at {}; read {shown:?}", written.acknowledged))
+            Err(message!("{value} is lost, written at {}; read {shown:?}", written.acknowledged))
         }
         None => Ok(()),
     }

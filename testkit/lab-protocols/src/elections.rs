@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use synod_election::{Elects, Request};
 use synod_engine::{Engine, NodeId, Token, Violation};
+use synod_error::ErrorMessage;
 use synod_lab::{Action, Goal, SimOf, System};
 
 use crate::traffic::{RECOUNT, Traffic};
@@ -80,7 +81,7 @@ fn act<S: System<Engine: Elects<Request = Request>>>(
     traffic: &mut Traffic,
     name: &str,
     words: &[&str],
-) -> Result<String, String> {
+) -> Result<String, ErrorMessage> {
     match name {
         "elect" => {
             let node = only_node::<S>(sim, words)?;
@@ -88,6 +89,6 @@ fn act<S: System<Engine: Elects<Request = Request>>>(
             Ok(format!("An operator asked {node} for an election."))
         }
         "recount" => traffic.recount(words),
-        _ => Err(unknown(name)),
+        _ => Err(unknown(name).into()),
     }
 }

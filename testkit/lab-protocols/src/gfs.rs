@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use synod_engine::{NodeId, Token, Unchecked, Violation};
+use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Setup, SimOf, Spec, System, number, running, value};
 use synod_sim::{Entry, Sim, Transport};
 
@@ -100,17 +101,15 @@ fn cells(disk: &Chunks, handle: Handle) -> &[Cell] {
     disk.get(&handle).map_or(&[], Vec::as_slice)
 }
 
-fn path(word: &str) -> Result<String, String> {
+fn path(word: &str) -> Result<String, ErrorMessage> {
     let is_path = word.strip_prefix('/').is_some_and(|rest| !rest.split('/').any(str::is_empty));
     if !is_path || word.chars().count() > MAX_PATH_CHARS {
-        return Err(format!(
-            "a path looks like /live/user, with at most {MAX_PATH_CHARS} characters"
-        ));
+        bail!("a path looks like /live/user, with at most {MAX_PATH_CHARS} characters");
     }
     Ok(word.into())
 }
 
-fn operation(name: &str, words: &[&str]) -> Result<Operation, String> {
+fn operation(name: &str, words: &[&str]) -> Result<Operation, ErrorMessage> {
     Ok(match (name, words) {
         ("write", [offset, word]) => {
             let last = CHUNK_UNITS - units(value(word)?);
@@ -121,11 +120,11 @@ fn operation(name: &str, words: &[&str]) -> Result<Operation, String> {
         ("append", [word]) => Operation::Mutate { value: value(word)?.into(), offset: None },
         ("snapshot", [from, to]) => Operation::Snapshot { from: path(from)?, to: path(to)? },
         ("create", [word]) => Operation::Create(path(word)?),
-        ("write", _) => return Err("write takes a client, an offset and a value".into()),
-        ("append", _) => return Err("append takes a client and a value".into()),
-        ("snapshot", _) => return Err("snapshot takes a client and two paths".into()),
-        ("create", _) => return Err("create takes a client and a path".into()),
-        _ => return Err(unknown(name)),
+        ("write", _) => bail!("write takes a client, an offset and a value"),
+        ("append", _) => bail!("append takes a client and a value"),
+        ("snapshot", _) => bail!("snapshot takes a client and two paths"),
+        ("create", _) => bail!("create takes a client and a path"),
+        _ => return Err(unknown(name).into()),
     })
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
+use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, SimOf, System};
 use synod_sim::Entry;
 
@@ -59,9 +60,9 @@ impl Traffic {
     }
 
     /// Carries out [`RECOUNT`], and returns its sentence.
-    pub(crate) fn recount(&mut self, words: &[&str]) -> Result<String, String> {
+    pub(crate) fn recount(&mut self, words: &[&str]) -> Result<String, ErrorMessage> {
         if !words.is_empty() {
-            return Err("recount takes no arguments".into());
+            bail!("recount takes no arguments");
         }
         self.reset();
         Ok("The message counter was reset.".into())

@@ -1,12 +1,13 @@
 //! The arguments of actions.
 
 use synod_engine::NodeId;
+use synod_error::{ErrorMessage, bail};
 use synod_lab::{SimOf, System, running, value};
 
 /// Parses the arguments of an action that names only a running node.
-pub(crate) fn only_node<S: System>(sim: &SimOf<S>, words: &[&str]) -> Result<NodeId, String> {
+pub(crate) fn only_node<S: System>(sim: &SimOf<S>, words: &[&str]) -> Result<NodeId, ErrorMessage> {
     match words {
-        [node] => running(sim, node),
+        [node] => Ok(running(sim, node)?),
         _ => Err("this action takes one node, such as n1".into()),
     }
 }
@@ -15,8 +16,8 @@ pub(crate) fn only_node<S: System>(sim: &SimOf<S>, words: &[&str]) -> Result<Nod
 pub(crate) fn node_and_text<S: System>(
     sim: &SimOf<S>,
     words: &[&str],
-) -> Result<(NodeId, String), String> {
-    let [node, text] = words else { return Err("this action takes a node and one word".into()) };
+) -> Result<(NodeId, String), ErrorMessage> {
+    let [node, text] = words else { bail!("this action takes a node and one word") };
     Ok((running(sim, node)?, value(text)?.to_owned()))
 }
 

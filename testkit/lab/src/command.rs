@@ -1,5 +1,7 @@
 //! The commands of the lab: those that act on a cluster, and those that move along its timeline.
 
+use synod_error::{ErrorMessage, bail};
+
 use crate::control::Control;
 use crate::words::number;
 
@@ -21,7 +23,7 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    pub(crate) fn parse(name: &str, words: &[&str]) -> Result<Self, String> {
+    pub(crate) fn parse(name: &str, words: &[&str]) -> Result<Self, ErrorMessage> {
         Ok(match (name, words) {
             ("state", []) => Self::State,
             ("next", []) => Self::Next,
@@ -29,14 +31,14 @@ impl Command {
             ("leave", []) => Self::Leave,
             // With arguments, `leave` is an action of a system.
             ("state" | "next" | "previous", _) => {
-                return Err(format!("{name} takes no arguments"));
+                bail!("{name} takes no arguments");
             }
             ("back", []) => Self::Back(1),
             ("back", [count]) => Self::Back(number(count)?),
             ("goto", [step]) => Self::Goto(number(step)?),
             ("caption", [caption]) => Self::Caption(number(caption)?),
             ("back" | "goto" | "caption", _) => {
-                return Err(format!("{name} takes one number"));
+                bail!("{name} takes one number");
             }
             _ => Self::Control(Control::parse(name, words)?),
         })

@@ -4,6 +4,7 @@ use std::cmp::Ordering::{self, Equal, Greater, Less};
 
 use serde_json::Value;
 use synod_engine::NodeId;
+use synod_error::{ErrorMessage, bail};
 
 use crate::cluster::Cluster;
 use crate::words::{node, nodes};
@@ -36,7 +37,7 @@ enum Subject {
 }
 
 impl Condition {
-    pub(crate) fn parse(command: &str, words: &[&str]) -> Result<Self, String> {
+    pub(crate) fn parse(command: &str, words: &[&str]) -> Result<Self, ErrorMessage> {
         let named = words.iter().take_while(|word| node(word).is_ok()).count();
         let (subject, facts) = match words {
             ["any", facts @ ..] => (Subject::Any, facts),
@@ -45,13 +46,13 @@ impl Condition {
             _ => (Subject::Nodes(nodes(&words[..named])?), &words[named..]),
         };
         if facts.is_empty() {
-            return Err(format!("{command} takes nodes and facts"));
+            bail!("{command} takes nodes and facts");
         }
         Ok(Self { subject, facts: facts.iter().map(|fact| (*fact).into()).collect() })
     }
 
     /// Describes the first fact that does not hold, if any.
-    pub(crate) fn mismatch(&self, cluster: &dyn Cluster) -> Result<Option<String>, String> {
+    pub(crate) fn mismatch(&self, cluster: &dyn Cluster) -> Result<Option<String>, ErrorMessage> {
         let up = || cluster.nodes().into_iter().filter(|node| cluster.is_up(*node)).collect();
         let nodes = match &self.subject {
             Subject::Overview => return self.mismatch_of(cluster, None),
@@ -74,7 +75,7 @@ impl Condition {
         &self,
         cluster: &dyn Cluster,
         node: Option<NodeId>,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, ErrorMessage> {
         let view = node.map_or_else(|| cluster.overview(), |node| cluster.view(node));
         let value = |path: &str| {
             let own = node.and_then(|node| cluster.fact(node, path));
@@ -92,7 +93,7 @@ impl Condition {
                     let found = if is_role { value("role") } else { state.into() };
                     (found == *fact, found)
                 }
-                (None, None) => return Err(format!("{fact:?} needs a node, or a value as in a=1")),
+                (None, None) => bail!("{fact:?} needs a node, or a value as in a=1"),
             };
             if !holds {
                 return Ok(Some(format!("expected {fact}, found {found}")));

@@ -5,6 +5,7 @@ mod parse;
 use std::time::Duration;
 
 use synod_engine::NodeId;
+use synod_error::{ErrorMessage, message};
 
 use crate::cluster::{Cluster, Flight};
 use crate::condition::Condition;
@@ -191,7 +192,7 @@ fn find_timer(
     cluster: &dyn Cluster,
     node: NodeId,
     name: Option<&str>,
-) -> Result<(String, Duration), String> {
+) -> Result<(String, Duration), ErrorMessage> {
     cluster.require_up(node)?;
     let timers = cluster.timers(node);
     let mut matching = timers.iter().filter(|timer| name.is_none_or(|name| timer.name == name));
@@ -199,7 +200,7 @@ fn find_timer(
         return Ok((timer.name.clone(), timer.due));
     }
     let names: Vec<&str> = timers.iter().map(|timer| &timer.name[..]).collect();
-    Err(format!("which timer? {node} has set [{}]", names.join(", ")))
+    Err(message!("which timer? {node} has set [{}]", names.join(", ")))
 }
 
 fn settle(stepper: &mut dyn Stepper, nodes: &[NodeId]) -> Result<(), Error> {

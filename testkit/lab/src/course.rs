@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use synod_error::{ErrorMessage, bail, message};
+
 use crate::lab::Lab;
 use crate::scenario::{Scenario, keyword, numbered};
 use crate::spec::Spec;
@@ -47,7 +49,9 @@ impl Course {
                     format!("`{text}` is no header line, but the header goes on below it");
                 return Err(CourseError { line: *line, message });
             }
-            course.admit(&scenario, specs).map_err(|message| CourseError { line, message })?;
+            course
+                .admit(&scenario, specs)
+                .map_err(|why| CourseError { line, message: why.into() })?;
             course.scenarios.push(scenario);
 
             // Comments are left out too, because they may describe an answer.
@@ -67,7 +71,7 @@ impl Course {
         let mut lab = Lab::with_course(specs.to_vec(), self.clone());
         for scenario in &self.scenarios {
             check_outcomes(&mut lab, &scenario.system, scenario)
-                .map_err(|message| CourseError { line: scenario.line, message })?;
+                .map_err(|why| CourseError { line: scenario.line, message: why.into() })?;
         }
         Ok(())
     }
@@ -105,39 +109,34 @@ impl Course {
     }
 
     /// Checks the header of a scenario that is to be added.
-    fn admit(&self, scenario: &Scenario, specs: &[Spec]) -> Result<(), String> {
+    fn admit(&self, scenario: &Scenario, specs: &[Spec]) -> Result<(), ErrorMessage> {
         let Scenario { name, system, .. } = scenario;
         if name.is_empty() || !name.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c)) {
-            return Err(format!(
-                "the name {name:?} must be one word of letters, digits, - _ and ."
-            ));
+            bail!("the name {name:?} must be one word of letters, digits, - _ and .");
         }
 
         let listed = || specs.iter().filter(|spec| spec.origin.is_none());
         let Some(spec) = listed().find(|spec| spec.name == system) else {
             let names = listed().map(|spec| spec.name).collect::<Vec<_>>().join(", ");
-            return Err(format!("{name} needs a line `system NAME`, with one of {names}"));
+            bail!("{name} needs a line `system NAME`, with one of {names}");
         };
 
         // Grades name an exercise without its system, so that name must be unique in the lab.
         let rivals = listed().filter(|other| scenario.exercise.is_some() || other.name == system);
         let mut rivals = rivals.flat_map(|other| self.all_of(other));
         if rivals.any(|other| other.name == *name && other.kind() == scenario.kind()) {
-            return Err(format!(
-                "the {} {name} exists already; choose another name",
-                scenario.kind()
-            ));
+            bail!("the {} {name} exists already; choose another name", scenario.kind());
         }
 
         if let Some(breaks) = &scenario.breaks
             && !spec.checks().any(|known| known == breaks)
         {
             let names = spec.checks().collect::<Vec<_>>().join("; ");
-            return Err(format!("{system} has no invariant or goal {breaks:?}; it has: {names}"));
+            bail!("{system} has no invariant or goal {breaks:?}; it has: {names}");
         }
         match (&scenario.exercise, &scenario.rule) {
             (Some(_), Some(rule)) => {
-                Err(format!("an exercise has no switch; write `settings without={rule}`"))
+                Err(message!("an exercise has no switch; write `settings without={rule}`"))
             }
             (_, None) if scenario.has_branches() => {
                 Err("lines that begin with `with` or `without` need a line `rule NAME`".into())

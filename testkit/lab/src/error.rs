@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use synod_error::ErrorMessage;
+
 /// A command that was refused, or an expectation that does not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -36,6 +38,12 @@ impl Error {
 impl From<String> for Error {
     fn from(message: String) -> Self {
         Self { kind: ErrorKind::Command, message }
+    }
+}
+
+impl From<ErrorMessage> for Error {
+    fn from(message: ErrorMessage) -> Self {
+        String::from(message).into()
     }
 }
 

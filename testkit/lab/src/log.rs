@@ -11,6 +11,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use synod_consensus::{Batch, Epoch, Index, Options, Payload, Request, Role, Scripted};
 use synod_engine::{Input, Narrative, NodeId, Scene, Violation, Without, all};
+use synod_error::{ErrorMessage, bail};
 use synod_sim::{Entry, Plan, Sim, Transport, timer_name};
 
 pub use action::LogAction;
@@ -80,8 +81,9 @@ impl<L: Scripted, R: RuleSource<L::Rules>> LogSystem<L, R> {
         rules: L::Rules,
     ) -> Result<(Self, SimOf<Self>), String> {
         let ids: Vec<NodeId> = (1..=count).map(NodeId).collect();
-        let configs = ids.iter().map(|id| Ok((*id, L::founded(*id, &ids, &options, rules)?)));
-        let configs = configs.collect::<Result<Vec<_>, String>>()?;
+        let configs =
+            ids.iter().map(|id| L::founded(*id, &ids, &options, rules).map(|config| (*id, config)));
+        let configs = configs.collect::<Result<Vec<_>, _>>()?;
         let sim = Sim::new(plan, configs, (), L::Invariants::default(), ());
         let clients = Clients::default();
         Ok((Self { rules, options, founders: count, clients, source: PhantomData }, sim))
@@ -117,12 +119,12 @@ impl<L: Scripted, R: RuleSource<L::Rules>> LogSystem<L, R> {
         }
     }
 
-    fn join(&self, sim: &mut SimOf<Self>, node: NodeId) -> Result<String, String> {
+    fn join(&self, sim: &mut SimOf<Self>, node: NodeId) -> Result<String, ErrorMessage> {
         if sim.nodes().contains(&node) {
-            return Err(format!("there is {node} already"));
+            bail!("there is {node} already");
         }
         if sim.nodes().len() as u64 >= MAX_NODES {
-            return Err(format!("a cluster has at most {MAX_NODES} nodes"));
+            bail!("a cluster has at most {MAX_NODES} nodes");
         }
         sim.install(node, L::founded(node, &[], &self.options, self.rules)?, Vec::new());
         Ok(format!("{node} started, and is not a member yet."))
@@ -170,14 +172,14 @@ impl<L: Scripted, R: RuleSource<L::Rules>> System for LogSystem<L, R> {
 
     fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
         if (name, words) == ("timeout", &[]) {
-            return time_out_followers(sim);
+            return Ok(time_out_followers(sim)?);
         }
         let (node, action) = LogAction::parse(name, words)?;
         if !matches!(action, LogAction::Join) {
             running(sim, &node.to_string())?;
         }
         match action {
-            LogAction::Join => self.join(sim, node),
+            LogAction::Join => Ok(self.join(sim, node)?),
             LogAction::Ask(requests) => Ok(self.ask(sim, node, requests)),
             LogAction::Cancel(token) => {
                 sim.with_app(node, |_, context| context.submit(Input::Cancel(token)));
@@ -233,7 +235,7 @@ impl<L: Scripted, R: RuleSource<L::Rules>> System for LogSystem<L, R> {
 /// Fires the election timers of all nodes that do not lead.
 fn time_out_followers<L: Scripted>(
     sim: &mut Sim<L, User, L::Invariants, ()>,
-) -> Result<String, String> {
+) -> Result<String, ErrorMessage> {
     let followers = sim.engines().filter(|(_, log)| log.status().role != Role::Leader);
     let timers = followers.filter_map(|(node, _)| {
         let mut timers = sim.timers(node).into_iter().map(|set| set.timer);
@@ -241,7 +243,7 @@ fn time_out_followers<L: Scripted>(
     });
     let timers: Vec<_> = timers.collect();
     if timers.is_empty() {
-        return Err("no follower has an election timer".into());
+        bail!("no follower has an election timer");
     }
     timers.iter().for_each(|(node, timer)| sim.fire(*node, *timer));
     Ok(format!(

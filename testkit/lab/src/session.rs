@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use synod_engine::{NodeId, Violation};
+use synod_error::ErrorMessage;
 use synod_sim::Verdict;
 
 use crate::cluster::{Cluster, Outcome};
@@ -127,7 +128,7 @@ impl Session {
     }
 
     /// Parses a command, which may use the names that the page shows.
-    pub(crate) fn parse(&self, name: &str, words: &[&str]) -> Result<Command, String> {
+    pub(crate) fn parse(&self, name: &str, words: &[&str]) -> Result<Command, ErrorMessage> {
         let words = self.in_own_words(name, words);
         Command::parse(name, &words.iter().map(String::as_str).collect::<Vec<_>>())
     }

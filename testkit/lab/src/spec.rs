@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 use synod_engine::{NodeId, Violation, Without};
+use synod_error::{ErrorMessage, message};
 use synod_sim::{Mix, Plan, Span, Transport};
 
 use crate::adapter::Adapter;
@@ -224,15 +225,15 @@ impl Setting {
         }
     }
 
-    fn parse(self, word: &str) -> Result<Value, String> {
+    fn parse(self, word: &str) -> Result<Value, ErrorMessage> {
         let name = self.name;
         match self.range {
             Range::Number { min, max, .. } => {
                 let value = number(word).ok().filter(|value| (min..=max).contains(value));
-                value.map(Value::from).ok_or_else(|| format!("{name} must be from {min} to {max}"))
+                value.map(Value::from).ok_or_else(|| message!("{name} must be from {min} to {max}"))
             }
             Range::Choice(choices) if !choices.contains(&word) => {
-                Err(format!("{name} must be one of {}", choices.join(", ")))
+                Err(message!("{name} must be one of {}", choices.join(", ")))
             }
             Range::Choice(_) | Range::Word => Ok(word.into()),
         }
@@ -317,7 +318,7 @@ pub struct Setup {
 
 impl Setup {
     /// Parses settings such as `nodes=5`. A later one replaces an earlier one of the same name.
-    pub(crate) fn parse(spec: Spec, words: &[&str]) -> Result<Self, String> {
+    pub(crate) fn parse(spec: Spec, words: &[&str]) -> Result<Self, ErrorMessage> {
         let defaults = spec.all_settings().map(|setting| (setting.name.into(), setting.default()));
         let mut setup = Self { spec, values: defaults.collect(), rules: Without::default() };
         setup.values.insert("without".into(), Value::Null);
@@ -337,16 +338,16 @@ impl Setup {
         Ok(setup)
     }
 
-    fn setting(&self, name: &str) -> Result<Setting, String> {
+    fn setting(&self, name: &str) -> Result<Setting, ErrorMessage> {
         let setting = self.spec.all_settings().find(|setting| setting.name == name);
-        setting.ok_or_else(|| format!("{} has no setting {name:?}", self.spec.name))
+        setting.ok_or_else(|| message!("{} has no setting {name:?}", self.spec.name))
     }
 
     /// Validates the new value of a live setting.
-    pub(crate) fn parse_live(&self, name: &str, value: &str) -> Result<Value, String> {
+    pub(crate) fn parse_live(&self, name: &str, value: &str) -> Result<Value, ErrorMessage> {
         match self.setting(name)? {
             setting if setting.is_live => setting.parse(value),
-            _ => Err(format!("{name} cannot change during a run; give it to open")),
+            _ => Err(message!("{name} cannot change during a run; give it to open")),
         }
     }
 

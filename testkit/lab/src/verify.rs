@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use synod_engine::Random;
+use synod_error::{ErrorMessage, bail, message};
 
 use crate::grade::missing;
 use crate::lab::Lab;
@@ -48,7 +49,7 @@ pub(crate) fn check_outcomes(
     lab: &mut Lab,
     system: &str,
     scenario: &Scenario,
-) -> Result<Vec<Value>, String> {
+) -> Result<Vec<Value>, ErrorMessage> {
     let open = format!("open {system} {}={}", scenario.kind(), scenario.name);
     let breaks = scenario.breaks.as_deref();
     match (&scenario.exercise, &scenario.rule) {
@@ -61,10 +62,10 @@ pub(crate) fn check_outcomes(
     }
 }
 
-fn check_answer(lab: &mut Lab, open: &str, answer: &[String]) -> Result<Value, String> {
+fn check_answer(lab: &mut Lab, open: &str, answer: &[String]) -> Result<Value, ErrorMessage> {
     let start = lab.execute(open).map_err(|error| error.message)?;
     if start["exercise"]["solved"] == true {
-        return Err(format!("`{open}` is solved before the student does anything"));
+        bail!("`{open}` is solved before the student does anything");
     }
     if answer.is_empty() {
         return Ok(start);
@@ -74,11 +75,11 @@ fn check_answer(lab: &mut Lab, open: &str, answer: &[String]) -> Result<Value, S
     let end = end.map_err(|error| format!("the answer to `{open}` fails: {error}"))?;
     match missing(&end) {
         None => Ok(end),
-        Some(missing) => Err(format!("the answer to `{open}` does not solve it: {missing}")),
+        Some(missing) => Err(message!("the answer to `{open}` does not solve it: {missing}")),
     }
 }
 
-fn check_scenario(lab: &mut Lab, open: &str, breaks: Option<&str>) -> Result<Value, String> {
+fn check_scenario(lab: &mut Lab, open: &str, breaks: Option<&str>) -> Result<Value, ErrorMessage> {
     let mut state = lab.execute(open).map_err(|error| error.message)?;
     let captions = state["scenario"]["captions"].as_array().map_or(0, Vec::len);
     for caption in 2..=captions {
@@ -91,8 +92,8 @@ fn check_scenario(lab: &mut Lab, open: &str, breaks: Option<&str>) -> Result<Val
     match breaks {
         None if failed.is_empty() => Ok(state),
         Some(name) if failed.contains(&name) => Ok(state),
-        None => Err(format!("`{open}` must break nothing, and breaks {failed:?}")),
-        Some(name) => Err(format!("`{open}` must break {name}, and breaks {failed:?}")),
+        None => Err(message!("`{open}` must break nothing, and breaks {failed:?}")),
+        Some(name) => Err(message!("`{open}` must break {name}, and breaks {failed:?}")),
     }
 }
 

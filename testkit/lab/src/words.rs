@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use synod_engine::{Engine, Invariants, NodeId};
+use synod_error::{ErrorMessage, message};
 use synod_sim::{App, Sim, Workload};
 
 /// The longest duration in a command.
@@ -59,17 +60,18 @@ pub fn value(word: &str) -> Result<&str, String> {
     Ok(word)
 }
 
-pub(crate) fn nodes(words: &[&str]) -> Result<Vec<NodeId>, String> {
-    words.iter().map(|word| node(word)).collect()
+pub(crate) fn nodes(words: &[&str]) -> Result<Vec<NodeId>, ErrorMessage> {
+    words.iter().map(|word| Ok(node(word)?)).collect()
 }
 
 /// Parses a position such as `#1`.
-pub(crate) fn position(word: &str) -> Result<u64, String> {
-    number(word.strip_prefix('#').ok_or_else(|| format!("{word:?} is not #1, #2, …"))?)
+pub(crate) fn position(word: &str) -> Result<u64, ErrorMessage> {
+    let digits = word.strip_prefix('#').ok_or_else(|| format!("{word:?} is not #1, #2, …"))?;
+    Ok(number(digits)?)
 }
 
 /// Parses a time such as `500ms` or `1.5s`, exactly to the nanosecond.
-pub(crate) fn time(command: &str, word: &str) -> Result<Duration, String> {
+pub(crate) fn time(command: &str, word: &str) -> Result<Duration, ErrorMessage> {
     let parse = || {
         let (value, digits) = match word.strip_suffix("ms") {
             Some(value) => (value, 6),
@@ -83,8 +85,8 @@ pub(crate) fn time(command: &str, word: &str) -> Result<Duration, String> {
     let max = if command == "clock" { MAX_CLOCK } else { MAX_TIME };
     match parse() {
         Some(time) if time <= max => Ok(time),
-        Some(_) => Err(format!("{command} takes at most {} s", max.as_secs())),
-        None => Err(format!("{command} takes a time, as in 500ms")),
+        Some(_) => Err(message!("{command} takes at most {} s", max.as_secs())),
+        None => Err(message!("{command} takes a time, as in 500ms")),
     }
 }
 
@@ -107,7 +109,7 @@ pub struct Links {
 }
 
 impl Links {
-    pub(crate) fn parse(word: &str) -> Result<Self, String> {
+    pub(crate) fn parse(word: &str) -> Result<Self, ErrorMessage> {
         let (from, to) =
             word.split_once("->").ok_or_else(|| format!("{word}: a link is n1->n2"))?;
         let end = |word: &str| if word == "*" { Ok(None) } else { node(word).map(Some) };

@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use synod_consensus::Options;
 use synod_engine::NodeId;
+use synod_error::{ErrorMessage, bail, message};
 use synod_lab::log::{LogAction, MAX_NODES};
 use synod_lab::{Control, Move, node, number};
 
@@ -28,13 +29,13 @@ pub(crate) enum Command {
 /// # Errors
 /// A description of the syntax error.
 pub fn understand(line: &str) -> Result<(), String> {
-    line.parse::<Line>().map(drop)
+    line.parse::<Line>().map(drop).map_err(String::from)
 }
 
 impl FromStr for Line {
-    type Err = String;
+    type Err = ErrorMessage;
 
-    fn from_str(line: &str) -> Result<Self, String> {
+    fn from_str(line: &str) -> Result<Self, ErrorMessage> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let quiet = words.first() == Some(&"quiet");
         let (name, words) = words[usize::from(quiet)..].split_first().ok_or("quiet what?")?;
@@ -42,13 +43,13 @@ impl FromStr for Line {
     }
 }
 
-fn command(name: &str, words: &[&str]) -> Result<Command, String> {
+fn command(name: &str, words: &[&str]) -> Result<Command, ErrorMessage> {
     Ok(match (name, words) {
         ("engine", [engine]) => Command::Engine((*engine).to_owned()),
-        ("engine", _) => return Err("engine takes a name, as in engine raft".to_owned()),
+        ("engine", _) => bail!("engine takes a name, as in engine raft"),
         ("narrate", []) => Command::Narrate,
         ("datagrams", []) => Command::Datagrams,
-        ("narrate" | "datagrams", _) => return Err(format!("{} is too much", words.join(" "))),
+        ("narrate" | "datagrams", _) => bail!("{} is too much", words.join(" ")),
         ("nodes", _) => nodes(words)?,
         ("show", _) => {
             Command::Show(words.iter().map(|word| node(word)).collect::<Result<_, _>>()?)
@@ -65,11 +66,11 @@ fn command(name: &str, words: &[&str]) -> Result<Command, String> {
     })
 }
 
-fn nodes(words: &[&str]) -> Result<Command, String> {
+fn nodes(words: &[&str]) -> Result<Command, ErrorMessage> {
     let (count, options) = words.split_first().ok_or("nodes takes their number")?;
     let count = number(count)?;
     if !(1..=MAX_NODES).contains(&count) {
-        return Err(format!("a script has 1 to {MAX_NODES} nodes"));
+        bail!("a script has 1 to {MAX_NODES} nodes");
     }
     let option = |word: &&str| {
         let (name, value) = word.split_once('=').ok_or(format!("{word}: an option is name=5"))?;
@@ -79,15 +80,17 @@ fn nodes(words: &[&str]) -> Result<Command, String> {
 }
 
 /// Refuses a word of `expect` that cannot hold for any log, so that a typo is no failed expectation.
-fn check_fact(word: &str) -> Result<(), String> {
+fn check_fact(word: &str) -> Result<(), ErrorMessage> {
     let (path, value) = word.split_at(word.find(['=', '!', '<', '>']).unwrap_or(word.len()));
     let name = path.split('.').next().unwrap_or_default();
     match (name, value.trim_start_matches(['=', '!', '<', '>'])) {
         ("any" | "all" | "up" | "down" | "leader" | "follower" | "candidate", _) => Ok(()),
         (_, "") if node(word).is_ok() => Ok(()),
-        ("epoch" | "last" | "commit" | "applied" | "snapshot", value) => number(value).map(drop),
+        ("epoch" | "last" | "commit" | "applied" | "snapshot", value) => {
+            Ok(number(value).map(drop)?)
+        }
         ("log" | "applies" | "members" | "voters" | "entries" | "peers", _) => Ok(()),
         ("role" | "phase" | "vote" | "votes" | "priorities" | "epoch_label", _) => Ok(()),
-        _ => Err(format!("there is no fact {name:?}")),
+        _ => Err(message!("there is no fact {name:?}")),
     }
 }

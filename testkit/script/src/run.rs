@@ -35,7 +35,8 @@ impl<L: Scripted> Run<L> {
 
     /// Executes a line and returns its output. Narration is collected until the end of the block.
     pub(crate) fn line(&mut self, line: &str) -> Result<Vec<String>, Failure> {
-        let Line { quiet, command } = line.parse().map_err(Failure::Senseless)?;
+        let Line { quiet, command } =
+            line.parse::<Line>().map_err(|why| Failure::Senseless(why.into()))?;
         let shows = matches!(command, Command::Show(_));
         let mut lines = if shows || quiet { self.narration() } else { Vec::new() };
         self.command(command)?;

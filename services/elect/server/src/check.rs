@@ -3,6 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use synod_error::{ErrorMessage, message};
 use synod_io::process::{Child, describe_exit};
 use synod_sandbox::descendants::KillOnDrop;
 use tokio::process::Command;
@@ -20,7 +21,7 @@ pub(crate) enum Verdict {
     Pending,
     Passing,
     /// Holds a description of the last failure.
-    Failing(String),
+    Failing(ErrorMessage),
 }
 
 /// A running check. Dropping it kills the check's processes.
@@ -38,7 +39,7 @@ impl Check {
         let mut tally = Tally { verdict: Verdict::Pending, contrary: 0, count: settings.count };
         let (sender, verdict) = watch::channel(Verdict::Pending);
         let script = script.to_owned();
-        let no_result = format!("no result within {} ms", settings.interval_ms);
+        let no_result = message!("no result within {} ms", settings.interval_ms);
         synod_io::task::spawn(async move {
             let repeat = async {
                 let mut was_hung = false;
@@ -86,11 +87,11 @@ pub(crate) async fn changed(check: &mut Option<Check>) {
 
 /// Runs the check once. Returns `None` if it exceeds the `limit`. Dropping the child kills what
 /// remains of its process group.
-async fn run_once(command: &mut Command, limit: Duration) -> Option<Result<(), String>> {
+async fn run_once(command: &mut Command, limit: Duration) -> Option<Result<(), ErrorMessage>> {
     let spawned = orphans::spawn_owned(|| Child::spawn_group(command), |child| Some(child.pid()));
     let (mut child, _owned) = match spawned {
         Ok(spawned) => spawned,
-        Err(error) => return Some(Err(format!("it cannot be started: {error}"))),
+        Err(error) => return Some(Err(message!("it cannot be started: {error}"))),
     };
     // Programs such as `timeout` start a process group of their own.
     let mut descendants = KillOnDrop::below(child.pid());
@@ -98,8 +99,8 @@ async fn run_once(command: &mut Command, limit: Duration) -> Option<Result<(), S
     descendants.disarm();
     Some(match exited {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(describe_exit(status)),
-        Err(error) => Err(error.to_string()),
+        Ok(status) => Err(describe_exit(status).into()),
+        Err(error) => Err(ErrorMessage::new(error)),
     })
 }
 
@@ -113,7 +114,7 @@ struct Tally {
 }
 
 impl Tally {
-    fn record(&mut self, result: Result<(), String>, is_grace_over: bool) {
+    fn record(&mut self, result: Result<(), ErrorMessage>, is_grace_over: bool) {
         let (is_contrary, needed) = match self.verdict {
             Verdict::Pending => (result.is_ok() || is_grace_over, 1),
             Verdict::Passing => (result.is_err(), self.count),
@@ -135,7 +136,7 @@ mod tests {
     fn only_consecutive_results_after_the_grace_period_change_the_verdict() {
         let mut tally = Tally { verdict: Verdict::Pending, contrary: 0, count: 2 };
         let verdicts = "--+-+--+-++".chars().map(|result| {
-            tally.record(if result == '+' { Ok(()) } else { Err(String::new()) }, false);
+            tally.record(if result == '+' { Ok(()) } else { Err("".into()) }, false);
             match tally.verdict {
                 Verdict::Pending => '?',
                 Verdict::Passing => '+',

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use synod_cli::exit::{Failure, Result};
+use synod_error::{ErrorMessage, bail};
 use synod_gossip_server::Member;
 use synod_io::file::write_durably;
 
@@ -77,17 +78,17 @@ impl PeersFile {
 }
 
 /// A file with other contents is refused, because it would be overwritten.
-fn parse(text: &str, bind: IpAddr) -> std::result::Result<Vec<SocketAddr>, String> {
+fn parse(text: &str, bind: IpAddr) -> std::result::Result<Vec<SocketAddr>, ErrorMessage> {
     if text.len() as u64 > MAX_FILE_BYTES {
-        return Err(format!("it has more than {MAX_FILE_BYTES} bytes"));
+        bail!("it has more than {MAX_FILE_BYTES} bytes");
     }
     let mut addresses = Vec::new();
     for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim)) {
         match line.parse::<SocketAddr>() {
             Ok(address) if address.is_ipv4() == bind.is_ipv4() => addresses.push(address),
-            Ok(_) => return Err(format!("line {number} is not in the family of --bind {bind}")),
+            Ok(_) => bail!("line {number} is not in the family of --bind {bind}"),
             Err(_) if line.is_empty() => {}
-            Err(_) => return Err(format!("line {number} is not of the form IP:PORT")),
+            Err(_) => bail!("line {number} is not of the form IP:PORT"),
         }
     }
     Ok(addresses)
@@ -101,7 +102,7 @@ mod tests {
     fn only_addresses_are_accepted() {
         let parse = |text| parse(text, [10, 0, 0, 1].into());
         assert_eq!(parse("\u{feff}10.0.0.2:1\r\n\r\n 10.0.0.3:1").unwrap().len(), 2);
-        assert!(parse("10.0.0.2:1\nroot:x:0").unwrap_err().starts_with("line 2"));
-        assert!(parse("[::1]:1").unwrap_err().contains("family"));
+        assert!(parse("10.0.0.2:1\nroot:x:0").unwrap_err().to_string().starts_with("line 2"));
+        assert!(parse("[::1]:1").unwrap_err().to_string().contains("family"));
     }
 }

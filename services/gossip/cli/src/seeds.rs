@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use synod_cli::exit::{Failure, Result};
+use synod_error::{ErrorMessage, bail};
 use synod_gossip_server::Mesh;
 use tokio::net::lookup_host;
 
@@ -118,8 +119,8 @@ impl Seeds {
 
 impl Seed {
     /// Takes the result of a lookup. Returns whether the addresses have changed.
-    fn update(&mut self, result: std::result::Result<Vec<SocketAddr>, String>) -> bool {
-        self.fault = result.as_ref().err().cloned();
+    fn update(&mut self, result: std::result::Result<Vec<SocketAddr>, ErrorMessage>) -> bool {
+        self.fault = result.as_ref().err().map(ErrorMessage::to_string);
         // The name server may be down while the seed runs, so the addresses stay.
         let Ok(mut addresses) = result else { return false };
         addresses.sort();
@@ -149,13 +150,13 @@ async fn exchange(mesh: &Mesh, before: &BTreeSet<SocketAddr>, after: &BTreeSet<S
 }
 
 /// The addresses of a seed in the family of `bind`: at least one.
-async fn lookup(seed: &str, bind: IpAddr) -> std::result::Result<Vec<SocketAddr>, String> {
+async fn lookup(seed: &str, bind: IpAddr) -> std::result::Result<Vec<SocketAddr>, ErrorMessage> {
     let found = lookup_host(&*synod_tls::address::resolvable(seed)).await.map(Vec::from_iter);
     let found = found.map_err(|error| format!("does not resolve ({error})"))?;
     let addresses: Vec<_> =
         found.into_iter().filter(|address| address.is_ipv4() == bind.is_ipv4()).collect();
     if addresses.is_empty() {
-        return Err(format!("has no address in the family of --bind {bind}"));
+        bail!("has no address in the family of --bind {bind}");
     }
     Ok(addresses)
 }

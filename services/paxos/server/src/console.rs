@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::frame;
 use synod_engine::NodeId;
+use synod_error::{ErrorMessage, message};
 use synod_net::Framed;
 use synod_paxos::Ballot;
 use synod_paxos::basic::{Proposal, Value};
@@ -90,11 +91,11 @@ impl Conversation {
     }
 
     /// Reads the client's request. The inner error is a message to send back to the client.
-    pub(crate) async fn question(&mut self) -> io::Result<Result<Question, String>> {
+    pub(crate) async fn question(&mut self) -> io::Result<Result<Question, ErrorMessage>> {
         let closed = || io::Error::from(io::ErrorKind::UnexpectedEof);
         let version: u32 = timeout(TIMEOUT, self.next_message()).await??.ok_or_else(closed)?;
         if version != VERSION {
-            let why = format!("this node speaks version {VERSION} of the console, not {version}");
+            let why = message!("this node speaks version {VERSION} of the console, not {version}");
             return Ok(Err(why));
         }
         timeout(TIMEOUT, self.next_message()).await??.ok_or_else(closed).map(Ok)

@@ -106,7 +106,7 @@ async fn serve_client(
             };
             conversation.send(&answer).await
         }
-        Err(why) => conversation.send(&Answer::Refused(why)).await,
+        Err(why) => conversation.send(&Answer::Refused(why.into())).await,
     }
 }
 

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use synod_engine::{Incarnation, NodeId};
+use synod_error::{ErrorMessage, bail};
 use synod_runtime::DiskReserve;
 use synod_tasks_core::routes::{CONFIRM_ATTRIBUTE, SECRET_ATTRIBUTE};
 use synod_tasks_core::{
@@ -53,15 +54,13 @@ fn default_domain() -> String {
 }
 
 impl DnsSettings {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ErrorMessage> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
         let is_label =
             |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(is_allowed);
         // The rest of the 253 bytes of a name is needed for the app.
         if self.domain.len() > 180 || !self.domain.trim_end_matches('.').split('.').all(is_label) {
-            return Err(
-                "domain must be a name such as \"apps.example\", of 180 bytes at most".into()
-            );
+            bail!("domain must be a name such as \"apps.example\", of 180 bytes at most");
         }
         (self.listen.port() > 0)
             .then_some(())
@@ -136,11 +135,11 @@ impl Config {
             Err(error) => Err(error.to_string()),
         };
         config
-            .and_then(Self::checked)
+            .and_then(|config| config.checked().map_err(String::from))
             .map_err(|why| format!("{FILE}: {}; nothing was changed", why.trim_end()))
     }
 
-    fn checked(self) -> Result<Self, String> {
+    fn checked(self) -> Result<Self, ErrorMessage> {
         let Self { master, agent, files, dns } = &self;
         files.check()?;
         dns.as_ref().map_or(Ok(()), DnsSettings::check)?;
@@ -150,13 +149,11 @@ impl Config {
             ("offer_ms", master.offer_ms, 100..=day),
         ] {
             if !range.contains(&value) {
-                return Err(format!("{key} must be from {} to {day}", range.start()));
+                bail!("{key} must be from {} to {day}", range.start());
             }
         }
         if agent.resources.len().max(agent.attributes.len()) > MAX_ENTRIES {
-            return Err(format!(
-                "an agent has {MAX_ENTRIES} resources and as many attributes at most"
-            ));
+            bail!("an agent has {MAX_ENTRIES} resources and as many attributes at most");
         }
         let attributes = agent.attributes.iter().flat_map(|(key, value)| [key, value]);
         for name in agent.resources.keys().chain(attributes).chain(&agent.hostname) {
@@ -165,18 +162,18 @@ impl Config {
         let own = [VOLUMES_ATTRIBUTE, CONFIRM_ATTRIBUTE, SECRET_ATTRIBUTE];
         let mut reserved = NODE_ATTRIBUTES.iter().chain(&own);
         if let Some(key) = reserved.find(|key| agent.attributes.contains_key(**key)) {
-            return Err(format!("the attribute {key} is set by the node"));
+            bail!("the attribute {key} is set by the node");
         }
         if let Some((name, _)) =
             agent.resources.iter().find(|(_, amount)| !(0.0..=1e12).contains(*amount))
         {
-            return Err(format!("{name} must be from 0 to 1e12"));
+            bail!("{name} must be from 0 to 1e12");
         }
         if agent.log_bytes < MIB {
-            return Err(format!("log_bytes must be at least {MIB}"));
+            bail!("log_bytes must be at least {MIB}");
         }
         if agent.ports.is_some_and(|(first, last)| first == 0 || first > last) {
-            return Err("ports must be [first, last], from 1 on".into());
+            bail!("ports must be [first, last], from 1 on");
         }
         Ok(self)
     }

@@ -105,7 +105,7 @@ impl Monitor {
                 let resources = self.resources.borrow().clone();
                 match launch.start(&self, &resources).await {
                     Ok(child) => self.watch(Some(child), &inputs).await,
-                    Err(why) => (-1, Some((LAUNCH_FAILED, why.into()))),
+                    Err(why) => (-1, Some((LAUNCH_FAILED, why.to_string().into()))),
                 }
             }
             _ => (-1, Some(("REASON_AGENT_RESTARTED", "its machine was rebooted".into()))),

@@ -22,6 +22,7 @@ use rustix::fs::Mode;
 use rustix::process::{Signal, geteuid, setsid, umask};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use synod_error::ErrorMessage;
 use synod_io::random;
 use synod_tasks_client::command::Command;
 use synod_tasks_client::http::{Ask, Response, ask_local};
@@ -78,7 +79,7 @@ pub async fn execute() -> io::Result<()> {
         };
         match custom::start(&shared, command, &info).await {
             Ok(group) => End { status: group.wait().await.into_raw(), failure: None },
-            Err(why) => End { status: -1, failure: Some(why) },
+            Err(why) => End { status: -1, failure: Some(why.into()) },
         }
     };
     // The future is kept, because dropping it would kill a framework's executor without grace.
@@ -225,7 +226,7 @@ impl Executor {
         Ok(())
     }
 
-    fn handle_event(&mut self, event: Field<'_>) -> Result<(), String> {
+    fn handle_event(&mut self, event: Field<'_>) -> Result<(), ErrorMessage> {
         match event.at("type").text()? {
             "LAUNCH" => self.launch(&[event.at("launch").at("task")])?,
             "LAUNCH_GROUP" => {
@@ -246,7 +247,7 @@ impl Executor {
         Ok(())
     }
 
-    fn launch(&mut self, infos: &[Field<'_>]) -> Result<(), String> {
+    fn launch(&mut self, infos: &[Field<'_>]) -> Result<(), ErrorMessage> {
         for info in infos {
             let (id, group): (TaskId, _) = (info.at("task_id").id()?, infos[0].at("task_id").id()?);
             let (kill, killed) = watch::channel(None);

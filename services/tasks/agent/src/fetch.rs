@@ -27,6 +27,7 @@ use std::time::Duration;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 use synod_archive::Destination;
+use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use synod_tasks_client::files::{Origin, Uri};
 use synod_tasks_client::http::{Ask, ask_local, body};
@@ -63,7 +64,7 @@ pub(crate) async fn into_sandbox(
     shared: &Shared,
     command: &Value,
     disk_bytes: Option<u64>,
-) -> Result<(), String> {
+) -> Result<(), ErrorMessage> {
     let Some(entries) = command["uris"].as_array() else { return Ok(()) };
     let max_bytes = disk_bytes.max(shared.setup.disk_bytes).unwrap_or(u64::MAX);
     let cancel = CancelOnDrop::default();

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use serde_json::{Value, json};
+use synod_error::{Context, ErrorMessage, message};
 use synod_io::random;
 use synod_io::task::spawn_blocking;
 use synod_sandbox::INHERITED_VARIABLES;
@@ -57,7 +58,7 @@ impl Launch {
         &self,
         monitor: &Monitor,
         resources: &Resources,
-    ) -> Result<Child, String> {
+    ) -> Result<Child, ErrorMessage> {
         let (machine, Container { id, executor, .. }) = (&monitor.machine, &*monitor.container);
         let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_default();
         let (info, is_custom) = (parse(&executor.json), executor.kind == ExecutorKind::Custom);
@@ -73,12 +74,12 @@ impl Launch {
             _ => Ok(None),
         };
         let user = user.and_then(|user| match user {
-            Some(User { name, .. }) if !machine.switch_user => Err(format!(
+            Some(User { name, .. }) if !machine.switch_user => Err(message!(
                 "it cannot run as the user {name}: the agent's tasks.toml has `switch_user = false`"
             )),
             user => Ok(user),
         });
-        let failed = |error| format!("its executor cannot be started: {error}");
+        let failed = |error| message!("its executor cannot be started: {error}");
         // A refused task has empty logs too, so that reading them is no error.
         let owner = user.as_ref().ok().and_then(Option::as_ref);
         let sandbox = sandbox::path(&machine.home, *id);
@@ -131,21 +132,20 @@ impl Launch {
         sandbox: &Path,
         task: &Value,
         owner: Option<&User>,
-    ) -> Result<Provided, String> {
+    ) -> Result<Provided, ErrorMessage> {
         let app = AppTask::read(Field("task", task))?;
         let mut provided = Provided::default();
         if !app.secrets.is_empty() {
             let nodes = KnownMasters::load(&machine.placement).masters;
             provided.secrets = secrets::fetch(&app.secrets, nodes).await?;
             secrets::write_files(&provided.secrets, sandbox, owner)
-                .map_err(|error| format!("its secret files cannot be written: {error}"))?;
+                .context("its secret files cannot be written")?;
         }
         if let Some(name) = &app.volume {
             let task = self.task_id.as_deref().unwrap_or_default();
             let linked = volume::prepare(&machine.home, task, owner)
                 .and_then(|path| symlink(&path, sandbox.join(name)).map(|()| path));
-            provided.volume =
-                Some(linked.map_err(|error| format!("its volume cannot be used: {error}"))?);
+            provided.volume = Some(linked.context("its volume cannot be used")?);
         }
         Ok(provided)
     }

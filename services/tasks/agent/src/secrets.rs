@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use synod_error::{ErrorMessage, bail};
 use synod_tasks_client::app_task::Secret;
 use synod_tasks_client::http::Masters;
 use tokio::time::{sleep, timeout};
@@ -32,7 +33,10 @@ pub(crate) struct Revealed {
 }
 
 /// Reads the values. An error is the message for the task.
-pub(crate) async fn fetch(secrets: &[Secret], mut nodes: Masters) -> Result<Vec<Revealed>, String> {
+pub(crate) async fn fetch(
+    secrets: &[Secret],
+    mut nodes: Masters,
+) -> Result<Vec<Revealed>, ErrorMessage> {
     let (mut revealed, mut last_error) = (Vec::new(), "no node answers".to_owned());
     let all = async {
         while let Some(secret) = secrets.get(revealed.len()) {
@@ -44,7 +48,7 @@ pub(crate) async fn fetch(secrets: &[Secret], mut nodes: Masters) -> Result<Vec<
                 }
             }
         }
-        Ok::<_, String>(())
+        Ok::<_, ErrorMessage>(())
     };
     let fetched = timeout(TIMEOUT, all).await;
     fetched.map_err(|_| format!("its secrets cannot be read: {last_error}"))??;
@@ -52,12 +56,10 @@ pub(crate) async fn fetch(secrets: &[Secret], mut nodes: Masters) -> Result<Vec<
 }
 
 impl Revealed {
-    fn new(secret: &Secret, value: Vec<u8>) -> Result<Self, String> {
+    fn new(secret: &Secret, value: Vec<u8>) -> Result<Self, ErrorMessage> {
         if !secret.is_file && (value.contains(&0) || value.len() > MAX_VARIABLE_BYTES) {
             let variable = &secret.variable;
-            return Err(format!(
-                "the secret {variable} is binary or too long; put it in secret_files"
-            ));
+            bail!("the secret {variable} is binary or too long; put it in secret_files");
         }
         Ok(Self { secret: secret.clone(), value })
     }

@@ -11,6 +11,7 @@ use std::process::Command;
 use rustix::process::{Gid, Uid, chdir, geteuid};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use synod_error::{ErrorMessage, message};
 
 use crate::system;
 
@@ -50,16 +51,16 @@ pub(crate) struct User {
 impl User {
     /// Looks up a user that the agent can switch to. Returns `None` for the agent's own user.
     /// Blocks while a directory service answers.
-    pub(crate) fn find(name: &str) -> Result<Option<Self>, String> {
+    pub(crate) fn find(name: &str) -> Result<Option<Self>, ErrorMessage> {
         Self::find_as(geteuid().as_raw(), name)
     }
 
-    fn find_as(own_uid: u32, name: &str) -> Result<Option<Self>, String> {
+    fn find_as(own_uid: u32, name: &str) -> Result<Option<Self>, ErrorMessage> {
         if name.is_empty() || name == "root" && own_uid == 0 {
             return Ok(None);
         }
         let refusal = |why: &str| {
-            format!(
+            message!(
                 "it cannot run as the user {name:.64}: {why}; name another user or none. With \
                  `switch_user = false` in its tasks.toml, an agent ignores the users of frameworks"
             )
@@ -191,9 +192,14 @@ mod tests {
     fn only_root_switches_and_only_to_users_that_exist() {
         assert!(User::find_as(1234, "").unwrap().is_none());
         assert!(User::find_as(0, "root").unwrap().is_none());
-        assert!(User::find_as(1234, "root").unwrap_err().contains("does not run as root"));
+        assert!(
+            User::find_as(1234, "root").unwrap_err().to_string().contains("does not run as root")
+        );
         for name in ["no-such-user", "--help", "root:x", "a\0b"] {
-            assert!(User::find_as(0, name).unwrap_err().contains("has no such user"), "{name}");
+            assert!(
+                User::find_as(0, name).unwrap_err().to_string().contains("has no such user"),
+                "{name}"
+            );
         }
     }
 }

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_cli::exit::{self, Failure};
 use synod_cli::input::read_bytes;
+use synod_error::{ErrorMessage, message};
 use synod_io::duration;
 use synod_tasks_core::{UpdateSettings, check_name};
 use toml::Spanned;
@@ -142,7 +143,9 @@ impl AppFile {
                 "replace_after" => app.replace_after = Some(entry.parsed(up_to_a_day)?),
                 "schedule" => app.schedule = Some(entry.string()?),
                 "time_zone" => app.time_zone = Some(entry.string()?),
-                "time_limit" => app.time_limit = Some(entry.parsed(duration::parse_nonzero)?),
+                "time_limit" => {
+                    app.time_limit = Some(entry.parsed(|text| Ok(duration::parse_nonzero(text)?))?);
+                }
                 "secrets" => app.secrets = entry.pairs(label)?,
                 "secret_files" => app.secret_files = entry.pairs(label)?,
                 "volume" => app.volume = Some(entry.volume()?),
@@ -226,14 +229,14 @@ impl<'a> Entry<'a> {
     }
 
     /// Parses a string, a number or a boolean like the text after a flag.
-    fn parsed<T>(&self, parse: impl Fn(&str) -> std::result::Result<T, String>) -> Result<T> {
+    fn parsed<T>(&self, parse: impl Fn(&str) -> std::result::Result<T, ErrorMessage>) -> Result<T> {
         let text = match self.value.get_ref() {
             DeValue::String(text) if text.contains('\0') => Err("a value cannot have NUL".into()),
             DeValue::String(text) => Ok(text.to_string()),
             DeValue::Integer(number) => Ok(number.to_string()),
             DeValue::Float(number) => Ok(number.to_string()),
             DeValue::Boolean(flag) => Ok(flag.to_string()),
-            other => Err(format!("expected a string or a number, not this {}", other.type_str())),
+            other => Err(message!("expected a string or a number, not this {}", other.type_str())),
         };
         text.and_then(|text| parse(&text)).map_err(|why| self.mistake(why))
     }
@@ -259,7 +262,7 @@ impl<'a> Entry<'a> {
     /// The entries of a table, sorted, so that reordering the file changes nothing.
     fn pairs(
         &self,
-        parse: fn(&str) -> std::result::Result<String, String>,
+        parse: fn(&str) -> std::result::Result<String, ErrorMessage>,
     ) -> Result<Vec<(String, String)>> {
         let pair = |entry: Entry<'_>| {
             let key = entry.key();
@@ -330,35 +333,37 @@ impl<'a> Entry<'a> {
     }
 }
 
-fn app_name(text: &str) -> std::result::Result<String, String> {
+fn app_name(text: &str) -> std::result::Result<String, ErrorMessage> {
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
     let is_valid = (1..=63).contains(&text.len()) && text.chars().all(is_allowed);
     is_valid.then(|| text.into()).ok_or_else(|| "expected 1 to 63 letters, digits, - and _".into())
 }
 
-fn label(text: &str) -> std::result::Result<String, String> {
-    check_name("the value", text).map(|()| text.into())
+fn label(text: &str) -> std::result::Result<String, ErrorMessage> {
+    check_name("the value", text)?;
+    Ok(text.into())
 }
 
-fn restart_policy(text: &str) -> std::result::Result<String, String> {
+fn restart_policy(text: &str) -> std::result::Result<String, ErrorMessage> {
     let policy = RESTART_POLICIES.contains(&text).then(|| text.into());
-    policy.ok_or_else(|| format!("expected one of {}", RESTART_POLICIES.join(", ")))
+    policy.ok_or_else(|| message!("expected one of {}", RESTART_POLICIES.join(", ")))
 }
 
-fn flag(text: &str) -> std::result::Result<bool, String> {
+fn flag(text: &str) -> std::result::Result<bool, ErrorMessage> {
     text.parse().map_err(|_| "expected true or false".into())
 }
 
-fn url_path(text: &str) -> std::result::Result<String, String> {
+fn url_path(text: &str) -> std::result::Result<String, ErrorMessage> {
     let is_valid = text.starts_with('/') && text.bytes().all(|byte| byte.is_ascii_graphic());
     is_valid.then(|| text.into()).ok_or_else(|| r#"expected a path, such as "/health""#.into())
 }
 
-fn up_to_a_day(text: &str) -> std::result::Result<Duration, String> {
+fn up_to_a_day(text: &str) -> std::result::Result<Duration, ErrorMessage> {
     let duration = duration::parse(text)?;
     (duration <= DAY).then_some(duration).ok_or_else(|| "the maximum is 24h".into())
 }
 
-fn interval(text: &str) -> std::result::Result<Duration, String> {
-    duration::parse_nonzero(text).and_then(|_| up_to_a_day(text))
+fn interval(text: &str) -> std::result::Result<Duration, ErrorMessage> {
+    duration::parse_nonzero(text)?;
+    up_to_a_day(text)
 }

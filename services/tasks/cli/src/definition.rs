@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, FromArgMatches};
 use serde_json::{Value, json};
 use synod_cli::exit::{self, Exit, Failure};
+use synod_error::ErrorMessage;
 use synod_io::{duration, random, size};
 use synod_tasks_client::app_task::{AppTask, Secret, check_variable, check_volume};
 use synod_tasks_client::http::Masters;
@@ -246,30 +247,32 @@ pub(crate) fn milliseconds(duration: Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
-pub(crate) fn cores(text: &str) -> Result<f64, String> {
+pub(crate) fn cores(text: &str) -> Result<f64, ErrorMessage> {
     text.parse()
         .ok()
         .filter(|cores| (0.001..=1e6).contains(cores))
         .ok_or_else(|| "expected a number from 0.001 to 1000000".into())
 }
 
-pub(crate) fn mebibytes(text: &str) -> Result<u64, String> {
+pub(crate) fn mebibytes(text: &str) -> Result<u64, ErrorMessage> {
     const MIB: u64 = 1 << 20;
     let bytes =
         size::parse(text).ok().filter(|bytes| (MIB..=1_000_000_000_000 * MIB).contains(bytes));
     Ok(bytes.ok_or("expected a size of at least 1M, such as 512M or 2G")?.div_ceil(MIB))
 }
 
-pub(crate) fn volume(text: &str) -> Result<String, String> {
-    check_volume(text).map(|()| text.into())
+pub(crate) fn volume(text: &str) -> Result<String, ErrorMessage> {
+    check_volume(text)?;
+    Ok(text.into())
 }
 
-fn secret(text: &str) -> Result<(String, String), String> {
+fn secret(text: &str) -> Result<(String, String), ErrorMessage> {
     let (variable, key) = pair(text).map_err(|_| "expected VARIABLE=KEY")?;
-    check_variable(&variable).map(|()| (variable, key))
+    check_variable(&variable)?;
+    Ok((variable, key))
 }
 
-fn pair(text: &str) -> Result<(String, String), String> {
+fn pair(text: &str) -> Result<(String, String), ErrorMessage> {
     let (key, value) =
         text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or("expected KEY=VALUE")?;
     Ok((key.into(), value.into()))

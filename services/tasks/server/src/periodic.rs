@@ -8,6 +8,7 @@ use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
+use synod_error::{ErrorMessage, bail, message};
 use synod_io::clock;
 use synod_lifecycle::Problem;
 use synod_tasks_core::{App, AppName, Cluster, Registry, Schedule};
@@ -24,9 +25,9 @@ pub(crate) struct Times {
 
 impl Times {
     /// An error is the message for the user.
-    pub(crate) fn parse(Schedule { cron, time_zone }: &Schedule) -> Result<Self, String> {
+    pub(crate) fn parse(Schedule { cron, time_zone }: &Schedule) -> Result<Self, ErrorMessage> {
         if cron.len() > MAX_CRON_BYTES {
-            return Err(format!("a schedule may have {MAX_CRON_BYTES} bytes"));
+            bail!("a schedule may have {MAX_CRON_BYTES} bytes");
         }
         // As in Vixie cron, a time of day that a change of the clocks skips or repeats runs once.
         let parser =
@@ -41,9 +42,9 @@ impl Times {
     }
 
     /// Like [`parse`](Self::parse), and refuses a schedule without a future time, such as 30 February.
-    pub(crate) fn check(schedule: &Schedule) -> Result<(), String> {
+    pub(crate) fn check(schedule: &Schedule) -> Result<(), ErrorMessage> {
         let next = Self::parse(schedule)?.after(clock::now_ms());
-        next.map(drop).ok_or_else(|| format!("the schedule {:?} never runs", schedule.cron))
+        next.map(drop).ok_or_else(|| message!("the schedule {:?} never runs", schedule.cron))
     }
 
     fn local(&self, at_ms: u64) -> Option<ZonedDateTime> {
@@ -158,7 +159,10 @@ mod tests {
             ("0 0 30 2 *", "UTC", "never runs"),
             ("@daily", "Berlin", "no time zone"),
         ] {
-            assert!(Times::check(&schedule(cron, zone)).unwrap_err().contains(why), "{cron}");
+            assert!(
+                Times::check(&schedule(cron, zone)).unwrap_err().to_string().contains(why),
+                "{cron}"
+            );
         }
         assert_eq!(Times::check(&schedule("*/5 * * * * *", "america/new_york")), Ok(()));
     }

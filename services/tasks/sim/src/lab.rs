@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_engine::{NodeId, Token, Unchecked, Violation};
+use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, Textbook};
 use synod_sim::Transport;
 use synod_tasks_core::master::Input;
@@ -186,7 +187,7 @@ impl Manager {
         &self,
         sim: &mut SimOf<Self>,
         action: impl FnOnce(&mut Host<'_, '_>),
-    ) -> Result<(), String> {
+    ) -> Result<(), ErrorMessage> {
         let world = &self.world;
         sim.with_app(SCHEDULERS, |_, context| {
             action(&mut Host { context, world: &mut world.borrow_mut() });
@@ -200,7 +201,7 @@ impl Manager {
         sim: &mut SimOf<Self>,
         node: NodeId,
         size: Option<u64>,
-    ) -> Result<String, String> {
+    ) -> Result<String, ErrorMessage> {
         let scheduler = scheduler_of(&self.world.borrow(), 0).ok_or(NO_SCHEDULER)?;
         let mut offers = self.world.borrow().schedulers[scheduler].offers.clone();
         offers.retain(|offer| offer.agent_info.node() == Some(node));
@@ -212,7 +213,7 @@ impl Manager {
             return Ok(format!("The user had no use for the offer of {node}."));
         };
         if !(1..=offered).contains(&size) {
-            return Err(format!("a task needs at least 1 CPU, and {offered} are offered"));
+            bail!("a task needs at least 1 CPU, and {offered} are offered");
         }
         let name = format!("t{}", self.launches + 1);
         let launch = Operation::Launch(task(&name, &agent, resources(size, TASK_MEMORY_MIB)));
@@ -222,33 +223,33 @@ impl Manager {
     }
 
     /// Adds a standby scheduler to the first framework.
-    fn start_standby(&self) -> Result<String, String> {
+    fn start_standby(&self) -> Result<String, ErrorMessage> {
         let mut world = self.world.borrow_mut();
         scheduler_of(&world, 0).ok_or(NO_SCHEDULER)?;
         if world.schedulers.len() == MAX_SCHEDULERS {
-            return Err(format!("a run has at most {MAX_SCHEDULERS} schedulers"));
+            bail!("a run has at most {MAX_SCHEDULERS} schedulers");
         }
         world.add_scheduler(0, true);
         Ok("The first framework started a standby scheduler.".into())
     }
 
     /// Kills the active scheduler of the first framework.
-    fn kill_scheduler(&self, sim: &mut SimOf<Self>) -> Result<String, String> {
+    fn kill_scheduler(&self, sim: &mut SimOf<Self>) -> Result<String, ErrorMessage> {
         let scheduler = scheduler_of(&self.world.borrow(), 0).ok_or(NO_SCHEDULER)?;
         if !self.world.borrow().schedulers[scheduler].is_active {
-            return Err("the first framework has no active scheduler".into());
+            bail!("the first framework has no active scheduler");
         }
         self.as_scheduler(sim, |host| host.kill_scheduler(scheduler))?;
         Ok("The active scheduler of the first framework died.".into())
     }
 
     /// Applies the next version of the app.
-    fn apply(&mut self, sim: &mut SimOf<Self>, words: &[&str]) -> Result<String, String> {
+    fn apply(&mut self, sim: &mut SimOf<Self>, words: &[&str]) -> Result<String, ErrorMessage> {
         let program = match words {
             ["good"] => Program::Good,
             ["crashing"] => Program::Crashing,
             ["hanging"] => Program::Hanging,
-            _ => return Err("`apply` takes one program: good, crashing or hanging".into()),
+            _ => bail!("`apply` takes one program: good, crashing or hanging"),
         };
         let (world, leader) = (&self.world, self.world.borrow().log.leader);
         leading(sim, &world.borrow()).ok_or("no master leads")?;
@@ -268,7 +269,7 @@ impl Manager {
         sim: &mut SimOf<Self>,
         machine: usize,
         is_kill: bool,
-    ) -> Result<String, String> {
+    ) -> Result<String, ErrorMessage> {
         let (node, mut world) = (Machine::node(machine), self.world.borrow_mut());
         let running = world.machines[machine].running();
         let oldest = running.min_by_key(|task| (task.key.1.len(), task.key.1.clone())).cloned();
@@ -395,9 +396,9 @@ impl System for Manager {
 
     fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
         let (word, size) = match (name, words) {
-            ("apply", _) => return self.apply(sim, words),
-            ("standby", []) => return self.start_standby(),
-            ("failover", []) => return self.kill_scheduler(sim),
+            ("apply", _) => return Ok(self.apply(sim, words)?),
+            ("standby", []) => return Ok(self.start_standby()?),
+            ("failover", []) => return Ok(self.kill_scheduler(sim)?),
             ("standby" | "failover", _) => return Err(format!("`{name}` takes no argument")),
             ("launch", [word, size]) => (word, Some(synod_lab::number(size)?)),
             ("launch", _) => return Err("`launch` takes an agent and a number of CPUs".into()),
@@ -409,8 +410,8 @@ impl System for Manager {
         let machine = (0..machines).find(|machine| Machine::node(*machine) == node);
         let machine = machine.ok_or(format!("{node} is not an agent"))?;
         match name {
-            "launch" | "decline" => self.answer(sim, node, size),
-            _ => self.end_task(sim, machine, name == "kill"),
+            "launch" | "decline" => Ok(self.answer(sim, node, size)?),
+            _ => Ok(self.end_task(sim, machine, name == "kill")?),
         }
     }
 

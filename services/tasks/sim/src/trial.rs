@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_engine::Without;
+use synod_error::{ErrorMessage, message};
 use synod_sim::{Mix, Plan, Run, Transport, Verdict};
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{BUILT_IN, Cluster, MaintenanceOrder, Order, Policy, RolloutState};
@@ -106,7 +107,7 @@ impl Simulation {
             if let Err(missing) = missing
                 && self.sim.verdict().is_sound()
             {
-                self.sim.stuck(missing);
+                self.sim.stuck(missing.to_string());
             }
         }
     }
@@ -117,7 +118,7 @@ impl Simulation {
 
     /// Stops all faults and launches. Each framework gets a new scheduler, which must learn exactly
     /// which of its tasks run. Returns those schedulers, in the order of their frameworks.
-    fn recover(&mut self) -> Result<Vec<usize>, String> {
+    fn recover(&mut self) -> Result<Vec<usize>, ErrorMessage> {
         let frameworks = {
             let mut world = self.world_mut();
             world.is_random = false;
@@ -155,12 +156,12 @@ impl Simulation {
         live.sort();
         match live == running {
             true => Ok(schedulers),
-            false => Err(format!("the schedulers know of {live:?}, but {running:?} run")),
+            false => Err(message!("the schedulers know of {live:?}, but {running:?} run")),
         }
     }
 
     /// Kills all tasks of the frameworks. In the end, only the instances of apps may run.
-    fn kill_all(&mut self, schedulers: &[usize]) -> Result<(), String> {
+    fn kill_all(&mut self, schedulers: &[usize]) -> Result<(), ErrorMessage> {
         // In some runs, the first agent dies before its kills take effect, and the kills are not
         // repeated.
         let is_interrupted = self.on(SCHEDULERS, |host| host.context.rng().chance(250_000));
@@ -197,7 +198,7 @@ impl Simulation {
 
     /// Applies a good version while one machine breaks every task. The update must complete, and
     /// leave exactly its own tasks.
-    fn update_beside_a_broken_machine(&mut self) -> Result<(), String> {
+    fn update_beside_a_broken_machine(&mut self) -> Result<(), ErrorMessage> {
         self.on(SCHEDULERS, |host| {
             let draw = host.context.rng().below(6) as usize;
             host.world.machines.iter_mut().for_each(|machine| machine.fault = None);
@@ -224,10 +225,10 @@ impl Simulation {
                 self.on(SCHEDULERS, move |host| host.check(result));
             }
         }
-        Err(missing)
+        Err(missing.into())
     }
 
-    fn look(&mut self) -> Result<Arc<Cluster>, String> {
+    fn look(&mut self) -> Result<Arc<Cluster>, ErrorMessage> {
         match self.ask(&Input::Look) {
             Some(Output::View(view)) => Ok(view),
             _ => Err("no master answers".into()),
@@ -235,7 +236,7 @@ impl Simulation {
     }
 
     /// Checks the tasks of everything but the service.
-    fn check_only_app_runs(&mut self) -> Result<(), String> {
+    fn check_only_app_runs(&mut self) -> Result<(), ErrorMessage> {
         let view = self.look()?;
         let known = view.tasks().map(|(_, report)| &report.task.key);
         let known: Vec<_> = known.filter(|key| !key.1.starts_with(SERVICE)).collect();
@@ -246,7 +247,7 @@ impl Simulation {
             && running.iter().all(|task| task.starts_with(APP));
         match is_done {
             true => Ok(()),
-            false => Err(format!(
+            false => Err(message!(
                 "only {INSTANCES} instances should be left, but {running:?} run and the master lists {known:?}"
             )),
         }

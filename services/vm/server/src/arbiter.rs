@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, access, statvfs};
 use serde::{Deserialize, Serialize};
 use synod_engine::{ClusterId, NodeId};
+use synod_error::ErrorMessage;
 use synod_io::task::spawn_blocking;
 use synod_kv_client::{Clerk, Expect, Options, Swap};
 use synod_vm_core::{ArbiterFault, Vm};
@@ -158,23 +159,23 @@ impl Arbiter {
         machine: u64,
         last_epoch: u64,
         node: NodeId,
-    ) -> Result<(), String> {
-        let session = self.open().await.map_err(|error| error.to_string())?;
+    ) -> Result<(), ErrorMessage> {
+        let session = self.open().await.map_err(ErrorMessage::new)?;
         let marked = async {
             for epoch in 1..=last_epoch {
                 session.test_and_set(machine, epoch, node).await?;
             }
             session.test_and_set(machine, 0, Vm::RELAY).await.map(drop)
         };
-        let marked = marked.await.map_err(|error| error.to_string());
+        let marked = marked.await.map_err(ErrorMessage::new);
         session.close();
         marked
     }
 
     /// Whether the arbiter has the guest's marker.
-    pub(crate) async fn is_marked(&self, machine: u64) -> Result<bool, String> {
+    pub(crate) async fn is_marked(&self, machine: u64) -> Result<bool, ErrorMessage> {
         let marker = async { self.open().await?.winner(machine, 0).await };
-        marker.await.map(|marker| marker.is_some()).map_err(|error| error.to_string())
+        marker.await.map(|marker| marker.is_some()).map_err(ErrorMessage::new)
     }
 
     /// Claims an epoch for `node` and returns the winner. Idempotent.
@@ -183,8 +184,8 @@ impl Arbiter {
         machine: u64,
         epoch: u64,
         node: NodeId,
-    ) -> Result<NodeId, String> {
-        let session = self.open().await.map_err(|error| error.to_string())?;
+    ) -> Result<NodeId, ErrorMessage> {
+        let session = self.open().await.map_err(ErrorMessage::new)?;
         let winner = async {
             // The first check keeps a claim out of the wrong arbiter. The second one notices an
             // arbiter that was emptied in between.
@@ -192,13 +193,13 @@ impl Arbiter {
             let winner = session.test_and_set(machine, epoch, node).await?;
             session.require_marker(machine).await.map(|()| winner)
         };
-        let winner = winner.await.map_err(|error| error.to_string());
+        let winner = winner.await.map_err(ErrorMessage::new);
         session.close();
         winner
     }
 
     /// The winners of the epochs from 1 on.
-    pub(crate) async fn winners(&self, machine: u64) -> Result<Vec<NodeId>, String> {
+    pub(crate) async fn winners(&self, machine: u64) -> Result<Vec<NodeId>, ErrorMessage> {
         let winners = async {
             let (session, mut winners) = (self.open().await?, Vec::new());
             while let Some(winner) = session.winner(machine, winners.len() as u64 + 1).await? {
@@ -206,7 +207,7 @@ impl Arbiter {
             }
             Ok::<_, Failure>(winners)
         };
-        winners.await.map_err(|error| error.to_string())
+        winners.await.map_err(ErrorMessage::new)
     }
 
     /// The directory or the addresses, for messages.
@@ -281,7 +282,7 @@ mod tests {
         arbiter.forget(7).await;
         assert_eq!(fs::read_dir(&dir).unwrap().count(), 1);
         let unmounted = Arbiter::Directory(dir.path().join("gone"));
-        assert!(unmounted.claim(7, 0, NodeId(1)).await.unwrap_err().contains("gone"));
+        assert!(unmounted.claim(7, 0, NodeId(1)).await.unwrap_err().to_string().contains("gone"));
     }
 
     #[tokio::test]
@@ -289,7 +290,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let arbiter = Arbiter::Directory(dir.path().into());
         let mut probe = Probe::new(arbiter.clone(), 7);
-        assert!(arbiter.claim(7, 1, NodeId(1)).await.unwrap_err().contains("marker"));
+        assert!(arbiter.claim(7, 1, NodeId(1)).await.unwrap_err().to_string().contains("marker"));
         assert_eq!(probe.run().await, Err(ArbiterFault::Unmarked));
         assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
 

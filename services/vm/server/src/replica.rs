@@ -375,7 +375,10 @@ impl Replica {
                 synod_io::task::spawn(async move {
                     let Welcome { id, machine, arbiter, .. } = &*context.welcome;
                     let epoch = context.welcome.stored_epoch(epoch);
-                    let winner = arbiter.claim(*machine, epoch, context.claimant).await;
+                    let winner = arbiter
+                        .claim(*machine, epoch, context.claimant)
+                        .await
+                        .map_err(String::from);
                     // The engine only compares the winner with its own id, which is never a relay's.
                     let answer = winner
                         .map(|winner| if winner == context.claimant { *id } else { Vm::RELAY });

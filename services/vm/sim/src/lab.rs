@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_engine::{Engine, NodeId, Token, Without};
+use synod_error::ErrorMessage;
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, Textbook};
 use synod_sim::{Entry, Sim, Transport};
 use synod_vm_core::{Checks, Config, Event, Inbound, Message, Outbound, Request, Standing, Vm};
@@ -116,7 +117,7 @@ impl Pair {
     }
 
     /// Turns the last spare into a relay. The client connects to it, and gives up its last request.
-    fn start_relay(&mut self, sim: &mut SimOf<Self>) -> Result<String, String> {
+    fn start_relay(&mut self, sim: &mut SimOf<Self>) -> Result<String, ErrorMessage> {
         let old = self.environment.borrow().relay();
         let spares = sim.engines().filter(|(_, engine)| engine.view().standing == Standing::Spare);
         let relay = spares.map(|(id, _)| id).filter(|id| *id > old).max();
@@ -242,7 +243,7 @@ impl System for Pair {
             return Err(format!("`{name}` takes no argument"));
         }
         if name == "relay" {
-            return self.start_relay(sim);
+            return Ok(self.start_relay(sim)?);
         }
         let relay = self.environment.borrow().relay();
         if sim.engine(relay).is_none_or(|engine| engine.view().standing != Standing::Relay) {

@@ -61,7 +61,10 @@ impl Workload<Vm<Without>, Replica> for Clients {
         let now = context.now();
         match self.shared.borrow_mut().lan.step(now, context.rng()) {
             Ok(()) => context.wake(client, STEP),
-            Err(detail) => context.violated(Violation { invariant: "connections survive", detail }),
+            Err(why) => {
+                context
+                    .violated(Violation { invariant: "connections survive", detail: why.into() });
+            }
         }
     }
 

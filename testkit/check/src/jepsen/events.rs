@@ -9,6 +9,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use synod_error::{ErrorMessage, bail};
+
 use crate::file::ReadError;
 use crate::form::{self, Form, Forms, Notation};
 use crate::source::Source;
@@ -93,9 +95,9 @@ fn of_map<'a>(
     place: usize,
     map: &Form<'a>,
     processes: &mut Processes,
-) -> Result<Option<Event<'a>>, String> {
+) -> Result<Option<Event<'a>>, ErrorMessage> {
     if !matches!(map, Form::Map(_)) {
-        return Err(format!("{map} is not a map with :process, :type, :f and :value"));
+        bail!("{map} is not a map with :process, :type, :f and :value");
     }
     let missing = |name: &str| {
         format!(
@@ -201,12 +203,12 @@ fn of_words<'a>(
     process: &str,
     rest: &'a str,
     processes: &mut Processes,
-) -> Result<Option<Event<'a>>, String> {
+) -> Result<Option<Event<'a>>, ErrorMessage> {
     if process.trim_start_matches(':') == NEMESIS {
         return Ok(None);
     }
     if process.parse::<u64>().is_err() {
-        return Err(format!("{process} is not a process; processes are numbers"));
+        bail!("{process} is not a process; processes are numbers");
     }
     let mut words = rest.splitn(2, char::is_whitespace);
     let kind = words.next().unwrap_or_default();
@@ -215,13 +217,13 @@ fn of_words<'a>(
     let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
     let (function, rest) = rest.split_at(end);
     if function.is_empty() {
-        return Err("the line ends before the operation: is the file cut off?".into());
+        bail!("the line ends before the operation: is the file cut off?");
     }
     let value = match kind {
         Kind::Invoke | Kind::Ok if !rest.trim().is_empty() => {
             let (value, rest) = form::first(rest)?;
             if rest.split_whitespace().any(|word| Kind::named(word).is_some()) {
-                return Err("several events are on one line; put each on its own line".into());
+                bail!("several events are on one line; put each on its own line");
             }
             value
         }

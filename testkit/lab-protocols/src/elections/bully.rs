@@ -77,7 +77,7 @@ impl System for BullyElection {
     }
 
     fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
-        super::act::<Self>(sim, &mut self.traffic, name, words)
+        Ok(super::act::<Self>(sim, &mut self.traffic, name, words)?)
     }
 
     fn observe(&mut self, entry: &Entry<Self::Engine>) {

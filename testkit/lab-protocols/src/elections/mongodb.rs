@@ -106,7 +106,7 @@ impl System for Priorities {
 
     fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
         match (name, words) {
-            ("recount", _) => self.traffic.recount(words),
+            ("recount", _) => Ok(self.traffic.recount(words)?),
             ("priority", [node, priority]) => {
                 let leader =
                     self.leaders(sim).pop().ok_or("only a leader can change priorities")?;

@@ -11,6 +11,7 @@ use synod_election::failover::{
     Config, Failover, MEANINGS, Message, Progress, RULES, Request, Role, Safety, Shard,
 };
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Goal, Setup, SimOf, Spec, System};
 use synod_sim::{Entry, Sim, Transport};
 
@@ -123,13 +124,13 @@ impl Redis {
         (1..).zip(&self.writes).filter(is_lost).map(|(number, _)| number).collect()
     }
 
-    fn write(&mut self, sim: &SimOf<Self>, node: NodeId) -> Result<String, String> {
+    fn write(&mut self, sim: &SimOf<Self>, node: NodeId) -> Result<String, ErrorMessage> {
         let leads = sim.engine(node).is_some_and(|engine| engine.view().role == Role::Leading);
         if !leads || sim.is_paused(node) {
-            return Err(format!("{node} takes no writes, because it is not an active primary"));
+            bail!("{node} takes no writes, because it is not an active primary");
         }
         if self.writes.len() == MAX_WRITES {
-            return Err(format!("a run has at most {MAX_WRITES} writes"));
+            bail!("a run has at most {MAX_WRITES} writes");
         }
         self.writes.push(shard_of(node));
         self.data.entry(node).or_default().push(self.writes.len());
@@ -218,8 +219,8 @@ impl System for Redis {
 
     fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
         let (request, manner) = match name {
-            "write" => return self.write(sim, only_node::<Self>(sim, words)?),
-            "recount" => return self.traffic.recount(words),
+            "write" => return Ok(self.write(sim, only_node::<Self>(sim, words)?)?),
+            "recount" => return Ok(self.traffic.recount(words)?),
             "takeover" => (Request::TakeOver, "once it has all writes"),
             "force" => (Request::Force, "at once"),
             _ => return Err(unknown(name)),

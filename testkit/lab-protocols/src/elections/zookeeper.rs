@@ -177,7 +177,7 @@ impl System for ZooKeeper {
                 }
                 Ok(format!("The history of {node} grew to zxid {}.", self.zxid(node)))
             }
-            "recount" => self.traffic.recount(words),
+            "recount" => Ok(self.traffic.recount(words)?),
             _ => Err(unknown(name)),
         }
     }

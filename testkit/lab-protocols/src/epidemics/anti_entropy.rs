@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_error::ErrorMessage;
 use synod_gossip::Direction;
 use synod_gossip::anti_entropy::{
     Compare, Config, Entry as Row, Event, MEANINGS, Message, RULES, Replica, Request, Sanity, Stamp,
@@ -75,13 +76,13 @@ struct AntiEntropy {
 }
 
 /// The rules that the user has removed. Plain direct mail also compares no tables.
-fn rules(setup: &Setup) -> Result<Without, String> {
+fn rules(setup: &Setup) -> Result<Without, ErrorMessage> {
     let is_mail = setup.choice("method") == "mail";
     let missing = RULES.iter().enumerate().filter(|(number, rule)| {
         setup.rules().lacks(*number) || is_mail && **rule == "tables_are_compared"
     });
     let missing: Vec<_> = missing.map(|(_, rule)| *rule).collect();
-    Without::named(RULES, &missing).map_err(|error| error.to_string())
+    Without::named(RULES, &missing).map_err(ErrorMessage::new)
 }
 
 fn rows(message: &Message) -> &[Row] {

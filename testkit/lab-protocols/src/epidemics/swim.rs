@@ -148,7 +148,7 @@ impl System for Membership {
                 sim.request(node, Token(0), Request::Leave);
                 Ok(format!("An operator told {node} to leave."))
             }
-            "recount" => self.traffic.recount(words),
+            "recount" => Ok(self.traffic.recount(words)?),
             _ => Err(unknown(name)),
         }
     }

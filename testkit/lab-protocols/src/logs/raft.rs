@@ -2,6 +2,7 @@
 
 use synod_consensus::{Batch, Options};
 use synod_engine::Without;
+use synod_error::{ErrorMessage, bail};
 use synod_lab::Setup;
 use synod_raft::{AppendResult, Message, RULES_AND_PRE_VOTE, Raft};
 
@@ -11,14 +12,12 @@ use super::taught::Dialect;
 pub(super) struct Figure2;
 
 impl Dialect<Raft<Without>> for Figure2 {
-    fn configure(setup: &Setup, options: &mut Options) -> Result<Without, String> {
+    fn configure(setup: &Setup, options: &mut Options) -> Result<Without, ErrorMessage> {
         let min_ms = setup.number("timeout_min");
         let max_ms = setup.number("timeout_max");
         let heartbeat_ms = setup.number("heartbeat");
         if max_ms <= min_ms || min_ms < 2 * heartbeat_ms {
-            return Err(
-                "timeout_min must be below timeout_max, and at least twice heartbeat".into()
-            );
+            bail!("timeout_min must be below timeout_max, and at least twice heartbeat");
         }
         options.insert("election_timeout_min_ms".into(), min_ms);
         options.insert("election_timeout_max_ms".into(), max_ms);
@@ -28,7 +27,7 @@ impl Dialect<Raft<Without>> for Figure2 {
             setup.rules().lacks(*number) || **rule == "pre_vote" && setup.choice("prevote") == "off"
         });
         let removed: Vec<&str> = removed.map(|(_, rule)| *rule).collect();
-        Without::named(RULES_AND_PRE_VOTE, &removed).map_err(|error| error.to_string())
+        Without::named(RULES_AND_PRE_VOTE, &removed).map_err(ErrorMessage::new)
     }
 
     fn text(message: &Message) -> String {

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use synod_consensus::{Options, ReplicatedLog, Scripted};
 use synod_engine::{Narrative, NodeId, Scene, Violation, Without};
+use synod_error::ErrorMessage;
 use synod_lab::log::{LogSystem, User};
 use synod_lab::{Setup, SimOf, System, running};
 use synod_sim::{Entry, Transport};
@@ -11,7 +12,7 @@ use synod_sim::{Entry, Transport};
 #[allow(unused_variables, reason = "the names of the parameters document the defaults")]
 pub(super) trait Dialect<L: Scripted>: Default {
     /// Adds the options that `setup` gives, and returns the rules that are removed.
-    fn configure(setup: &Setup, options: &mut Options) -> Result<Without, String> {
+    fn configure(setup: &Setup, options: &mut Options) -> Result<Without, ErrorMessage> {
         Ok(setup.rules())
     }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synod_engine::{NodeId, Violation};
+use synod_error::{ErrorMessage, bail};
 use synod_multicast::ViewId;
 
 pub(super) const INTEGRITY: &str = "Integrity";
@@ -52,9 +53,9 @@ impl Deliveries {
     }
 
     /// Records a new message. Returns its text, with a number added if the text was used before.
-    pub(super) fn send(&mut self, sender: NodeId, text: &str) -> Result<String, String> {
+    pub(super) fn send(&mut self, sender: NodeId, text: &str) -> Result<String, ErrorMessage> {
         if self.sent.len() == MAX_MESSAGES {
-            return Err(format!("a run has at most {MAX_MESSAGES} messages"));
+            bail!("a run has at most {MAX_MESSAGES} messages");
         }
         let numbered = (2..).map(|number| format!("{text}{number}"));
         let mut texts = [text.to_owned()].into_iter().chain(numbered);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synod_engine::{NodeId, all};
+use synod_error::{ErrorMessage, bail};
 
 use super::controls::Controls;
 use crate::cluster::Flight;
@@ -13,7 +14,7 @@ use crate::words::{Links, spell_time};
 const MAX_IN_FLIGHT: usize = 2_000;
 
 /// The sentence of a move, or the reason why it is impossible.
-type Performed = Result<Option<String>, String>;
+type Performed = Result<Option<String>, ErrorMessage>;
 
 impl dyn Controls + '_ {
     pub(super) fn intervene(&mut self, next: &Move) -> Performed {
@@ -24,7 +25,7 @@ impl dyn Controls + '_ {
             }
             Move::Finish(id) => {
                 if !self.tasks().iter().any(|task| task.id == *id) {
-                    return Err(format!("there is no task t{id}"));
+                    bail!("there is no task t{id}");
                 }
                 self.finish_task(*id);
                 Ok(None)
@@ -60,7 +61,7 @@ impl dyn Controls + '_ {
             }
             Move::Duplicate(_) if self.needs_order() => return Err(IN_ORDER.into()),
             Move::Duplicate(_) if self.flights().len() >= MAX_IN_FLIGHT => {
-                return Err(format!("{MAX_IN_FLIGHT} messages are in flight already"));
+                bail!("{MAX_IN_FLIGHT} messages are in flight already");
             }
             Move::Duplicate(_) => {
                 self.duplicate_message(id);
@@ -124,7 +125,7 @@ impl dyn Controls + '_ {
                 self.crash_keeping(node, *keeps);
                 None
             }
-            Move::Restart(_) if self.is_up(node) => return Err(format!("{node} is up")),
+            Move::Restart(_) if self.is_up(node) => bail!("{node} is up"),
             Move::Restart(_) => {
                 self.restart(node);
                 None
@@ -152,7 +153,7 @@ impl dyn Controls + '_ {
         })
     }
 
-    fn on_links(&mut self, next: &Move) -> Result<String, String> {
+    fn on_links(&mut self, next: &Move) -> Result<String, ErrorMessage> {
         Ok(match next {
             Move::Partition(sides) => {
                 sides.iter().flatten().try_for_each(|node| self.require(*node))?;
@@ -208,7 +209,7 @@ impl dyn Controls + '_ {
         })
     }
 
-    fn set_cut(&mut self, links: Links, is_cut: bool) -> Result<(), String> {
+    fn set_cut(&mut self, links: Links, is_cut: bool) -> Result<(), ErrorMessage> {
         let nodes = self.nodes();
         let pairs = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (*from, *to)));
         let mut pairs =

@@ -1,5 +1,7 @@
 //! The parser of the commands that act on a cluster.
 
+use synod_error::{ErrorMessage, bail, message};
+
 use super::{Control, Selection, Verb};
 use crate::condition::Condition;
 use crate::moves::Move;
@@ -40,10 +42,10 @@ impl Control {
     }
 }
 
-fn single_move(name: &str, words: &[&str]) -> Result<Move, String> {
+fn single_move(name: &str, words: &[&str]) -> Result<Move, ErrorMessage> {
     let one = || match words {
-        [word] => node(word),
-        _ => Err(format!("{name} takes one node")),
+        [word] => Ok(node(word)?),
+        _ => Err(message!("{name} takes one node")),
     };
     Ok(match (name, words) {
         ("crash", [at, "keeps", count]) => Move::Crash(node(at)?, number(count)?),
@@ -59,26 +61,26 @@ fn single_move(name: &str, words: &[&str]) -> Result<Move, String> {
         }
         ("isolate", _) => Move::Isolate(one()?),
         ("chain", [_, _, ..]) => Move::Chain(nodes(words)?),
-        ("chain", _) => return Err("chain takes nodes in a row".into()),
+        ("chain", _) => bail!("chain takes nodes in a row"),
         ("star", _) => Move::Star(one()?),
         ("cut", [links]) => Move::Cut(Links::parse(links)?),
         ("reconnect", [links]) => Move::Reconnect(Links::parse(links)?),
         ("cut" | "reconnect", _) => {
-            return Err(format!("{name} takes a link, as in n1->n2 or n1->*"));
+            bail!("{name} takes a link, as in n1->n2 or n1->*");
         }
         ("heal", []) => Move::Heal,
-        ("heal", _) => return Err(format!("{} is too much", words.join(" "))),
+        ("heal", _) => bail!("{} is too much", words.join(" ")),
         ("finish", _) => {
             let id = words.concat().strip_prefix('t').and_then(|id| id.parse().ok());
             Move::Finish(id.ok_or("finish takes a task, as in t4")?)
         }
         ("set", [setting, value]) => Move::Set((*setting).into(), (*value).into()),
-        ("set", _) => return Err("set takes a setting and its value".into()),
+        ("set", _) => bail!("set takes a setting and its value"),
         _ => Move::Act(name.into(), words.iter().map(|word| (*word).into()).collect()),
     })
 }
 
-fn selection(words: &[&str]) -> Result<Selection, String> {
+fn selection(words: &[&str]) -> Result<Selection, ErrorMessage> {
     let Some((first, mut rest)) = words.split_first() else { return Ok(Selection::default()) };
     if let Some(id) = first.strip_prefix('m').and_then(|id| id.parse().ok())
         && rest.is_empty()
@@ -93,9 +95,9 @@ fn selection(words: &[&str]) -> Result<Selection, String> {
     }
     selection.position = match rest {
         [] => None,
-        [word] if position(word)? == 0 => return Err("#0 is before the first message".into()),
+        [word] if position(word)? == 0 => bail!("#0 is before the first message"),
         [word] => Some(position(word)?),
-        _ => return Err("a link is n1->n2, a message on it #1".into()),
+        _ => bail!("a link is n1->n2, a message on it #1"),
     };
     Ok(selection)
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use synod_consensus::{Change, Contact, Epoch, Request};
 use synod_engine::{Incarnation, NodeId, Token};
+use synod_error::ErrorMessage;
 
 use crate::words::{node, number, position};
 
@@ -73,7 +74,7 @@ impl LogAction {
 
 const CHANGE_FORM: &str = "change takes a node and changes, as in add n4";
 
-fn membership(mut words: &[&str]) -> Result<Vec<Change>, String> {
+fn membership(mut words: &[&str]) -> Result<Vec<Change>, ErrorMessage> {
     let mut changes = Vec::new();
     while changes.is_empty() || !words.is_empty() {
         let [verb, word, rest @ ..] = words else { return Err(CHANGE_FORM.into()) };
@@ -98,7 +99,7 @@ fn membership(mut words: &[&str]) -> Result<Vec<Change>, String> {
     Ok(changes)
 }
 
-fn given(words: &[&str]) -> Result<LogAction, String> {
+fn given(words: &[&str]) -> Result<LogAction, ErrorMessage> {
     const FORM: &str = "given takes a node, epoch=2 and log=1,1,2";
     let [_, epoch, log] = words else { return Err(FORM.into()) };
     let epoch = Epoch(number(epoch.strip_prefix("epoch=").ok_or(FORM)?)?);

@@ -4,6 +4,7 @@
 //! answer, and grading only has to read the state at its end.
 
 use serde_json::{Value, json};
+use synod_error::{ErrorMessage, bail};
 
 use super::Session;
 use crate::condition::Condition;
@@ -43,7 +44,7 @@ pub(super) struct Task {
 
 impl Task {
     /// Refuses a move that the exercise forbids.
-    pub(super) fn permit(&self, next: &Move) -> Result<(), String> {
+    pub(super) fn permit(&self, next: &Move) -> Result<(), ErrorMessage> {
         let command = next.to_string();
         let (name, _) = keyword(&command);
         // `timeout` fires the timers of all followers.
@@ -54,7 +55,7 @@ impl Task {
         };
         // `given` writes any log to a disk, which would solve every exercise about logs.
         if name == "given" || self.forbidden.iter().any(|forbidden| forbidden == name) {
-            return Err(format!("the exercise {} does not allow `{name}`", self.scenario.name));
+            bail!("the exercise {} does not allow `{name}`", self.scenario.name);
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use synod_error::{ErrorMessage, bail};
 
 use super::Session;
 use crate::command::{Command, split};
@@ -30,7 +31,7 @@ pub(super) fn choose(
     system: &str,
     all: Vec<Scenario>,
     words: &[&str],
-) -> Result<Option<Scenario>, String> {
+) -> Result<Option<Scenario>, ErrorMessage> {
     let value =
         |name: &str| words.iter().rev().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
     let mut kinds = ["exercise", "scenario"].into_iter();
@@ -41,15 +42,15 @@ pub(super) fn choose(
     let Some(position) = all.iter().position(|scenario| scenario.name == name) else {
         let names: Vec<&str> = all.iter().map(|scenario| scenario.name.as_str()).collect();
         let names = if names.is_empty() { "none".into() } else { names.join(", ") };
-        return Err(format!("there is no {kind} {name:?}; {system} has {names}"));
+        bail!("there is no {kind} {name:?}; {system} has {names}");
     };
 
     let scenario = all.swap_remove(position);
     if scenario.exercise.is_some() && words.len() > 1 {
-        return Err(format!("the exercise {name} has fixed settings"));
+        bail!("the exercise {name} has fixed settings");
     }
     if let Some(rule) = value("without").filter(|rule| scenario.rule.as_deref() != Some(rule)) {
-        return Err(format!("the scenario {name} has no switch for the rule {rule}"));
+        bail!("the scenario {name} has no switch for the rule {rule}");
     }
     Ok(Some(scenario))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_engine::NodeId;
+use synod_error::{ErrorMessage, bail, message};
 
 /// The guarantee that catch-up must meet in a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -52,14 +53,18 @@ impl Ledger {
         process: u64,
         message: u64,
         how: Arrival,
-    ) -> Result<(), String> {
+    ) -> Result<(), ErrorMessage> {
         match self.received.insert((process, message), how) {
             None => Ok(()),
-            Some(_) => Err(format!("message {message} was delivered twice")),
+            Some(_) => Err(message!("message {message} was delivered twice")),
         }
     }
 
-    pub(super) fn check(&self, promise: Promise, survivors: &[Survivor<'_>]) -> Result<(), String> {
+    pub(super) fn check(
+        &self,
+        promise: Promise,
+        survivors: &[Survivor<'_>],
+    ) -> Result<(), ErrorMessage> {
         for receiver in survivors {
             for sender in survivors {
                 let sent = self.sent.get(&sender.process).into_iter().flatten();
@@ -74,10 +79,11 @@ impl Ledger {
                     Promise::NoGaps => (arrivals.filter(Option::is_none).count(), 0),
                 };
                 if lacking as u64 > allowed || reported > allowed && !sender.has_restarted {
-                    return Err(format!(
+                    bail!(
                         "{} lacks {lacking} messages of {} and reports {reported} as missed",
-                        receiver.node, sender.node
-                    ));
+                        receiver.node,
+                        sender.node
+                    );
                 }
             }
         }

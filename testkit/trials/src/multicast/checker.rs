@@ -15,6 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_check::multicast::{self, Broken, Event as Judged, Rule, Step};
 use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Token, Violation};
+use synod_error::{ErrorMessage, bail};
 use synod_multicast::{Bounded, Event, Member, Multicast, Order, Rules, ViewId};
 
 use super::catch_up::{Arrival, Ledger, Promise, Survivor};
@@ -114,7 +115,7 @@ impl Checker {
         node: NodeId,
         event: &Event,
         is_last: bool,
-    ) -> Result<&'static str, String> {
+    ) -> Result<&'static str, ErrorMessage> {
         let did = match event {
             Event::View { id, members } => {
                 let previous = self.open.insert(process, self.stays.len());
@@ -142,7 +143,7 @@ impl Checker {
                 self.gone(process);
                 return Ok("a member left");
             }
-            Event::Twins(node) => return Err(format!("there is one {node}")),
+            Event::Twins(node) => bail!("there is one {node}"),
             Event::Refused { .. } => return Ok("a message was refused"),
             Event::Earlier { payload, .. } => {
                 let message = Message::read(payload).ok_or("the past is not what was sent")?;
@@ -186,7 +187,7 @@ impl Checker {
     }
 
     /// Checks that a member listed in two consecutive views of a process made the same step as that process.
-    fn continuity(&self) -> Result<(), String> {
+    fn continuity(&self) -> Result<(), ErrorMessage> {
         let mut arrivals = BTreeMap::<ViewId, Vec<(&Stay, &Stay)>>::new();
         for stay in &self.stays {
             if let Some(previous) = stay.previous {
@@ -203,10 +204,14 @@ impl Checker {
                 if let Some(other) =
                     origins.find(|other| other.view != from.view && seems_to_stay(other.node))
                 {
-                    return Err(format!(
+                    bail!(
                         "{} reported that {} moved with it from view {} to {view}, but {} came from {}",
-                        stay.node, other.node, from.view, other.node, other.view
-                    ));
+                        stay.node,
+                        other.node,
+                        from.view,
+                        other.node,
+                        other.view
+                    );
                 }
             }
         }
@@ -343,7 +348,8 @@ impl<R: Rules> Invariants<Multicast<R>> for Checker {
         self.views().map_err(|(view, broken)| {
             violation(&broken, format!("in view {view}, {}", broken.detail))
         })?;
-        self.continuity().map_err(|detail| Violation { invariant: "Continuity", detail })?;
+        self.continuity()
+            .map_err(|why| Violation { invariant: "Continuity", detail: why.into() })?;
         let survivors = nodes.filter(|(_, engine)| !engine.has_left()).map(|(node, engine)| {
             let process = self.incarnations.get(&node).copied().unwrap_or(0);
             let has_restarted =
@@ -351,6 +357,6 @@ impl<R: Rules> Invariants<Multicast<R>> for Checker {
             Survivor { node, process, has_restarted, missed: engine.missed() }
         });
         let result = self.ledger.check(self.promise, &survivors.collect::<Vec<_>>());
-        result.map_err(|detail| Violation { invariant: "Catch-up", detail })
+        result.map_err(|why| Violation { invariant: "Catch-up", detail: why.into() })
     }
 }

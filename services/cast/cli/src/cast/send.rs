@@ -18,6 +18,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{counted, print_json, table};
 use synod_cli::{note, outln};
+use synod_error::ErrorMessage;
 use synod_io::{duration, size};
 
 use super::{
@@ -77,8 +78,8 @@ pub struct SendArgs {
 }
 
 /// Parses a duration. A bare number is in seconds, as in earlier releases.
-fn parse_duration(text: &str) -> std::result::Result<Duration, String> {
-    text.parse().map(Duration::from_secs).or_else(|_| duration::parse(text))
+fn parse_duration(text: &str) -> std::result::Result<Duration, ErrorMessage> {
+    Ok(text.parse().map(Duration::from_secs).or_else(|_| duration::parse(text))?)
 }
 
 pub(super) async fn run(args: &SendArgs) -> Result<Exit> {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use synod_error::{ErrorMessage, bail, message};
 use synod_multicast::Order;
 use toml::{Table, Value};
 
@@ -53,7 +54,11 @@ impl Plan {
                     let rest = line.strip_prefix("config").map(str::trim_start);
                     rest.is_some_and(|rest| rest.starts_with(['=', '[', '.']))
                 });
-                return Err(if is_python { python } else { toml.to_string().trim_end().into() });
+                return Err(if is_python {
+                    python.to_string()
+                } else {
+                    toml.to_string().trim_end().into()
+                });
             }
         };
         let written = match names.remove("config") {
@@ -61,10 +66,10 @@ impl Plan {
             Some(_) => return Err("config must be {'hosts': […], 'ordering': '…'}".into()),
             None => names,
         };
-        Self::of(written)
+        Ok(Self::of(written)?)
     }
 
-    fn of(written: Table) -> Result<Self, String> {
+    fn of(written: Table) -> Result<Self, ErrorMessage> {
         let mut plan = Self::default();
         for (name, value) in written {
             match (&*name.to_lowercase(), value) {
@@ -77,18 +82,16 @@ impl Plan {
                     plan.silence = Some(Duration::from_millis(ms.unsigned_abs()));
                 }
                 ("silence_ms", value) => {
-                    return Err(format!(
-                        "silence_ms must be a number from 1 to 3600000, not {value}"
-                    ));
+                    bail!("silence_ms must be a number from 1 to 3600000, not {value}");
                 }
                 ("ordering" | "multicast", value) => {
-                    return Err(format!("{name} must be a string in quotes, not {value}"));
+                    bail!("{name} must be a string in quotes, not {value}");
                 }
-                ("hosts", value) => return Err(format!("hosts must be a list, not {value}")),
+                ("hosts", value) => bail!("hosts must be a list, not {value}"),
                 _ => {
-                    return Err(format!(
+                    bail!(
                         "{name:?} is not a setting: use hosts, ordering, multicast or silence_ms"
-                    ));
+                    );
                 }
             }
         }
@@ -99,23 +102,23 @@ impl Plan {
     }
 }
 
-fn order_of(written: &str) -> Result<Order, String> {
+fn order_of(written: &str) -> Result<Order, ErrorMessage> {
     let known = written.trim().to_lowercase();
     let order = ORDERS.iter().find(|(name, _)| *name == known).map(|(_, order)| *order);
     order.ok_or_else(|| {
-        format!("there is no ordering {written:?}: it is one of total, causal, fifo, none")
+        message!("there is no ordering {written:?}: it is one of total, causal, fifo, none")
     })
 }
 
-fn group_of(written: &str) -> Result<SocketAddr, String> {
+fn group_of(written: &str) -> Result<SocketAddr, ErrorMessage> {
     let group = written.trim().parse::<SocketAddr>().ok().filter(|group| group.ip().is_multicast());
     group.ok_or_else(|| {
-        format!("{written:?} is not a multicast address with a port, such as 239.255.77.72:7472")
+        message!("{written:?} is not a multicast address with a port, such as 239.255.77.72:7472")
     })
 }
 
 /// `"host:port"`, or `["host", port]`.
-fn host(written: &Value) -> Result<String, String> {
+fn host(written: &Value) -> Result<String, ErrorMessage> {
     let (host, port) = match written {
         Value::String(address) => {
             let (host, port) = address.trim().rsplit_once(':').unwrap_or((address, ""));
@@ -136,12 +139,12 @@ fn host(written: &Value) -> Result<String, String> {
             let is_bare = host.contains(':') && !host.starts_with('[');
             Ok(if is_bare { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
         }
-        _ => Err(format!("{written} is not \"host:port\" with a port from 1 to 65535")),
+        _ => Err(message!("{written} is not \"host:port\" with a port from 1 to 65535")),
     }
 }
 
 /// Decodes a file's text. Accepts a byte order mark, UTF-16 and typographic quotes.
-fn text(bytes: &[u8]) -> Result<String, String> {
+fn text(bytes: &[u8]) -> Result<String, ErrorMessage> {
     let wide = |of: fn([u8; 2]) -> u16, bytes: &[u8]| {
         let units = bytes.chunks_exact(2).map(|pair| of([pair[0], pair[1]]));
         char::decode_utf16(units).map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
@@ -152,7 +155,7 @@ fn text(bytes: &[u8]) -> Result<String, String> {
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
     };
     if text.contains('\0') {
-        return Err("the file is not text".into());
+        bail!("the file is not text");
     }
     // Normalize line endings, and the quotes and spaces that word processors insert.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");

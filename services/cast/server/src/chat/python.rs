@@ -4,6 +4,7 @@
 use std::iter::Peekable;
 use std::str::CharIndices;
 
+use synod_error::{ErrorMessage, message};
 use toml::{Table, Value};
 
 /// Maximum nesting depth of brackets.
@@ -13,7 +14,7 @@ const MAX_DEPTH: usize = 32;
 ///
 /// # Errors
 /// A message with the line number, if the file contains code that would have to be run.
-pub(crate) fn assigned(text: &str) -> Result<Table, String> {
+pub(crate) fn assigned(text: &str) -> Result<Table, ErrorMessage> {
     let mut reader = Reader { text, rest: text.char_indices().peekable(), depth: 0 };
     let mut names = Table::new();
     loop {
@@ -64,12 +65,12 @@ impl Reader<'_> {
     }
 
     /// An error message for the current position.
-    fn error(&mut self) -> String {
+    fn error(&mut self) -> ErrorMessage {
         let offset = self.offset();
         let line = self.text[..offset].lines().count().max(1);
         let what = self.text[offset..].lines().next().unwrap_or_default();
         let what: String = what.chars().take(40).collect();
-        format!(
+        message!(
             "line {line}: {what:?}: the file is read, not run: use only literal lists, strings and numbers"
         )
     }
@@ -102,7 +103,7 @@ impl Reader<'_> {
         std::iter::from_fn(|| self.rest.next_if(is_part)).map(|(_, character)| character).collect()
     }
 
-    fn value(&mut self) -> Result<Value, String> {
+    fn value(&mut self) -> Result<Value, ErrorMessage> {
         self.skip(false);
         if self.depth == MAX_DEPTH {
             return Err(self.error());
@@ -113,7 +114,7 @@ impl Reader<'_> {
         value
     }
 
-    fn any_value(&mut self) -> Result<Value, String> {
+    fn any_value(&mut self) -> Result<Value, ErrorMessage> {
         match self.peek() {
             Some(next) if is_quote(next) => self.texts(),
             Some('[') => self.list(']').map(|(all, _)| Value::Array(all)),
@@ -132,7 +133,7 @@ impl Reader<'_> {
     }
 
     /// Parses adjacent string literals as one string.
-    fn texts(&mut self) -> Result<Value, String> {
+    fn texts(&mut self) -> Result<Value, ErrorMessage> {
         let mut all = String::new();
         while self.peek().is_some_and(is_quote) {
             all += &self.text()?;
@@ -141,7 +142,7 @@ impl Reader<'_> {
         Ok(Value::String(all))
     }
 
-    fn text(&mut self) -> Result<String, String> {
+    fn text(&mut self) -> Result<String, ErrorMessage> {
         let start = self.offset();
         let quote = self.rest.next().map(|(_, quote)| quote.to_string()).unwrap_or_default();
         let long = quote.repeat(3);
@@ -169,7 +170,7 @@ impl Reader<'_> {
     }
 
     /// Parses values up to a closing bracket. Also returns whether there was a comma.
-    fn list(&mut self, end: char) -> Result<(Vec<Value>, bool), String> {
+    fn list(&mut self, end: char) -> Result<(Vec<Value>, bool), ErrorMessage> {
         self.rest.next();
         let (mut all, mut is_list) = (Vec::new(), false);
         loop {
@@ -190,7 +191,7 @@ impl Reader<'_> {
         }
     }
 
-    fn table(&mut self) -> Result<Value, String> {
+    fn table(&mut self) -> Result<Value, ErrorMessage> {
         self.rest.next();
         let mut table = Table::new();
         loop {
@@ -214,7 +215,7 @@ impl Reader<'_> {
     }
 
     /// Parses a number, `True`, `False` or `None`.
-    fn plain(&mut self) -> Result<Value, String> {
+    fn plain(&mut self) -> Result<Value, ErrorMessage> {
         let before = self.rest.clone();
         let sign = self.rest.next_if(|(_, next)| matches!(next, '-' | '+'));
         let word = self.word();
@@ -277,7 +278,7 @@ config = {
             ("config = [1 2]", "line 1"),
             ("config = {'a': 1", "line 1"),
         ] {
-            let error = assigned(text).unwrap_err();
+            let error = assigned(text).unwrap_err().to_string();
             assert!(error.starts_with(line) && error.contains("not run"), "{text}: {error}");
         }
         assert!(assigned(&format!("config = {}", "[".repeat(1 << 20))).is_err());

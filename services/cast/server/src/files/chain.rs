@@ -5,6 +5,8 @@
 
 use std::time::{Duration, Instant};
 
+use synod_error::ErrorMessage;
+
 use super::manifest::{MAX_SEGMENT_BYTES, Manifest, Segment};
 use super::output::{Job, Output};
 use super::store::{Finish, Store};
@@ -36,7 +38,7 @@ pub(crate) struct Chain {
     pub(crate) bytes: u64,
     last_seen: Instant,
     /// The result, once known.
-    pub(crate) outcome: Option<Result<(), String>>,
+    pub(crate) outcome: Option<Result<(), ErrorMessage>>,
     /// The transfer whose sender must still learn the result.
     pub(crate) lingers: Option<u64>,
 }
@@ -92,7 +94,7 @@ impl Chain {
     ///
     /// # Errors
     /// The reason for refusing the transfer.
-    pub(crate) fn open(&mut self, id: u64, manifest: Manifest) -> Result<Store, String> {
+    pub(crate) fn open(&mut self, id: u64, manifest: Manifest) -> Result<Store, ErrorMessage> {
         let why = match (manifest.segment(), self.current) {
             // A restarted receiver would otherwise take the next stream for the one that it missed.
             (Some(_), None) if manifest.stream_name() != self.name.as_deref() => &format!(
@@ -133,7 +135,7 @@ impl Chain {
     }
 
     /// Records the result for a transfer: the number of its bytes, or the reason for its failure.
-    pub(crate) fn finished(&mut self, id: u64, result: Result<u64, String>) {
+    pub(crate) fn finished(&mut self, id: u64, result: Result<u64, ErrorMessage>) {
         let Some((_, segment)) = self.current.filter(|_| self.index_of(id).is_some()) else {
             return;
         };
@@ -157,7 +159,7 @@ impl Chain {
         }
     }
 
-    fn end(&mut self, id: u64, outcome: Result<(), String>) {
+    fn end(&mut self, id: u64, outcome: Result<(), ErrorMessage>) {
         if self.outcome.is_none() {
             (self.outcome, self.lingers) = (Some(outcome), Some(id));
         }

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::sync::mpsc;
 use std::time::Duration;
 
+use synod_error::{Context, ErrorMessage};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
@@ -48,12 +49,12 @@ impl Output {
             let mut outcome = Ok(());
             for job in incoming {
                 // Sending fails only if the receiver has stopped.
-                let report = |outcome: &Result<(), String>| {
+                let report = |outcome: &Result<(), ErrorMessage>| {
                     let done = Finished::File(0, job.listed.clone(), outcome.clone());
                     finished.send(Work::Finished(job.transfer, done)).ok();
                 };
                 if synod_codec::hash(&job.bytes) != job.listed.checksum {
-                    outcome = Err("the checksum of a segment is wrong".to_owned());
+                    outcome = Err("the checksum of a segment is wrong".into());
                 }
 
                 // A write error is reported for the next segment. The last has no next, so it waits.
@@ -61,8 +62,8 @@ impl Output {
                     report(&outcome);
                 }
                 outcome = outcome.and_then(|()| {
-                    let flushed = write_counted(&mut *writer, &job.bytes, &count);
-                    flushed.map_err(|error| format!("the output cannot be written: {error}"))
+                    write_counted(&mut *writer, &job.bytes, &count)
+                        .context("the output cannot be written")
                 });
                 if job.is_last {
                     report(&outcome);

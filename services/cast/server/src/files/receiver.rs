@@ -6,6 +6,7 @@ use std::slice::Chunks;
 use std::time::{Duration, Instant};
 
 use synod_engine::Random;
+use synod_error::{Context, ErrorMessage};
 use tokio::sync::mpsc;
 
 use super::block_run::BlockRun;
@@ -29,7 +30,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The result of work on a blocking thread.
 pub(crate) enum Work {
     /// A transfer's existing files were scanned, or the transfer is refused for this reason.
-    Opened(u64, Result<Box<Store>, String>),
+    Opened(u64, Result<Box<Store>, ErrorMessage>),
     Finished(u64, Finished),
 }
 
@@ -194,7 +195,7 @@ impl<'a> Receiver<'a> {
         let steps = self.transfers[&id].steps.clone();
         tokio::task::spawn_blocking(move || {
             let store = Store::open(&dir, manifest, steps).map(Box::new);
-            let store = store.map_err(|error| format!("its folder cannot be opened: {error}"));
+            let store = store.context("its folder cannot be opened");
             // Sending fails only if the receiver has stopped.
             finished.send(Work::Opened(id, store)).ok();
         });

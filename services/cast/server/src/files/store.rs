@@ -13,6 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use synod_codec::frame;
+use synod_error::ErrorMessage;
 use synod_io::file::write_atomically;
 
 use super::bits::Bits;
@@ -90,7 +91,7 @@ pub(crate) enum Finish {
 /// The result of a `Finish` job.
 pub(crate) enum Finished {
     /// The file's index, its list entry and the outcome.
-    File(usize, Listed, Result<(), String>),
+    File(usize, Listed, Result<(), ErrorMessage>),
     Tree(Vec<Failure>),
 }
 
@@ -387,7 +388,7 @@ impl Finish {
         match self {
             Self::File { folder, file, listed, attributes } => {
                 let placed = folder.place(&listed, attributes, is_synced);
-                Finished::File(file, listed, placed.map_err(|error| error.to_string()))
+                Finished::File(file, listed, placed.map_err(ErrorMessage::new))
             }
             Self::Tree { folder, mut tree, mut failures } => {
                 // A folder that could not be created is reported once.

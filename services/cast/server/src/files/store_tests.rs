@@ -5,6 +5,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use synod_error::ErrorMessage;
+
 use super::folder::Steps;
 use super::list::Listed;
 use super::manifest::Manifest;
@@ -24,7 +26,7 @@ fn open(dir: &Path, files: Vec<Listed>) -> Store {
 }
 
 /// Runs all jobs, and returns the outcome for each file and each failed folder or link.
-fn finish(store: &mut Store) -> Vec<Result<(), String>> {
+fn finish(store: &mut Store) -> Vec<Result<(), ErrorMessage>> {
     let mut outcomes = Vec::new();
     loop {
         let jobs = store.complete();
@@ -38,7 +40,7 @@ fn finish(store: &mut Store) -> Vec<Result<(), String>> {
                     outcomes.push(result);
                 }
                 Finished::Tree(failures) => {
-                    outcomes.extend(failures.into_iter().map(|(path, _)| Err(path)));
+                    outcomes.extend(failures.into_iter().map(|(path, _)| Err(path.into())));
                 }
             }
         }
@@ -106,7 +108,7 @@ fn a_file_with_a_wrong_checksum_never_gets_its_name() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path(), vec![listed("a", b"right")]);
     assert_eq!(store.write(0, &[b"wrong"]), Ok(true));
-    assert!(finish(&mut store)[0].as_ref().unwrap_err().contains("checksum"));
+    assert!(finish(&mut store)[0].as_ref().unwrap_err().to_string().contains("checksum"));
     let (failed, why) = {
         let mut store = open(dir.path(), vec![listed("b", b"right")]);
         store.write(0, &[b"longer than it is"]).unwrap_err()
@@ -264,7 +266,9 @@ fn a_link_that_appears_during_a_transfer_fails_the_entries_below_it() {
     fs::remove_dir(inbox.path().join("top")).unwrap();
     symlink(outside.path(), inbox.path().join("top")).unwrap();
 
-    assert!(matches!(&finish(&mut store)[..], [Err(_), Err(folder)] if folder == "top"));
+    assert!(
+        matches!(&finish(&mut store)[..], [Err(_), Err(folder)] if folder.to_string() == "top")
+    );
     assert_eq!(snapshot(outside.path()), before);
 }
 
@@ -277,7 +281,10 @@ fn a_folder_is_never_removed_to_make_room() {
         write(&inbox.path().join(name), 0o644);
     }
     let outcomes = finish(&mut arrive(&from.path().join("top"), inbox.path()));
-    assert!(matches!(&outcomes[..], [Err(_), Err(link)] if link == "top/link"), "{outcomes:?}");
+    assert!(
+        matches!(&outcomes[..], [Err(_), Err(link)] if link.to_string() == "top/link"),
+        "{outcomes:?}"
+    );
     assert_eq!(snapshot(&inbox.path().join("top")).len(), 5);
 }
 

@@ -165,5 +165,5 @@ pub async fn receive_stream(
     let Err(why) = outcome else { return Ok(bytes) };
 
     // A segment is confirmed before it is written, so only the output knows the true count.
-    Err(StreamError::Incomplete { bytes: output.close(DRAIN_TIMEOUT).await, why })
+    Err(StreamError::Incomplete { bytes: output.close(DRAIN_TIMEOUT).await, why: why.into() })
 }

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use synod_error::ErrorMessage;
+
 use super::bits::Bits;
 use super::folder::Steps;
 use super::list::{Layout, Listed};
@@ -56,7 +58,7 @@ enum Stage {
     Opening,
     Files(Box<Store>),
     /// The receiver does not take this transfer, for this reason.
-    Refused(String),
+    Refused(ErrorMessage),
 }
 
 impl Transfer {
@@ -154,9 +156,13 @@ impl Transfer {
     }
 
     /// Takes the result of the folder scan, or the reason for refusing the transfer.
-    pub(crate) fn opened(&mut self, store: Result<Box<Store>, String>, events: &mut Vec<Arrival>) {
+    pub(crate) fn opened(
+        &mut self,
+        store: Result<Box<Store>, ErrorMessage>,
+        events: &mut Vec<Arrival>,
+    ) {
         if let Err(why) = &store {
-            events.push(Arrival::Failed { name: "transfer".into(), why: why.clone() });
+            events.push(Arrival::Failed { name: "transfer".into(), why: why.to_string() });
         }
         self.stage = store.map_or_else(Stage::Refused, Stage::Files);
     }
@@ -186,7 +192,7 @@ impl Transfer {
                 let (name, bytes) = (listed.name, listed.size_bytes);
                 events.push(Arrival::Whole { name, bytes });
             }
-            Err(why) => self.fail(listed.name, why, events),
+            Err(why) => self.fail(listed.name, why.into(), events),
         }
     }
 
@@ -197,7 +203,7 @@ impl Transfer {
                 let why = self.failures.first().cloned().unwrap_or_default();
                 (store.whole(), self.failures.len(), why)
             }
-            Stage::Refused(why) => (0, 1, why.clone()),
+            Stage::Refused(why) => (0, 1, why.to_string()),
             Stage::Files(_) | Stage::List { .. } | Stage::Opening => return None,
         };
         if !std::mem::replace(&mut self.has_reported_done, true) {

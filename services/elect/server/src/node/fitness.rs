@@ -198,7 +198,7 @@ mod tests {
         fitness.record_verdict(&Verdict::Passing);
         assert_eq!(fitness.health(), Health::Recovering, "the node's check has never failed");
 
-        fitness.record_verdict(&Verdict::Failing(String::new()));
+        fitness.record_verdict(&Verdict::Failing("".into()));
         fitness.record_verdict(&Verdict::Passing);
         assert_eq!(fitness.health(), Health::Healthy);
     }

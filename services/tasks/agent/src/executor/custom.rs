@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use synod_error::ErrorMessage;
 use synod_tasks_client::command::Command;
 
 use super::Shared;
@@ -14,7 +15,7 @@ pub(super) async fn start(
     shared: &Arc<Shared>,
     command: &Command,
     info: &Value,
-) -> Result<Group, String> {
+) -> Result<Group, ErrorMessage> {
     fetch::into_sandbox(shared, info, None).await?;
     let mut process = shared.process(command);
     process.env("MESOS_EXECUTOR_AUTHENTICATION_TOKEN", &shared.setup.token);

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::pin::pin;
 use std::time::Duration;
 
+use synod_error::{ErrorMessage, message};
 use synod_tasks_client::command::{HealthCheck, Probe};
 use synod_tasks_client::hosts::Hosts;
 use synod_tasks_client::http::{Ask, ask_task};
@@ -69,7 +70,7 @@ pub(super) async fn until_failed(task: &TaskContext, check: Option<&HealthCheck>
                     // A stall is no failure. Only the check's own timeout counts towards a kill.
                     if reports_stalls && std::mem::take(&mut is_healthy) {
                         successes = 0;
-                        let why = format!("it has not answered for {:.1} s", stall.as_secs_f64());
+                        let why = message!("it has not answered for {:.1} s", stall.as_secs_f64());
                         task.report_health(Err(why)).await;
                     }
                     probing.await
@@ -95,7 +96,7 @@ pub(super) async fn until_failed(task: &TaskContext, check: Option<&HealthCheck>
                 // The first failure takes the task off the address list, and reports the reason.
                 if failures == 1 && (has_passed || task.host().is_some()) {
                     is_healthy = false;
-                    task.report_health(Err(failure.to_string())).await;
+                    task.report_health(Err(ErrorMessage::new(&failure))).await;
                 }
             }
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use serde_json::Value;
+use synod_error::{ErrorMessage, message};
 use synod_tasks_client::command;
 use synod_tasks_core::ContainerId;
 
@@ -75,13 +76,13 @@ impl Shared {
     }
 
     /// Refuses a `TaskInfo` whose command or health check is for another user than the container.
-    pub(super) fn check_users(&self, task: &Value) -> Result<(), String> {
+    pub(super) fn check_users(&self, task: &Value) -> Result<(), ErrorMessage> {
         let Some(names) = &self.setup.user_names else { return Ok(()) };
         let own = user::named_in(&task["command"]).unwrap_or(&names.default);
         let of_check = user::named_in(&task["health_check"]["command"]);
         match [own].into_iter().chain(of_check).find(|name| !self.is_user(name)) {
             None => Ok(()),
-            Some(name) => Err(format!(
+            Some(name) => Err(message!(
                 "it names the user {name:?}, but its container runs as {:?}; the tasks and health \
                  checks of one executor must have the same user",
                 names.chosen
@@ -114,7 +115,7 @@ impl Shared {
         mut process: Command,
         workdir: Option<&Path>,
         variable: Option<String>,
-    ) -> Result<Group, String> {
+    ) -> Result<Group, ErrorMessage> {
         let program = process.get_program().to_owned();
         let spawn = || {
             if variable.is_some() {
@@ -145,7 +146,7 @@ impl Shared {
                     closed.display()
                 );
             }
-            why
+            why.into()
         })
     }
 

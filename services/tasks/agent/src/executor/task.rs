@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use serde_json::Value;
+use synod_error::ErrorMessage;
 use synod_io::process::describe_exit;
 use synod_tasks_client::app_task::AppTask;
 use synod_tasks_client::command::{Command, Launchable};
@@ -56,7 +57,7 @@ impl TaskContext {
         self.changes.send((self.id.clone(), status)).await.ok();
     }
 
-    pub(super) async fn report_health(&self, checked: Result<(), String>) {
+    pub(super) async fn report_health(&self, checked: Result<(), ErrorMessage>) {
         let why = match &checked {
             Ok(()) => "its health check passes".into(),
             Err(why) => format!("its health check fails: {why}"),
@@ -94,7 +95,7 @@ impl TaskContext {
         &self,
         process: std::process::Command,
         is_beside: bool,
-    ) -> Result<Group, String> {
+    ) -> Result<Group, ErrorMessage> {
         let own = &self.spec.command.environment;
         let workdir = own.iter().find(|(name, _)| name == WORKDIR).map(|(_, dir)| Path::new(dir));
         let workdir =
@@ -137,7 +138,7 @@ pub(super) async fn run(
         }
         let started = start(&shared, &id, task, changes.clone());
         let (context, group) =
-            started.map_err(|why| status(State::Failed).because(FAILED, &why))?;
+            started.map_err(|why| status(State::Failed).because(FAILED, &why.to_string()))?;
         Ok(watch(&context, group, killed).await)
     };
     let (Ok(end) | Err(end)) = run.await;
@@ -165,7 +166,7 @@ async fn fetch_files(shared: &Shared, task: Field<'_>, killed: &mut Kills) -> Re
     let fetch = fetch::into_sandbox(shared, &task.1["command"], limit_bytes(&resources, "disk"));
     tokio::select! {
         biased;
-        fetched = fetch => fetched.map_err(|why| status(State::Failed).because(fetch::REASON, &why)),
+        fetched = fetch => fetched.map_err(|why| status(State::Failed).because(fetch::REASON, &why.to_string())),
         Ok(()) = killed.changed() => {
             let why = "it was killed while its files were fetched";
             Err(status(State::Killed).because("REASON_TASK_KILLED_DURING_LAUNCH", why))
@@ -178,7 +179,7 @@ fn start(
     id: &TaskId,
     info: Field<'_>,
     changes: Changes,
-) -> Result<(TaskContext, Group), String> {
+) -> Result<(TaskContext, Group), ErrorMessage> {
     shared.check_users(info.1)?;
     let context = TaskContext {
         shared: shared.clone(),

@@ -13,6 +13,7 @@ use http_body_util::BodyExt;
 use hyper::StatusCode;
 use hyper::body::Body;
 use serde_json::{Value, json};
+use synod_error::{ErrorMessage, bail};
 use synod_io::size;
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
@@ -59,7 +60,7 @@ impl Failure {
 /// The result of a download, shared by the tasks that asked for it at the same time. The file exists
 /// while one of them holds this.
 pub(super) type Loan = Arc<Download>;
-type Download = OnceCell<Result<TempPath, String>>;
+type Download = OnceCell<Result<TempPath, ErrorMessage>>;
 
 pub(crate) struct Downloader {
     pub(crate) cache: Arc<Cache>,
@@ -112,7 +113,7 @@ impl Downloader {
         uri: &Uri,
         name: Option<String>,
         max_bytes: u64,
-    ) -> Result<TempPath, String> {
+    ) -> Result<TempPath, ErrorMessage> {
         let (cached, sha256) = (name.clone(), uri.sha256);
         if let Ok(Some(link)) =
             self.on_disk(move |cache| Ok(cached.and_then(|name| cache.lend(&name, sha256)))).await
@@ -124,11 +125,11 @@ impl Downloader {
         loop {
             match self.download(uri, name.clone(), max_bytes).await {
                 Ok(link) => return Ok(link),
-                Err(Failure { why, is_transient: false }) => return Err(why),
+                Err(Failure { why, is_transient: false }) => return Err(why.into()),
                 Err(Failure { why, .. })
                     if attempts == if is_stored { CLUSTER_ATTEMPTS } else { WEB_ATTEMPTS } =>
                 {
-                    return Err(format!("{why} ({attempts} attempts)"));
+                    bail!("{why} ({attempts} attempts)");
                 }
                 Err(_) => sleep(pause).await,
             }

@@ -90,7 +90,7 @@ async fn fetch(
     };
     let name = match loan.get().expect("the download has ended") {
         Ok(path) => path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
-        Err(why) => return Err((StatusCode::BAD_GATEWAY, why.clone())),
+        Err(why) => return Err((StatusCode::BAD_GATEWAY, why.to_string())),
     };
     let holder = pending::<Result<Bytes, Infallible>>().inspect(move |_| {
         let _held = &loan;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use serde::Deserialize;
+use synod_error::{ErrorMessage, bail};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -36,10 +37,10 @@ impl Default for FileSettings {
 }
 
 impl FileSettings {
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), ErrorMessage> {
         for (key, value) in [("unused_ms", self.unused_ms), ("stall_ms", self.stall_ms)] {
             if !(100..=DAY_MS).contains(&value) {
-                return Err(format!("{key} must be from 100 to {DAY_MS}"));
+                bail!("{key} must be from 100 to {DAY_MS}");
             }
         }
         Ok(())

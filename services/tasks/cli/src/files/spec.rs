@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use synod_error::{ErrorMessage, bail, message};
 use synod_tasks_core::Digest;
 
 /// The long help of `--file`.
@@ -35,31 +36,29 @@ impl FileSpec {
         self.source.starts_with("http://") || self.source.starts_with("https://")
     }
 
-    fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
-        let flag = || value.parse().map_err(|_| format!("{key} must be true or false"));
+    fn set(&mut self, key: &str, value: &str) -> Result<(), ErrorMessage> {
+        let flag = || value.parse().map_err(|_| message!("{key} must be true or false"));
         match key {
             "sha256" => self.sha256 = Some(value.parse()?),
             "to" => self.to = Some(value.into()),
             "extract" => self.extract = Some(flag()?),
             "executable" => self.executable = Some(flag()?),
             _ => {
-                return Err(format!(
-                    "a file has no option `{key}`; there are sha256, to, extract and executable"
-                ));
+                bail!("a file has no option `{key}`; there are sha256, to, extract and executable");
             }
         }
         Ok(())
     }
 
-    fn checked(self) -> Result<Self, String> {
+    fn checked(self) -> Result<Self, ErrorMessage> {
         if self.source.is_empty() { Err("a file needs a source".into()) } else { Ok(self) }
     }
 }
 
 impl FromStr for FileSpec {
-    type Err = String;
+    type Err = ErrorMessage;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ErrorMessage> {
         let (source, options) = text.rsplit_once('#').unwrap_or((text, ""));
         let mut spec = Self { source: source.into(), ..Self::default() };
         for option in options.split(',').filter(|option| !option.is_empty()) {

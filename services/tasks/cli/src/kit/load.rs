@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use synod_error::{ErrorMessage, message};
 use synod_harness::workload::{Live, Outcome, Server, Workload};
 use synod_io::random;
 use synod_kit::bench::load::Measured;
@@ -75,7 +76,7 @@ impl Live for Launches {
         let mut masters = masters.clone();
         match timeout(self.timeout, launch(&mut masters, name)).await {
             Ok(Ok(outcome)) => outcome,
-            Ok(Err(why)) => Outcome::Unknown(why),
+            Ok(Err(why)) => Outcome::Unknown(why.into()),
             Err(_) => Outcome::Unknown(format!("{name} has not ended in time")),
         }
     }
@@ -97,7 +98,7 @@ fn masters(servers: &[Server]) -> Masters {
     Masters::new(addresses.cloned().collect())
 }
 
-async fn launch(masters: &mut Masters, name: &str) -> Result<Outcome<()>, String> {
+async fn launch(masters: &mut Masters, name: &str) -> Result<Outcome<()>, ErrorMessage> {
     let app = json!({
         "name": name,
         // 52 bits, which a JSON double holds exactly.
@@ -126,14 +127,14 @@ async fn launch(masters: &mut Masters, name: &str) -> Result<Outcome<()>, String
     }
 }
 
-async fn ask(masters: &mut Masters, path: &str, ask: Ask<'_>) -> Result<Value, String> {
-    let response = masters.ask(path, ask).await.map_err(|why| why.to_string())?;
+async fn ask(masters: &mut Masters, path: &str, ask: Ask<'_>) -> Result<Value, ErrorMessage> {
+    let response = masters.ask(path, ask).await.map_err(ErrorMessage::new)?;
     let status = response.status();
-    let bytes = body(response).await.map_err(|why| why.to_string())?;
+    let bytes = body(response).await.map_err(ErrorMessage::new)?;
     let value: Value = serde_json::from_slice(&bytes).unwrap_or_default();
     match value["error"].as_str() {
         _ if status.is_success() => Ok(value),
-        Some(why) => Err(why.to_owned()),
-        None => Err(format!("{status}; `synod up tasks` starts the cluster manager")),
+        Some(why) => Err(why.into()),
+        None => Err(message!("{status}; `synod up tasks` starts the cluster manager")),
     }
 }

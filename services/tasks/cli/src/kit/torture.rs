@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_engine::Random;
+use synod_error::ErrorMessage;
 use synod_harness::workload::{Calls, Live, Outcome, Server, Workload};
 use synod_io::sync::lock;
 use synod_kit::torture::{
@@ -57,7 +58,7 @@ impl Tasks {
     }
 
     /// Sends a call, and records it for the checker.
-    async fn send(&self, masters: &mut Masters, call: &Call) -> Result<(), String> {
+    async fn send(&self, masters: &mut Masters, call: &Call) -> Result<(), ErrorMessage> {
         let Call { app, instances, is_start } = call.clone();
         let mut message = json!({ "name": app, "instances": instances });
         if is_start {
@@ -82,9 +83,10 @@ impl Tasks {
         loop {
             let overview = request(masters, "/tasks/overview", Ask::Get).await;
             self.poll_failure().map_or(Ok(()), Err)?;
-            let result = overview.map_err(Verdict::Stalled).and_then(|overview| {
-                checker::check_convergence(&lock(&self.observer).history, &overview)
-            });
+            let result =
+                overview.map_err(|why| Verdict::Stalled(why.into())).and_then(|overview| {
+                    checker::check_convergence(&lock(&self.observer).history, &overview)
+                });
             if result.is_ok() || Instant::now() > deadline {
                 return result;
             }
@@ -128,7 +130,7 @@ impl Live for Tasks {
 
     async fn call(&self, masters: &Self::Connection, call: &Call) -> Outcome<()> {
         let sent = self.send(&mut *masters.lock().await, call).await;
-        sent.map_or_else(Outcome::Unknown, Outcome::Done)
+        sent.map_or_else(|why| Outcome::Unknown(why.into()), Outcome::Done)
     }
 }
 
@@ -201,7 +203,7 @@ fn connect(servers: &[Server]) -> Masters {
 }
 
 /// Sends a request to the master, and returns its JSON response.
-async fn request(masters: &mut Masters, route: &str, ask: Ask<'_>) -> Result<Value, String> {
+async fn request(masters: &mut Masters, route: &str, ask: Ask<'_>) -> Result<Value, ErrorMessage> {
     let exchange = async {
         let response = masters.ask(route, ask).await?;
         let is_success = response.status().is_success();
@@ -212,7 +214,7 @@ async fn request(masters: &mut Masters, route: &str, ask: Ask<'_>) -> Result<Val
         }
     };
     let response = timeout(REQUEST_TIMEOUT, exchange).await.map_err(|_| "no master responds")?;
-    response.map_err(|error| error.to_string())
+    response.map_err(ErrorMessage::new)
 }
 
 /// Kills the agent of a node, which restarts it, or suspends the agent for a while.

@@ -1,11 +1,12 @@
 //! A scheduler accepts offers: tasks are checked, booked and sent to their agent.
 
 use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::slice;
+
+use synod_error::{ErrorMessage, bail, message};
 
 use super::{Master, TICK_MS};
 use crate::explain::{MAX_TASKS, users_in};
@@ -82,7 +83,9 @@ impl<R: Rules> Master<R> {
                     let is_group = matches!(operation, Operation::LaunchGroup(..));
                     self.launch(id, &offer.role, &offer.agent, executor, tasks, is_group);
                 }
-                Err(why) => self.refuse(id, tasks, &self.status(State::Error, reason, &why)),
+                Err(why) => {
+                    self.refuse(id, tasks, &self.status(State::Error, reason, &why.to_string()));
+                }
             }
         }
         let for_ms = if pool.quantities() == offered { unused_ms } else { refuse_ms };
@@ -102,46 +105,46 @@ impl<R: Rules> Master<R> {
         pool: &mut Resources,
         executor: Option<&ExecutorSpec>,
         tasks: &[TaskSpec],
-    ) -> Result<(), String> {
+    ) -> Result<(), ErrorMessage> {
         let (view, mut ids, mut rest) =
             (&self.cluster.agents[agent], BTreeSet::new(), pool.clone());
         let mut take = |needed: &Resources| match rest.take(needed) {
             true => Ok(()),
-            false => Err(format!("it needs {needed}, and the offer has {rest} left")),
+            false => Err(message!("it needs {needed}, and the offer has {rest} left")),
         };
         // Ends that are not acknowledged count against their own framework only.
         let counts = |report: &&Report| report.is_live() || report.task.key.0 == *framework;
         if view.tasks.values().filter(counts).count() + tasks.len() > MAX_TASKS {
-            return Err(format!("an agent takes {MAX_TASKS} tasks, with those not acknowledged"));
+            bail!("an agent takes {MAX_TASKS} tasks, with those not acknowledged");
         }
         if self.cluster.admission(agent).info.is_of_first_release() {
             let infos = tasks.iter().map(|task| &task.json).chain(executor.map(|spec| &spec.json));
             // Many frameworks name root by default, and the agent's user has no more rights.
             if let Some(user) = infos.flat_map(|json| users_in(json)).find(|user| *user != "root") {
-                return Err(format!("the agent is too old to run it as the user {user:.64}"));
+                bail!("the agent is too old to run it as the user {user:.64}");
             }
         }
         for task in tasks {
             task.flaw.as_ref().map_or(Ok(()), |flaw| Err(flaw.to_string()))?;
             if task.agent != *agent {
-                return Err(format!("it names agent {}, and the offer is of {agent}", task.agent));
+                bail!("it names agent {}, and the offer is of {agent}", task.agent);
             }
             if self.knows(&(framework.clone(), task.id.clone())) || !ids.insert(&task.id) {
-                return Err(format!("the id {} is in use", task.id));
+                bail!("the id {} is in use", task.id);
             }
             if task.resources.is_empty() {
-                return Err("it uses no resources".into());
+                bail!("it uses no resources");
             }
             take(&task.resources)?;
         }
         if let Some(executor) = executor {
             match self.container(agent, framework, &executor.id) {
                 Some(running) if view.containers[&running].executor != *executor => {
-                    return Err(format!("executor {} runs with another ExecutorInfo", executor.id));
+                    bail!("executor {} runs with another ExecutorInfo", executor.id);
                 }
                 Some(_) => {}
                 None if view.containers.len() >= MAX_TASKS => {
-                    return Err(format!("an agent takes {MAX_TASKS} executors"));
+                    bail!("an agent takes {MAX_TASKS} executors");
                 }
                 None => take(&executor.resources)?,
             }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use synod_engine::Random;
+use synod_error::ErrorMessage;
 use synod_harness::workload::{Calls, Live, Outcome, Server, Workload};
 use synod_io::process::{Monitor, Signal};
 use synod_kit::torture::{
@@ -53,11 +54,11 @@ pub(crate) struct Vm {
 }
 
 /// Returns the refusal of a `synod` executable that lacks the WebAssembly engine.
-pub(crate) async fn check_engine(executable: &Path) -> Result<(), String> {
-    let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
+pub(crate) async fn check_engine(executable: &Path) -> Result<(), ErrorMessage> {
+    let dir = tempfile::tempdir().map_err(ErrorMessage::new)?;
     let program = Program { executable: executable.into(), dir: dir.path().into() };
     let listed = program.run(&["vm", "ps"]).await;
-    listed.map(drop).map_err(|why| why.trim_start_matches("error: ").to_owned())
+    listed.map(drop).map_err(|why| why.trim_start_matches("error: ").into())
 }
 
 impl Vm {

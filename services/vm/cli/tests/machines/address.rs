@@ -78,7 +78,7 @@ fn the_backup_takes_over_when_the_primary_loses_the_link_of_the_address() {
     site.switch.set_second(primary + 1, "down");
     client.exchange(1_000);
     site.wait_until("backup has no link on its interface");
-    assert!(site.run(0, "move server").unwrap_err().contains("its backup has no link"));
+    assert!(site.run(0, "move server").unwrap_err().to_string().contains("its backup has no link"));
 
     // A spare with a link replaces the backup without one.
     site.join_on_second_link(2);
@@ -242,7 +242,7 @@ fn a_client_that_does_not_read_cannot_hold_up_a_stop() {
 #[test]
 fn a_joining_machine_names_a_missing_interface() {
     let Some(site) = Site::start("", None) else { return };
-    let message = site.run(2, &format!("join {}", site.ticket)).unwrap_err();
+    let message = site.run(2, &format!("join {}", site.ticket)).unwrap_err().to_string();
     assert!(message.contains("cannot use the interface eth0"), "{message}");
 }
 

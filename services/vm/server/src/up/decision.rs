@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use synod_error::ErrorMessage;
+
 use super::Task;
 use super::presence::{Member, Presence, Stage};
 
@@ -9,7 +11,7 @@ use super::presence::{Member, Presence, Stage};
 pub(super) struct Survey {
     pub(super) own: SocketAddr,
     /// All hosts, including this one. A host that has not answered has the reason instead.
-    pub(super) hosts: Vec<(SocketAddr, Result<Presence, String>)>,
+    pub(super) hosts: Vec<(SocketAddr, Result<Presence, ErrorMessage>)>,
     /// Whether the user has asked this host for a forced restart that has not begun.
     pub(super) must_force: bool,
 }
@@ -95,7 +97,7 @@ mod tests {
 
     fn decide(own: usize, hosts: &[Option<Presence>], must_force: bool) -> Decision {
         let answer = |(index, presence): (usize, &Option<Presence>)| {
-            (host(index), presence.clone().ok_or("off".to_owned()))
+            (host(index), presence.clone().ok_or(ErrorMessage::from("off")))
         };
         Survey { own: host(own), hosts: hosts.iter().enumerate().map(answer).collect(), must_force }
             .decide()

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use synod_error::ErrorMessage;
 use synod_vm_core::Standing;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -96,7 +97,9 @@ impl Group {
     }
 
     /// The presence of each other host, or the reason why it is unknown.
-    pub(super) async fn ask_other_hosts(&self) -> Vec<(SocketAddr, Result<Presence, String>)> {
+    pub(super) async fn ask_other_hosts(
+        &self,
+    ) -> Vec<(SocketAddr, Result<Presence, ErrorMessage>)> {
         let (key, mut queries) = (self.ticket.key, JoinSet::new());
         for host in self.hosts.iter().copied().filter(|host| *host != self.own) {
             queries.spawn(async move {
@@ -107,8 +110,8 @@ impl Group {
                     timeout(QUERY_TIMEOUT, query).await.unwrap_or_else(|late| Err(late.into()));
                 // The reasons of a host that is off alternate, and would be printed each time.
                 let explain = |error: std::io::Error| match error.kind() {
-                    std::io::ErrorKind::InvalidData => error.to_string(),
-                    _ => "no answer".to_owned(),
+                    std::io::ErrorKind::InvalidData => ErrorMessage::new(error),
+                    _ => "no answer".into(),
                 };
                 (host, answer.map_err(explain))
             });

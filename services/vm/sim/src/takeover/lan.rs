@@ -5,6 +5,7 @@ use std::mem;
 use std::time::Duration;
 
 use synod_engine::NodeId;
+use synod_error::{ErrorMessage, bail, message};
 use synod_sim::Rng;
 use synod_vm_core::tcp::{Config, Frame, Socket, Station};
 
@@ -52,7 +53,7 @@ impl Client {
         }
     }
 
-    fn step(&mut self, now: Duration, random: &mut Rng) -> Result<Vec<Vec<u8>>, String> {
+    fn step(&mut self, now: Duration, random: &mut Rng) -> Result<Vec<Vec<u8>>, ErrorMessage> {
         if now < self.starts_at {
             return Ok(Vec::new());
         }
@@ -69,7 +70,7 @@ impl Client {
         if now >= self.reads_from {
             for actual in self.tcp.unread.drain(..) {
                 if actual != byte(self.received) {
-                    return Err(format!("byte {} is wrong", self.received));
+                    bail!("byte {} is wrong", self.received);
                 }
                 self.received += 1;
             }
@@ -77,10 +78,10 @@ impl Client {
         let arrived = self.received + self.tcp.unread.len();
         match (self.tcp.has_fin, self.tcp.state) {
             (true, _) if arrived != self.total => {
-                Err(format!("a FIN follows {arrived} of {} bytes", self.total))
+                Err(message!("a FIN follows {arrived} of {} bytes", self.total))
             }
             (false, State::Reset) => {
-                Err(format!("a reset follows {arrived} of {} bytes", self.total))
+                Err(message!("a reset follows {arrived} of {} bytes", self.total))
             }
             _ => Ok(self.tcp.send(now)),
         }
@@ -119,7 +120,7 @@ impl Lan {
     }
 
     /// Delivers frames and runs the clients. The error describes what a client has noticed.
-    pub(super) fn step(&mut self, now: Duration, random: &mut Rng) -> Result<(), String> {
+    pub(super) fn step(&mut self, now: Duration, random: &mut Rng) -> Result<(), ErrorMessage> {
         for (index, client) in self.clients.iter_mut().enumerate() {
             let frames =
                 client.step(now, random).map_err(|why| format!("client {index}: {why}"))?;

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use serde_json::Value;
+use synod_error::{ErrorMessage, bail};
 use synod_kit::torture::Verdict;
 
 /// The events of a round. All times are from one logical clock.
@@ -76,24 +77,24 @@ fn parse_id(id: &str) -> Option<(&str, u64)> {
 }
 
 /// Checks the first three guarantees.
-pub(super) fn check(history: &History) -> Result<(), String> {
+pub(super) fn check(history: &History) -> Result<(), ErrorMessage> {
     let scales = history.scales_by_app();
     let (mut ids, mut latest) = (BTreeSet::new(), BTreeMap::<_, &Run>::new());
     for run in &history.runs {
         let id = &run.id;
         if !ids.insert(id) {
-            return Err(format!("task {id} was started twice"));
+            bail!("task {id} was started twice");
         }
         let (app, instance) = parse_id(id).ok_or_else(|| format!("{id} is not a task id"))?;
         let scales = scales.get(app).map_or(&[][..], Vec::as_slice);
         if !scales.iter().any(|scale| scale.instances > instance && scale.invoked < run.started) {
-            return Err(format!("task {id} was started, but its instance was never requested"));
+            bail!("task {id} was started, but its instance was never requested");
         }
         // The previous task of the instance was alive at this time, so this task was launched later.
         let previous = latest.insert((app, instance), run);
         let launched_after = previous.and_then(|previous| previous.last_alive).unwrap_or(0);
         if let Some(previous) = previous.filter(|_| launched_after >= run.started) {
-            return Err(format!("the tasks {} and {id} ran at the same time", previous.id));
+            bail!("the tasks {} and {id} ran at the same time", previous.id);
         }
         let Some(ended) = run.ended.filter(|_| !run.was_killed) else { continue };
         let removes_it = |scale: &&Scale| {
@@ -101,7 +102,7 @@ pub(super) fn check(history: &History) -> Result<(), String> {
             scale.instances <= instance && scale.invoked < ended && is_late_enough
         };
         if !scales.iter().any(removes_it) {
-            return Err(format!("task {id} ended, although its instance was still requested"));
+            bail!("task {id} ended, although its instance was still requested");
         }
     }
     Ok(())
@@ -168,7 +169,7 @@ mod tests {
 
     #[test]
     fn repeated_overlapping_unrequested_and_lost_tasks_are_found() {
-        let error = |runs| check(&history(runs)).err().unwrap_or_default();
+        let error = |runs| check(&history(runs)).err().map(String::from).unwrap_or_default();
         let first = || run("web.1.2", 5, Some(25));
         assert_eq!(error(vec![run("web.0.1", 5, None), first(), run("web.1.3", 35, None)]), "");
         assert_eq!(error(vec![Run { was_killed: true, ..run("web.0.1", 5, Some(9)) }]), "");

@@ -112,6 +112,6 @@ mod tests {
         assert_eq!((observer.history.runs.len(), check(&observer.history)), (1, Ok(())));
         child.kill().and_then(|()| child.wait()).unwrap();
         observer.observe().unwrap();
-        assert!(check(&observer.history).unwrap_err().contains("web.0.1 ended"));
+        assert!(check(&observer.history).unwrap_err().to_string().contains("web.0.1 ended"));
     }
 }

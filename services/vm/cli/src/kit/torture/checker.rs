@@ -4,6 +4,7 @@
 //! A backup that continues from another state than the clients have seen thus breaks the chain.
 
 use synod_check::Operation;
+use synod_error::{ErrorMessage, bail};
 
 /// A parsed answer, with the times of its call.
 struct Answer<'a> {
@@ -25,7 +26,7 @@ fn parse(line: &str, invoked: u64, returned: u64) -> Option<Answer<'_>> {
 }
 
 /// Checks the calls of all clients together. Each unanswered call may account for one missing count.
-pub(super) fn check(history: &[Operation<(), String>]) -> Result<(), String> {
+pub(super) fn check(history: &[Operation<(), String>]) -> Result<(), ErrorMessage> {
     let mut answers = Vec::new();
     for operation in history {
         let Some(end) = &operation.returned else { continue };
@@ -39,19 +40,19 @@ pub(super) fn check(history: &[Operation<(), String>]) -> Result<(), String> {
     for answer in &answers {
         let count = answer.count;
         let Some(skipped) = (count - previous.count).checked_sub(1) else {
-            return Err(format!("count {count} was answered twice"));
+            bail!("count {count} was answered twice");
         };
         unanswered = unanswered
             .checked_sub(skipped)
             .ok_or_else(|| format!("no client received count {}", count - 1))?;
         if skipped == 0 && answer.previous_token != previous.token {
-            return Err(format!("answer {count} continues another execution than the one before"));
+            bail!("answer {count} continues another execution than the one before");
         }
         if answer.clock_s < previous.clock_s {
-            return Err(format!("the guest's clock went back at count {count}"));
+            bail!("the guest's clock went back at count {count}");
         }
         if answer.returned < latest_invocation {
-            return Err(format!("count {count} arrived before an earlier count was requested"));
+            bail!("count {count} arrived before an earlier count was requested");
         }
         (previous, latest_invocation) = (answer, latest_invocation.max(answer.invoked));
     }
@@ -72,7 +73,7 @@ mod tests {
             "" => Operation::unknown(1, 10 * index, ()),
             line => Operation::returned(1, 10 * index..=10 * index + 1, (), line.to_owned()),
         });
-        check(&calls.collect::<Vec<_>>()).err().unwrap_or_default()
+        check(&calls.collect::<Vec<_>>()).err().map(String::from).unwrap_or_default()
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::thread;
 
 use rustix::process::Signal;
 use serde_json::Value;
+use synod_error::ErrorMessage;
 
 use super::network::{Namespace, Switch};
 use crate::sandbox::{Sandbox, wait_for};
@@ -125,12 +126,12 @@ impl Site {
     }
 
     /// Runs a command on a machine. Returns its output, or its error message.
-    pub(super) fn run(&self, index: usize, line: &str) -> Result<String, String> {
+    pub(super) fn run(&self, index: usize, line: &str) -> Result<String, ErrorMessage> {
         let mut command = self.command(index, line);
         let output = self.machine(index).within(|| command.output().unwrap());
         let [out, err] =
             [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-        if output.status.success() { Ok(out) } else { Err(err) }
+        if output.status.success() { Ok(out) } else { Err(err.into()) }
     }
 
     /// Waits until the machine `asked` reports a primary and a backup. Returns their machines.
