@@ -102,7 +102,7 @@ pub(crate) mod list {
 fn text(bytes: &Bytes) -> Text {
     match str::from_utf8(bytes) {
         Ok(text) => Text::Plain(text.into()),
-        Err(_) => Text::Hex { hex: bytes.iter().map(|byte| format!("{byte:02x}")).collect() },
+        Err(_) => Text::Hex { hex: synod_codec::hex(bytes) },
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use synod_codec::hex;
 
 /// Checks each value against its line of hexadecimal digits in `frozen`, by encoding and by
 /// decoding.
@@ -17,11 +18,11 @@ where
 {
     let lines: Vec<_> = frozen.lines().collect();
     let encoded: Vec<_> = values.iter().map(encoded).collect();
-    let hex: Vec<_> = encoded.iter().map(|bytes| digits(bytes)).collect();
-    assert_eq!(hex, lines, "encoded");
+    let digits: Vec<_> = encoded.iter().map(|bytes| hex(bytes)).collect();
+    assert_eq!(digits, lines, "encoded");
     for (value, bytes) in values.iter().zip(encoded) {
         let decoded = synod_codec::decode::<T>(&bytes);
-        assert_eq!(decoded.as_ref(), Ok(value), "decoded from {}", digits(&bytes));
+        assert_eq!(decoded.as_ref(), Ok(value), "decoded from {}", hex(&bytes));
     }
 }
 
@@ -29,8 +30,4 @@ fn encoded<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
     synod_codec::encode(value, &mut bytes);
     bytes
-}
-
-fn digits(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -52,7 +52,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// # Errors
 /// If the system does not reveal the program's path.
 pub fn this_program() -> std::io::Result<PathBuf> {
-    if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
+    synod_io::process::running_image()
 }
 
 /// The `synod` arguments that run a command under a watchdog.

@@ -100,7 +100,7 @@ pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::
             home,
             placement: placement.clone(),
             host: info.hostname.to_string(),
-            program: std::env::current_exe()?,
+            program: synod_io::process::own_program()?,
             port,
             cgroups,
             sandbox_bytes,

@@ -121,7 +121,7 @@ impl Supervisor {
             tracing::warn!(%error, "the modes of the agent's directories cannot be set");
         }
         let listener = listen(&placement.home().join("port")).await?;
-        let program = std::env::current_exe()?;
+        let program = synod_io::process::own_program()?;
         Ok(Self { placement, program, listener, health: Health::default(), _lock: lock })
     }
 

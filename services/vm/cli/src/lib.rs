@@ -30,7 +30,8 @@ pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {
         return Err(failure(Error::NoEngine));
     }
     synod_vm_server::up::end_with_supervisor().map_err(failure)?;
-    let program = std::env::current_exe().map_err(|error| Failure::new(Exit::Fatal, error))?;
+    let program =
+        synod_io::process::own_program().map_err(|error| Failure::new(Exit::Fatal, error))?;
     let words = prefix.iter().chain(&["replica"]).map(OsString::from);
     let replica: Vec<_> = std::iter::once(program.into()).chain(words).collect();
     match command {

@@ -130,7 +130,7 @@ pub(crate) fn must_detach(has_flag: bool) -> bool {
 pub(crate) fn detach(is_ready: Option<fn(&Report) -> bool>) -> Result<Exit> {
     let spawn = || {
         let (stderr, pipe) = io::pipe()?;
-        let mut relay = Command::new(std::env::current_exe()?);
+        let mut relay = Command::new(synod_io::process::own_program()?);
         relay.args(std::env::args_os().skip(1)).env(DETACHED, "1").process_group(0);
         io::Result::Ok((
             stderr,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use synod_engine::Token;
 use synod_engines::{EngineName, with_engine};
+use synod_io::statistics::median;
 
 use super::MEMBERS;
 use super::stand::{DELAY, Measured, Setting, Stand};
@@ -63,11 +64,10 @@ fn stream<L: Measured>(count: u64, follower: bool) -> (Duration, Spent) {
         let turn = u32::try_from((token - first.0) / count).expect("few turns");
         at - began - EVERY * turn
     };
-    let mut times: Vec<Duration> =
+    let times: Vec<Duration> =
         probe.done_since(first).map(|(token, done)| took(token, done.at)).collect();
     assert_eq!(times.len() as u64, count * TURNS, "there are no faults");
-    times.sort();
-    (times[times.len() / 2], stand.spent().since(&before))
+    (median(times).expect("every client has written"), stand.spent().since(&before))
 }
 
 /// Tabulates the traffic of an idle cluster.

@@ -41,7 +41,8 @@ async fn measure_all(args: &SuccessionArgs) -> Result<Exit> {
     let algorithms = if args.algorithms.is_empty() { all } else { &args.algorithms };
     let mut rows = table(&["election", "missed", "", "led", "", "all know", ""]);
     rows.add_row(["", "p50", "most", "p50", "most", "p50", "most"]);
-    let program = std::env::current_exe().map_err(|error| Failure::new(Exit::Fatal, error))?;
+    let program =
+        synod_io::process::own_program().map_err(|error| Failure::new(Exit::Fatal, error))?;
     for algorithm in algorithms {
         let algorithm = algorithm.to_possible_value().expect("no value is hidden");
         let name = algorithm.get_name().to_owned();

@@ -2,26 +2,16 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
+use synod_io::process::KillOnDrop;
 
 use crate::sandbox::{Client, Sandbox, signal, wait_for};
 
-/// A command in the background, which is killed when it is dropped.
-struct Background(Child);
-
-impl Background {
-    fn new(host: &Sandbox, line: &str) -> Self {
-        let messages = fs::File::create(host.path("messages")).unwrap();
-        Self(host.command(line).stderr(messages).spawn().unwrap())
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        self.0.kill().and_then(|()| self.0.wait()).ok();
-    }
+fn background(host: &Sandbox, line: &str) -> KillOnDrop {
+    let messages = fs::File::create(host.path("messages")).unwrap();
+    KillOnDrop(host.command(line).stderr(messages).spawn().unwrap())
 }
 
 fn wait_for_message(host: &Sandbox, words: &str) {
@@ -32,7 +22,7 @@ fn wait_for_message(host: &Sandbox, words: &str) {
 
 /// A first host with the relay, and two hosts that have joined.
 struct Hosts {
-    joined: Vec<Background>,
+    joined: Vec<KillOnDrop>,
     others: [Sandbox; 2],
     first: Sandbox,
     ticket: String,
@@ -47,7 +37,7 @@ impl Hosts {
         let ticket =
             first.expect(RUN, 0, "vm join").err.split_whitespace().last().unwrap().to_owned();
         let joined =
-            others.iter().map(|host| Background::new(host, &format!("join {ticket}"))).collect();
+            others.iter().map(|host| background(host, &format!("join {ticket}"))).collect();
         let mut client = Client::new(&first.wait_until("protected"));
         client.ask();
         Self { joined, others, first, ticket, client }
@@ -62,7 +52,7 @@ impl Hosts {
         }
         self.first.wait_until("was cut short");
         for host in &self.others {
-            self.joined.push(Background::new(host, &format!("join {}", self.ticket)));
+            self.joined.push(background(host, &format!("join {}", self.ticket)));
             wait_for_message(host, "still trying");
         }
     }
@@ -134,13 +124,13 @@ fn only_a_flag_discards_a_guest_that_was_cut_short() {
 fn up_continues_a_guest_on_one_host_after_a_shutdown_a_crash_and_a_move_of_its_state() {
     const UP: &str = "up --name counter --timeout-ms 10000 --tcplisten 127.0.0.1:0 COUNTER";
     let (sandbox, elsewhere) = (Sandbox::new(), Sandbox::new());
-    let mut up = Background::new(&sandbox, UP);
+    let mut up = background(&sandbox, UP);
     let mut client = Client::new(&sandbox.wait_until("protected"));
     client.ask();
     kill_process(Pid::from_child(&up.0), Signal::TERM).unwrap();
     assert!(up.0.wait().unwrap().success());
 
-    let _up = Background::new(&sandbox, &UP.replace("up ", "up --memory-mib 64 "));
+    let _up = background(&sandbox, &UP.replace("up ", "up --memory-mib 64 "));
     wait_for_message(&sandbox, "a change of --memory-mib applies only to a new guest");
     client.reconnect(&sandbox.wait_until("protected"));
     client.ask();
@@ -148,7 +138,7 @@ fn up_continues_a_guest_on_one_host_after_a_shutdown_a_crash_and_a_move_of_its_s
     sandbox.wait_until("was cut short");
 
     fs::rename(sandbox.path("state"), elsewhere.path("state")).unwrap();
-    let _up = Background::new(&elsewhere, UP);
+    let _up = background(&elsewhere, UP);
     let machine = elsewhere.wait_until("protected");
     client.reconnect(&machine);
     signal(&machine["primary"], Signal::KILL);
