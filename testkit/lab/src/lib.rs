@@ -56,6 +56,8 @@ mod session;
 mod shell;
 mod spec;
 mod system;
+#[doc(hidden)]
+pub mod testing;
 mod textbook;
 mod verify;
 mod words;

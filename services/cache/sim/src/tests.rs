@@ -3,8 +3,8 @@
 mod election;
 mod scenarios;
 
-use synod_engine::{Sometimes, Without};
-use synod_sim::{Kind, Plan, Report};
+use synod_engine::Without;
+use synod_sim::{Kind, Plan, Report, Swarm};
 
 use crate::trial::run_with;
 use crate::{MIXES, POINTS, RULES, run};
@@ -15,20 +15,6 @@ fn plan(seed: u64) -> Plan {
 
 fn report(seed: u64, disabled: &[&str]) -> Report {
     run(plan(seed), Without::named(RULES, disabled).unwrap()).report
-}
-
-/// Runs the seeds, and returns the coverage.
-fn sound(seeds: impl IntoIterator<Item = u64>) -> Sometimes {
-    let (mut sometimes, mut failures) = (Sometimes::default(), Vec::new());
-    for seed in seeds {
-        let report = report(seed, &[]);
-        sometimes.merge(&report.sometimes);
-        if !report.verdict.is_sound() {
-            failures.push(report.to_string());
-        }
-    }
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
-    sometimes
 }
 
 /// Repeats the runs that found a bug, which had no deltas, and the same runs with deltas.
@@ -44,10 +30,9 @@ fn stay_sound(seeds: &[u64]) {
 
 #[test]
 fn runs_are_sound_and_reach_every_point() {
-    let sometimes = sound(0..100);
-    for point in POINTS {
-        assert!(sometimes.count(point) > 0, "{point}");
-    }
+    let summary = Swarm::new(0..100).run(|seed| report(seed, &[]));
+    assert!(summary.failures.is_empty(), "{summary}");
+    assert_eq!(summary.missed(POINTS), [""; 0]);
 }
 
 /// Two equal copies stood at the same tick, voted for each other, and retried in step.

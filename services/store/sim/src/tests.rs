@@ -10,8 +10,8 @@ mod recovery;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_engine::{Engine, NodeId, Sometimes, Without};
-use synod_sim::{Mix, Plan, Verdict};
+use synod_engine::{Engine, NodeId, Without};
+use synod_sim::{Mix, Plan, Swarm, Verdict};
 use synod_store_core::{
     Call, Command, Config, Conflicts, Error, Guarantee, Holdings, Keyspace, Level, MAX_SIBLINGS,
     Operation, Tuning,
@@ -26,14 +26,11 @@ fn plan(seed: u64) -> Plan {
 
 #[test]
 fn reads_are_regular_and_nothing_is_lost_whatever_the_faults() {
-    let mut sometimes = Sometimes::default();
-    for seed in synod_skip::seeds(200) {
-        let report = run(plan(seed), Without::default()).report;
-        assert!(report.verdict.is_sound(), "{report}");
-        sometimes.merge(&report.sometimes);
-    }
+    let summary =
+        Swarm::new(synod_skip::seeds(200)).run(|seed| run(plan(seed), Without::default()).report);
+    assert!(summary.failures.is_empty(), "{summary}");
     if synod_skip::has_all_seeds() {
-        POINTS.iter().for_each(|point| assert!(sometimes.count(point) > 0, "never: {point}"));
+        assert_eq!(summary.missed(POINTS), [""; 0]);
     }
     assert_eq!(run(plan(1), Without::default()).report, run(plan(1), Without::default()).report);
 }

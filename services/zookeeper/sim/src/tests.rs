@@ -1,8 +1,8 @@
 //! Seeded runs, injected bugs, and the lab's scenario.
 
-use synod_engine::{Sometimes, Without};
+use synod_engine::Without;
 use synod_engines::EngineName;
-use synod_sim::{Plan, Report, Verdict};
+use synod_sim::{Plan, Report, Swarm, Verdict};
 
 use crate::history::EPHEMERALS_END;
 use crate::node::CONNECTION_ENDS_FIRST;
@@ -18,15 +18,9 @@ fn report(seed: u64, disabled: &[&str]) -> Report {
 
 #[test]
 fn runs_are_sound_and_reach_every_point() {
-    let mut sometimes = Sometimes::default();
-    for seed in 0..24 {
-        let report = report(seed, &[]);
-        assert!(report.verdict.is_sound(), "{report}");
-        sometimes.merge(&report.sometimes);
-    }
-    for point in POINTS {
-        assert!(sometimes.count(point) > 0, "{point}");
-    }
+    let summary = Swarm::new(0..24).run(|seed| report(seed, &[]));
+    assert!(summary.failures.is_empty(), "{summary}");
+    assert_eq!(summary.missed(POINTS), [""; 0]);
 }
 
 #[test]

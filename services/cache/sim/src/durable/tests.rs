@@ -1,8 +1,8 @@
 //! Seeded runs, and injected bugs.
 
 use synod_check::Operation;
-use synod_engine::{Sometimes, Without};
-use synod_sim::{Plan, Report, Verdict};
+use synod_engine::Without;
+use synod_sim::{Plan, Report, Swarm, Verdict};
 
 use super::history::{Answer, Call, Step, check_locks, drop_spare_calls};
 use super::observer::{CLOCK_IS_KEPT, GATEWAY_IS_ALIVE, POP_IS_RECENT};
@@ -18,15 +18,9 @@ fn report(seed: u64, disabled: &[&str]) -> Report {
 
 #[test]
 fn runs_are_sound_and_reach_every_point() {
-    let mut sometimes = Sometimes::default();
-    for seed in 0..16 {
-        let report = report(seed, &[]);
-        assert!(report.verdict.is_sound(), "{report}");
-        sometimes.merge(&report.sometimes);
-    }
-    for point in POINTS {
-        assert!(sometimes.count(point) > 0, "{point}");
-    }
+    let summary = Swarm::new(0..16).run(|seed| report(seed, &[]));
+    assert!(summary.failures.is_empty(), "{summary}");
+    assert_eq!(summary.missed(POINTS), [""; 0]);
 }
 
 #[test]

@@ -1,20 +1,9 @@
 //! The store in the lab: its scenarios, its actions and its narration.
 
-use serde_json::Value;
-use synod_engine::Without;
 use synod_lab::Lab;
-use synod_sim::Plan;
+use synod_lab::testing::{assert_narrates, broken, play};
 
 use crate::{LAB, MIXES, run};
-
-fn play(commands: &str) -> Value {
-    Lab::new(vec![LAB]).execute(commands).unwrap_or_else(|error| panic!("{commands}: {error}"))
-}
-
-fn broken(state: &Value) -> Vec<&str> {
-    let all = state["invariants"].as_array().unwrap().iter();
-    all.filter(|one| !one["broken"].is_null()).map(|one| one["name"].as_str().unwrap()).collect()
-}
 
 #[test]
 fn each_scenario_ends_as_its_text_says() {
@@ -23,11 +12,7 @@ fn each_scenario_ends_as_its_text_says() {
 
 #[test]
 fn a_seeded_run_is_narrated_and_stays_the_same() {
-    let plan = || Plan { seed: 1, mix: MIXES[0].clone(), max_events: 3_000, ..Plan::default() };
-    let (narrated, mut narrative) = synod_sim::narrated(|| run(plan(), Without::default()));
-    assert_eq!(narrated.report, run(plan(), Without::default()).report);
-    let story = narrative.take().join("\n");
-    assert!(story.contains("acknowledged the request"), "{story}");
+    assert_narrates(run, &MIXES[0], "acknowledged the request");
 }
 
 /// The write reaches only the first W nodes, and the read only the last R.
@@ -45,12 +30,15 @@ fn a_read_can_be_stale_exactly_if_w_plus_r_is_at_most_n() {
                 false => "heal".into(),
             }
         };
-        let state = play(&format!(
-            "open quorums n={n} w={w} r=1; {}; write n1; run until last.outcome=acknowledged
+        let state = play(
+            &LAB,
+            &format!(
+                "open quorums n={n} w={w} r=1; {}; write n1; run until last.outcome=acknowledged
              set r {r}; {}; settle; read n{n}; run until last.outcome!=pending",
-            split(w),
-            split(n - r)
-        ));
+                split(w),
+                split(n - r)
+            ),
+        );
         let is_stale = w + r <= n;
         let outcome = if is_stale { "stale" } else { "current" };
         assert_eq!(state["overview"]["last"]["outcome"], outcome, "N = {n}, W = {w}, R = {r}");
