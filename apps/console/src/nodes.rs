@@ -62,7 +62,7 @@ async fn report(
         if may_read_metrics { fetch(&client, &address, "/metrics").await.ok() } else { None }
     };
     let (status, metrics) = tokio::join!(fetch(&client, &address, "/status"), metrics);
-    let status = status.and_then(|page| {
+    let status = status.map_err(|error| error.reason).and_then(|page| {
         serde_json::from_slice::<Value>(&page).map_err(|_| "it is not a synod node".into())
     });
     json_response(&match status {
@@ -86,12 +86,9 @@ async fn ports(
     json_response(&ports.await.unwrap_or_else(|| json!([])))
 }
 
-async fn fetch(client: &Client, address: &str, path: &str) -> Result<Bytes, String> {
-    let page = async {
-        let response = client.send(address, &Request::get(path)).await?;
-        response.success().await?.bytes(MAX_PAGE_BYTES).await
-    };
-    page.await.map_err(|error| error.reason)
+async fn fetch(client: &Client, address: &str, path: &str) -> Result<Bytes, synod_net::Error> {
+    let response = client.send(address, &Request::get(path)).await?;
+    response.success().await?.bytes(MAX_PAGE_BYTES).await
 }
 
 /// Converts the wanted lines of a `/metrics` page into an object.

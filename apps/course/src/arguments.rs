@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, value_parser};
+use synod_error::ErrorMessage;
 
 use crate::Error;
 use crate::options::{
@@ -269,7 +270,7 @@ fn positive(text: &str) -> Result<f64, &'static str> {
     number.ok_or("expected a number above 0")
 }
 
-fn milliseconds(seconds: &str) -> Result<u64, String> {
+fn milliseconds(seconds: &str) -> Result<u64, ErrorMessage> {
     let range = 0.01..=MAX_SECONDS as f64;
     let seconds = seconds.parse::<f64>().ok().filter(|seconds| range.contains(seconds));
     let seconds = seconds.ok_or(format!("expected seconds, from 0.01 to {MAX_SECONDS}"))?;

@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicBool;
 use clap::Parser;
 use serde_json::Value;
 use synod_course::{Command, Verdict};
+use synod_error::ErrorMessage;
 use tempfile::TempDir;
 
 #[derive(Parser)]
@@ -58,7 +59,7 @@ impl Lab {
     ///
     /// Tests pass their scripts to `--bin python3`. Executing a file that this process has just
     /// written would fail while another thread forks.
-    pub(crate) fn run(&self, line: &str) -> Result<(Verdict, String), String> {
+    pub(crate) fn run(&self, line: &str) -> Result<(Verdict, String), ErrorMessage> {
         self.run_until(line, &AtomicBool::new(false))
     }
 
@@ -67,7 +68,7 @@ impl Lab {
         &self,
         line: &str,
         interrupted: &AtomicBool,
-    ) -> Result<(Verdict, String), String> {
+    ) -> Result<(Verdict, String), ErrorMessage> {
         let mut words: Vec<String> = vec!["lab".into()];
         for word in line.split(' ') {
             match word.strip_prefix('@') {
@@ -85,10 +86,10 @@ impl Lab {
         if !line.starts_with("course") && !line.contains("--record") {
             words.insert(2, format!("--record={}", self.path("run.json").display()));
         }
-        let command = Arguments::try_parse_from(words).map_err(|error| error.to_string())?.command;
+        let command = Arguments::try_parse_from(words).map_err(ErrorMessage::new)?.command;
         let mut report = String::new();
         let outcome = command.run(&mut |line| report += &format!("{line}\n"), interrupted);
-        Ok((outcome.map_err(|error| error.to_string())?.verdict, report))
+        Ok((outcome.map_err(ErrorMessage::new)?.verdict, report))
     }
 
     /// Runs a command, and asserts its verdict and some parts of its report.
@@ -108,7 +109,7 @@ impl Lab {
     #[track_caller]
     pub(crate) fn expect_refusal(&self, line: &str, part: &str) {
         let error = self.run(line).expect_err(line);
-        assert!(error.contains(part), "{line}: no {part:?} in\n{error}");
+        assert!(error.to_string().contains(part), "{line}: no {part:?} in\n{error}");
     }
 
     /// The last run that was recorded.

@@ -93,7 +93,7 @@ fn an_interrupt_ends_the_program_and_its_children() {
         // Opening the pipe waits until the child runs, and reading it waits until the child has ended.
         let pipe = File::open(lab.path("pipe")).unwrap();
         interrupted.store(true, Ordering::Relaxed);
-        assert_eq!(run.join().unwrap().unwrap_err(), "the test was interrupted");
+        assert_eq!(run.join().unwrap().unwrap_err().to_string(), "the test was interrupted");
         assert_eq!(io::read_to_string(pipe).unwrap(), "");
     });
 }

@@ -29,6 +29,7 @@ use synod_cli::outln;
 use synod_cli::output::print_json;
 use synod_cli::target::Target;
 use synod_cli::usage::{self, Usage};
+use synod_error::ErrorMessage;
 use synod_http::{Machine, Unreachable};
 use synod_io::clock;
 use synod_lifecycle::NodeHealth;
@@ -70,9 +71,9 @@ struct Examined {
     elections: BTreeSet<String>,
     hosts: Vec<Host>,
     /// Nodes that did not report on their machines, each with the reason.
-    unreported: Vec<(u64, String)>,
+    unreported: Vec<(u64, ErrorMessage)>,
     /// Each member's report on its services, or the reason why it gave none.
-    healths: Vec<(u64, std::result::Result<NodeHealth, String>)>,
+    healths: Vec<(u64, std::result::Result<NodeHealth, ErrorMessage>)>,
     /// The ports of other members that each member cannot reach.
     unreachable: Vec<(u64, Unreachable)>,
     /// The comparisons of replicas that were asked for, and had no result.
@@ -193,7 +194,7 @@ async fn examine(target: &Target) -> Result<Examined> {
     Ok(examined)
 }
 
-async fn host(target: &Target, node: &Node) -> std::result::Result<Host, String> {
+async fn host(target: &Target, node: &Node) -> std::result::Result<Host, ErrorMessage> {
     let (sent_ms, begin) = (clock::now_ms(), Instant::now());
     let machine: Machine = get_json(target, &node.address, "/machine").await?;
     let most = (machine.time_ms as i64).saturating_sub(sent_ms as i64);

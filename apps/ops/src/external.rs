@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 use synod_cli::target::Target;
+use synod_error::ErrorMessage;
 use synod_host::{SERVICES, Service};
 use synod_http::backup::external::{ExternalData, Transfer};
 
@@ -35,7 +36,7 @@ impl ServiceCopy {
     }
 
     /// Adds a chunk to the counts. Fails if the chunk cannot be written back.
-    pub(crate) fn count(&mut self, chunk: &[u8]) -> Result<(), String> {
+    pub(crate) fn count(&mut self, chunk: &[u8]) -> Result<(), ErrorMessage> {
         let (items, bytes) = (self.data.count)(chunk)?;
         self.items += items;
         self.bytes += bytes;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use synod_cli::target::Target;
+use synod_error::{Context, ErrorMessage};
 use synod_net::Error;
 use synod_net::http::{Client, Request, Response, StatusCode, Timeouts};
 use synod_tls::Connector;
@@ -41,12 +42,16 @@ pub(crate) async fn failure_reason(response: Response, path: &str) -> String {
 }
 
 /// Fetches a page. The error is a reason without the address.
-pub(crate) async fn get_page(target: &Target, address: &str, path: &str) -> Result<Bytes, String> {
+pub(crate) async fn get_page(
+    target: &Target,
+    address: &str,
+    path: &str,
+) -> Result<Bytes, ErrorMessage> {
     let response = get(target, address, path).await.map_err(|error| error.reason)?;
     if !response.status().is_success() {
-        return Err(failure_reason(response, path).await);
+        return Err(failure_reason(response, path).await.into());
     }
-    response.bytes(MAX_PAGE_BYTES).await.map_err(|error| error.reason)
+    response.bytes(MAX_PAGE_BYTES).await.map_err(|error| error.reason.into())
 }
 
 /// Like [`get_page`], and parses the page as JSON.
@@ -54,8 +59,7 @@ pub(crate) async fn get_json<T: DeserializeOwned>(
     target: &Target,
     address: &str,
     path: &str,
-) -> Result<T, String> {
+) -> Result<T, ErrorMessage> {
     let page = get_page(target, address, path).await?;
-    serde_json::from_slice(&page)
-        .map_err(|error| format!("the server is not a synod node: {error}"))
+    serde_json::from_slice(&page).context("the server is not a synod node")
 }

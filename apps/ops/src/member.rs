@@ -5,6 +5,7 @@
 use synod_auth_core::{AUTH, KV, Rights};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_consensus::StateMachine;
+use synod_error::{Context, ErrorMessage, bail};
 use synod_kv_core::Store;
 
 use crate::RestoreArgs;
@@ -27,17 +28,16 @@ pub fn read_for_member(args: &RestoreArgs) -> Result<(Store, Rights)> {
     })
 }
 
-fn read(reader: &mut Reader) -> std::result::Result<(Store, Rights), String> {
+fn read(reader: &mut Reader) -> std::result::Result<(Store, Rights), ErrorMessage> {
     let manifest = reader.manifest().cloned().unwrap_or_default();
     let names = manifest.services.iter().map(|held| &held.name).chain(&manifest.copied);
     let (mut store, mut rights) = (None, Rights::default());
     for (index, name) in names.enumerate() {
         let chunks = reader.chunks_of(index);
-        let failed = |why| format!("{name}: {why}");
         match name.as_str() {
-            KV => store = Some(Store::new().restore(chunks).map_err(failed)?),
-            AUTH => rights = rights.restore(chunks).map_err(failed)?,
-            _ => return Err(format!("it also holds {name}, which only --dir restores")),
+            KV => store = Some(Store::new().restore(chunks).context(name)?),
+            AUTH => rights = rights.restore(chunks).context(name)?,
+            _ => bail!("it also holds {name}, which only --dir restores"),
         }
     }
     Ok((store.ok_or("it has no keys")?, rights))

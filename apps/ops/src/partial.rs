@@ -53,7 +53,8 @@ pub(crate) async fn run(
             .await;
         let in_part =
             |why| Failure::new(Exit::Unknown, format!("{why}; a part may have been written"));
-        written.and_then(|()| reader.end().map(drop)).map_err(in_part)?;
+        written.map_err(in_part)?;
+        reader.end().map_err(|why| in_part(why.into()))?;
 
         for lost in missing().filter(|missing| Path::new(&missing.name).starts_with(only)) {
             report(&lost.name, "the backup lacks it");

@@ -12,6 +12,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{as_text, print_json};
 use synod_cli::{note, outln};
 use synod_cluster::directory::Layout;
+use synod_error::{Context, ErrorMessage};
 use synod_host::backup::{Converted, Loaded, convert_etcd};
 use synod_http::backup::format::{Decoder, Encoder, Held, LeftOut, MAGIC, Manifest, Missing};
 use synod_io::clock;
@@ -241,7 +242,7 @@ pub(crate) struct Reader {
     /// The next chunk, with the index of its service.
     ahead: Option<(usize, Bytes)>,
     /// The error that stopped reading, if any.
-    failure: Option<String>,
+    failure: Option<ErrorMessage>,
 }
 
 impl Reader {
@@ -280,7 +281,7 @@ impl Reader {
         &mut self,
         manifest: &Manifest,
         mut each: impl FnMut(Loaded),
-    ) -> std::result::Result<(), String> {
+    ) -> std::result::Result<(), ErrorMessage> {
         // The clock of this machine may be wrong.
         let now_us = clock::now_us().max(manifest.taken_ms * 1_000);
         for (index, held) in manifest.services.iter().enumerate() {
@@ -294,14 +295,17 @@ impl Reader {
         Ok(())
     }
 
-    fn count(&mut self, manifest: &Manifest) -> std::result::Result<Vec<ServiceCopy>, String> {
+    fn count(
+        &mut self,
+        manifest: &Manifest,
+    ) -> std::result::Result<Vec<ServiceCopy>, ErrorMessage> {
         let count = |(index, name): (usize, &String)| {
             let unknown = || {
                 format!("the backup holds the service {name}, which this program cannot restore")
             };
             let mut copy = ServiceCopy::named(name).ok_or_else(unknown)?;
             let counted = self.chunks_of(index).try_for_each(|chunk| copy.count(&chunk));
-            counted.map(|()| copy).map_err(|why| format!("{name}: {why}"))
+            counted.map(|()| copy).context(name)
         };
         (manifest.services.len()..).zip(&manifest.copied).map(count).collect()
     }
@@ -320,16 +324,16 @@ impl Reader {
     }
 
     /// Reads the rest. Returns the backup's size in bytes if it is complete.
-    pub(crate) fn end(&mut self) -> std::result::Result<u64, String> {
+    pub(crate) fn end(&mut self) -> std::result::Result<u64, ErrorMessage> {
         self.chunks_of(usize::MAX).for_each(drop);
         self.failure.take().map_or(Ok(()), Err)?;
-        self.decoder.end().map(|_| self.decoder.size_bytes()).map_err(|flaw| flaw.to_string())
+        self.decoder.end().map(|_| self.decoder.size_bytes()).map_err(ErrorMessage::new)
     }
 
     fn advance(&mut self) {
         match self.next() {
             Ok(ahead) => self.ahead = ahead,
-            Err(error) => self.failure = Some(error.to_string()),
+            Err(error) => self.failure = Some(ErrorMessage::new(error)),
         }
     }
 

@@ -21,6 +21,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::cannot_start;
 use synod_cli::target::Target;
 use synod_cluster::config::{Cluster, Node, Profile, TableType};
+use synod_error::{Context, ErrorMessage, bail};
 use synod_http::HttpServer;
 use synod_http::backup::Sources;
 use synod_http::backup::format::NodeSettings;
@@ -116,25 +117,22 @@ struct Schedule {
 }
 
 impl Schedule {
-    fn of(table: Table, node: &Node) -> std::result::Result<Option<Self>, String> {
+    fn of(table: Table, node: &Node) -> std::result::Result<Option<Self>, ErrorMessage> {
         if table == Table::default() {
             return Ok(None);
         }
         let Table { dir, every, keep, without } = table;
         let dir = dir.filter(|dir| dir.is_absolute()).ok_or("dir must be a folder's full path")?;
         let every = duration::parse(every.as_deref().unwrap_or(DEFAULT_EVERY));
-        let every = every.map_err(|why| format!("every: {why}"))?;
+        let every = every.context("every")?;
         if every < MIN_EVERY {
-            return Err("every must be at least 1s".into());
+            bail!("every must be at least 1s");
         }
         if let Some(name) = without.iter().find(|name| ServiceCopy::named(name).is_none()) {
-            return Err(format!(
-                "without: {name:?} is none of {}",
-                ServiceCopy::names().join(", ")
-            ));
+            bail!("without: {name:?} is none of {}", ServiceCopy::names().join(", "));
         }
         if node.me().http.is_none() {
-            return Err("needs an http address in this [[node]]".into());
+            bail!("needs an http address in this [[node]]");
         }
 
         let progress = Arc::new(Mutex::new(Progress::new(node.id, every, clock::now_ms())));

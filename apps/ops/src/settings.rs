@@ -10,6 +10,7 @@ use synod_auth_core::{AUTH, BACKUP};
 use synod_cli::target::Target;
 use synod_cluster::config::Node;
 use synod_cluster::layout::{node_dir, node_file, write_node_file};
+use synod_error::{ErrorMessage, bail};
 use synod_host::Service;
 use synod_http::backup::format::NodeSettings;
 use synod_io::file::write_durably;
@@ -22,7 +23,7 @@ use crate::survey::Survey;
 const MAX_BYTES: usize = 512 << 10;
 
 /// The settings in a node's file and directory.
-pub(crate) fn of_node(node: &Node) -> Result<NodeSettings, String> {
+pub(crate) fn of_node(node: &Node) -> Result<NodeSettings, ErrorMessage> {
     let mut settings = of_directory(node.id, &node.dir, &Service::hosted_by(node)?)?;
     settings.services = node.services.names().map(str::to_owned).collect();
 
@@ -51,7 +52,7 @@ pub(crate) fn of_directory(
     node: u64,
     dir: &Path,
     services: &[Service],
-) -> Result<NodeSettings, String> {
+) -> Result<NodeSettings, ErrorMessage> {
     let mut settings = NodeSettings::default();
     settings.node = node;
     for Service { name, .. } in services {
@@ -60,7 +61,7 @@ pub(crate) fn of_directory(
             Ok(text) => drop(settings.files.insert((*name).to_owned(), text)),
             // The start of a node explains a directory that cannot be used.
             Err(_) if !path.exists() => {}
-            Err(error) => return Err(format!("{}: {error}", path.display())),
+            Err(error) => bail!("{}: {error}", path.display()),
         }
     }
     Ok(settings)

@@ -7,6 +7,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::config::Node;
 use synod_cluster::directory::{self, Layout};
 use synod_engines::EngineName;
+use synod_error::{Context, ErrorMessage, bail};
 use synod_host::backup::{Converted, convert_etcd, facts, left_out};
 use synod_host::{SERVICES, Service};
 use synod_hosted_logs::stored::StoredLog;
@@ -74,13 +75,11 @@ pub(crate) async fn save(plan: Plan<'_>, node: &Path, out: &mut Destination) -> 
     draft.end(out).map_err(failed)
 }
 
-fn read(lock: &Lock, file: Option<&Node>) -> std::result::Result<States, String> {
+fn read(lock: &Lock, file: Option<&Node>) -> std::result::Result<States, ErrorMessage> {
     if directory::is_adopting(lock.dir()) {
-        return Err(
-            "it has not taken over the data of etcd yet, which is in its folder `member`".into()
-        );
+        bail!("it has not taken over the data of etcd yet, which is in its folder `member`");
     }
-    let identity = lock.read().map_err(|error| error.to_string())?.ok_or("it has no identity")?;
+    let identity = lock.read().map_err(ErrorMessage::new)?.ok_or("it has no identity")?;
     let engine = EngineName::read(identity.engine.as_deref()).ok_or("its engine is unknown")?;
     let mut logs = StoredLog::read_all(lock, engine)?;
     let members = logs.get(&SERVICES[0].group).map(|log| log.members.clone());
@@ -113,9 +112,9 @@ fn read(lock: &Lock, file: Option<&Node>) -> std::result::Result<States, String>
             continue;
         }
         let name = service.name.to_owned();
-        let state = (service.declaration().replay)(&log).map_err(|why| format!("{name}: {why}"))?;
+        let state = (service.declaration().replay)(&log).context(&name)?;
         if state.state::<Store>().is_some_and(|store| !store.cluster().unrestored.is_empty()) {
-            return Err("the restore of its cluster is unfinished".into());
+            bail!("the restore of its cluster is unfinished");
         }
 
         // Without the node's file, users count as those of a secure cluster, which is the safe guess.

@@ -146,7 +146,7 @@ impl Survey {
                 Ok(status)
                     if self.nodes.iter().any(|known| known.status.is_same_process(&status)) => {}
                 Ok(status) => self.nodes.push(Node { address, status }),
-                Err(why) => drop(self.silent.insert(address, why)),
+                Err(why) => drop(self.silent.insert(address, why.into())),
             }
         }
     }

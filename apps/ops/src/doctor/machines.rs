@@ -1,6 +1,7 @@
 //! Checks of the machines: their disks, limits and clocks.
 
 use indicatif::HumanBytes;
+use synod_error::ErrorMessage;
 
 use super::report::DISK_SCARCE;
 use super::{Examined, Host};
@@ -21,7 +22,7 @@ const MAX_SKEW_MS: i64 = 500;
 
 /// Every node has reported on its machine. The other checks here skip a node that has not.
 pub(super) fn answer(examined: &Examined) -> Vec<Finding> {
-    let unreported = |(node, why): &(u64, String)| {
+    let unreported = |(node, why): &(u64, ErrorMessage)| {
         let what = format!("node {node} did not report on its machine: {why}");
         Finding::warning(what, "its disk, limits and clock were not checked")
     };

@@ -7,6 +7,7 @@ use serde_json::json;
 use synod_cli::outln;
 use synod_cli::output::print_json;
 use synod_cli::target::Target;
+use synod_error::ErrorMessage;
 use synod_net::http::{Request, StatusCode};
 use tokio::time::timeout;
 
@@ -57,7 +58,9 @@ pub(super) async fn show(target: &Target, survey: &Survey, as_json: bool) {
     let Answer { mut buckets, unexamined } = match answer.unwrap_or(Err("timed out".into())) {
         Ok(answer) => answer,
         Err(why) if as_json => {
-            return print_json(&json!({ "check": "public", "findings": [], "error": why }));
+            return print_json(
+                &json!({ "check": "public", "findings": [], "error": why.to_string() }),
+            );
         }
         Err(why) => return outln!("hint     public: the buckets could not be examined: {why}"),
     };
@@ -81,17 +84,17 @@ pub(super) async fn show(target: &Target, survey: &Survey, as_json: bool) {
     }
 }
 
-async fn ask(target: &Target, address: &str) -> Result<Answer, String> {
+async fn ask(target: &Target, address: &str) -> Result<Answer, ErrorMessage> {
     let request = Request::post_json(ROUTE, r#""buckets""#);
     let response = send(target, address, &request).await.map_err(|error| error.reason)?;
     match response.status() {
         StatusCode::OK => {}
         // The node is of a release without S3, or the caller may see no bucket.
         StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => return Ok(Answer::default()),
-        _ => return Err(failure_reason(response, ROUTE).await),
+        _ => return Err(failure_reason(response, ROUTE).await.into()),
     }
     let body = response.bytes(MAX_ANSWER_BYTES).await.map_err(|error| error.reason)?;
-    serde_json::from_slice(&body).map_err(|error| error.to_string())
+    serde_json::from_slice(&body).map_err(ErrorMessage::new)
 }
 
 impl Bucket {

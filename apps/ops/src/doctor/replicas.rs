@@ -3,6 +3,7 @@
 use futures_util::future::join_all;
 use synod_cli::exit::Result;
 use synod_cli::target::Target;
+use synod_error::ErrorMessage;
 use synod_net::http::{Request, StatusCode};
 
 use crate::args::node_timeout;
@@ -38,7 +39,7 @@ async fn without_result(
     target: &Target,
     address: &str,
     request: &Request,
-) -> std::result::Result<Vec<String>, String> {
+) -> std::result::Result<Vec<String>, ErrorMessage> {
     let response = send(target, address, request).await.map_err(|error| error.reason)?;
 
     // The check of the versions reports a node of an older release.
@@ -47,5 +48,5 @@ async fn without_result(
     }
     let response = response.success().await.map_err(|error| error.reason)?;
     let answer = response.bytes(MAX_ANSWER_BYTES).await.map_err(|error| error.reason)?;
-    serde_json::from_slice(&answer).map_err(|error| error.to_string())
+    serde_json::from_slice(&answer).map_err(ErrorMessage::new)
 }

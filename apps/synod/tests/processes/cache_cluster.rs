@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use synod_cache_client::{Client, Status, is_settled, reply};
+use synod_error::ErrorMessage;
 
 use crate::cluster::{Cluster, run, synod};
 use crate::operations::site::{Site, ensure, eventually};
@@ -62,12 +63,12 @@ impl Writer {
         (0..BATCH).map(|key| format!("{batch}:{key}")).collect()
     }
 
-    async fn write(&self) -> Result<(), String> {
+    async fn write(&self) -> Result<(), ErrorMessage> {
         let batch = self.next.replace(self.next.get() + 1);
         let keys = Self::keys(batch);
         let pairs = keys.iter().flat_map(|key| [key.as_bytes(); 2]);
         let args = Vec::from_iter([&b"MSET"[..]].into_iter().chain(pairs));
-        self.client.call(&args).await.map_err(|error| error.to_string())?;
+        self.client.call(&args).await.map_err(ErrorMessage::new)?;
         self.acknowledged.borrow_mut().push(batch);
         Ok(())
     }

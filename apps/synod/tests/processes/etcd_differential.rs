@@ -18,6 +18,7 @@ use std::fmt::Debug;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use synod_error::{ErrorMessage, message};
 use synod_kv_etcd::Status;
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{
@@ -33,7 +34,7 @@ use synod::engines::EngineName;
 use watches::Watches;
 
 /// The description of the first difference.
-type Compared<T = ()> = Result<T, String>;
+type Compared<T = ()> = Result<T, ErrorMessage>;
 
 /// Maximum number of open watches.
 const MAX_WATCHES: usize = 12;
@@ -84,7 +85,7 @@ async fn connect(endpoint: &str) -> Client {
 fn same<T: PartialEq + Debug>(what: &impl Debug, etcd: &T, synod: &T) -> Compared {
     match etcd == synod {
         true => Ok(()),
-        false => Err(format!("{what:?}\n etcd: {etcd:?}\nsynod: {synod:?}")),
+        false => Err(message!("{what:?}\n etcd: {etcd:?}\nsynod: {synod:?}")),
     }
 }
 
@@ -271,8 +272,8 @@ async fn a_value_that_differs_is_caught_in_responses_and_in_events() {
     run.etcd.call(&put("right")).await.unwrap();
     run.nodes[0].call(&put("wrong")).await.unwrap();
     let response = run.call(RangeRequest { key: "a0".into(), ..any_read() }).await.unwrap_err();
-    assert!(response.contains("wrong"), "{response}");
+    assert!(response.to_string().contains("wrong"), "{response}");
     run.call(put("equal again")).await.unwrap();
     let events = run.compare_events().await.unwrap_err();
-    assert!(events.contains("wrong"), "{events}");
+    assert!(events.to_string().contains("wrong"), "{events}");
 }

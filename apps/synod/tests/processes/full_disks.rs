@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use serde_json::json;
+use synod_error::{ErrorMessage, message};
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{
     AuthDisableRequest, AuthEnableRequest, CompactionRequest, DeleteRangeRequest,
@@ -61,8 +62,8 @@ struct Nodes {
     s3: S3,
 }
 
-fn outcome<T>(result: Result<T, impl std::fmt::Debug>) -> Result<(), String> {
-    result.map(drop).map_err(|error| format!("{error:?}"))
+fn outcome<T>(result: Result<T, impl std::fmt::Debug>) -> Result<(), ErrorMessage> {
+    result.map(drop).map_err(|error| message!("{error:?}"))
 }
 
 impl Nodes {
@@ -95,7 +96,7 @@ impl Nodes {
         Some(nodes)
     }
 
-    async fn http(&self, request: &str, body: &str) -> Result<(), String> {
+    async fn http(&self, request: &str, body: &str) -> Result<(), ErrorMessage> {
         let address = &self.site.cluster.https[0];
         let reply = Reply::open(&Connector::default(), address, request, "", body.as_bytes()).await;
         let code = reply.code;
@@ -103,19 +104,19 @@ impl Nodes {
         ensure(code < 300, || format!("{request}: {code} {text}"))
     }
 
-    async fn redis(&self, words: &[&str]) -> Result<(), String> {
+    async fn redis(&self, words: &[&str]) -> Result<(), ErrorMessage> {
         let words = Vec::from_iter(words.iter().map(|word| word.as_bytes()));
-        let reply = self.redis.call(&words).await.map_err(|error| error.to_string())?;
+        let reply = self.redis.call(&words).await.map_err(ErrorMessage::new)?;
         ensure(reply[0] != b'-', || String::from_utf8_lossy(&reply).into())
     }
 
-    async fn s3(&self, request: &str) -> Result<(), String> {
+    async fn s3(&self, request: &str) -> Result<(), ErrorMessage> {
         let response = self.s3.send(request, &[]).await;
         ensure(response.status < 300, || format!("{response:?}"))
     }
 
     /// Writes an item. Like `delete`, it may be repeated.
-    async fn write(&self, service: Service, name: &str, bytes: usize) -> Result<(), String> {
+    async fn write(&self, service: Service, name: &str, bytes: usize) -> Result<(), ErrorMessage> {
         let value = "v".repeat(bytes);
         match service {
             Service::Kv => self.http(&format!("PUT /kv/{name}"), &value).await,
@@ -144,7 +145,7 @@ impl Nodes {
         }
     }
 
-    async fn delete(&self, service: Service, name: &str) -> Result<(), String> {
+    async fn delete(&self, service: Service, name: &str) -> Result<(), ErrorMessage> {
         match service {
             Service::Kv => self.http(&format!("DELETE /kv/{name}"), "").await,
             Service::Etcd => {
@@ -187,7 +188,9 @@ impl Nodes {
                 Ok(()) => (items, failures) = (items + 1, 0),
                 Err(why) => {
                     failures += 1;
-                    if failures >= refusals && words.iter().any(|word| why.contains(word)) {
+                    if failures >= refusals
+                        && words.iter().any(|word| why.to_string().contains(word))
+                    {
                         eprintln!("{service:?} refuses item {items}: {why}");
                         return items;
                     }
@@ -203,7 +206,12 @@ impl Nodes {
             disk.fill(&mut self.site).await;
         }
         eventually(async || {
-            let refusal = self.write(Service::Etcd, "probe", 1).await.err().unwrap_or_default();
+            let refusal = self
+                .write(Service::Etcd, "probe", 1)
+                .await
+                .err()
+                .map(String::from)
+                .unwrap_or_default();
             ensure(refusal.contains("database space exceeded"), || refusal.clone())
         })
         .await;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use synod_error::ErrorMessage;
 use synod_tls::Connector;
 use tokio::task::JoinSet;
 
@@ -65,26 +66,26 @@ impl Node {
         counter_of(&self.cluster, 1, &format!("synod_{name}_bytes")).expect(name)
     }
 
-    async fn http(&self, request: &str, body: &str) -> Result<String, String> {
+    async fn http(&self, request: &str, body: &str) -> Result<String, ErrorMessage> {
         let address = &self.cluster.https[0];
         let reply = Reply::open(&Connector::default(), address, request, "", body.as_bytes()).await;
         match reply.code {
             ..300 => Ok(reply.text().await),
-            code => Err(format!("{code} {}", reply.text().await)),
+            code => Err(format!("{code} {}", reply.text().await).into()),
         }
     }
 
-    async fn post(&self, path: &str, body: Value) -> Result<String, String> {
+    async fn post(&self, path: &str, body: Value) -> Result<String, ErrorMessage> {
         self.http(&format!("POST {path}"), &body.to_string()).await
     }
 
-    fn synod(&self, line: &str) -> Result<String, String> {
+    fn synod(&self, line: &str) -> Result<String, ErrorMessage> {
         let ran = self.cluster.synod_with_long_timeout(&Vec::from_iter(line.split(' ')));
-        if ran.code == Some(0) { Ok(ran.out) } else { Err(ran.out + &ran.err) }
+        if ran.code == Some(0) { Ok(ran.out) } else { Err((ran.out + &ran.err).into()) }
     }
 
     /// Adds the item with this number.
-    async fn add(&self, load: Load, item: u64) -> Result<String, String> {
+    async fn add(&self, load: Load, item: u64) -> Result<String, ErrorMessage> {
         match load {
             Load::Keys => self.http(&format!("PUT /kv/k{item}"), &"v".repeat(VALUE_BYTES)).await,
             Load::Etcd => {
@@ -111,7 +112,7 @@ impl Node {
         }
     }
 
-    async fn delete(&self, load: Load, item: u64) -> Result<String, String> {
+    async fn delete(&self, load: Load, item: u64) -> Result<String, ErrorMessage> {
         match load {
             Load::Keys => self.http(&format!("DELETE /kv/k{item}"), "").await,
             Load::Etcd => {
@@ -135,7 +136,7 @@ impl Node {
         let expected = if load == Load::Etcd { "database space exceeded" } else { "memory quota" };
         for item in 0..1_000 {
             if let Err(why) = self.add(load, item).await {
-                assert!(item > 0 && why.contains(expected), "{load:?} {item}: {why}");
+                assert!(item > 0 && why.to_string().contains(expected), "{load:?} {item}: {why}");
                 return item;
             }
         }
@@ -146,7 +147,7 @@ impl Node {
         let quota_bytes = self.gauge("memory_quota");
         for load in [Load::Keys, Load::Etcd, Load::Queue, Load::Directories, Load::Jobs] {
             let items = self.fill(load).await;
-            let report = self.synod("doctor").unwrap_or_else(|report| report);
+            let report = self.synod("doctor").unwrap_or_else(String::from);
             assert!(report.contains("of its memory quota"), "{load:?}: {report}");
             eprintln!(
                 "{load:?}: {items} items, {} MiB resident",
@@ -258,7 +259,7 @@ async fn a_full_store_shows_an_alarm_limits_roles_and_lets_a_service_be_added() 
     let mut node = Node { cluster, ulimit: "true" };
     node.run().await;
     node.fill(Load::Keys).await;
-    assert!(node.add(Load::Keys, 0).await.unwrap_err().starts_with("507"));
+    assert!(node.add(Load::Keys, 0).await.unwrap_err().to_string().starts_with("507"));
     let etcd = async |node: &Node, route: &str, body: Value| {
         until(route, async || node.post(&format!("/v3/{route}"), body.clone()).await.ok()).await
     };
@@ -270,7 +271,7 @@ async fn a_full_store_shows_an_alarm_limits_roles_and_lets_a_service_be_added() 
     for range in 0.. {
         let keys = json!({ "key": format!("{range:A>5400}"), "range_end": "z".repeat(5_400) });
         match node.post("/v3/auth/role/grant", json!({ "name": "large", "perm": keys })).await {
-            Err(why) if why.contains("memory quota") => break,
+            Err(why) if why.to_string().contains("memory quota") => break,
             outcome => assert!(range < 100, "{outcome:?}"),
         }
     }

@@ -189,8 +189,8 @@ impl Scenario {
             let files = self.data.files_held_only_by(&self.site, &[node]).await;
             ensure(!files.is_empty(), || format!("node {node} has no last copy of a chunk"))?;
             let held = self.data.held_only_by(&self.site, &[node]).await;
-            ensure(!held.rows.is_empty() && !held.files.is_empty(), || format!("{held:?}"))?;
-            Ok(held)
+            ensure(!held.rows.is_empty() && !held.files.is_empty(), || format!("{held:?}"))
+                .map(|()| held)
         })
         .await
     }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use hyper::header::{ALLOW, CONTENT_TYPE};
 use hyper::{Method, StatusCode, Uri};
 use serde_json::Value;
+use synod_error::{ErrorMessage, bail, message};
 use synod_kv_core::message::Span;
 use synod_kv_core::mvcc::{Alarm, Range, Read};
 use synod_kv_server::Consistency;
@@ -48,7 +49,7 @@ pub(crate) async fn serve(api: &Api, method: &Method, uri: &Uri) -> Option<Respo
             (json, version).into_response()
         }
         "health" => {
-            let reason = health(api, query).await.err();
+            let reason = health(api, query).await.err().map(String::from);
             let status =
                 if reason.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
             let (is_healthy, reason) = (reason.is_none(), Value::from(reason.unwrap_or_default()));
@@ -79,7 +80,7 @@ impl Query<'_> {
 }
 
 /// The error is the reason that `/health` gives.
-async fn health(api: &Api, query: Query<'_>) -> Result<(), String> {
+async fn health(api: &Api, query: Query<'_>) -> Result<(), ErrorMessage> {
     let settings = api.store.settings();
     let stored = settings.alarms.iter().map(|(_, alarm)| *alarm);
 
@@ -88,14 +89,14 @@ async fn health(api: &Api, query: Query<'_>) -> Result<(), String> {
     let own = (!is_serializable && differs(api)).then_some(Alarm::Corrupt);
     let mut alarms = stored.chain(own).map(alarm_name);
     if let Some(alarm) = alarms.find(|alarm| !query.excludes(alarm)) {
-        return Err(format!("ALARM {alarm}"));
+        bail!("ALARM {alarm}");
     }
     let consistency = match is_serializable {
         true => Consistency::Serializable,
-        false if api.store.leadership().leader.is_none() => return Err("RAFT NO LEADER".into()),
+        false if api.store.leadership().leader.is_none() => bail!("RAFT NO LEADER"),
         false => Consistency::Linearizable,
     };
-    read(api, consistency).await.map_err(|why| format!("RANGE ERROR:{why}"))
+    read(api, consistency).await.map_err(|why| message!("RANGE ERROR:{why}"))
 }
 
 async fn report(api: &Api, checks: &[&str], query: Query<'_>) -> Response {
@@ -116,7 +117,7 @@ async fn report(api: &Api, checks: &[&str], query: Query<'_>) -> Response {
     }
 }
 
-async fn check(api: &Api, name: &str) -> Result<(), String> {
+async fn check(api: &Api, name: &str) -> Result<(), ErrorMessage> {
     let is_corrupt =
         || api.store.settings().alarms.iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
     match name {
@@ -128,14 +129,14 @@ async fn check(api: &Api, name: &str) -> Result<(), String> {
     }
 }
 
-async fn read(api: &Api, consistency: Consistency) -> Result<(), String> {
+async fn read(api: &Api, consistency: Consistency) -> Result<(), ErrorMessage> {
     if api.removal.is_removed() {
-        return Err("the member was removed from the cluster".into());
+        bail!("the member was removed from the cluster");
     }
     // Probes of liveness ask for a serializable read, and a restart would not make the member fit.
     if consistency == Consistency::Linearizable {
-        api.adoption.check().map_err(|status| status.message)?;
-        api.health().verdict().map_or(Ok(()), |unfit| Err(unfit.to_string()))?;
+        api.adoption.check().map_err(|status| ErrorMessage::new(status.message))?;
+        api.health().verdict().map_or(Ok(()), |unfit| Err(ErrorMessage::new(unfit)))?;
     } else if is_withheld(api) {
         return Ok(());
     }
@@ -149,5 +150,5 @@ async fn read(api: &Api, consistency: Consistency) -> Result<(), String> {
         let key = Range::new(Span::One(Bytes::from_static(b"health")));
         api.store.read(Read::Range(Range { count_only: true, ..key }), consistency).await
     };
-    read.await.map(drop).map_err(|error| Status::from(error).message.into_owned())
+    read.await.map(drop).map_err(|error| ErrorMessage::new(Status::from(error).message))
 }

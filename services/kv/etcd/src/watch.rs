@@ -18,6 +18,7 @@ use std::future::ready;
 use bytes::Bytes;
 use futures_util::stream;
 use prost::Message;
+use synod_error::{ErrorMessage, bail};
 use synod_http::BufferCharge;
 use synod_kv_core::message::{Revision, Span};
 use synod_kv_server::Compacted;
@@ -158,7 +159,7 @@ impl Stream {
                 let start = request.start_revision;
                 let (watch_id, revision, cancel_reason) = match self.create(request).await {
                     Ok((id, revision)) => (id, revision, String::new()),
-                    Err(reason) => (NO_WATCH, self.call.api.store.revision(), reason),
+                    Err(reason) => (NO_WATCH, self.call.api.store.revision(), reason.into()),
                 };
                 let (created, canceled) = (true, !cancel_reason.is_empty());
                 let notice = self.notice(watch_id, revision);
@@ -180,30 +181,32 @@ impl Stream {
     }
 
     /// Starts a watch. Returns its id and the store's revision, or etcd's reason for refusing it.
-    async fn create(&mut self, request: WatchCreateRequest) -> Result<(WatchId, Revision), String> {
-        let start =
-            Revision::try_from(request.start_revision).map_err(|_| Status::COMPACTED.message)?;
+    async fn create(
+        &mut self,
+        request: WatchCreateRequest,
+    ) -> Result<(WatchId, Revision), ErrorMessage> {
+        let start = Revision::try_from(request.start_revision)
+            .map_err(|_| ErrorMessage::new(Status::COMPACTED.message))?;
         // The keys are copied, because the request shares a receive buffer of the connection.
         let key = Bytes::copy_from_slice(if request.key.is_empty() { &[0] } else { &request.key });
         let range_end = Bytes::copy_from_slice(&request.range_end);
-        let permissions =
-            auth::permissions(&self.call).await.map_err(|status| status.to_string())?;
-        permissions.check_read(&key, &range_end).map_err(|status| status.to_string())?;
+        let permissions = auth::permissions(&self.call).await.map_err(ErrorMessage::new)?;
+        permissions.check_read(&key, &range_end).map_err(ErrorMessage::new)?;
         let keys = span(&key, &range_end).expect("the key is not empty");
         if matches!(&keys, Span::Range { start, end: Some(end) } if start >= end) {
-            return Err("mvcc: watcher range is empty".into());
+            bail!("mvcc: watcher range is empty");
         }
         let id = match request.watch_id {
             0 => self.free_id(),
             id if id == NO_WATCH || self.watches.contains_key(&id) => {
-                return Err("mvcc: duplicate watch ID provided on the WatchStream".into());
+                bail!("mvcc: duplicate watch ID provided on the WatchStream");
             }
             id => id,
         };
         let revision = self.call.api.store.revision();
         let start = if start == 0 { revision + 1 } else { start };
         let charge = self.call.peer.reserve(WATCH_BYTES + key.len() + range_end.len());
-        let charge = charge.map_err(|status| status.to_string())?;
+        let charge = charge.map_err(ErrorMessage::new)?;
         self.subscription.add(id, &keys, start);
         let watch = Watch {
             keys,

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use synod_error::{ErrorMessage, bail};
 
 use super::endpoints::Callers;
 use super::exchange::{Exchange, Outcome, Target};
@@ -102,7 +103,7 @@ pub(super) async fn ended_access(node: &Node, targets: &[Target], ending: Ending
         let (user, token) = node.add_user(&everything, valid_s).await;
         match open_streams(targets, &token).await {
             Ok(streams) => break (user, token, streams),
-            Err(finding) if valid_s > 60 => return vec![finding],
+            Err(finding) if valid_s > 60 => return vec![finding.into()],
             // On a busy machine the token has expired before all streams were open. Asking whether
             // it is still valid is not enough: the access key is older, and can expire first.
             Err(_) => valid_s *= 2,
@@ -139,14 +140,17 @@ pub(super) async fn ended_access(node: &Node, targets: &[Target], ending: Ending
     findings
 }
 
-async fn open_streams(targets: &[Target], token: &str) -> Result<Vec<(String, Exchange)>, String> {
+async fn open_streams(
+    targets: &[Target],
+    token: &str,
+) -> Result<Vec<(String, Exchange)>, ErrorMessage> {
     let mut streams = Vec::new();
     for target in for_users(targets) {
         for (request, confirmation) in target.endpoint.streams {
             let name = format!("{request} of {target}");
             let (outcome, stream) = target.ask_for(Some(token), request, &[confirmation]).await;
             if outcome != Outcome::Found {
-                return Err(format!("{name} does not open: {}", stream.text));
+                bail!("{name} does not open: {}", stream.text);
             }
             streams.push((name, stream));
         }

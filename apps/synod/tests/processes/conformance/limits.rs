@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use synod_error::{ErrorMessage, message};
 use tokio::time::timeout;
 
 use super::Findings;
@@ -98,7 +99,7 @@ pub(super) async fn too_many_connections(node: &Node, targets: &[Target]) -> Fin
             // has a connection of its own, which ends with the answer.
             Callers::Executors | Callers::Routes => continue,
         };
-        findings.extend(exhaust(target, Some(&node.root), request).await.err());
+        findings.extend(exhaust(target, Some(&node.root), request).await.err().map(String::from));
         serves_again(node, target, request).await;
     }
     findings
@@ -109,7 +110,7 @@ pub(super) async fn exhaust(
     target: &Target,
     token: Option<&str>,
     request: &str,
-) -> Result<Vec<Exchange>, String> {
+) -> Result<Vec<Exchange>, ErrorMessage> {
     let limit = target.endpoint.max_connections;
     let mut open = Vec::new();
     while open.len() < 2 * limit {
@@ -125,5 +126,5 @@ pub(super) async fn exhaust(
             return Ok(open);
         }
     }
-    Err(format!("{target} keeps {} connections", open.len()))
+    Err(message!("{target} keeps {} connections", open.len()))
 }

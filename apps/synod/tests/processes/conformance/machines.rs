@@ -149,7 +149,7 @@ async fn only_executors(node: &Node, target: &Target) -> Findings {
     // Executors are served while another user holds all the connections that it can get.
     match limits::exhaust(&stranger, None, &call("HEARTBEAT", &own, "")).await {
         Ok(_held) => limits::serves_again(node, target, &long).await,
-        Err(finding) => findings.push(finding),
+        Err(finding) => findings.push(finding.into()),
     }
 
     node.secure.done("tasks stop own");

@@ -58,8 +58,8 @@ impl App {
             let is_right = live.map(|task| &task["state"]).eq(["running"; INSTANCES].iter())
                 && processes.len() == INSTANCES
                 && processes.values().all(|node| site.members.contains(node));
-            ensure(is_right, || format!("the app has processes {processes:?} and tasks {tasks}"))?;
-            Ok(processes)
+            ensure(is_right, || format!("the app has processes {processes:?} and tasks {tasks}"))
+                .map(|()| processes)
         })
         .await
     }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use synod_cache_client::reply;
+use synod_error::ErrorMessage;
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{AuthRoleAddRequest, AuthRoleListRequest, PutRequest, RangeRequest};
 
@@ -132,7 +133,7 @@ impl Records {
 }
 
 /// Runs `synod job WORDS`. Returns its standard output.
-async fn job(site: &Site, words: &str) -> Result<String, String> {
+async fn job(site: &Site, words: &str) -> Result<String, ErrorMessage> {
     let ran = site.attempt(&format!("job {words} --run-on cluster")).await;
     ensure(ran.code == Some(0), || format!("{words}: {ran:?}"))?;
     Ok(ran.out)

@@ -1,6 +1,7 @@
 //! A cluster with every service, and the operator's commands for it.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -8,6 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::Value;
 use synod_cluster::config;
+use synod_error::ErrorMessage;
 
 use crate::cluster::{Cluster, Ran, TIMEOUT, run, synod};
 
@@ -230,7 +232,7 @@ impl Drop for Site {
 }
 
 /// Repeats `attempt` until it succeeds. Fails the test with the last error after [`TIMEOUT`].
-pub(crate) async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
+pub(crate) async fn eventually<T, E: Display>(mut attempt: impl AsyncFnMut() -> Result<T, E>) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         match attempt().await {
@@ -243,6 +245,6 @@ pub(crate) async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Result<T, St
 }
 
 /// An `assert!` for [`eventually`].
-pub(crate) fn ensure(holds: bool, error: impl FnOnce() -> String) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(error()) }
+pub(crate) fn ensure(holds: bool, error: impl FnOnce() -> String) -> Result<(), ErrorMessage> {
+    if holds { Ok(()) } else { Err(error().into()) }
 }

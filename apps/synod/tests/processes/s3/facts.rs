@@ -4,6 +4,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use ring::hmac;
+use synod_error::ErrorMessage;
 use synod_fs_client::inode::{Kind, Make, Op, Owner, Time};
 use synod_fs_client::objects::{ACL, Key, Object, ObjectAnswer, ObjectQuery};
 use synod_fs_client::{Client, Options, Path};
@@ -108,7 +109,7 @@ impl Site {
     }
 
     /// Writes the key `NAME/f` of a bucket. Returns the message of a refusal.
-    async fn write(&self, bucket: &str, name: &str, way: Way) -> Result<(), String> {
+    async fn write(&self, bucket: &str, name: &str, way: Way) -> Result<(), ErrorMessage> {
         let folder = format!("/buckets/{bucket}/{name}");
         let put = format!("PUT /{bucket}/{name}/f");
         let of_s3 = |response: Response| (response.status < 300, response.body);
@@ -132,7 +133,7 @@ impl Site {
                 (code == Some(0), output)
             }
         };
-        if is_done { Ok(()) } else { Err(message) }
+        if is_done { Ok(()) } else { Err(message.into()) }
     }
 }
 
@@ -247,7 +248,7 @@ async fn check(site: &Site, rows: &[Row]) {
                 Ok(()) => assert!(name.starts_with("undelete"), "{name} exceeds the quota"),
                 Err(why) => {
                     assert!(
-                        !name.starts_with("undelete") && why.contains("quota"),
+                        !name.starts_with("undelete") && why.to_string().contains("quota"),
                         "{name}: {why}"
                     );
                 }

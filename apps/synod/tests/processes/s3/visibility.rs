@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use synod_engine::Random;
+use synod_error::{ErrorMessage, bail, message};
 
 use super::access::{form, policy};
 use super::{S3, elements, start};
@@ -191,7 +192,7 @@ impl Run {
     }
 
     /// Compares the answers to anonymous requests, and the reported ACLs, with the calls so far.
-    async fn check(&self, bucket: &str) -> Result<(), String> {
+    async fn check(&self, bucket: &str) -> Result<(), ErrorMessage> {
         let Some(asked) = self.buckets.get(bucket) else { return Ok(()) };
         let mut expected = vec![(format!("/{bucket}"), asked.is_public)];
         expected.extend(asked.objects.iter().map(|(key, acl)| {
@@ -206,9 +207,9 @@ impl Run {
             let is_reported =
                 self.s3.done(&format!("GET {target}?acl=")).await.body.contains("AllUsers");
             if (status, is_reported) != (if is_asked { 200 } else { 403 }, is_asked) {
-                return Err(format!(
+                bail!(
                     "{target}: asked to be public: {is_asked}, anonymous read: {status}, reported as public: {is_reported}"
-                ));
+                );
             }
         }
         Ok(())
@@ -216,7 +217,7 @@ impl Run {
 }
 
 /// Runs one seed, and removes its buckets. The error is the violation, after the calls that led to it.
-async fn run(s3: &S3, seed: u64, bug: Option<Bug>) -> Result<(), String> {
+async fn run(s3: &S3, seed: u64, bug: Option<Bug>) -> Result<(), ErrorMessage> {
     let mut run = Run {
         s3: s3.clone(),
         random: Random::new(seed),
@@ -238,7 +239,7 @@ async fn run(s3: &S3, seed: u64, bug: Option<Bug>) -> Result<(), String> {
         }
         s3.done(&format!("DELETE /{bucket}")).await;
     }
-    verdict.map_err(|why| format!("seed {seed}:\n{}\n{why}", run.history.join("\n")))
+    verdict.map_err(|why| message!("seed {seed}:\n{}\n{why}", run.history.join("\n")))
 }
 
 #[tokio::test]
@@ -255,7 +256,9 @@ async fn only_a_call_that_asks_for_it_makes_an_object_public() {
         for bug in std::mem::take(&mut uncaught) {
             match run(&s3, seed, Some(bug)).await {
                 Ok(()) => uncaught.push(bug),
-                Err(why) => assert!(why.contains("public: false, anonymous read: 200"), "{why}"),
+                Err(why) => {
+                    assert!(why.to_string().contains("public: false, anonymous read: 200"), "{why}")
+                }
             }
         }
     }

@@ -5,6 +5,7 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use synod_error::{ErrorMessage, message};
 use synod_fs_client::{Attribute, Change, Client, Layout, Path};
 use synod_kv_client::{
     Action, Clerk, Compare, Expect, Reads, Relation, Span, Target, Txn, WatchOptions,
@@ -217,10 +218,10 @@ const ROWS: &[(&str, &str)] = &[
     (r#"POST /api/v1/scheduler {"type":"REVIVE"} => 400"#, "write tasks"),
 ];
 
-type Outcome = Result<(), String>;
+type Outcome = Result<(), ErrorMessage>;
 
 fn outcome_of<T>(result: Result<T, impl Display>) -> Outcome {
-    result.map(drop).map_err(|error| error.to_string())
+    result.map(drop).map_err(ErrorMessage::new)
 }
 
 /// Ann's clients. They stay connected while her rights change.
@@ -258,7 +259,7 @@ impl Ann {
             ("store", _) => outcome_of(self.store.delete("a/k").await),
             ("synod", words) => {
                 let ran = secure.with(&[("SYNOD_CERT", "certs/ann.pem")], words, "");
-                if ran.code == Some(0) { Ok(()) } else { Err(ran.err) }
+                if ran.code == Some(0) { Ok(()) } else { Err(ran.err.into()) }
             }
             (method, rest) => {
                 let (rest, own) = rest.split_once(" => ").unwrap_or((rest, ""));
@@ -266,8 +267,8 @@ impl Ann {
                 match secure.http(&self.connector, &format!("{method} {path}"), body).await {
                     (200..300, _) if own.is_empty() => Ok(()),
                     (code, _) if own.parse() == Ok(code) => Ok(()),
-                    (403, answer) => Err(answer),
-                    (code, _) => Err(format!("code {code}")),
+                    (403, answer) => Err(answer.into()),
+                    (code, _) => Err(message!("code {code}")),
                 }
             }
         }
@@ -276,7 +277,7 @@ impl Ann {
     /// Sends a request with further headers, and does not wait for the end of a success.
     async fn http(&self, secure: &Secure, request: &str, headers: &str) -> Outcome {
         let reply = Reply::open(&self.connector, &secure.0.https[0], request, headers, b"").await;
-        if reply.code == 200 { Ok(()) } else { Err(reply.text().await) }
+        if reply.code == 200 { Ok(()) } else { Err(reply.text().await.into()) }
     }
 
     async fn kv(&self, what: &str) -> Outcome {
@@ -401,7 +402,7 @@ async fn every_request_needs_its_rights_and_no_others() {
     for (request, needs) in ROWS {
         let needs: Vec<&str> = needs.split(", ").filter(|need| !need.is_empty()).collect();
         if !needs.is_empty() {
-            let denial = ann.ask(&secure, request).await.expect_err(request);
+            let denial = ann.ask(&secure, request).await.expect_err(request).to_string();
             assert!(denial.contains("permission denied: ann lacks"), "{request}: {denial}");
         }
         for lacking in &needs {
@@ -409,7 +410,8 @@ async fn every_request_needs_its_rights_and_no_others() {
                 needs.iter().filter(|need| *need != lacking).map(|need| permission(need).0);
             let denial = with(others.chain(permission(lacking).1).collect(), request)
                 .await
-                .expect_err(request);
+                .expect_err(request)
+                .to_string();
             let [kind, service] = [0, 1].map(|place| lacking.split(' ').nth(place).unwrap());
             let named = denial.split_once("ann lacks ").map(|(_, named)| named).unwrap_or_default();
             let is_named =

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Buf;
 use ring::digest::{Context, SHA256};
+use synod_error::ErrorMessage;
 
 use super::Error;
 use crate::maintenance::bolt::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, LEAF, MAGIC, VERSION, fnv1a};
@@ -24,7 +25,7 @@ const MAX_NODE_BYTES: u64 = 256 << 20;
 const MAX_DEPTH: usize = 64;
 
 /// Receives a key and its value. The error describes the damage.
-pub(super) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), String>;
+pub(super) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), ErrorMessage>;
 
 /// An open database.
 pub(super) struct Bolt {

@@ -14,6 +14,7 @@ use std::path::Path;
 use bytes::{Buf, Bytes};
 use synod_auth_core::{Batch, Rights};
 use synod_consensus::{Index, StateMachine};
+use synod_error::{bail, message};
 use synod_kv_core::Store;
 use synod_kv_core::limits::MAX_PAIR_BYTES;
 use synod_kv_core::message::{Entry, Response};
@@ -123,7 +124,7 @@ impl Database {
             let is_deletion = match position.get(REVISION_BYTES..) {
                 Some(b"") => false,
                 Some(b"t") => true,
-                _ => return Err("a revision is invalid".into()),
+                _ => bail!("a revision is invalid"),
             };
             let changed = position.get_u64();
             revision = revision.max(changed);
@@ -134,7 +135,7 @@ impl Database {
             } else if key.mod_revision as u64 == changed {
                 latest.insert(key.key.clone(), key);
             } else {
-                return Err(format!("the key {:?} is at the wrong revision", key.key));
+                bail!("the key {:?} is at the wrong revision", key.key);
             }
             Ok(())
         })?;
@@ -187,7 +188,7 @@ impl Database {
         for change in &users {
             let batch = Batch { revision: rights.revision(), changes: vec![change.clone()] };
             let applied = rights.apply(Index::ZERO, &batch.encode());
-            applied.map_err(|why| unsupported(format!("{change}: {why}")))?;
+            applied.map_err(|why| unsupported(message!("{change}: {why}")))?;
         }
 
         let is_corrupt = self.has_alarm(AlarmType::Corrupt);

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use serde::Deserialize;
 use serde_json::Value;
+use synod_error::{ErrorMessage, bail};
 
 use super::records::{ConfChange, Entry, RaftSnapshot, SnapFile, decode};
 use super::wal::Log;
@@ -58,13 +59,13 @@ impl Membership {
         Ok((newest, membership))
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, String> {
+    fn decode(bytes: &[u8]) -> Result<Self, ErrorMessage> {
         let file: SnapFile = decode(bytes, "the file")?;
         if crc32c::crc32c(&file.data) != file.crc {
-            return Err("it does not match its checksum".into());
+            bail!("it does not match its checksum");
         }
         let snapshot: RaftSnapshot = decode(&file.data, "the snapshot")?;
-        let tree: Value = serde_json::from_slice(&snapshot.data).map_err(|why| why.to_string())?;
+        let tree: Value = serde_json::from_slice(&snapshot.data).map_err(ErrorMessage::new)?;
 
         // The folder `0` describes the cluster, and `1` has the keys of the v2 API.
         let root = &tree["Root"]["Children"];
@@ -87,7 +88,7 @@ impl Membership {
     }
 
     /// Applies a change of members. Like etcd, skips one that is invalid by now.
-    pub(super) fn apply(&mut self, entry: &Entry) -> Result<(), String> {
+    pub(super) fn apply(&mut self, entry: &Entry) -> Result<(), ErrorMessage> {
         if !entry.changes_members() {
             return Ok(());
         }

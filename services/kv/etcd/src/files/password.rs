@@ -3,13 +3,14 @@
 use base64::Engine;
 use bcrypt::BASE_64;
 use synod_auth_core::Password;
+use synod_error::{ErrorMessage, message};
 
 /// The cost that etcd uses by default.
 const DEFAULT_COST: u32 = 10;
 const SALT_DIGITS: usize = 22;
 
 /// Parses a hash. The error gives the cause.
-pub(crate) fn parse(text: &[u8]) -> Result<Password, String> {
+pub(crate) fn parse(text: &[u8]) -> Result<Password, ErrorMessage> {
     let parts = || {
         let text = str::from_utf8(text).ok()?;
         let rest = ["$2a$", "$2b$", "$2y$"].iter().find_map(|start| text.strip_prefix(start))?;
@@ -21,7 +22,9 @@ pub(crate) fn parse(text: &[u8]) -> Result<Password, String> {
     let (cost, salt, hash) = parts().ok_or("the password's hash is not one of bcrypt")?;
     match Password::BCRYPT_COSTS.contains(&cost) {
         true => Ok(Password::Bcrypt { cost, salt, hash }),
-        false => Err(format!("the password's bcrypt cost is outside {:?}", Password::BCRYPT_COSTS)),
+        false => {
+            Err(message!("the password's bcrypt cost is outside {:?}", Password::BCRYPT_COSTS))
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The protobuf messages in etcd's files, with the fields that are read.
 
 use prost::Message;
+use synod_error::{ErrorMessage, message};
 
 use crate::messages::{
     AlarmRequest, AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
@@ -11,8 +12,8 @@ use crate::messages::{
 };
 
 /// Decodes a message. The error names `what` it is.
-pub(super) fn decode<M: Message + Default>(bytes: &[u8], what: &str) -> Result<M, String> {
-    M::decode(bytes).map_err(|_| format!("{what} cannot be decoded"))
+pub(super) fn decode<M: Message + Default>(bytes: &[u8], what: &str) -> Result<M, ErrorMessage> {
+    M::decode(bytes).map_err(|_| message!("{what} cannot be decoded"))
 }
 
 /// A record of the write-ahead log.

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use synod_auth_core::Kind;
+use synod_error::ErrorMessage;
 use synod_kv_core::limits::MAX_FLAT_TXN_ACTIONS;
 use synod_kv_core::mvcc::{Error, LeaseId, Output, Read, Write};
 
@@ -17,7 +18,7 @@ use crate::messages::{
 
 impl Database {
     /// Applies an entry. Fails if etcd may have applied it and the store cannot.
-    pub(super) fn replay(&mut self, entry: &Entry) -> Result<(), String> {
+    pub(super) fn replay(&mut self, entry: &Entry) -> Result<(), ErrorMessage> {
         if entry.changes_members() {
             return Ok(());
         }
@@ -46,7 +47,7 @@ impl Database {
                 return Ok(());
             }
         };
-        match self.write(&write.map_err(|status| status.message)?) {
+        match self.write(&write.map_err(|status| ErrorMessage::new(status.message))?) {
             // These requests fail in etcd too.
             Ok(_)
             | Err(
@@ -56,7 +57,7 @@ impl Database {
                 | Error::TtlTooLarge
                 | Error::FutureRevision,
             ) => Ok(()),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(ErrorMessage::new(error)),
         }
     }
 

@@ -101,9 +101,9 @@ fn put(key: &'static str) -> Action {
 }
 
 /// The keys that the log has added, or the error.
-fn added(log: &[u8]) -> Result<String, String> {
+fn added(log: &[u8]) -> Result<String, Error> {
     let dir = directory(&database(), log);
-    let read = read_directory(dir.path(), None).map_err(|error| error.to_string())?;
+    let read = read_directory(dir.path(), None)?;
     let keys = Listing::of(&read.contents.store).unwrap().keys;
     let names = keys.iter().map(|key| str::from_utf8(key.key()).unwrap());
     Ok(names.filter(|name| !name.starts_with("old/")).collect())
@@ -152,10 +152,12 @@ fn a_torn_last_write_is_dropped_and_other_damage_to_the_log_is_refused() {
 
     let mut flipped = whole.clone();
     flipped[1_000] ^= 2;
-    assert!(added(&flipped).unwrap_err().contains("checksum"));
-    assert!(added(&whole[..whole.len() - 100]).unwrap_err().contains("cut short"));
-    assert!(added(&[0xff; 64]).unwrap_err().contains("impossible length"));
-    assert!(added(&log(vec![(2, 5, put("a"))])).unwrap_err().contains("lacks the entries"));
+    assert!(added(&flipped).unwrap_err().to_string().contains("checksum"));
+    assert!(added(&whole[..whole.len() - 100]).unwrap_err().to_string().contains("cut short"));
+    assert!(added(&[0xff; 64]).unwrap_err().to_string().contains("impossible length"));
+    assert!(
+        added(&log(vec![(2, 5, put("a"))])).unwrap_err().to_string().contains("lacks the entries")
+    );
 }
 
 #[test]

@@ -8,6 +8,7 @@ use bytes::Buf;
 use prost::Message;
 use ring::digest::{Context, SHA256};
 use synod_auth_core::{Change, Command, KeyGrant, KeyRange, KeySet, Kind, ROOT};
+use synod_error::ErrorMessage;
 
 use super::bolt::Bolt;
 use super::records::{Action, Role, Sender, User, decode};
@@ -156,7 +157,7 @@ impl Users {
     }
 
     /// The changes that create these users in synod. The same users always give the same changes.
-    pub(super) fn changes(&self) -> Result<Vec<Change>, String> {
+    pub(super) fn changes(&self) -> Result<Vec<Change>, ErrorMessage> {
         let mut changes = Vec::new();
         if self.roles.contains_key(ROOT_ROLE)
             || self.users.keys().any(|user| self.has_root_role(user))

@@ -11,6 +11,8 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
+use synod_error::{ErrorMessage, bail};
+
 use super::records::{Entry, HardState, Metadata, Record, SnapshotMark, decode};
 use super::{Error, Position};
 
@@ -98,7 +100,9 @@ impl Log {
             let mut frame = vec![0; (record_bytes + padding_bytes) as usize];
             input.read_exact(&mut frame).map_err(Error::io(path))?;
             match self.verified(&frame[..record_bytes as usize]) {
-                Some(record) => self.take(&record, applied).map_err(|why| damaged(&why))?,
+                Some(record) => {
+                    self.take(&record, applied).map_err(|why| damaged(&why.to_string()))?
+                }
                 // The member acknowledges no entry before its write is complete.
                 None if is_last && has_unwritten_sector(offset + 8, &frame) => break,
                 None => return Err(damaged("a record does not match its checksum")),
@@ -121,12 +125,12 @@ impl Log {
         (record.crc == expected).then_some(record)
     }
 
-    fn take(&mut self, record: &Record, applied: u64) -> Result<(), String> {
+    fn take(&mut self, record: &Record, applied: u64) -> Result<(), ErrorMessage> {
         match record.kind {
             METADATA => {
                 let metadata: Metadata = decode(&record.data, "the member's id")?;
                 if self.metadata.member != 0 && self.metadata != metadata {
-                    return Err("the files of the log are from different members".into());
+                    bail!("the files of the log are from different members");
                 }
                 self.metadata = metadata;
             }
@@ -150,7 +154,7 @@ impl Log {
                 }
             }
             CRC => {}
-            kind => return Err(format!("a record has the unknown kind {kind}")),
+            kind => bail!("a record has the unknown kind {kind}"),
         }
         Ok(())
     }

@@ -10,18 +10,19 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use serde_json::Value;
+use synod_error::{ErrorMessage, bail};
 
 use crate::messages::{Cardinality, Field, Kind, Schema};
 
 /// Encodes a JSON object as a message. The error says which field is invalid.
-pub(super) fn to_message(schema: &Schema, json: &Value) -> Result<Vec<u8>, String> {
+pub(super) fn to_message(schema: &Schema, json: &Value) -> Result<Vec<u8>, ErrorMessage> {
     let mut out = Vec::new();
     for (name, value) in json.as_object().ok_or("a message must be a JSON object")? {
         let field = schema.fields().find(|field| is_named(field, name));
         let Some(field) = field.filter(|_| !value.is_null()) else { continue };
         let values = match (field.cardinality, value) {
             (Cardinality::Repeated, Value::Array(values)) => values,
-            (Cardinality::Repeated, _) => return Err(format!("{name} must be a list")),
+            (Cardinality::Repeated, _) => bail!("{name} must be a list"),
             (Cardinality::Single | Cardinality::Oneof, _) => std::slice::from_ref(value),
         };
         for value in values {
@@ -40,7 +41,7 @@ fn is_named(field: &Field, name: &str) -> bool {
     field.name == name || camel_case.eq(name.chars())
 }
 
-fn encode(field: &Field, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
+fn encode(field: &Field, value: &Value, out: &mut Vec<u8>) -> Result<(), ErrorMessage> {
     let invalid = || format!("invalid value for the field {}", field.name);
     let bytes = match field.kind {
         Kind::Message(schema) => to_message(schema(), value)?,
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
     use crate::messages::{Message, TxnRequest};
 
-    fn round_trip(json: &Value) -> Result<Value, String> {
+    fn round_trip(json: &Value) -> Result<Value, ErrorMessage> {
         let decoded = TxnRequest::decode(&to_message(TxnRequest::schema(), json)?[..]).unwrap();
         let mut text = String::new();
         write(TxnRequest::schema(), &decoded.encode_to_vec(), &mut text).unwrap();
@@ -163,7 +164,7 @@ mod tests {
             ("version", json!("9223372036854775808")),
         ] {
             let error = round_trip(&json!({ "compare": [{ name: value }] })).unwrap_err();
-            assert!(error.ends_with(name), "{error}");
+            assert!(error.to_string().ends_with(name), "{error}");
         }
     }
 }

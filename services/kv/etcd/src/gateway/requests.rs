@@ -32,7 +32,7 @@ pub(super) fn messages(
 
 fn encode(schema: &Schema, object: &[u8], max_bytes: usize) -> Result<Bytes, Status> {
     let value = synod_http::parse_json(object).map_err(|error| invalid(error.to_string()))?;
-    let message = json::to_message(schema, &value).map_err(invalid)?;
+    let message = json::to_message(schema, &value).map_err(|why| invalid(why.into()))?;
     if message.len() > max_bytes { Err(too_large(max_bytes)) } else { Ok(message.into()) }
 }
 

@@ -2,6 +2,7 @@
 //! message that lacks a required field, and strict ones also refuse unknown names.
 
 use serde_json::{Value, json};
+use synod_error::{ErrorMessage, bail, message};
 
 /// Each message with its fields as `name:type`. `!` marks a required field, and `[]` a list. An
 /// enumeration is written `A|B`. `object` is passed on from a client and is not checked.
@@ -166,7 +167,7 @@ pub(super) fn assert_valid(kind: &str, value: &Value) {
     assert_eq!(check(kind, value), Ok(()), "{value}");
 }
 
-fn check(kind: &str, value: &Value) -> Result<(), String> {
+fn check(kind: &str, value: &Value) -> Result<(), ErrorMessage> {
     if let Some(element) = kind.strip_suffix("[]") {
         let list = value.as_array().ok_or("is not a list")?;
         return list.iter().try_for_each(|value| check(element, value));
@@ -190,21 +191,21 @@ fn check(kind: &str, value: &Value) -> Result<(), String> {
         "object" => value.is_object(),
         names => names.split('|').any(|name| text == Some(name)),
     };
-    if is_valid { Ok(()) } else { Err(format!("is not {kind}")) }
+    if is_valid { Ok(()) } else { Err(message!("is not {kind}")) }
 }
 
-fn check_fields(fields: &str, value: &Value) -> Result<(), String> {
+fn check_fields(fields: &str, value: &Value) -> Result<(), ErrorMessage> {
     let mut rest = value.as_object().ok_or("is not an object")?.clone();
     for (name, kind) in fields.split(' ').map(|field| field.split_once(':').unwrap()) {
         match rest.remove(name) {
             Some(value) => {
                 check(kind.trim_end_matches('!'), &value).map_err(|why| format!("{name} {why}"))?;
             }
-            None if kind.ends_with('!') => return Err(format!("lacks {name}")),
+            None if kind.ends_with('!') => bail!("lacks {name}"),
             None => {}
         }
     }
-    rest.keys().next().map_or(Ok(()), |name| Err(format!("has the unknown field {name}")))
+    rest.keys().next().map_or(Ok(()), |name| Err(message!("has the unknown field {name}")))
 }
 
 #[test]
@@ -216,7 +217,7 @@ fn the_check_finds_missing_unknown_and_mistyped_fields() {
         let mut framework = valid.clone();
         change(&mut framework);
         let response = json!({ "get_frameworks": { "frameworks": [framework] } });
-        check("Response", &response).err().unwrap_or_default()
+        check("Response", &response).err().map(String::from).unwrap_or_default()
     };
     assert_eq!(check_changed(|_| ()), "");
     assert_eq!(
