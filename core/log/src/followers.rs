@@ -1,7 +1,9 @@
 //! A leader's followers, as far as all protocols treat them alike.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
+use synod_consensus::{Member, Peer};
 use synod_engine::NodeId;
 
 use crate::{Presence, Replica, Standing};
@@ -61,4 +63,33 @@ impl<P: FollowerProgress> Followers for BTreeMap<NodeId, P> {
             }
         }
     }
+}
+
+/// Updates a leader's followers from the membership. `new` creates the progress of a member that
+/// is new or has lost its data. A removed member is kept until it learns of its removal.
+pub fn follow_members<P: FollowerProgress>(
+    followers: &mut BTreeMap<NodeId, P>,
+    replica: &Replica,
+    mut new: impl FnMut(&Member) -> P,
+) {
+    let members = replica.members.current();
+    for member in members.iter().filter(|member| member.node != replica.settings.node) {
+        if !followers.get(&member.node).is_some_and(|known| known.presence().is(member)) {
+            followers.insert(member.node, new(member));
+        }
+    }
+    followers.mark_removed(replica);
+}
+
+/// The status of the followers that are members. `installs` says whether one receives a snapshot.
+pub fn peers<P: FollowerProgress>(
+    followers: &BTreeMap<NodeId, P>,
+    installs: impl Fn(NodeId, &P) -> bool,
+) -> Vec<Peer> {
+    let members = followers.iter().filter(|(_, progress)| !progress.presence().is_leaving());
+    let peer = |(&node, progress): (&NodeId, &P)| {
+        let Standing { matched, is_heard, .. } = progress.standing();
+        Peer { node, matched, installs: installs(node, progress), heard: is_heard }
+    };
+    members.map(peer).collect()
 }

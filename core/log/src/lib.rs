@@ -12,6 +12,7 @@
 //! | [`Replica`] | members, commit index, snapshots and the lease promise of a node |
 //! | [`StoredLog`] | replay, appends, commits and compaction in Raft and ZAB |
 //! | [`LeaderRequests`], [`Followers`] | proposals, reads, transfers and the quorum check at a leader |
+//! | [`follow_members`], [`peers`] | the followers of a leader, and their status |
 //! | [`FollowerRequests`] | reads and forwarded proposals at a follower |
 //!
 //! | type | contents | owner |
@@ -82,7 +83,7 @@ pub use deprecated::{Heir, Places, Pursuit, Questions, tell};
 pub use effects::{Effects, Numbered, Protocol, SharedMessage, SharedTimer};
 pub use follower_reads::{FollowerReads, ReadId, ReadIds, ReadResult};
 pub use follower_requests::FollowerRequests;
-pub use followers::{FollowerProgress, Followers};
+pub use followers::{FollowerProgress, Followers, follow_members, peers};
 pub use forwards::{Answer, Forwards, Lanes, Parcel, Receipt};
 pub use histories::{ForwardedIndexes, Histories};
 pub use leader_requests::LeaderRequests;

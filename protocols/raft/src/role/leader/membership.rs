@@ -6,7 +6,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use synod_consensus::{Batch, Change, Event, MemberRole, Membership, Payload, Peer, Refusal};
-use synod_engine::{NodeId, Token};
+use synod_engine::Token;
 use synod_log::{Followers, Presence, Successor};
 
 use crate::Rules;
@@ -77,22 +77,15 @@ impl Leader {
         self.requests.promises.members_changed();
     }
 
-    /// Updates the set of followers from the membership. A member that lost its data starts from
-    /// scratch. A removed member is kept until it learns of its removal.
+    /// Updates the set of followers from the membership.
     pub(super) fn follow_members<R: Rules>(&mut self, state: &State<R>) {
-        let members = state.replica.members.current();
         let next = state.log.last().index.next();
-        for member in members.iter().filter(|member| member.node != state.me()) {
-            if !self.followers.get(&member.node).is_some_and(|known| known.presence.is(member)) {
-                let presence = Presence::of(member);
-                let progress = match member.seat == MemberRole::Arbiter {
-                    true => Progress::arbiter(presence),
-                    false => Progress::new(next, presence),
-                };
-                self.followers.insert(member.node, progress);
+        synod_log::follow_members(&mut self.followers, &state.replica, |member| {
+            match member.seat == MemberRole::Arbiter {
+                true => Progress::arbiter(Presence::of(member)),
+                false => Progress::new(next, Presence::of(member)),
             }
-        }
-        self.followers.mark_removed(&state.replica);
+        });
     }
 
     /// Leaves a joint membership once it is committed (§6). Once this node's own removal is
@@ -133,13 +126,8 @@ impl Leader {
 
     /// The status of the other members.
     pub(crate) fn peers(&self) -> Vec<Peer> {
-        let peers = self.followers.iter().filter(|(_, progress)| !progress.presence.is_leaving());
-        let peer = |(node, progress): (&NodeId, &Progress)| Peer {
-            node: *node,
-            matched: progress.matched,
-            installs: matches!(progress.mode, Mode::Install { .. }),
-            heard: progress.presence.is_responsive(),
-        };
-        peers.map(peer).collect()
+        synod_log::peers(&self.followers, |_, progress| {
+            matches!(progress.mode, Mode::Install { .. })
+        })
     }
 }

@@ -12,7 +12,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use synod_consensus::{BadChange, Batch, Change, Event, Membership, Payload, Peer, Refusal};
-use synod_engine::{NodeId, Token};
+use synod_engine::Token;
 use synod_log::{Followers, Presence, Successor};
 
 use crate::Rules;
@@ -89,20 +89,13 @@ impl Leader {
         self.follow_members(state);
     }
 
-    /// Updates the set of followers from the membership. A member that lost its data starts from
-    /// scratch. A removed member is kept until it learns of its removal.
+    /// Updates the set of followers from the membership.
     pub(super) fn follow_members<R: Rules>(&mut self, state: &State<R>) {
-        let members = state.replica.members.current();
-        for member in members.iter().filter(|member| member.node != state.me()) {
-            if !self.followers.get(&member.node).is_some_and(|known| known.presence.is(member)) {
-                let presence = Presence::of(member);
-                self.followers.insert(member.node, Progress::new(presence));
-            }
-        }
-
+        synod_log::follow_members(&mut self.followers, &state.replica, |member| {
+            Progress::new(Presence::of(member))
+        });
         self.is_caretaker =
             state.replica.is_voter() && state.replica.members.priority(state.me()) == 0;
-        self.followers.mark_removed(&state.replica);
     }
 
     /// Leaves a joint membership once it is committed. Once this node's own removal is committed,
@@ -145,13 +138,6 @@ impl Leader {
 
     /// The status of the other members.
     pub(crate) fn peers(&self) -> Vec<Peer> {
-        let peers = self.followers.iter().filter(|(_, progress)| !progress.presence.is_leaving());
-        let peer = |(node, progress): (&NodeId, &Progress)| Peer {
-            node: *node,
-            matched: progress.matched,
-            installs: progress.installs(),
-            heard: progress.presence.is_responsive(),
-        };
-        peers.map(peer).collect()
+        synod_log::peers(&self.followers, |_, progress| progress.installs())
     }
 }

@@ -208,20 +208,13 @@ impl Leader {
         Becomes::Same
     }
 
-    /// Updates the set of followers from the membership. A member that lost its data starts from
-    /// scratch. A removed member is kept until it learns of its removal.
+    /// Updates the set of followers from the membership.
     pub(super) fn follow_members<R: Rules>(&mut self, state: &mut State<R>) {
-        let members = state.replica.members.current().clone();
         let next = state.replica.commit.next();
-        let me = state.me();
-        for member in members.iter().filter(|member| member.node != me) {
-            if !self.followers.get(&member.node).is_some_and(|known| known.presence.is(member)) {
-                let presence = Presence::of(member);
-                self.followers.insert(member.node, Progress::new(next, presence));
-                state.serving.forget(member.node);
-            }
-        }
-        self.followers.mark_removed(&state.replica);
+        synod_log::follow_members(&mut self.followers, &state.replica, |member| {
+            state.serving.forget(member.node);
+            Progress::new(next, Presence::of(member))
+        });
     }
 
     /// Whether a majority of the members durably knows the current membership.
@@ -235,13 +228,6 @@ impl Leader {
 
     /// The status of the other members.
     pub(crate) fn peers<R: Rules>(&self, state: &State<R>) -> Vec<Peer> {
-        let peers = self.followers.iter().filter(|(_, progress)| !progress.presence.is_leaving());
-        let peer = |(node, progress): (&NodeId, &Progress)| Peer {
-            node: *node,
-            matched: progress.prefix,
-            installs: state.serving.installs(*node),
-            heard: progress.presence.is_responsive(),
-        };
-        peers.map(peer).collect()
+        synod_log::peers(&self.followers, |node, _| state.serving.installs(node))
     }
 }
