@@ -9,7 +9,21 @@ permissions:
   contents: write
 
 jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v4
+      - uses: EmbarkStudios/cargo-deny-action@v2
+        env:
+          # The action's container need not have the shell that `.cargo/rustc` uses.
+          RUSTC_WRAPPER: ""
+        with:
+          command: check advisories
+
   release:
+    needs: advisories
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
