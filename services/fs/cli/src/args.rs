@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Args, Subcommand, value_parser};
 use synod_cli::absent::AbsentArgs;
+use synod_error::{ErrorMessage, message};
 use synod_fs_client::{Layout, Path, Refusal};
 
 use crate::destination::Destination;
@@ -201,7 +202,7 @@ pub(crate) enum Command {
 }
 
 /// Parses a path, also as `synod job` writes it: `synod:///PATH`.
-pub(crate) fn parse_path(text: &str) -> Result<Path, String> {
+pub(crate) fn parse_path(text: &str) -> Result<Path, ErrorMessage> {
     let text = text.strip_prefix("synod://").unwrap_or(text);
     text.parse().map_err(|refusal: Refusal| {
         let meant = match text.split_once("://") {
@@ -211,9 +212,9 @@ pub(crate) fn parse_path(text: &str) -> Result<Path, String> {
         };
         // The rules for names are long, so they are shown only if no simple change helps.
         match meant.parse::<Path>() {
-            Ok(_) => format!("paths in the cluster start with /; did you mean {meant}?"),
-            Err(_) if text == "." => "paths in the cluster start with /".to_owned(),
-            Err(_) => refusal.to_string(),
+            Ok(_) => message!("paths in the cluster start with /; did you mean {meant}?"),
+            Err(_) if text == "." => "paths in the cluster start with /".into(),
+            Err(_) => ErrorMessage::new(refusal),
         }
     })
 }

@@ -9,6 +9,8 @@ use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 use std::{env, fs};
 
+use synod_error::{ErrorMessage, bail};
+
 /// The exit codes of mount(8) for a wrong call and for a failed mount.
 const USAGE: u8 = 1;
 const FAILURE: u8 = 32;
@@ -51,13 +53,13 @@ pub(crate) fn intercept() -> Option<ExitCode> {
         Ok(Ok(true)) => return Some(ExitCode::SUCCESS),
         Ok(Ok(false)) => return Some(FAILURE.into()),
         Ok(Err(error)) => (FAILURE, error.to_string()),
-        Err(why) => (USAGE, why),
+        Err(why) => (USAGE, why.to_string()),
     };
     synod_cli::note!("mount.synod: {why}");
     Some(code.into())
 }
 
-fn parse(args: &[String]) -> Result<Call, String> {
+fn parse(args: &[String]) -> Result<Call, ErrorMessage> {
     let usage = "the arguments are CLUSTER:/PATH DIRECTORY [-o OPTIONS], where CLUSTER is a cluster.toml or host:port,host:port";
     let [source, directory, rest @ ..] = args else { return Err(usage.into()) };
     let (cluster, root) = source.split_once(":/").ok_or(usage)?;
@@ -71,14 +73,14 @@ fn parse(args: &[String]) -> Result<Call, String> {
             "-f" => call.is_fake = true,
             // There is no mtab, nothing more to print, and no option that is safe to overlook.
             "-n" | "-v" | "-s" => {}
-            other => return Err(format!("the flag {other} is not supported")),
+            other => bail!("the flag {other} is not supported"),
         }
     }
     Ok(call)
 }
 
 impl Call {
-    fn add(&mut self, option: &str) -> Result<(), String> {
+    fn add(&mut self, option: &str) -> Result<(), ErrorMessage> {
         let as_flag = |name: &str| format!("--{}", name.replace('_', "-"));
         match option.split_once('=') {
             _ if IMPLIED.contains(&option) || option.starts_with("x-") => {}
@@ -92,7 +94,7 @@ impl Call {
             Some(("key", file)) => self.variables.push(("SYNOD_KEY", file.into())),
             Some(("token_file", file)) => self.token_file = Some(file.into()),
             _ => {
-                return Err(format!("the option {option:?} is not supported; nothing was mounted"));
+                bail!("the option {option:?} is not supported; nothing was mounted");
             }
         }
         Ok(())
@@ -141,7 +143,7 @@ fn is_mounted(directory: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn call(line: &str) -> Result<Call, String> {
+    fn call(line: &str) -> Result<Call, ErrorMessage> {
         parse(&Vec::from_iter(line.split(' ').map(String::from)))
     }
 
@@ -156,7 +158,12 @@ mod tests {
             "--cluster=a:7301,[::1]:7301 --root=/team/a:/b --hard --cache-time=2s --read-only"
         );
         assert_eq!(variables, [("SYNOD_CA", "/ca.pem".into())]);
-        assert!(call("/etc/cluster.toml:/ /mnt -o noexec").unwrap_err().contains("\"noexec\""));
-        assert!(call("a:7301 /mnt").unwrap_err().contains("CLUSTER:/PATH"));
+        assert!(
+            call("/etc/cluster.toml:/ /mnt -o noexec")
+                .unwrap_err()
+                .to_string()
+                .contains("\"noexec\"")
+        );
+        assert!(call("a:7301 /mnt").unwrap_err().to_string().contains("CLUSTER:/PATH"));
     }
 }

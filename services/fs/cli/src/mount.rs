@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 use synod_cli::LogFormat;
 use synod_cli::exit::{Failure, Result};
+use synod_error::ErrorMessage;
 use synod_fs_client::{Client, Layout, Path};
 
 use crate::args::parse_path;
@@ -39,7 +40,7 @@ pub(crate) struct MountArgs {
     pub(crate) log_format: LogFormat,
 }
 
-fn parse_session_timeout(text: &str) -> std::result::Result<Duration, String> {
+fn parse_session_timeout(text: &str) -> std::result::Result<Duration, ErrorMessage> {
     let timeout = synod_io::duration::parse(text)?;
     let is_valid = (Duration::from_secs(1)..=Duration::from_hours(1)).contains(&timeout);
     if is_valid { Ok(timeout) } else { Err("it must be between 1s and 1h".into()) }

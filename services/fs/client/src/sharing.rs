@@ -29,5 +29,5 @@ pub fn secret(
 /// Bytes as lower-case hexadecimal digits. The function of `synod_tls` exists only in builds with TLS.
 #[must_use]
 pub fn hexadecimal(bytes: &[u8]) -> String {
-    Vec::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))).concat()
+    synod_io::hex(bytes)
 }

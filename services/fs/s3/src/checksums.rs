@@ -9,6 +9,7 @@ use s3s::dto::{self, ChecksumType};
 use s3s::{S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 use synod_fs_client::objects::{Attributes, CHECKSUMS};
+use synod_io::hex;
 
 use crate::screen::unsupported;
 
@@ -265,14 +266,6 @@ impl Sums {
         synod_codec::encode(self, &mut bytes);
         bytes.into()
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 15])
-        .filter_map(|digit| char::from_digit(digit.into(), 16))
-        .collect()
 }
 
 /// The entity tag of an object whose parts have these.

@@ -13,6 +13,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use prometheus_client::registry::Registry;
 use synod_cluster::config::Node;
+use synod_error::ErrorMessage;
 use synod_fs_client::{Client, Options};
 use synod_http::{
     AnnouncedPort, ConnectionSlot, ConnectionSlots, HttpServer, Origin, Protocol, SlotLimits,
@@ -86,7 +87,7 @@ impl Drop for OwnRuntime {
 }
 
 impl Host {
-    pub(crate) fn open(file: &Node, metrics: &mut Registry) -> Result<Self, String> {
+    pub(crate) fn open(file: &Node, metrics: &mut Registry) -> Result<Self, ErrorMessage> {
         let settings = Settings::of(file)?;
         let cannot = |error: io::Error| format!("cannot serve S3's clients: {error}");
         let reserved =

@@ -15,11 +15,12 @@ use synod_fs_client::inode::MAX_CONTENTS_BYTES;
 use synod_fs_client::objects::{Key, ObjectOp};
 use synod_fs_client::threads::Threads;
 use synod_fs_client::{File, InodeId, Path};
+use synod_io::hex;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use crate::api::{Call, Gateway};
-use crate::checksums::{Algorithm, Hasher, Sum, hex};
+use crate::checksums::{Algorithm, Hasher, Sum};
 use crate::error::{Translated, custom, unexpected};
 use crate::meter::Meter;
 

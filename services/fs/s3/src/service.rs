@@ -18,7 +18,7 @@ pub(crate) static PROFILE: Profile = Profile {
 
 /// The S3 API as a service of a node.
 pub static DECLARATION: Service = Service {
-    check_settings: |file| Settings::of(file).map(drop),
+    check_settings: |file| Ok(Settings::of(file).map(drop)?),
     startup_text: Some(startup_text),
     ..Service::front_end(PROFILE, 16, seed)
 };

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use synod_cluster::config::Node;
+use synod_error::{Context, ErrorMessage, bail};
 use synod_fs_client::objects::DEFAULT_ROOT;
 use synod_fs_client::{Layout, Path};
 
@@ -60,24 +61,24 @@ impl Default for Settings {
 }
 
 impl Settings {
-    pub(crate) fn of(file: &Node) -> Result<Self, String> {
+    pub(crate) fn of(file: &Node) -> Result<Self, ErrorMessage> {
         let settings: Self = file.settings("s3")?;
         settings.check(file).map_err(|why| format!("[s3] {why}"))?;
         Ok(settings)
     }
 
-    fn check(&self, file: &Node) -> Result<(), String> {
+    fn check(&self, file: &Node) -> Result<(), ErrorMessage> {
         match (&self.access_key, &self.secret_key) {
             (Some(id), Some(secret)) => synod_fs_client::objects::check_key_pair(id, secret)?,
             (None, None) if file.tls.is_some() || !file.services.has("s3") => {}
-            _ => return Err("needs access_key and secret_key; only a node with [tls] has users, who may have keys instead".into()),
+            _ => bail!(
+                "needs access_key and secret_key; only a node with [tls] has users, who may have keys instead"
+            ),
         }
         self.buckets.iter().try_for_each(synod_fs_client::objects::check_bucket_name)?;
-        synod_fs_client::check_visible(&self.root).map_err(|why| format!("root: {why}"))?;
+        synod_fs_client::check_visible(&self.root).context("root")?;
         if let Some(domain) = self.domains.iter().find(|domain| domain.contains([':', '/', '*'])) {
-            return Err(format!(
-                "the domain {domain:?} must be a host name, without a scheme, port or *"
-            ));
+            bail!("the domain {domain:?} must be a host name, without a scheme, port or *");
         }
         for (key, value, range) in [
             ("copies", self.copies.into(), 1..=16),
@@ -85,7 +86,7 @@ impl Settings {
             ("lifecycle_day_ms", self.lifecycle_day_ms, 1_000..=86_400_000),
         ] {
             if !range.contains(&value) {
-                return Err(format!("{key} must be from {} to {}", range.start(), range.end()));
+                bail!("{key} must be from {} to {}", range.start(), range.end());
             }
         }
         Ok(())

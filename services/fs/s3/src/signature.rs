@@ -8,8 +8,8 @@ use ring::{digest, hmac};
 use s3s::auth::SecretKey;
 use s3s::header::{X_AMZ_CONTENT_SHA256, X_AMZ_DATE};
 use s3s::region::Region;
+use synod_io::hex;
 
-use crate::checksums::hex;
 use crate::screen::parameters;
 
 pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";

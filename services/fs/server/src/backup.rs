@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::stream::FuturesUnordered;
+use synod_error::{ErrorMessage, message};
 use synod_fs_client::inode::InodeError;
 use synod_fs_client::{Change, Client, Error, LossDetector, Options, Path, Refusal, SNAPSHOTS};
 use synod_http::backup::external::{Counts, ExternalData, Sink, Source, Step, Transfer};
@@ -69,7 +70,7 @@ pub(crate) fn save_stopped<'a>(
         let store = Store::lock(&config);
         let store = store.map_err(|error| format!("{}: {error}", config.dir.display()))?;
         let state = state.state().expect("the file system's log holds its namespace");
-        walk::save(Tree::Stopped(state, &store), sink).await
+        Ok(walk::save(Tree::Stopped(state, &store), sink).await?)
     })
 }
 
@@ -89,7 +90,7 @@ struct Files {
 
 impl Transfer for Files {
     fn save<'a>(&'a self, sink: &'a mut dyn Sink) -> Step<'a> {
-        Box::pin(self.save_tree(sink))
+        Box::pin(async move { Ok(self.save_tree(sink).await?) })
     }
 
     fn schedule_by(&mut self, node: u64) {
@@ -117,7 +118,8 @@ impl Transfer for Files {
         to: &str,
         chunks: &mut dyn Iterator<Item = Bytes>,
     ) -> Option<Result<Counts, String>> {
-        Some(Selection::find(only, to, chunks).map(|(selection, counts)| {
+        let found = Selection::find(only, to, chunks).map_err(String::from);
+        Some(found.map(|(selection, counts)| {
             self.selection = Some(selection);
             counts
         }))
@@ -136,7 +138,7 @@ impl Transfer for Files {
     }
 
     fn write_back<'a>(&'a self, source: Source<'a>) -> Step<'a> {
-        Box::pin(self.restore(source))
+        Box::pin(async move { Ok(self.restore(source).await?) })
     }
 }
 
@@ -157,7 +159,7 @@ impl Files {
         }
     }
 
-    async fn save_tree(&self, sink: &mut dyn Sink) -> Result<(), String> {
+    async fn save_tree(&self, sink: &mut dyn Sink) -> Result<(), ErrorMessage> {
         let tree = match self.take_snapshot().await {
             // The level never falls, so a snapshot that was taken below it has no extensions.
             Ok(()) => match about(self.snapshot.clone(), self.client.is_extended()).await? {
@@ -204,7 +206,7 @@ impl Files {
         Ok(path.names().try_fold(self.snapshot.clone(), |path, name| path.join(name))?)
     }
 
-    async fn restore(&self, source: Source<'_>) -> Result<(), String> {
+    async fn restore(&self, source: Source<'_>) -> Result<(), ErrorMessage> {
         let Source { chunks, missing, refused } = source;
         let rejected = RefCell::new(BTreeSet::new());
         let is_awaited = exposure::is_awaited(&self.nodes, self.timeout).await;
@@ -299,12 +301,12 @@ fn snapshot_path(owner: u32) -> Path {
 }
 
 /// Runs `work`, and adds the path to its error.
-async fn about<T>(path: Path, work: impl Future<Output = Done<T>>) -> Result<T, String> {
+async fn about<T>(path: Path, work: impl Future<Output = Done<T>>) -> Result<T, ErrorMessage> {
     work.await.map_err(|error| named(&path, &error))
 }
 
-fn named(path: &Path, error: &Error) -> String {
-    format!("{:?}: {error}", path.as_str())
+fn named(path: &Path, error: &Error) -> ErrorMessage {
+    message!("{:?}: {error}", path.as_str())
 }
 
 fn linked_to(original: &Path) -> String {

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
+use synod_error::{ErrorMessage, bail};
 use synod_fs_namespace::Policy;
 
 use crate::StorageOptions;
@@ -62,7 +63,7 @@ impl Config {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(error.to_string()),
         };
-        let config = config.and_then(Self::checked);
+        let config = config.and_then(|config: Self| Ok(config.checked()?));
         let config =
             config.map_err(|why| format!("{FILE}: {}; nothing was changed", why.trim_end()))?;
         Ok(Self { dir: dir.join(&config.dir), node_dir: dir.to_owned(), ..config })
@@ -76,19 +77,19 @@ impl Config {
         Self { dir, host, rack, capacity_bytes, reserve_bytes, ..Self::default() }
     }
 
-    fn checked(self) -> Result<Self, String> {
+    fn checked(self) -> Result<Self, ErrorMessage> {
         for (key, value, least) in [
             ("silence_ms", self.silence_ms, 1_000),
             ("repair_bytes_per_s", self.repair_bytes_per_s, 1_024),
             ("scrub_bytes_per_s", self.scrub_bytes_per_s, 1_024),
         ] {
             if value < least {
-                return Err(format!("{key} must be {least} at least"));
+                bail!("{key} must be {least} at least");
             }
         }
         for (key, name) in [("host", &self.host), ("rack", &self.rack)] {
             if name.as_ref().is_some_and(|name| !(1..=255).contains(&name.len())) {
-                return Err(format!("{key} must have 1 to 255 bytes"));
+                bail!("{key} must have 1 to 255 bytes");
             }
         }
         Ok(self)

@@ -43,7 +43,8 @@ impl Lifecycle for FileLifecycle {
                 "the file system is served on the HTTP port: give this [[node]] an http address";
             return Err(why.into());
         }
-        Store::check(&Config::read(setup.dir)?, Owner { cluster: setup.cluster, node: setup.node })
+        let owner = Owner { cluster: setup.cluster, node: setup.node };
+        Ok(Store::check(&Config::read(setup.dir)?, owner)?)
     }
 
     fn adopt_identity(dir: &Path, cluster: ClusterId, node: NodeId) -> Result<(), String> {

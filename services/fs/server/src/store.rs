@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard, RwLock};
 
 use bytes::Bytes;
 use synod_engine::{ClusterId, NodeId};
+use synod_error::{Context, ErrorMessage};
 use synod_fs_chunks::{Chunk, Fault, Handle, Mutation, Stamp, Version};
 use synod_fs_client::wire::fault;
 use synod_fs_core::server::{Inventory, replicas};
@@ -91,8 +92,8 @@ impl Store {
     }
 
     /// Finds the errors of [`open`](Self::open) that can be found without changing anything.
-    pub(crate) fn check(config: &Config, owner: Owner) -> Result<(), String> {
-        claim(config, owner).map(drop).map_err(|error| format!("{}: {error}", config.dir.display()))
+    pub(crate) fn check(config: &Config, owner: Owner) -> Result<(), ErrorMessage> {
+        claim(config, owner).map(drop).context(config.dir.display())
     }
 
     fn load(config: &Config, owner: Owner) -> io::Result<Self> {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use synod_consensus::StateMachine;
 use synod_engine::Violation;
+use synod_error::{ErrorMessage, bail};
 use synod_fs_chunks::{Handle, Lease};
 use synod_fs_namespace::{Answer, InodeId, Query};
 
@@ -127,12 +128,12 @@ impl Checker {
 impl World {
     /// Checks that all users are done, that each chunk has three equal and correct copies, and that
     /// no garbage is left.
-    pub(crate) fn check_recovered(&self, master: &State) -> Result<(), String> {
+    pub(crate) fn check_recovered(&self, master: &State) -> Result<(), ErrorMessage> {
         let (recorded, disks) = (self.checker.borrow(), self.disks.borrow());
         let (mut contents, mut lacking) = (BTreeMap::new(), None);
         for file in recorded.files() {
             let Ok(Answer::Chunks((_, chunks))) = master.read(&Query::Chunks(file, 0)) else {
-                return Err(format!("{file:?} does not exist"));
+                bail!("{file:?} does not exist");
             };
             for (index, chunk) in chunks {
                 let mut bytes = Vec::new();
@@ -160,10 +161,10 @@ impl World {
             }
         }
         if let Some(chunk) = lacking {
-            return Err(format!("{chunk:?} does not have three equal copies"));
+            bail!("{chunk:?} does not have three equal copies");
         }
         if recorded.busy_users > 0 {
-            return Err(format!("{} users are waiting", recorded.busy_users));
+            bail!("{} users are waiting", recorded.busy_users);
         }
         self.check_no_garbage(master)?;
         let (mut checker, hole) = (recorded.clone(), Bytes::from(vec![0; CHUNK_BYTES as usize]));
@@ -174,18 +175,18 @@ impl World {
                 checker.read(file, index, contents.get(&(file, index)).unwrap_or(&hole), floor);
             }
         }
-        checker.violation.map_or(Ok(()), |violation| Err(violation.to_string()))
+        checker.violation.map_or(Ok(()), |violation| Err(ErrorMessage::new(violation)))
     }
 
-    fn check_no_garbage(&self, master: &State) -> Result<(), String> {
+    fn check_no_garbage(&self, master: &State) -> Result<(), ErrorMessage> {
         for (id, disk) in self.disks.borrow().iter() {
             let answer = master.read(&Query::Holdings(*id, Handle::default()));
             let Ok(Answer::Holdings(holdings)) = answer else { unreachable!("{answer:?}") };
             if self.roster.borrow().draining.contains(id) && !holdings.held.is_empty() {
-                return Err(format!("s{} is not drained", id.0));
+                bail!("s{} is not drained", id.0);
             }
             if let Some(handle) = disk.handles().find(|handle| holdings.disowns(*handle)) {
-                return Err(format!("s{} keeps chunk {}, which is garbage", id.0, handle.0));
+                bail!("s{} keeps chunk {}, which is garbage", id.0, handle.0);
             }
         }
         Ok(())

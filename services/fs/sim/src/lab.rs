@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_engine::{Narrative, NodeId, Unchecked, Violation, Without};
+use synod_error::{ErrorMessage, bail};
 use synod_fs_chunks::{Chunk, Fault, Handle};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, Textbook, running};
 use synod_sim::{Rng, Sim, Transport};
@@ -170,7 +171,12 @@ impl FileSystem {
         Value::Object(chunks.collect())
     }
 
-    fn request(&self, sim: &mut SimOf<Self>, is_write: bool, name: &str) -> Result<String, String> {
+    fn request(
+        &self,
+        sim: &mut SimOf<Self>,
+        is_write: bool,
+        name: &str,
+    ) -> Result<String, ErrorMessage> {
         let index =
             (0..self.chunks).find(|index| name.eq_ignore_ascii_case(&letter(*index).to_string()));
         let index = index.ok_or(format!("the chunks are A to {}", letter(self.chunks - 1)))?;
@@ -179,7 +185,7 @@ impl FileSystem {
             .file
             .ok_or("the file was not created, since the latency exceeds the timeouts")?;
         if client.is_busy() {
-            return Err("the client still waits for its last request".into());
+            bail!("the client still waits for its last request");
         }
         drop(client);
         let submitted = sim.with_app(CLIENT, |host, context| {
@@ -273,7 +279,7 @@ impl System for FileSystem {
     fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
         let [word] = words else { return Err(format!("`{name}` takes one argument")) };
         if let "write" | "read" = name {
-            return self.request(sim, name == "write", word);
+            return Ok(self.request(sim, name == "write", word)?);
         }
         let server = running(sim, word)?;
         let backup = self.backups.get(&server).ok_or(format!("{server} is not a chunk server"))?;

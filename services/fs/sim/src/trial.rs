@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use synod_consensus::{Options, Scripted};
 use synod_engine::{NodeId, Random, Sound, Unchecked, Without};
+use synod_error::ErrorMessage;
 use synod_fs_namespace::{Namespace, Policy};
 use synod_raft::Raft;
 use synod_sim::replicated::Replicated;
@@ -94,13 +95,13 @@ fn recover(cluster: &mut Cluster) {
     cluster.recover(RECOVERY_TIME, |cluster| {
         if cluster.now() >= next_check.get() {
             next_check.set(cluster.now() + CHECK_INTERVAL);
-            missing.replace(check_recovered(cluster).err());
+            missing.replace(check_recovered(cluster).err().map(String::from));
         }
         missing.borrow().clone()
     });
 }
 
-fn check_recovered(cluster: &Cluster) -> Result<(), String> {
+fn check_recovered(cluster: &Cluster) -> Result<(), ErrorMessage> {
     let running = MASTERS.iter().filter_map(|id: &NodeId| cluster.app(*id));
     let newest = running.max_by_key(|node| node.applied()).ok_or("no master runs")?;
     cluster.workload().0.check_recovered(&newest.state().0)

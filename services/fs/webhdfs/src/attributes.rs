@@ -5,16 +5,13 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use serde_json::{Value, json};
 use synod_fs_client::inode::Op;
 use synod_fs_client::{Error, Refusal};
+use synod_io::hex;
 
 use crate::call::invalid;
 use crate::{Call, Exception, Reply, empty, reply};
 
 /// The name spaces that clients of HDFS can use. The others have a meaning to the kernel of a mount.
 const PREFIXES: [&str; 2] = ["user.", "trusted."];
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
 
 /// Decodes `0xHEX`, `0sBASE64`, `"TEXT"` or plain text.
 fn decode(text: &str) -> Option<Vec<u8>> {

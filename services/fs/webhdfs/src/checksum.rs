@@ -3,8 +3,8 @@
 
 use md5::{Digest, Md5};
 use serde_json::{Value, json};
+use synod_io::hex;
 
-use crate::attributes::hex;
 use crate::contents::begin_transfer;
 use crate::{Call, Reply, reply};
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use synod_cli::exit::{Failure, Result};
+use synod_error::ErrorMessage;
 use synod_mapreduce_runner::{Code, Items, Order, Spec, TableOptions};
 
 use super::hadoop::HadoopArgs;
@@ -380,7 +381,7 @@ fn check_reduces(spec: &Spec) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn byte(text: &str) -> std::result::Result<u8, String> {
+pub(super) fn byte(text: &str) -> std::result::Result<u8, ErrorMessage> {
     match text.as_bytes() {
         [byte] => Ok(*byte),
         b"\\t" => Ok(b'\t'),

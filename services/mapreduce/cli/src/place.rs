@@ -4,6 +4,7 @@ use clap::Args;
 use synod_cli::exit::Failure;
 use synod_cli::hosting;
 use synod_cli::target::{ClusterArgs, addresses_in_url};
+use synod_error::ErrorMessage;
 
 /// The flags that all job commands share.
 #[derive(Args, Clone, Debug)]
@@ -56,7 +57,7 @@ pub(crate) enum RunOn {
     Spark(String),
 }
 
-fn parse(text: &str) -> Result<RunOn, String> {
+fn parse(text: &str) -> Result<RunOn, ErrorMessage> {
     let is_address = |address: &str| synod_cli::target::address(address).is_ok();
     match (text, text.strip_prefix("spark://")) {
         ("local", _) => Ok(RunOn::Local),

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{getpgrp, getpid};
 use synod_engine::{Engine, Input, NodeId, TaskId};
+use synod_error::{Context, ErrorMessage};
 use synod_io::driver::{Action, Driver};
 use synod_io::process::{Signal, signal_group};
 use synod_io::random;
@@ -50,13 +51,12 @@ pub(crate) fn serve(factory: Option<&Factory<'_>>) -> ! {
     }
 }
 
-fn prepare() -> Result<(Plan, NodeId, UnixStream), String> {
+fn prepare() -> Result<(Plan, NodeId, UnixStream), ErrorMessage> {
     let number = std::env::var(NUMBER).ok().and_then(|number| number.parse().ok());
     let node = NodeId(number.ok_or("SYNOD_JOB_WORKER is not set to a number")?);
-    let plan = plan().ok_or("SYNOD_JOB_FOLDER is not set")?.map_err(|error| error.to_string())?;
+    let plan = plan().ok_or("SYNOD_JOB_FOLDER is not set")?.map_err(ErrorMessage::new)?;
     let socket = io::stdin().as_fd().try_clone_to_owned();
-    let socket =
-        socket.map_err(|error| format!("cannot use the socket to the coordinator: {error}"))?;
+    let socket = socket.context("cannot use the socket to the coordinator")?;
     Ok((plan, node, socket.into()))
 }
 

@@ -56,7 +56,8 @@ impl Config {
             Err(error) => Err(error.to_string()),
         };
         let config = config.and_then(|config: Self| {
-            crate::worker::check_limits(config.memory_bytes, &config.pass_env).map(|()| config)
+            crate::worker::check_limits(config.memory_bytes, &config.pass_env)?;
+            Ok(config)
         });
         config.map_err(|why| format!("{}: {why}", path.display()))
     }

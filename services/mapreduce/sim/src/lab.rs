@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use serde_json::{Value, json};
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_error::{ErrorMessage, bail};
 use synod_lab::{
     Action, Goal, Setting, Setup, SimOf, Spec, System, Textbook, number, running, value,
 };
@@ -119,7 +120,7 @@ fn doing(sim: &SimOf<MapReduce>, worker: NodeId) -> Option<Doing> {
 }
 
 /// The word count that the settings ask for, if any.
-fn word_count(setup: &Setup) -> Result<Option<WordCount>, String> {
+fn word_count(setup: &Setup) -> Result<Option<WordCount>, ErrorMessage> {
     let maps = setup.number("maps") as usize;
     let bad_record = match setup.choice("bad_record") {
         "fails" => BadRecord::Fails,
@@ -128,7 +129,7 @@ fn word_count(setup: &Setup) -> Result<Option<WordCount>, String> {
     };
     let job = setup.choice("job");
     if bad_record != BadRecord::None && (job == "records" || maps < 2) {
-        return Err("a bad record needs a word count with at least two map tasks".into());
+        bail!("a bad record needs a word count with at least two map tasks");
     }
     let (reduces, combines) = (setup.number("reduces") as u32, job.ends_with("combiner"));
     Ok((job != "records").then(|| WordCount::new(maps, reduces, combines, bad_record)))
@@ -136,27 +137,25 @@ fn word_count(setup: &Setup) -> Result<Option<WordCount>, String> {
 
 impl MapReduce {
     /// Replaces the input of a map task that has not begun.
-    fn set_input(&self, words: &[&str]) -> Result<String, String> {
+    fn set_input(&self, words: &[&str]) -> Result<String, ErrorMessage> {
         let mut job = self.job.borrow_mut();
         let count =
             job.words.as_mut().ok_or("only a word count has words; choose it under Setup")?;
         let Some((map, text)) =
             words.split_first().filter(|(_, text)| (1..=MAX_WORDS).contains(&text.len()))
         else {
-            return Err(format!(
-                "`input` takes the number of a map task and 1 to {MAX_WORDS} words"
-            ));
+            bail!("`input` takes the number of a map task and 1 to {MAX_WORDS} words");
         };
         text.iter().try_for_each(|word| value(word).map(drop))?;
 
         let map = number(map)?;
         let last = count.splits.len() as u64 - 1;
         if map > last {
-            return Err(format!("the map tasks are 0 to {last}"));
+            bail!("the map tasks are 0 to {last}");
         }
         let task = Task { phase: Phase::Map, number: map as u32 };
         if self.attempts.keys().any(|attempt| attempt.task == task) {
-            return Err(format!("{task} has begun; go back to the start to change its input"));
+            bail!("{task} has begun; go back to the start to change its input");
         }
         count.splits[map as usize][0] = text.join(" ");
         Ok(format!("The first line of {task} is now \"{}\".", text.join(" ")))
@@ -290,7 +289,7 @@ impl System for MapReduce {
 
     fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
         let worker = match (name, words) {
-            ("input", _) => return self.set_input(words),
+            ("input", _) => return Ok(self.set_input(words)?),
             ("cancel", []) => {
                 if sim.engine(COORDINATOR).is_none() || tasks(sim).end().is_some() {
                     return Err("the coordinator is down, or the job has ended".into());

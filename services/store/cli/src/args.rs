@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use synod_cli::absent::AbsentArgs;
 use synod_cli::listing::EscapeArgs;
 use synod_cli::target::ClusterArgs;
+use synod_error::ErrorMessage;
 use synod_store_client::parse_ttl;
 use synod_store_core::{DEFAULT_KEYSPACE, Error, Expiry, Level, Tuning};
 
@@ -138,7 +139,7 @@ pub(crate) enum Keyspaces {
     List,
 }
 
-fn parse_default_ttl(text: &str) -> Result<Duration, String> {
+fn parse_default_ttl(text: &str) -> Result<Duration, ErrorMessage> {
     match parse_ttl(text)? {
         Expiry::After(ttl) => Ok(ttl),
         _ => Err("leave out --ttl for a keyspace whose values do not expire".into()),

@@ -1,11 +1,10 @@
 //! Calls and answers with expiry. They wrap [`Call`] and [`Answer`], whose fields are fixed.
 
-use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use synod_error::{ErrorMessage, message};
 
 use crate::{Answer, Call, Entry, Error, Operation};
 
@@ -62,10 +61,10 @@ pub struct TimedAnswer {
 }
 
 /// Checks a time to live, and returns it in milliseconds.
-pub(crate) fn check_ttl(ttl: Duration) -> Result<u64, String> {
+pub(crate) fn check_ttl(ttl: Duration) -> Result<u64, ErrorMessage> {
     match (Duration::from_millis(1)..=MAX_TTL).contains(&ttl) {
         true => Ok(ttl.as_millis() as u64),
-        false => Err(format!("a time to live is between 1 ms and {MAX_TTL_YEARS} years")),
+        false => Err(message!("a time to live is between 1 ms and {MAX_TTL_YEARS} years")),
     }
 }
 
@@ -76,7 +75,7 @@ impl Expiry {
     /// [`Error::Invalid`], which names the limit.
     pub fn check(self) -> Result<(), Error> {
         match self {
-            Self::After(ttl) => check_ttl(ttl).map(drop).map_err(Error::Invalid),
+            Self::After(ttl) => check_ttl(ttl).map(drop).map_err(|why| Error::Invalid(why.into())),
             Self::AtUnixMs(unix_ms) if unix_ms > MAX_DEADLINE_MS => {
                 Err(Error::Invalid("a deadline is in the year 9999 at the latest".into()))
             }

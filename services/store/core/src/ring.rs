@@ -12,6 +12,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_engine::NodeId;
+use synod_error::{ErrorMessage, bail, message};
 
 use crate::MAX_N;
 use crate::expiry::check_ttl;
@@ -185,18 +186,18 @@ impl Ring {
                 Ok(())
             }
             RingChange::Follow(_) => Err("another ring was committed first".into()),
-            RingChange::Create(keyspace) => self.create(keyspace, None),
+            RingChange::Create(keyspace) => Ok(self.create(keyspace, None)?),
             RingChange::CreateExpiring(keyspace, ttl_ms) => {
                 check_ttl(Duration::from_millis(ttl_ms))?;
-                self.create(keyspace, Some(ttl_ms))
+                Ok(self.create(keyspace, Some(ttl_ms))?)
             }
-            RingChange::Drop(name) => self.drop_keyspace(&name),
+            RingChange::Drop(name) => Ok(self.drop_keyspace(&name)?),
         }
     }
 
-    fn drop_keyspace(&mut self, name: &str) -> Result<(), String> {
+    fn drop_keyspace(&mut self, name: &str) -> Result<(), ErrorMessage> {
         if name == DEFAULT_KEYSPACE {
-            return Err(format!("the keyspace {DEFAULT_KEYSPACE} cannot be dropped"));
+            bail!("the keyspace {DEFAULT_KEYSPACE} cannot be dropped");
         }
         let (slot, _) =
             self.keyspace(name).ok_or_else(|| format!("there is no keyspace {name:?}"))?;
@@ -207,21 +208,21 @@ impl Ring {
         Ok(())
     }
 
-    fn create(&mut self, keyspace: Keyspace, ttl_ms: Option<u64>) -> Result<(), String> {
+    fn create(&mut self, keyspace: Keyspace, ttl_ms: Option<u64>) -> Result<(), ErrorMessage> {
         let Keyspace { name, n, .. } = &keyspace;
         let is_plain = |letter: u8| letter.is_ascii_alphanumeric() || b"-_".contains(&letter);
         if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_plain) {
-            return Err(format!("a name has 1 to {MAX_NAME_BYTES} letters, digits, - or _"));
+            bail!("a name has 1 to {MAX_NAME_BYTES} letters, digits, - or _");
         }
         if !(1..=MAX_N).contains(n) {
-            return Err(format!("N is between 1 and {MAX_N}"));
+            bail!("N is between 1 and {MAX_N}");
         }
         match self.keyspace(name) {
             Some((_, there)) if *there == keyspace && self.default_ttl_ms(name) == ttl_ms => Ok(()),
-            Some(_) => Err(format!("the keyspace {name} exists, with other settings")),
+            Some(_) => Err(message!("the keyspace {name} exists, with other settings")),
             None if self.epoch == 0 => Err("the store has not begun yet".into()),
             None if self.live_keyspaces().count() == MAX_KEYSPACES => {
-                Err(format!("a store has at most {MAX_KEYSPACES} keyspaces"))
+                Err(message!("a store has at most {MAX_KEYSPACES} keyspaces"))
             }
             None => {
                 let is_free = |slot: &Keyspace| slot.is_free_for(&keyspace, self.round);
@@ -231,9 +232,9 @@ impl Ring {
                     Some(slot) => self.keyspaces[slot] = keyspace,
                     None if self.keyspaces.len() < MAX_SLOTS => self.keyspaces.push(keyspace),
                     None => {
-                        return Err("too many keyspaces were dropped recently: try again after \
-                                    two rounds of repair"
-                            .into());
+                        bail!(
+                            "too many keyspaces were dropped recently: try again after two rounds of repair"
+                        );
                     }
                 }
                 self.set_default_ttl(slot as u8, ttl_ms);

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use synod_error::{ErrorMessage, bail, message};
 use synod_http::backup::external::{ExternalData, Sink, Source, Step, Transfer};
 use synod_runtime::Frozen;
 use synod_store_client::{Client, Error, Expiry, Keyspace, Operation, TimedAnswer};
@@ -48,27 +49,28 @@ pub(crate) fn save_stopped<'a>(
     let ring = state.state::<Ring>().expect("the store's log holds its ring");
     Box::pin(async move {
         report_awaited(&Survivors::read(dir).awaited(), sink)?;
-        save_tables(&dir.join("store"), ring, sink)
+        Ok(save_tables(&dir.join("store"), ring, sink)?)
     })
 }
 
-fn report_awaited(survivors: &[u64], sink: &mut dyn Sink) -> Result<(), String> {
-    survivors.iter().try_for_each(|node| {
+fn report_awaited(survivors: &[u64], sink: &mut dyn Sink) -> Result<(), ErrorMessage> {
+    for node in survivors {
         let why = format!(
             "the node has not brought them since `synod recover`; if it never will, delete \
              survivor-{node} in the recovered node's directory"
         );
-        sink.missing(&format!("rows of node {node}"), &why)
-    })
+        sink.missing(&format!("rows of node {node}"), &why)?;
+    }
+    Ok(())
 }
 
-fn save_tables(dir: &Path, ring: &Ring, sink: &mut dyn Sink) -> Result<(), String> {
+fn save_tables(dir: &Path, ring: &Ring, sink: &mut dyn Sink) -> Result<(), ErrorMessage> {
     // Opening would create an empty database.
     if !dir.exists() {
-        return Err(format!("{} does not exist", dir.display()));
+        bail!("{} does not exist", dir.display());
     }
-    let tables = Tables::open(dir).map_err(|fault| fault.to_string())?;
-    let mut shares = Share::all(&tables).map_err(|fault| fault.to_string())?;
+    let tables = Tables::open(dir).map_err(ErrorMessage::new)?;
+    let mut shares = Share::all(&tables).map_err(ErrorMessage::new)?;
 
     // The log may know of keyspaces that the replica has not learned of.
     for keyspace in ring.keyspaces.iter().filter(|keyspace| !keyspace.is_dropped()) {
@@ -148,7 +150,7 @@ impl Transfer for Rows {
     }
 
     fn write_back<'a>(&'a self, source: Source<'a>) -> Step<'a> {
-        Box::pin(self.write_pages(source))
+        Box::pin(async move { Ok(self.write_pages(source).await?) })
     }
 }
 
@@ -160,19 +162,19 @@ impl Rows {
 
     /// The keyspaces, each with its default time to live. A node that is cut off may not know the
     /// newest one, so all are asked.
-    async fn keyspaces(&self) -> Result<Vec<(Keyspace, Option<Duration>)>, String> {
+    async fn keyspaces(&self) -> Result<Vec<(Keyspace, Option<Duration>)>, ErrorMessage> {
         let first = self.client.until(|view| view.ring.epoch > 0).await;
-        let first = first.map_err(|error| error.to_string())?;
+        let first = first.map_err(ErrorMessage::new)?;
         let views = join_all(self.nodes.iter().map(Client::status)).await.into_iter().flatten();
         let newest = views.fold(first, |a, b| max_by_key(a, b, |view| view.ring.epoch));
         let ttls = self.client.default_ttls(newest.ring.epoch).await;
-        let ttls = ttls.map_err(|error| error.to_string())?;
+        let ttls = ttls.map_err(ErrorMessage::new)?;
         let with_ttl = |keyspace: &Keyspace| (keyspace.clone(), ttls.get(&keyspace.name).copied());
         Ok(newest.ring.keyspaces.iter().map(with_ttl).collect())
     }
 
     /// Saves at least one page, so that an empty or unreadable keyspace is restored too.
-    async fn save_keyspace(&self, mut page: Page, sink: &mut dyn Sink) -> Result<(), String> {
+    async fn save_keyspace(&self, mut page: Page, sink: &mut dyn Sink) -> Result<(), ErrorMessage> {
         let client = self.client.keyspace(&page.keyspace.name);
         let name = format!("keyspace {}", page.keyspace.name);
         let mut next = Some(0);
@@ -186,7 +188,7 @@ impl Rows {
                 Err(Error::Unavailable(why)) => sink.missing(&name, &why)?,
                 // The keyspace was dropped during the scan.
                 Err(Error::Invalid(why)) if !why.contains(DENIED) => sink.missing(&name, &why)?,
-                Err(error) => return Err(format!("{name}: {error}")),
+                Err(error) => bail!("{name}: {error}"),
             }
             page.save(sink)?;
         }
@@ -194,14 +196,14 @@ impl Rows {
     }
 
     /// Rows are independent of each other, so those of a partly saved keyspace are written too.
-    async fn write_pages(&self, source: Source<'_>) -> Result<(), String> {
+    async fn write_pages(&self, source: Source<'_>) -> Result<(), ErrorMessage> {
         let Source { chunks, refused, .. } = source;
         let check = |what: &str, done| match done {
             Err(Error::Invalid(why)) if !why.contains(DENIED) => {
                 refused(what, &why);
                 Ok(())
             }
-            done => done.map_err(|error| format!("{what:?}: {error}")),
+            done => done.map_err(|error| message!("{what:?}: {error}")),
         };
         let mut created = None;
         let mut client = self.client.clone();
@@ -237,7 +239,7 @@ impl Rows {
         Ok(())
     }
 
-    async fn has_default_ttl(&self, name: &str) -> Result<bool, String> {
+    async fn has_default_ttl(&self, name: &str) -> Result<bool, ErrorMessage> {
         let keyspaces = self.keyspaces().await?;
         Ok(keyspaces.iter().any(|(keyspace, ttl)| keyspace.name == name && ttl.is_some()))
     }

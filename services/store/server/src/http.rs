@@ -130,8 +130,8 @@ async fn one(
     let body = body.map_err(|_| {
         invalid(format!("the value was cut off, or has more than {MAX_VALUE_BYTES} bytes"))
     })?;
-    let mut timed = query::call(&method, &uri, body).map_err(invalid)?;
-    query::apply_headers(&mut timed.call, &headers).map_err(invalid)?;
+    let mut timed = query::call(&method, &uri, body).map_err(|why| invalid(why.into()))?;
+    query::apply_headers(&mut timed.call, &headers).map_err(|why| invalid(why.into()))?;
     if let Err(denial) = permit(&caller, &timed.call) {
         return Ok(denial.into_response());
     }

@@ -4,6 +4,7 @@
 use axum::http::{HeaderMap, Method, Uri};
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
+use synod_error::{Context, ErrorMessage, bail};
 use synod_store_client::parse_ttl;
 use synod_store_core::{Call, Expiry, Operation, TimedCall, Tuning};
 
@@ -12,7 +13,7 @@ pub(crate) const TTL_HEADER: &str = "synod-ttl-ms";
 pub(crate) const DEADLINE_HEADER: &str = "synod-expires-ms";
 
 /// Parses the call. An unknown parameter is an error, because it may be a mistyped `w`.
-pub(crate) fn call(method: &Method, uri: &Uri, body: Bytes) -> Result<TimedCall, String> {
+pub(crate) fn call(method: &Method, uri: &Uri, body: Bytes) -> Result<TimedCall, ErrorMessage> {
     let path = uri.path().strip_prefix("/keys/").unwrap_or_default();
     let (keyspace, key) = path.split_once('/').map_or((path, None), |(it, key)| (it, Some(key)));
     let mut operation = match (method, key.map(decoded)) {
@@ -37,10 +38,10 @@ pub(crate) fn call(method: &Method, uri: &Uri, body: Bytes) -> Result<TimedCall,
             }
             ("context", Operation::Put { context, .. }) => *context = Some(text.into()),
             ("ttl" | "expires_ms", _) if expiry.is_some() => {
-                return Err("a write takes one ttl or one expires_ms".into());
+                bail!("a write takes one ttl or one expires_ms");
             }
             ("ttl", Operation::Put { value: Some(_), .. }) => {
-                expiry = Some(parse_ttl(&text).map_err(|why| format!("ttl: {why}"))?);
+                expiry = Some(parse_ttl(&text).context("ttl")?);
             }
             ("expires_ms", Operation::Put { value: Some(_), .. }) => {
                 expiry = Some(deadline(&text)?);
@@ -50,9 +51,9 @@ pub(crate) fn call(method: &Method, uri: &Uri, body: Bytes) -> Result<TimedCall,
                 *cursor = text.parse().or(Err("the cursor is invalid"))?;
             }
             _ => {
-                return Err(format!(
+                bail!(
                     "{name:?} is not a parameter: there are w, r and sloppy, context for a write, ttl and expires_ms for a PUT, prefix and cursor for a scan"
-                ));
+                );
             }
         }
     }
@@ -61,7 +62,7 @@ pub(crate) fn call(method: &Method, uri: &Uri, body: Bytes) -> Result<TimedCall,
 }
 
 /// Refuses a time in the past, which would delete the key. It is most likely a time in seconds.
-fn deadline(text: &str) -> Result<Expiry, String> {
+fn deadline(text: &str) -> Result<Expiry, ErrorMessage> {
     match text.parse() {
         Ok(unix_ms) if unix_ms > synod_io::clock::now_ms() => Ok(Expiry::AtUnixMs(unix_ms)),
         Ok(_) | Err(_) => Err("expires_ms is a future time in milliseconds since 1970".into()),
@@ -70,24 +71,24 @@ fn deadline(text: &str) -> Result<Expiry, String> {
 
 /// Takes a write's context from the header in which a read returns it. Refuses conditions, because
 /// no node can check them against concurrent writes.
-pub(crate) fn apply_headers(call: &mut Call, headers: &HeaderMap) -> Result<(), String> {
+pub(crate) fn apply_headers(call: &mut Call, headers: &HeaderMap) -> Result<(), ErrorMessage> {
     let Operation::Put { context, .. } = &mut call.operation else { return Ok(()) };
     let conditions = ["If-Match", "If-None-Match", "If-Unmodified-Since"];
     if let Some(name) = conditions.into_iter().find(|name| headers.contains_key(*name)) {
-        return Err(format!(
+        bail!(
             "{name} is not supported, because the store has no conditional writes. Pass the \
              context of a read to keep concurrent values, or use the key-value store"
-        ));
+        );
     }
     if let Some(name) =
         [TTL_HEADER, DEADLINE_HEADER].into_iter().find(|name| headers.contains_key(*name))
     {
-        return Err(format!("{name} is a header of responses: pass ttl or expires_ms in the URL"));
+        bail!("{name} is a header of responses: pass ttl or expires_ms in the URL");
     }
     for value in headers.get_all("synod-context") {
         let value = String::from_utf8_lossy(value.as_bytes());
         if *context.get_or_insert_with(|| value.to_string()) != value {
-            return Err("the request has two different contexts".into());
+            bail!("the request has two different contexts");
         }
     }
     Ok(())
@@ -103,7 +104,7 @@ mod tests {
 
     use super::*;
 
-    fn get(uri: &str) -> Result<Call, String> {
+    fn get(uri: &str) -> Result<Call, ErrorMessage> {
         call(&Method::GET, &uri.parse().unwrap(), Bytes::new()).map(|timed| timed.call)
     }
 
@@ -117,9 +118,14 @@ mod tests {
         let in_url = put("/keys/k/a?context=c1", "accept", "*/*").unwrap();
         assert_eq!(put("/keys/k/a", "synod-context", "c1").unwrap(), in_url);
         assert_eq!(put("/keys/k/a?context=c1", "synod-context", "c1").unwrap(), in_url);
-        assert!(put("/keys/k/a?context=c1", "synod-context", "c2").unwrap_err().contains("two"));
+        assert!(
+            put("/keys/k/a?context=c1", "synod-context", "c2")
+                .unwrap_err()
+                .to_string()
+                .contains("two")
+        );
         for name in ["If-Match", "If-None-Match", "If-Unmodified-Since"] {
-            assert!(put("/keys/k/a", name, "*").unwrap_err().starts_with(name));
+            assert!(put("/keys/k/a", name, "*").unwrap_err().to_string().starts_with(name));
         }
     }
 
@@ -161,7 +167,12 @@ mod tests {
         assert_eq!(call.tuning, Tuning { w: Level::All, r: Level::ONE, is_sloppy: false });
         let scan = Operation::Scan { prefix: "a b".into(), cursor: 7 };
         assert_eq!(get("/keys/k?prefix=a+b&cursor=7").unwrap().operation, scan);
-        assert!(get("/keys/k/a?r=0").unwrap_err().contains("one, quorum, all"));
-        assert!(get("/keys/k/a?prefix=b").unwrap_err().contains("\"prefix\" is not a parameter"));
+        assert!(get("/keys/k/a?r=0").unwrap_err().to_string().contains("one, quorum, all"));
+        assert!(
+            get("/keys/k/a?prefix=b")
+                .unwrap_err()
+                .to_string()
+                .contains("\"prefix\" is not a parameter")
+        );
     }
 }

@@ -174,12 +174,14 @@ impl Workload<Node, Machine> for Clients {
     fn finish(&mut self) -> Verdict {
         let regular = check(&expiry::with_deletions(&self.history, &self.expiries))
             .map_err(|detail| Violation { invariant: "reads are regular", detail });
-        let deleted = deletions::check(&self.history, &self.guarantees)
-            .map_err(|detail| Violation { invariant: "weak deletions take effect", detail });
+        let deleted = deletions::check(&self.history, &self.guarantees).map_err(|why| Violation {
+            invariant: "weak deletions take effect",
+            detail: why.into(),
+        });
         let as_deletions = expiry::as_deletions(&self.history, &self.expiries);
         let expired = expiry::check(&self.history, &self.expiries)
             .and_then(|()| deletions::check(&as_deletions, &self.guarantees))
-            .map_err(|detail| Violation { invariant: "expired values stay gone", detail });
+            .map_err(|why| Violation { invariant: "expired values stay gone", detail: why.into() });
         regular.and(deleted).and(expired).map_or_else(Verdict::Violated, |()| Verdict::Sound)
     }
 }

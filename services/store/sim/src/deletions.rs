@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use synod_check::regular::{Act, Recorded};
+use synod_error::{ErrorMessage, bail};
 use synod_store_core::Guarantee;
 
 /// Fails if a final read shows a value that was acknowledged before a weak deletion without a
@@ -13,7 +14,7 @@ use synod_store_core::Guarantee;
 pub(crate) fn check(
     history: &BTreeMap<u64, Recorded>,
     guarantees: &BTreeMap<u64, Guarantee>,
-) -> Result<(), String> {
+) -> Result<(), ErrorMessage> {
     let acknowledged = || guarantees.iter().map(|(call, guarantee)| (&history[call], *guarantee));
     for read in history.values().filter(|read| read.input.act == Act::LastRead) {
         let of_key = || acknowledged().filter(|(write, _)| write.input.key == read.input.key);
@@ -34,10 +35,12 @@ pub(crate) fn check(
             if shown.contains(value)
                 && let Some((deletion, _)) = of_key().find(covers)
             {
-                return Err(format!(
+                bail!(
                     "key {}: {value}, acknowledged at {}, survived the deletion that began at {}",
-                    read.input.key, end.at, deletion.invoked
-                ));
+                    read.input.key,
+                    end.at,
+                    deletion.invoked
+                );
             }
         }
     }
@@ -65,7 +68,7 @@ mod tests {
             });
             check(&history.collect(), &[(0, Guarantee::Regular), (1, Guarantee::Eventual)].into())
         };
-        assert!(verdict(20, &[7]).unwrap_err().contains("survived"));
+        assert!(verdict(20, &[7]).unwrap_err().to_string().contains("survived"));
         assert_eq!(verdict(20, &[]), Ok(()));
         assert_eq!(verdict(10, &[7]), Ok(()), "a concurrent value may survive");
     }

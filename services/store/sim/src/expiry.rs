@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use synod_check::Operation;
 use synod_check::regular::{Act, Input, Recorded};
+use synod_error::{ErrorMessage, bail};
 use synod_sim::Rng;
 use synod_store_core::Expiry;
 
@@ -80,16 +81,17 @@ pub(crate) fn as_deletions(
 }
 
 /// Fails if any read, whatever its quorum, began after a deadline and shows the value.
-pub(crate) fn check(history: &BTreeMap<u64, Recorded>, expiries: &Expiries) -> Result<(), String> {
+pub(crate) fn check(
+    history: &BTreeMap<u64, Recorded>,
+    expiries: &Expiries,
+) -> Result<(), ErrorMessage> {
     let latest_ns: BTreeMap<u64, u64> =
         expiring(history, expiries).map(|(_, value, deadline)| (value, *deadline.end())).collect();
     for read in history.values() {
         for value in read.returned.iter().flat_map(|end| &end.output.0) {
             if let Some(latest) = latest_ns.get(value).filter(|latest| **latest < read.invoked) {
                 let (key, began) = (read.input.key, read.invoked);
-                return Err(format!(
-                    "key {key}: {value}, expired at {latest}, was read at {began}"
-                ));
+                bail!("key {key}: {value}, expired at {latest}, was read at {began}");
             }
         }
     }
@@ -103,7 +105,7 @@ mod tests {
     use super::*;
 
     /// Checks a read at `second`, after 1 was written and then replaced by 2, which expires at 10 s.
-    fn verdict(second: u64, shown: &[u64]) -> Result<(), String> {
+    fn verdict(second: u64, shown: &[u64]) -> Result<(), ErrorMessage> {
         let write = |value| Act::Write { value: Some(value), replaces: None };
         let calls = [(1, write(1), &[][..]), (2, write(2), &[]), (second, Act::Read, shown)];
         let history = (0..).zip(calls).map(|(call, (second, act, shown))| {
@@ -112,15 +114,16 @@ mod tests {
             (call, Operation::returned(0, at..=at + 1, input, Output(shown.into())))
         });
         let (history, expiries) = (history.collect(), [(1, Expiry::AtUnixMs(10_000))].into());
-        regular::check(&with_deletions(&history, &expiries)).and(check(&history, &expiries))
+        regular::check(&with_deletions(&history, &expiries))?;
+        check(&history, &expiries)
     }
 
     #[test]
     fn early_and_late_expiry_and_the_return_of_the_value_before_are_found() {
         assert_eq!(verdict(9, &[2]), Ok(()));
         assert_eq!(verdict(11, &[]), Ok(()));
-        assert!(verdict(9, &[]).unwrap_err().contains("is lost"));
-        assert!(verdict(11, &[2]).unwrap_err().contains("expired at"));
-        assert!(verdict(11, &[1]).unwrap_err().contains("1 reappeared"));
+        assert!(verdict(9, &[]).unwrap_err().to_string().contains("is lost"));
+        assert!(verdict(11, &[2]).unwrap_err().to_string().contains("expired at"));
+        assert!(verdict(11, &[1]).unwrap_err().to_string().contains("1 reappeared"));
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_engine::{Engine, NodeId, Unchecked, Without};
+use synod_error::ErrorMessage;
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, Textbook, running};
 use synod_sim::{ClientId, Entry, Sim, Transport};
 use synod_store_core::{
@@ -74,7 +75,13 @@ struct Quorums {
 }
 
 impl Quorums {
-    fn submit(&self, sim: &mut SimOf<Self>, node: NodeId, kind: Kind, w: u8) -> Result<(), String> {
+    fn submit(
+        &self,
+        sim: &mut SimOf<Self>,
+        node: NodeId,
+        kind: Kind,
+        w: u8,
+    ) -> Result<(), ErrorMessage> {
         let quorum = if kind == Kind::Read { self.r } else { w };
         let (index, operation) = self.history.borrow_mut().begin(node, kind, quorum)?;
         let tuning = Tuning { w: Level::Count(w), r: Level::Count(self.r), is_sloppy: false };

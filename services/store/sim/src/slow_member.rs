@@ -11,6 +11,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use synod_engine::{Engine, NodeId, Random, Unchecked, Violation, Without};
+use synod_error::{ErrorMessage, bail};
 use synod_sim::{
     ClientId, LinkDirection, LinkLimits, Outside, Plan, Run, Sim, Verdict, Workload, encoded_bytes,
 };
@@ -113,19 +114,19 @@ fn wait_until_settled(cluster: &mut Cluster) {
 
 impl Writer {
     /// The 99th percentiles of the healthy phase and of the slow one, if no write of them failed.
-    fn percentiles(&self) -> Result<[Duration; 2], String> {
+    fn percentiles(&self) -> Result<[Duration; 2], ErrorMessage> {
         let Range { start, end } = self.span.clone().ok_or("the store did not start")?;
         Ok([self.p99(start..start + PHASE)?, self.p99(end - PHASE..end)?])
     }
 
-    fn p99(&self, span: Range<Duration>) -> Result<Duration, String> {
+    fn p99(&self, span: Range<Duration>) -> Result<Duration, ErrorMessage> {
         let mut latencies = Vec::new();
         for Write { sent, outcome } in self.writes.values() {
             match outcome {
                 _ if !span.contains(sent) => {}
                 Some(Ok(latency)) => latencies.push(*latency),
-                Some(Err(error)) => return Err(format!("the write at {sent:?} failed: {error}")),
-                None => return Err(format!("the write at {sent:?} has no answer")),
+                Some(Err(error)) => bail!("the write at {sent:?} failed: {error}"),
+                None => bail!("the write at {sent:?} has no answer"),
             }
         }
         latencies.sort_unstable();
@@ -176,7 +177,7 @@ impl Workload<Node, Machine> for Writer {
                 "a slow owner delays no quorum write",
                 format!("the 99th percentile rose from {healthy:?} to {slow:?}"),
             ),
-            Err(detail) => ("a slow owner fails no quorum write", detail),
+            Err(detail) => ("a slow owner fails no quorum write", detail.to_string()),
         };
         Verdict::Violated(Violation { invariant, detail: format!("{detail}; {:?}", self.setup) })
     }

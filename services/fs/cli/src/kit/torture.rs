@@ -16,6 +16,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use synod_engine::Random;
+use synod_error::ErrorMessage;
 use synod_fs_client::{Change, Client, Error, Layout, Options, Path, Refusal};
 use synod_harness::workload::{Calls, Live, Outcome, Server, Workload};
 use synod_kit::torture::{
@@ -136,7 +137,8 @@ impl Fs {
             pieces.push(file.read(0..file.length()).await?);
         }
         let versions = pieces.iter().map(|bytes| contents::verify(call.name.usage, bytes));
-        Ok(versions.collect::<Result<_, _>>().map_or_else(Answer::Corrupt, Answer::Versions))
+        let versions = versions.collect::<Result<_, ErrorMessage>>();
+        Ok(versions.map_or_else(|why| Answer::Corrupt(why.into()), Answer::Versions))
     }
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use synod_error::ErrorMessage;
 use synod_fs_client::inode::{Kind, Make, Op, Owner, Stat, Time, Update};
 use synod_fs_client::objects::{ACL, Attributes, WITHHELD, is_inherited};
 use synod_fs_client::{Access, Attribute, Change, Client, Error, Layout, Path, Refusal, Status};
@@ -101,15 +102,15 @@ impl Piece {
         Self { extension, ..Self::of(path, &status) }
     }
 
-    pub(super) fn decode(chunk: &[u8]) -> Result<Self, String> {
+    pub(super) fn decode(chunk: &[u8]) -> Result<Self, ErrorMessage> {
         synod_codec::decode(chunk).or_else(|_| {
-            let (piece, extension) = synod_codec::decode::<(Self, Extension)>(chunk)
-                .map_err(|error| error.to_string())?;
+            let (piece, extension) =
+                synod_codec::decode::<(Self, Extension)>(chunk).map_err(ErrorMessage::new)?;
             Ok(Self { extension: Some(extension), ..piece })
         })
     }
 
-    pub(super) fn save(&self, sink: &mut dyn Sink) -> Result<(), String> {
+    pub(super) fn save(&self, sink: &mut dyn Sink) -> Result<(), ErrorMessage> {
         let mut chunk = Vec::new();
         synod_codec::encode(self, &mut chunk);
 
@@ -125,7 +126,7 @@ impl Piece {
         {
             synod_codec::encode(extension, &mut chunk);
         }
-        sink.chunk_in_parts(&chunk, &cuts)
+        Ok(sink.chunk_in_parts(&chunk, &cuts)?)
     }
 
     /// Whether the piece is a whole file, and so independent of all other files.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::iter::successors;
 
 use bytes::Bytes;
+use synod_error::ErrorMessage;
 use synod_fs_client::{Client, Path, Refusal};
 use synod_http::backup::external::Counts;
 
@@ -25,7 +26,7 @@ impl Selection {
         only: &str,
         to: &str,
         chunks: &mut dyn Iterator<Item = Bytes>,
-    ) -> Result<(Self, Counts), String> {
+    ) -> Result<(Self, Counts), ErrorMessage> {
         let parse = |text: &str| text.parse::<Path>().map_err(|why| format!("{text:?}: {why}"));
         let mut selection =
             Self { only: parse(only)?, to: parse(to)?, deep: Vec::new(), outside: BTreeMap::new() };

@@ -15,6 +15,7 @@ use axum::routing::{MethodRouter, post};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_consensus::StateMachine;
+use synod_error::ErrorMessage;
 use synod_fs_client::Error;
 use synod_fs_namespace::inode::InodeQuery;
 use synod_fs_namespace::{Answer, Namespace, Query};
@@ -149,7 +150,7 @@ struct Remote {
 
 impl View {
     /// Opens a view on the first of `nodes` that can provide one.
-    pub(super) async fn open(nodes: &[String], timeout: Duration) -> Result<Self, String> {
+    pub(super) async fn open(nodes: &[String], timeout: Duration) -> Result<Self, ErrorMessage> {
         let http =
             Client::new(Connector::current(), Timeouts::new(timeout, timeout).keep_idle(IDLE));
         let mut whys = Vec::new();
@@ -160,7 +161,7 @@ impl View {
                 Err(error) => whys.push(error.to_string()),
             }
         }
-        Err(whys.join("; "))
+        Err(whys.join("; ").into())
     }
 
     pub(super) async fn query(&self, query: Query) -> Done<Answer> {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use synod_error::ErrorMessage;
 use synod_fs_client::{Chunk, Error, InodeId, Path, Refusal, Status};
 use synod_http::backup::external::Sink;
 use synod_io::random;
@@ -38,7 +39,7 @@ struct Walk<'a> {
     moves: Vec<[Piece; 2]>,
 }
 
-pub(super) async fn save(tree: Tree<'_>, sink: &mut dyn Sink) -> Result<(), String> {
+pub(super) async fn save(tree: Tree<'_>, sink: &mut dyn Sink) -> Result<(), ErrorMessage> {
     let inode = about(Path::root(), tree.root()).await?;
     let piece = about(Path::root(), tree.describe(Path::root(), &inode)).await?;
     let mut walk =
@@ -117,7 +118,7 @@ impl Walk<'_> {
         &mut self,
         directory: &Path,
         page: Vec<(String, Inode)>,
-    ) -> Result<Vec<Entry>, String> {
+    ) -> Result<Vec<Entry>, ErrorMessage> {
         let tree = self.tree;
         let mut entries = Vec::new();
         for (name, inode) in page {
@@ -144,7 +145,7 @@ impl Walk<'_> {
         stream::iter(entries).buffered(PARALLEL).try_collect().await
     }
 
-    async fn save_files(&mut self, files: Vec<Entry>) -> Result<(), String> {
+    async fn save_files(&mut self, files: Vec<Entry>) -> Result<(), ErrorMessage> {
         // A hard link must follow its original.
         let (without_contents, regular): (Vec<_>, Vec<_>) = files
             .into_iter()
@@ -160,7 +161,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    async fn save_contents(&mut self, files: &[Entry]) -> Result<(), String> {
+    async fn save_contents(&mut self, files: &[Entry]) -> Result<(), ErrorMessage> {
         let tree = self.tree;
         let cuts = files
             .iter()

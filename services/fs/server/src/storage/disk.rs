@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use synod_error::ErrorMessage;
 use synod_fs_chunks::RequestId;
 use synod_fs_client::wire::Request;
 use synod_fs_namespace::disks::{DiskCommand, DiskState};
@@ -60,8 +61,8 @@ impl Disk {
     }
 
     /// The chunk server, or the reason why there is none.
-    pub(super) fn node(&self) -> Result<Arc<Node>, String> {
-        lock(&self.node).clone().ok_or_else(|| lock(&self.obstacle).clone())
+    pub(super) fn node(&self) -> Result<Arc<Node>, ErrorMessage> {
+        lock(&self.node).clone().ok_or_else(|| ErrorMessage::new(lock(&self.obstacle).as_str()))
     }
 
     /// Records the reason why the disk is not served, and logs it if it is new.
@@ -117,7 +118,7 @@ impl Disk {
         let failed = |why| Ending::Failed(format!("{}: {why}", self.config.dir.display()));
         let node = match self.start(listener, port).await {
             Ok(node) => node,
-            Err(why) => return failed(why),
+            Err(why) => return failed(why.to_string()),
         };
         node.spawn_tasks(background);
         let (id, mut standing) = (node.id.0, node.standing.subscribe());
@@ -153,13 +154,13 @@ impl Disk {
         self: &Arc<Self>,
         listener: Option<std::net::TcpListener>,
         port: &mut JoinSet<()>,
-    ) -> Result<Arc<Node>, String> {
+    ) -> Result<Arc<Node>, ErrorMessage> {
         let mut open_port = |listener| {
-            let listener = TcpListener::from_std(listener).map_err(|error| error.to_string())?;
-            let bound = listener.local_addr().map_err(|error| error.to_string())?;
+            let listener = TcpListener::from_std(listener).map_err(ErrorMessage::new)?;
+            let bound = listener.local_addr().map_err(ErrorMessage::new)?;
             let (http, routes) = (self.http.clone(), pages::routes(self.clone()));
             port.spawn(async move { http.serve(listener, routes).await });
-            Ok::<_, String>(bound)
+            Ok::<_, ErrorMessage>(bound)
         };
         let bound = listener.map(&mut open_port).transpose()?;
         let store = self.open_store().await?;
@@ -168,7 +169,7 @@ impl Disk {
             bound
         } else {
             let listener = super::listen_after(SocketAddr::new(own_ip, 0), 0);
-            open_port(listener.map_err(|error| error.to_string())?)?
+            open_port(listener.map_err(ErrorMessage::new)?)?
         };
         let (id, members) = self.join(cluster, &store).await?;
         let (address, config) = (self.advertised(bound, own_ip), self.config.clone());

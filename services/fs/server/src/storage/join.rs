@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use synod_engine::{ClusterId, NodeId};
+use synod_error::{ErrorMessage, message};
 use synod_fs_chunks::{Handle, RequestId};
 use synod_fs_client::wire::{Request, TIMEOUT, greet, within};
 use synod_fs_client::{Client, Options};
@@ -37,14 +38,14 @@ const UNEXPECTED: &str = "the master has given an unexpected answer";
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
-) -> Result<T, String> {
-    let result = spawn_blocking(work).await.map_err(|error| error.to_string())?;
-    result.map_err(|error| error.to_string())
+) -> Result<T, ErrorMessage> {
+    let result = spawn_blocking(work).await.map_err(ErrorMessage::new)?;
+    result.map_err(ErrorMessage::new)
 }
 
 impl Disk {
     /// Locks and lists the directory, and changes nothing in it.
-    pub(super) async fn open_store(&self) -> Result<Arc<Store>, String> {
+    pub(super) async fn open_store(&self) -> Result<Arc<Store>, ErrorMessage> {
         let config = self.config.clone();
         let open = move || require_writable(&config.dir).and_then(|()| Store::lock(&config));
         blocking(open).await.map(Arc::new)
@@ -77,7 +78,7 @@ impl Disk {
         &self,
         cluster: ClusterId,
         store: &Arc<Store>,
-    ) -> Result<(NodeId, Vec<String>), String> {
+    ) -> Result<(NodeId, Vec<String>), ErrorMessage> {
         let mut options = Options::default();
         options.cluster = Some(cluster.0);
         let client = Client::new(&self.options.members, options);
@@ -104,7 +105,7 @@ impl Disk {
         store: &Arc<Store>,
         client: &Client,
         servers: &BTreeMap<NodeId, Server>,
-    ) -> Result<Option<NodeId>, String> {
+    ) -> Result<Option<NodeId>, ErrorMessage> {
         let dir = self.config.dir.clone();
         let owner = blocking(move || Owner::read(&dir)).await?;
         let id = owner.map(|owner| owner.node).filter(|id| is_disk(*id));
@@ -118,7 +119,7 @@ impl Disk {
             return Ok(id.filter(|id| servers.contains_key(id)));
         }
         let owner = owner.map_or("an unknown cluster".into(), |owner| owner.to_string());
-        Err(format!(
+        Err(message!(
             "it holds the chunks of {owner}, and cluster {:016x} knows none of them; nothing was \
              changed; they may be the last copies, so keep them, and give --disk another directory; \
              if they are from this cluster before a `synod recover`, write this cluster's id into \
@@ -127,7 +128,11 @@ impl Disk {
         ))
     }
 
-    async fn has_known_chunk(&self, store: &Arc<Store>, client: &Client) -> Result<bool, String> {
+    async fn has_known_chunk(
+        &self,
+        store: &Arc<Store>,
+        client: &Client,
+    ) -> Result<bool, ErrorMessage> {
         let mut from = Some(Handle::default());
         while let Some(start) = from {
             let handles = store.inventory().page(start);
@@ -143,7 +148,7 @@ impl Disk {
         Ok(false)
     }
 
-    async fn allocate_id(&self, client: &Client) -> Result<NodeId, String> {
+    async fn allocate_id(&self, client: &Client) -> Result<NodeId, ErrorMessage> {
         let id = RequestId { session: random::u64(), number: 1 };
         let request = Request::Command(Command::Disk(id, DiskCommand::Add));
         match self.ask::<Response>(client, &request).await {
@@ -153,12 +158,13 @@ impl Disk {
         }
     }
 
-    async fn query(&self, client: &Client, query: Query) -> Result<Answer, String> {
+    async fn query(&self, client: &Client, query: Query) -> Result<Answer, ErrorMessage> {
         let answer: Result<Answer, Error> = self.ask(client, &Request::Query(query)).await;
-        answer.map_err(|error| error.to_string())
+        answer.map_err(ErrorMessage::new)
     }
 
-    /// Sends a request until the master answers.
+    /// Sends a request until the master answers, or the node stops. A disk may start long before its
+    /// cluster, and an operator can lift even a denial meanwhile. `/readyz` shows the last error.
     async fn ask<T: DeserializeOwned>(&self, client: &Client, request: &Request) -> T {
         loop {
             match client.links().master(request, TIMEOUT).await {

@@ -10,6 +10,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
+use synod_error::ErrorMessage;
 use synod_fs_client::wire::{Action, ROUTE, Verdict};
 use synod_http::{Origin, refuse};
 
@@ -67,11 +68,11 @@ async fn connect(
 }
 
 /// The chunk server, if it is ready, and otherwise the reason.
-fn ready_node(disk: &Disk) -> Result<Arc<Node>, String> {
+fn ready_node(disk: &Disk) -> Result<Arc<Node>, ErrorMessage> {
     let node = disk.node()?;
     let standing = node.standing.borrow().clone();
     match standing.fault {
-        Some(fault) => Err(fault),
+        Some(fault) => Err(fault.into()),
         None if standing.accepted_at.is_some_and(|at| at.elapsed() < READY_TIMEOUT) => Ok(node),
         None => Err("the leader does not answer the disk's reports".into()),
     }

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use synod_error::ErrorMessage;
 use synod_fs_namespace::InodeId;
 
 use super::{CLIENT, letter, word};
@@ -30,7 +31,7 @@ struct Request {
     index: u32,
     value: Option<u32>,
     /// `None` while the request runs.
-    result: Option<Result<(), String>>,
+    result: Option<Result<(), ErrorMessage>>,
 }
 
 impl ClientState {
@@ -44,7 +45,7 @@ impl ClientState {
             let (outcome, error) = match &request.result {
                 None => ("pending", None),
                 Some(Ok(())) => ("done", None),
-                Some(Err(error)) => ("failed", Some(error)),
+                Some(Err(error)) => ("failed", Some(error.to_string())),
             };
             json!({
                 "kind": if request.is_write { "write" } else { "read" },
@@ -105,7 +106,7 @@ impl World {
             let client = &mut *world.stage().client.borrow_mut();
             let request = client.requests.last_mut().expect("the request was recorded");
             request.value = value.or(result.as_ref().ok().copied());
-            request.result = Some(result.map(drop).map_err(|error| error.to_string()));
+            request.result = Some(result.map(drop).map_err(ErrorMessage::new));
             client.user = Some(user);
         });
         value

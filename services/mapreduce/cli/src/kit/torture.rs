@@ -101,11 +101,12 @@ impl Jobs {
             }
             // The output appears all at once, so an interrupted job has all of it or none.
             if output.exists() {
-                expected.check_output(&output).map_err(violation)?;
+                expected.check_output(&output).map_err(|why| violation(why.into()))?;
             }
             arguments = vec!["job", "resume"];
         };
-        expected.check_output(&output).and(expected.check_status(&status)).map_err(violation)?;
+        let checked = expected.check_output(&output).and(expected.check_status(&status));
+        checked.map_err(|why| violation(why.into()))?;
         // Ignore failures: the next round empties the directory.
         std::fs::remove_dir_all(&program.dir).ok();
         Ok(())

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use synod_engine::Sound;
+use synod_error::{ErrorMessage, bail, message};
 
 use super::job::{Change, Job};
 use super::{AttemptLog, Grant, JobId, JobView, Seal, Stage, Submission, WorkerView};
@@ -194,7 +195,12 @@ impl<R> Jobs<R> {
         }
     }
 
-    fn submit(&mut self, job: Submission, grant: Grant, now_ms: u64) -> Result<JobId, String> {
+    fn submit(
+        &mut self,
+        job: Submission,
+        grant: Grant,
+        now_ms: u64,
+    ) -> Result<JobId, ErrorMessage> {
         let jobs = &self.contents.jobs;
         let is_same = |other: &Job| other.submission.paths.folder == job.paths.folder;
         if let Some((id, _)) = jobs.iter().find(|(_, other)| is_same(other)) {
@@ -207,12 +213,10 @@ impl<R> Jobs<R> {
             .map(|(_, tasks)| (tasks.len(Phase::Map) * tasks.len(Phase::Reduce)) as u64);
         if live.sum::<u64>() + job.splits.len() as u64 * u64::from(job.reduces) > MAX_LIVE_SEGMENTS
         {
-            return Err(
-                "the cluster has too many large jobs; wait for one, or cancel a failed one".into(),
-            );
+            bail!("the cluster has too many large jobs; wait for one, or cancel a failed one");
         }
         if self.contents.jobs.len() >= MAX_JOBS {
-            return Err(format!("the cluster has {MAX_JOBS} unfinished jobs; cancel some"));
+            bail!("the cluster has {MAX_JOBS} unfinished jobs; cancel some");
         }
         self.contents.last_id += 1;
         let id = JobId(self.contents.last_id);
@@ -237,24 +241,30 @@ impl<R> Jobs<R> {
         });
     }
 
-    fn job_mut(&mut self, id: JobId) -> Result<&mut Job, String> {
+    fn job_mut(&mut self, id: JobId) -> Result<&mut Job, ErrorMessage> {
         let job = self.contents.jobs.get_mut(&id);
-        job.map(Arc::make_mut).ok_or_else(|| format!("there is no job {id}"))
+        job.map(Arc::make_mut).ok_or_else(|| message!("there is no job {id}"))
     }
 
-    fn resume(&mut self, id: JobId, run: u32, grant: Grant, seal: Seal) -> Result<JobId, String> {
+    fn resume(
+        &mut self,
+        id: JobId,
+        run: u32,
+        grant: Grant,
+        seal: Seal,
+    ) -> Result<JobId, ErrorMessage> {
         let job = self.job_mut(id)?;
         let is_repeated = job.run > run;
         match is_repeated || job.stage == Stage::Failed && job.resume(grant, seal) {
             true => Ok(id),
-            false => Err(format!("job {id} has not failed, or its files are gone")),
+            false => Err(message!("job {id} has not failed, or its files are gone")),
         }
     }
 
-    fn cancel(&mut self, id: JobId, now_ms: u64) -> Result<JobId, String> {
+    fn cancel(&mut self, id: JobId, now_ms: u64) -> Result<JobId, ErrorMessage> {
         let job = self.job_mut(id)?;
         if job.is_committing() {
-            return Err(format!("job {id} is already publishing its result"));
+            bail!("job {id} is already publishing its result");
         }
         if job.stage != Stage::Done {
             job.end(Stage::Cancelled, None, now_ms);
@@ -339,9 +349,9 @@ impl<R: Rules> StateMachine for Jobs<R> {
                 self.write(batch);
                 return Response::Internal;
             }
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(ErrorMessage::new(error)),
         };
-        result.map_or_else(Response::Refused, Response::Job)
+        result.map_or_else(|why| Response::Refused(why.into()), Response::Job)
     }
 
     fn read(&self, query: &Query) -> Answer {

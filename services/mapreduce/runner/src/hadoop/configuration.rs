@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use synod_error::{ErrorMessage, bail};
+
 use super::command::Class;
 use super::keys::{KeyPart, Partitioner};
 use super::names;
@@ -146,7 +148,7 @@ impl Configuration {
         warnings
     }
 
-    fn choose_input(&self, spec: &mut Spec, streaming: &mut Streaming) -> Result<(), String> {
+    fn choose_input(&self, spec: &mut Spec, streaming: &mut Streaming) -> Result<(), ErrorMessage> {
         if let Some(reader) = self.setting(READER) {
             // The second name is the one in Hadoop's manual.
             reader.choose(&[("StreamXmlRecordReader", ()), ("StreamXmlRecord", ())])?;
@@ -160,7 +162,7 @@ impl Configuration {
             return Err(what.into());
         }
         let Code::Programs { map, combine, reduce } = &mut spec.code else {
-            return Err("Hadoop's settings need a job of programs".into());
+            bail!("Hadoop's settings need a job of programs");
         };
         let is_text = streaming.input == InputFormat::Text;
         let ignores_key = self.setting(IGNORE_KEY).map(Setting::boolean).transpose()?;
@@ -168,14 +170,14 @@ impl Configuration {
             None => !ignores_key.unwrap_or(is_text),
             Some(Class::FieldSelection) => !is_text,
             Some(Class::Identity) => true,
-            Some(Class::Aggregate) => return Err(format!("{map} is not a mapper")),
+            Some(Class::Aggregate) => bail!("{map} is not a mapper"),
         };
         let is_aggregate = reduce.as_deref().and_then(Class::named) == Some(Class::Aggregate);
         match combine.as_deref().map(|command| (command, Class::named(command))) {
             // `aggregate` brings its own combiner.
             Some(_) if is_aggregate => *combine = None,
             Some((_, Some(Class::Identity))) => *combine = None,
-            Some((class, Some(_))) => return Err(format!("-combiner {class} is not supported")),
+            Some((class, Some(_))) => bail!("-combiner {class} is not supported"),
             _ => {}
         }
         let has_offset_keys = Class::named(map) == Some(Class::Identity)
@@ -189,14 +191,18 @@ impl Configuration {
         Ok(())
     }
 
-    fn choose_output(&self, spec: &mut Spec, streaming: &mut Streaming) -> Result<(), String> {
+    fn choose_output(
+        &self,
+        spec: &mut Spec,
+        streaming: &mut Streaming,
+    ) -> Result<(), ErrorMessage> {
         spec.parts.has_hadoop_names = streaming.invocation == Invocation::Hadoop;
         spec.parts.is_lazy = self.is_lazy;
         if self.setting(COMPRESS).map(Setting::boolean).transpose()? != Some(true) {
             return Ok(());
         }
         if spec.output.is_none() {
-            return Err(format!("{COMPRESS} needs -output"));
+            bail!("{COMPRESS} needs -output");
         }
         let codecs = [
             ("DefaultCodec", (Codec::Deflate, ".deflate")),

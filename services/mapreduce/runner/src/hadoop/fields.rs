@@ -2,6 +2,7 @@
 
 use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
+use synod_error::ErrorMessage;
 
 use super::settings::Setting;
 
@@ -32,7 +33,7 @@ impl Default for FieldOptions {
 
 impl FieldOptions {
     /// Returns false if the setting is not one of field selection.
-    pub(super) fn apply(&mut self, setting: Setting<'_>) -> Result<bool, String> {
+    pub(super) fn apply(&mut self, setting: Setting<'_>) -> Result<bool, ErrorMessage> {
         let choice = || {
             let invalid = || setting.invalid("a choice of fields such as 6,5,1-3:0-");
             FieldChoice::parse(setting.value).ok_or_else(invalid)

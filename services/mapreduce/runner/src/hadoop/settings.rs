@@ -2,6 +2,8 @@
 
 use std::str::FromStr;
 
+use synod_error::{ErrorMessage, bail, message};
+
 use super::keys::KeyPart;
 use super::names;
 use crate::Spec;
@@ -102,7 +104,7 @@ impl Spec {
     }
 
     /// Returns false if the setting is not one that changes the job.
-    pub(super) fn apply(&mut self, setting: Setting<'_>) -> Result<bool, String> {
+    pub(super) fn apply(&mut self, setting: Setting<'_>) -> Result<bool, ErrorMessage> {
         match setting.current_name() {
             "mapreduce.job.reduces" => {
                 self.reduces = Some(setting.number()?);
@@ -175,7 +177,7 @@ impl<'a> Setting<'a> {
         names::current(self.name)
     }
 
-    pub(super) fn not_empty(self) -> Result<String, String> {
+    pub(super) fn not_empty(self) -> Result<String, ErrorMessage> {
         if self.value.is_empty() { Err(self.invalid("a text")) } else { Ok(self.value.into()) }
     }
 
@@ -184,36 +186,36 @@ impl<'a> Setting<'a> {
         self.value.starts_with("HADOOP_MAPRED_HOME=") && !self.value.contains(',')
     }
 
-    pub(super) fn invalid(self, expected: &str) -> String {
-        format!("{} is {expected}, not {:?}", self.name, self.value)
+    pub(super) fn invalid(self, expected: &str) -> ErrorMessage {
+        message!("{} is {expected}, not {:?}", self.name, self.value)
     }
 
-    pub(super) fn number<T: FromStr>(self) -> Result<T, String> {
+    pub(super) fn number<T: FromStr>(self) -> Result<T, ErrorMessage> {
         self.value.trim().parse().map_err(|_| self.invalid("a number"))
     }
 
-    pub(super) fn boolean(self) -> Result<bool, String> {
+    pub(super) fn boolean(self) -> Result<bool, ErrorMessage> {
         self.value.trim().to_lowercase().parse().map_err(|_| self.invalid("true or false"))
     }
 
-    pub(super) fn byte(self) -> Result<u8, String> {
+    pub(super) fn byte(self) -> Result<u8, ErrorMessage> {
         match self.value.as_bytes() {
             [byte] => Ok(*byte),
             _ => Err(self.invalid("one character")),
         }
     }
 
-    fn key_parts(self) -> Result<Vec<KeyPart>, String> {
+    fn key_parts(self) -> Result<Vec<KeyPart>, ErrorMessage> {
         let expected = "a list of -n, -r and -kFIELD[.BYTE][,FIELD[.BYTE]][nr]";
         KeyPart::parse_all(self.value).ok_or_else(|| self.invalid(expected))
     }
 
-    fn check_one_of(self, supported: &[&str]) -> Result<(), String> {
+    fn check_one_of(self, supported: &[&str]) -> Result<(), ErrorMessage> {
         self.choose(&supported.iter().map(|known| (*known, ())).collect::<Vec<_>>())
     }
 
     /// The meaning of the value. Hadoop's classes match with or without their package.
-    pub(super) fn choose<T: Copy>(self, choices: &[(&str, T)]) -> Result<T, String> {
+    pub(super) fn choose<T: Copy>(self, choices: &[(&str, T)]) -> Result<T, ErrorMessage> {
         let Self { name, value } = self;
         let class =
             value.strip_prefix("org.apache.hadoop.").and_then(|rest| rest.rsplit('.').next());
@@ -221,11 +223,11 @@ impl<'a> Setting<'a> {
             choices.iter().find(|(known, _)| known.eq_ignore_ascii_case(class.unwrap_or(value)));
         choice.map(|(_, meaning)| *meaning).ok_or_else(|| {
             let supported: Vec<_> = choices.iter().map(|(known, _)| format!("{known:?}")).collect();
-            format!("{name}={value} is not supported, only {}", supported.join(" or "))
+            message!("{name}={value} is not supported, only {}", supported.join(" or "))
         })
     }
 
-    pub(super) fn check_harmless(self) -> Result<(), String> {
+    pub(super) fn check_harmless(self) -> Result<(), ErrorMessage> {
         let name = self.current_name();
         if let Some((_, value)) = FIXED.iter().find(|(names, _)| names.contains(&name)) {
             return self.check_one_of(&[value]);
@@ -234,11 +236,11 @@ impl<'a> Setting<'a> {
             |pattern: &&str| glob::Pattern::new(pattern).is_ok_and(|glob| glob.matches(name));
         let is_hadoops = NAMESPACES.iter().any(|prefix| name.starts_with(prefix));
         if is_hadoops && !WITHOUT_EFFECT.iter().any(matches) {
-            return Err(format!(
+            bail!(
                 "Hadoop's setting {} is not supported, and could change the result; leave it out, \
                  or use -cmdenv if only your programs read it",
                 self.name
-            ));
+            );
         }
         Ok(())
     }

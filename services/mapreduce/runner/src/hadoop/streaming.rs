@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 
 use serde::{Deserialize, Serialize};
+use synod_error::ErrorMessage;
 
 use super::fields::FieldOptions;
 use super::keys::Partitioner;
@@ -145,7 +146,7 @@ impl Streaming {
     }
 
     /// Applies a setting that does not depend on others. Returns false for any other setting.
-    pub(super) fn apply(&mut self, setting: Setting<'_>) -> Result<bool, String> {
+    pub(super) fn apply(&mut self, setting: Setting<'_>) -> Result<bool, ErrorMessage> {
         let text = || setting.value.to_owned();
         match setting.current_name() {
             "mapreduce.job.inputformat.class" => {

@@ -1,8 +1,10 @@
 //! Hadoop's settings are obeyed or refused.
 
+use synod_error::ErrorMessage;
+
 use crate::{Code, Spec};
 
-fn defined(settings: &[(&str, &str)]) -> Result<Spec, String> {
+fn defined(settings: &[(&str, &str)]) -> Result<Spec, ErrorMessage> {
     let mut spec = Spec::new(Code::Functions, Vec::new(), None);
     settings.iter().try_for_each(|(name, value)| spec.define(name, value))?;
     Ok(spec)
@@ -69,7 +71,7 @@ fn settings_that_could_change_the_result_are_refused_by_name() {
         ("stream.non.zero.exit.is.failure", "false"),
         ("fs.defaultFS", "hdfs://namenode"),
     ] {
-        assert!(defined(&[(name, value)]).unwrap_err().contains(name), "{name}");
+        assert!(defined(&[(name, value)]).unwrap_err().to_string().contains(name), "{name}");
     }
 }
 

@@ -7,6 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::atomic::AtomicU64;
 
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
+use synod_error::ErrorMessage;
 use tempfile::TempDir;
 
 use super::*;
@@ -62,21 +63,21 @@ impl Input {
         fs::write(path, content).unwrap();
     }
 
-    fn find(&self) -> Result<Vec<InputFile>, String> {
-        find(&self.spec, self.dir.path()).map_err(|error| error.to_string())
+    fn find(&self) -> Result<Vec<InputFile>, ErrorMessage> {
+        find(&self.spec, self.dir.path()).map_err(ErrorMessage::new)
     }
 
     /// The bytes of each split.
-    fn read_files(&self, files: &[InputFile]) -> Result<Vec<Vec<u8>>, String> {
+    fn read_files(&self, files: &[InputFile]) -> Result<Vec<Vec<u8>>, ErrorMessage> {
         let read_split = |split: &Split| {
             let (read, mut text) = (AtomicU64::new(0), Vec::new());
             let mut reader = Reader::new(files, split, Mode::of(&self.spec), &read);
-            reader.read_to_end(&mut text).map(|_| text).map_err(|error| error.to_string())
+            reader.read_to_end(&mut text).map(|_| text).map_err(ErrorMessage::new)
         };
         cut(files, &self.spec).iter().map(read_split).collect()
     }
 
-    fn read(&self) -> Result<Vec<u8>, String> {
+    fn read(&self) -> Result<Vec<u8>, ErrorMessage> {
         self.read_files(&self.find()?).map(|splits| splits.concat())
     }
 }
@@ -158,11 +159,11 @@ fn a_truncated_file_is_an_error_that_names_it() {
     let text = b"b\na\n";
     for whole in [gzip(text), bzip2(text), XZ.to_vec(), lz4(text), zstd(text)] {
         for length in 10..whole.len() {
-            let error = Input::new(&whole[..length]).read().unwrap_err();
+            let error = Input::new(&whole[..length]).read().unwrap_err().to_string();
             assert!(error.contains("/in ("), "{error}");
         }
     }
-    let error = Input::new(b"\xff\xfea\0b").read().unwrap_err();
+    let error = Input::new(b"\xff\xfea\0b").read().unwrap_err().to_string();
     assert!(error.contains("UTF-16"), "{error}");
 }
 
@@ -182,7 +183,7 @@ fn other_formats_are_refused_by_name_unless_files_are_read_whole() {
     ];
     for (content, name) in files {
         let mut input = Input::new(content);
-        let error = input.find().unwrap_err();
+        let error = input.find().unwrap_err().to_string();
         assert!(error.contains(name) && error.contains("/in"), "{error}");
         input.spec.whole_files = true;
         assert!(input.read().is_ok());
@@ -232,7 +233,9 @@ fn a_name_that_matches_no_file_is_reported() {
     let mut input = Input::new(b"");
     for (name, missing) in [("absent", "absent"), ("*.gz", "*.gz"), ("in,absent", "absent")] {
         input.spec.inputs = vec![name.into()];
-        assert!(input.find().unwrap_err().contains(&format!("{missing} does not exist")));
+        assert!(
+            input.find().unwrap_err().to_string().contains(&format!("{missing} does not exist"))
+        );
     }
 }
 
@@ -274,7 +277,7 @@ fn a_file_may_grow_while_a_job_runs_but_not_change() {
     assert_eq!(input.read_files(&files).unwrap(), [b"one\ntwo\n"]);
     for content in ["one\n", "one\nsix\n", "zero\none\ntwo\n"] {
         input.write("in", content.as_bytes());
-        let error = input.read_files(&files).unwrap_err();
+        let error = input.read_files(&files).unwrap_err().to_string();
         assert!(error.contains("/in: the file has changed"), "{error}");
     }
 }

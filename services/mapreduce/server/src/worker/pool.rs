@@ -10,7 +10,8 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_io::process::Child;
+use synod_error::{ErrorMessage, bail, message};
+use synod_io::process::{Child, running_image};
 use synod_io::sync::lock;
 use synod_io::{capacity, random};
 use synod_mapreduce_client::step::{ARGUMENTS, Confinement};
@@ -35,16 +36,19 @@ const MIN_MEMORY_BYTES: u64 = 64 << 20;
 const MIN_DEFAULT_MEMORY_BYTES: u64 = 512 << 20;
 
 /// Checks the settings that limit attempts. The error is a message for the operator.
-pub(crate) fn check_limits(memory_bytes: Option<u64>, pass_env: &[String]) -> Result<(), String> {
+pub(crate) fn check_limits(
+    memory_bytes: Option<u64>,
+    pass_env: &[String],
+) -> Result<(), ErrorMessage> {
     if memory_bytes.is_some_and(|bytes| bytes < MIN_MEMORY_BYTES) {
-        return Err(format!("a task needs at least {} MiB of memory", MIN_MEMORY_BYTES >> 20));
+        bail!("a task needs at least {} MiB of memory", MIN_MEMORY_BYTES >> 20);
     }
     // Variables of synod hold credentials, and would change how the process itself runs.
     let is_invalid = |name: &&String| {
         name.is_empty() || name.contains(['=', '\0']) || name.starts_with("SYNOD_")
     };
     match pass_env.iter().find(is_invalid) {
-        Some(name) => Err(format!("{name:?} is not a variable that programs may inherit")),
+        Some(name) => Err(message!("{name:?} is not a variable that programs may inherit")),
         None => Ok(()),
     }
 }
@@ -117,7 +121,7 @@ impl Pool {
     }
 
     fn start(&self, job: JobId) -> io::Result<Process> {
-        let mut command = Command::new(program()?);
+        let mut command = Command::new(running_image()?);
         command.args(ARGUMENTS).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         command.env_clear().envs(self.environment.iter().cloned());
         let mut child = if self.confinement.why_not_isolated.is_none() {
@@ -173,9 +177,4 @@ impl Pool {
             self.retire(process).await.ok();
         }
     }
-}
-
-/// This program. On Linux the path stays valid when an upgrade replaces the file.
-fn program() -> io::Result<PathBuf> {
-    if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
 }

@@ -72,7 +72,7 @@ pub(super) fn content<R: Rules>(
     let ttl_ms = match expiry {
         Expiry::KeyspaceDefault => cluster.layout.ring.default_ttl_ms_of(keyspace),
         Expiry::Never => None,
-        Expiry::After(ttl) => Some(check_ttl(ttl).map_err(Error::Invalid)?),
+        Expiry::After(ttl) => Some(check_ttl(ttl).map_err(|why| Error::Invalid(why.into()))?),
         Expiry::AtUnixMs(deadline_ms) => return Ok(Content::Expiring(value, deadline_ms)),
     };
     let Some(ttl_ms) = ttl_ms else { return Ok(Content::Value(value)) };
@@ -182,8 +182,8 @@ impl Writing {
         self.poll.narrow(up);
         match self.phase {
             Phase::Peek => {
-                if let Err(why) = self.prepare(cluster, caller) {
-                    self.end(cluster, caller, Error::Unavailable(why));
+                if let Err(error) = self.prepare(cluster, caller) {
+                    self.end(cluster, caller, error);
                 }
             }
             Phase::Author { node, .. }
@@ -241,12 +241,16 @@ impl Writing {
         &mut self,
         cluster: &mut Cluster<R>,
         caller: &mut Caller,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let (owners, voters) = self.electorate(cluster, caller);
         let Caller { keyspace, tuning, .. } = *caller;
         let able = self.acceptors(cluster) - self.poll.failed;
         if let Some(short) = cluster.layout.shortfall(keyspace, tuning.w, voters, able) {
-            return Err(self.poll.explain(cluster, ('W', short), owners.all() - able));
+            return Err(Error::Unavailable(self.poll.explain(
+                cluster,
+                ('W', short),
+                owners.all() - able,
+            )));
         }
         let owner = self.choose(cluster, owners.old & able);
         let node = owner.or(self.choose(cluster, voters.old & able)).expect("W is 1 at least");
@@ -269,12 +273,16 @@ impl Writing {
                 Some(_) if tuning.is_sloppy => {}
                 Some(short) => {
                     let missing = owners.all() - self.poll.hopeful() - author;
-                    return Err(self.poll.explain(cluster, ('R', short), missing));
+                    return Err(Error::Unavailable(self.poll.explain(
+                        cluster,
+                        ('R', short),
+                        missing,
+                    )));
                 }
             }
         }
         if caller.is_overdue {
-            return Err("the owners of the key did not answer in time".into());
+            return Err(Error::Unavailable("the owners of the key did not answer in time".into()));
         }
         let (address, mut write) = (self.address.clone(), self.write.clone());
         // Stand-ins, and the hints of a move, may hold values that no owner has.
@@ -286,7 +294,9 @@ impl Writing {
             let was_unread = || (write.wall_us == 0).then(|| "the clock was not read yet".into());
             if let Some(why) = clock_trouble(cluster).or_else(was_unread) {
                 let what = if is_weak_deletion { "deletion" } else { "expiring write" };
-                return Err(format!("this {what} cannot read every copy, and {why}"));
+                return Err(Error::Unavailable(format!(
+                    "this {what} cannot read every copy, and {why}"
+                )));
             }
             write.replaces.cut_off(write.wall_us);
         }

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use serde::Serialize;
+use synod_error::ErrorMessage;
 use synod_http::backup::external::Sink;
 use synod_store_core::Keyspace;
 use synod_store_core::export::Rows;
@@ -25,20 +26,20 @@ pub(super) struct Page {
 }
 
 impl Page {
-    pub(super) fn decode(chunk: &[u8]) -> Result<Self, String> {
+    pub(super) fn decode(chunk: &[u8]) -> Result<Self, ErrorMessage> {
         if let Some(timed) = chunk.strip_prefix(TIMED) {
             let (keyspace, default_ttl_ms, rows) =
-                synod_codec::decode(timed).map_err(|error| error.to_string())?;
+                synod_codec::decode(timed).map_err(ErrorMessage::new)?;
             return Ok(Self { keyspace, default_ttl_ms, rows });
         }
         let (keyspace, rows): (_, Vec<(Bytes, Vec<Bytes>)>) =
-            synod_codec::decode(chunk).map_err(|error| error.to_string())?;
+            synod_codec::decode(chunk).map_err(ErrorMessage::new)?;
         let lasting = |values: Vec<Bytes>| values.into_iter().map(|value| (value, None)).collect();
         let rows = rows.into_iter().map(|(key, values)| (key, lasting(values))).collect();
         Ok(Self { keyspace, default_ttl_ms: None, rows })
     }
 
-    pub(super) fn save(&self, sink: &mut dyn Sink) -> Result<(), String> {
+    pub(super) fn save(&self, sink: &mut dyn Sink) -> Result<(), ErrorMessage> {
         let mut values = self.rows.iter().flat_map(|(_, values)| values);
         let mut chunk = Vec::new();
         if self.default_ttl_ms.is_some() || values.any(|(_, deadline_ms)| deadline_ms.is_some()) {
@@ -60,7 +61,7 @@ fn save_with_rows(
     mut chunk: Vec<u8>,
     rows: &[(Bytes, impl Serialize)],
     sink: &mut dyn Sink,
-) -> Result<(), String> {
+) -> Result<(), ErrorMessage> {
     synod_codec::encode(rows, &mut chunk);
 
     // The rows are the end of the chunk. Each decides alone whether a part begins with it, so
@@ -77,7 +78,7 @@ fn save_with_rows(
         }
     }
     cuts.reverse();
-    sink.chunk_in_parts(&chunk, &cuts)
+    Ok(sink.chunk_in_parts(&chunk, &cuts)?)
 }
 
 #[cfg(test)]

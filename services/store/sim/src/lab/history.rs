@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use synod_check::Return;
 use synod_check::regular::{Act, Input, Output, Recorded, check};
 use synod_engine::{NodeId, Token, Violation};
+use synod_error::{ErrorMessage, bail};
 use synod_sim::{ClientId, Entry, Outside, Workload};
 use synod_store_core::{Error, Event, Job, Message, Operation, Outcome, TimedAnswer, TimedEvent};
 
@@ -97,9 +98,9 @@ impl History {
         node: NodeId,
         kind: Kind,
         quorum: u8,
-    ) -> Result<(u32, Operation), String> {
+    ) -> Result<(u32, Operation), ErrorMessage> {
         if self.requests.len() > MAX_REQUESTS {
-            return Err(format!("a run has at most {MAX_REQUESTS} requests; start a new one"));
+            bail!("a run has at most {MAX_REQUESTS} requests; start a new one");
         }
         let (context, replaces) = match kind {
             Kind::Update => Some(self.last_read.clone().ok_or("read the key first")?).unzip(),

@@ -1,5 +1,6 @@
 //! Quorum writes beside a slow owner, in virtual time.
 
+use synod_error::ErrorMessage;
 use synod_sim::Mix;
 
 use super::*;
@@ -10,7 +11,7 @@ fn plan(seed: u64) -> Plan {
 }
 
 /// The situation of `benches/store/slow-node`: 1 Mbit/s towards the fifth node.
-fn at_one_megabit(value_bytes: usize, rules: Without) -> Result<[Duration; 2], String> {
+fn at_one_megabit(value_bytes: usize, rules: Without) -> Result<[Duration; 2], ErrorMessage> {
     let (directions, limits) = (&[LinkDirection::Inbound], LinkLimits::new(125_000));
     let setup = Setup { slow: NodeId(5), directions, limits, value_bytes };
     simulate(plan(0), rules, setup).workload().percentiles()
@@ -28,7 +29,7 @@ fn an_owner_at_one_megabit_does_not_double_the_latency_of_quorum_writes() {
 #[test]
 fn writes_fail_if_a_lagging_owner_is_not_avoided() {
     let rules = Without::named(RULES, &["lagging_owners_are_avoided"]).unwrap();
-    let error = at_one_megabit(10_000, rules).unwrap_err();
+    let error = at_one_megabit(10_000, rules).unwrap_err().to_string();
     assert!(error.contains("node 5 did not answer"), "{error}");
 }
 

@@ -265,7 +265,7 @@ async fn get(s3: &Client, key: &str) -> Result<Option<String>, Error> {
     Ok(Some(match contents::verify(Usage::File, &response.bytes(usize::MAX).await?) {
         Ok(version) if etag(version) == stated => stated,
         Ok(version) => format!("version {version} with the tag {stated}"),
-        Err(damage) => damage,
+        Err(damage) => damage.into(),
     }))
 }
 

@@ -1,5 +1,7 @@
 //! Checks that the disks of storage nodes are equally full.
 
+use synod_error::{ErrorMessage, message};
+
 /// The largest allowed difference between the fill levels of two disks, in percentage points.
 const MAX_SPREAD_PERCENT: f64 = 10.0;
 /// The fullest disk must reach this level. Disks that are nearly empty would pass any check.
@@ -20,7 +22,7 @@ impl Fill {
 }
 
 /// Describes the range of fill levels. The description is an error unless the disks are balanced.
-pub(super) fn check(fills: &[Fill]) -> Result<String, String> {
+pub(super) fn check(fills: &[Fill]) -> Result<String, ErrorMessage> {
     let order = |one: &&Fill, other: &&Fill| one.percent().total_cmp(&other.percent());
     let extremes = fills.iter().min_by(order).zip(fills.iter().max_by(order));
     let (emptiest, fullest) = extremes.ok_or("there is no disk")?;
@@ -32,9 +34,9 @@ pub(super) fn check(fills: &[Fill]) -> Result<String, String> {
         fullest.disk
     );
     if high - low > MAX_SPREAD_PERCENT {
-        Err(format!("{range}, which is not balanced"))
+        Err(message!("{range}, which is not balanced"))
     } else if high < MIN_FILL_PERCENT {
-        Err(format!("{range}, which is too little to judge their balance"))
+        Err(message!("{range}, which is too little to judge their balance"))
     } else {
         Ok(range)
     }
@@ -45,7 +47,7 @@ mod tests {
     use super::*;
 
     /// Checks three disks of 100, 200 and 300 bytes.
-    fn check_used(used: [u64; 3]) -> Result<String, String> {
+    fn check_used(used: [u64; 3]) -> Result<String, ErrorMessage> {
         let fill = |(used_bytes, disk)| Fill { disk, used_bytes, capacity_bytes: 100 * disk };
         check(&used.into_iter().zip(1..).map(fill).collect::<Vec<_>>())
     }
@@ -60,13 +62,16 @@ mod tests {
     fn an_injected_imbalance_is_found() {
         // Equal bytes on unequal disks, one disk just outside the range, and a new disk left empty.
         for used in [[80, 80, 80], [39, 90, 150], [45, 90, 0]] {
-            assert!(check_used(used).unwrap_err().ends_with("not balanced"), "{used:?}");
+            assert!(
+                check_used(used).unwrap_err().to_string().ends_with("not balanced"),
+                "{used:?}"
+            );
         }
     }
 
     #[test]
     fn nearly_empty_disks_prove_nothing() {
-        assert!(check_used([9, 0, 0]).unwrap_err().contains("too little"));
+        assert!(check_used([9, 0, 0]).unwrap_err().to_string().contains("too little"));
         assert!(check(&[]).is_err());
     }
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use synod_check::Operation;
+use synod_error::{Context, ErrorMessage, bail, message};
 
 use super::contents::{Name, Usage};
 
@@ -52,7 +53,7 @@ impl Call {
 type Recorded = Operation<Call, Answer>;
 
 /// Checks a history from which refused calls were omitted.
-pub(super) fn check(history: &[Recorded]) -> Result<(), String> {
+pub(super) fn check(history: &[Recorded]) -> Result<(), ErrorMessage> {
     let mut changes: BTreeMap<Name, Vec<&Recorded>> = BTreeMap::new();
     for change in history.iter().filter(|operation| !operation.input.is_read()) {
         changes.entry(change.input.name).or_default().push(change);
@@ -62,14 +63,13 @@ pub(super) fn check(history: &[Recorded]) -> Result<(), String> {
         let changes = changes.get(&name).map_or(&[][..], Vec::as_slice);
         let result = match read.output() {
             None | Some(Answer::Acknowledged) => continue,
-            Some(Answer::Corrupt(why)) => Err(why.clone()),
+            Some(Answer::Corrupt(why)) => Err(ErrorMessage::new(why)),
             Some(Answer::Versions(seen)) if name.usage == Usage::Log => {
                 check_log(read, seen, changes)
             }
             Some(Answer::Versions(seen)) => check_contents(read, seen.first().copied(), changes),
         };
-        result
-            .map_err(|why| format!("in the read of {name} invoked at {}: {why}", read.invoked))?;
+        result.with_context(|| format!("in the read of {name} invoked at {}", read.invoked))?;
     }
     Ok(())
 }
@@ -80,14 +80,18 @@ fn end(operation: &Recorded) -> u64 {
 }
 
 /// Checks a read of a file whose writes replace each other. `seen` is `None` for a missing file.
-fn check_contents(read: &Recorded, seen: Option<u64>, changes: &[&Recorded]) -> Result<(), String> {
+fn check_contents(
+    read: &Recorded,
+    seen: Option<u64>,
+    changes: &[&Recorded],
+) -> Result<(), ErrorMessage> {
     let sources = changes.iter().filter(|change| {
         let result = (change.input.action == Action::Write).then_some(change.input.version);
         result == seen && change.invoked <= end(read)
     });
     let source_end = sources.map(|source| end(source)).max();
     if let (Some(version), None) = (seen, source_end) {
-        return Err(format!("version {version} was never written, or its write was refused"));
+        bail!("version {version} was never written, or its write was refused");
     }
     let missed = changes.iter().find(|change| {
         end(change) < read.invoked && source_end.is_none_or(|end| end < change.invoked)
@@ -95,13 +99,15 @@ fn check_contents(read: &Recorded, seen: Option<u64>, changes: &[&Recorded]) -> 
     let Some(missed) = missed else { return Ok(()) };
     let seen = seen.map_or("no contents".into(), |version| format!("version {version}"));
     Err(match missed.input.action {
-        Action::Delete => format!("the file has {seen} after an acknowledged deletion"),
-        _ => format!("the file has {seen} after version {} was acknowledged", missed.input.version),
+        Action::Delete => message!("the file has {seen} after an acknowledged deletion"),
+        _ => {
+            message!("the file has {seen} after version {} was acknowledged", missed.input.version)
+        }
     })
 }
 
 /// Checks a read of a file of records.
-fn check_log(read: &Recorded, seen: &[u64], appends: &[&Recorded]) -> Result<(), String> {
+fn check_log(read: &Recorded, seen: &[u64], appends: &[&Recorded]) -> Result<(), ErrorMessage> {
     let possible = appends.iter().filter(|append| append.invoked <= end(read));
     let mut unseen: BTreeMap<u64, &Recorded> =
         possible.map(|append| (append.input.version, *append)).collect();
@@ -110,21 +116,21 @@ fn check_log(read: &Recorded, seen: &[u64], appends: &[&Recorded]) -> Result<(),
     for (index, version) in seen.iter().enumerate() {
         let Some(append) = unseen.remove(version) else {
             return Err(match seen[..index].contains(version) {
-                true => format!("record {version} appears twice"),
-                false => format!("record {version} was never appended, or its append was refused"),
+                true => message!("record {version} appears twice"),
+                false => message!("record {version} was never appended, or its append was refused"),
             });
         };
         let newest = newest.entry(append.client).or_insert(append);
         if end(append) < newest.invoked {
             let later = newest.input.version;
-            return Err(format!("record {version} follows its client's later record {later}"));
+            bail!("record {version} follows its client's later record {later}");
         }
         if append.invoked > newest.invoked {
             *newest = append;
         }
     }
     match unseen.iter().find(|(_, append)| end(append) < read.invoked) {
-        Some((version, _)) => Err(format!("the acknowledged record {version} is missing")),
+        Some((version, _)) => Err(message!("the acknowledged record {version} is missing")),
         None => Ok(()),
     }
 }
@@ -148,7 +154,7 @@ mod tests {
             done(Action::Write, 200),
         ];
         history.extend(extra.map(|action| done(action, 30)));
-        check(&history).err().unwrap_or_default()
+        check(&history).err().map(String::from).unwrap_or_default()
     }
 
     #[test]

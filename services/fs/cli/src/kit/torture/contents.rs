@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 use synod_engine::Random;
+use synod_error::{ErrorMessage, message};
 
 /// The pattern in which clients write a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -51,14 +52,14 @@ pub(crate) fn generate(usage: Usage, version: u64) -> Vec<u8> {
 }
 
 /// Returns the version of the write that produced exactly these bytes.
-pub(crate) fn verify(usage: Usage, bytes: &[u8]) -> Result<u64, String> {
+pub(crate) fn verify(usage: Usage, bytes: &[u8]) -> Result<u64, ErrorMessage> {
     let version = bytes.first_chunk().map_or(0, |first| u64::from_le_bytes(*first));
     let expected = generate(usage, version);
     if bytes == expected {
         return Ok(version);
     }
     let offset = bytes.iter().zip(&expected).take_while(|(read, written)| read == written).count();
-    Err(format!(
+    Err(message!(
         "{} bytes were read, which differ at offset {offset} from the {} bytes of version {version}",
         bytes.len(),
         expected.len()
@@ -76,7 +77,7 @@ mod tests {
             assert_eq!(verify(usage, &bytes), Ok(7));
             let mut flipped = bytes.clone();
             flipped[12] ^= 4;
-            assert!(verify(usage, &flipped).unwrap_err().contains("offset 12"));
+            assert!(verify(usage, &flipped).unwrap_err().to_string().contains("offset 12"));
             assert!(verify(usage, &bytes[..bytes.len() - 1]).is_err());
             assert!(verify(usage, &[&bytes[..8], &generate(usage, 8)[8..]].concat()).is_err());
         }

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use synod_cluster::layout::CLUSTER_FILE;
 use synod_engine::{NodeId, Random};
+use synod_error::{Context, ErrorMessage, message};
 use synod_fs_client::disks::DiskState;
 use synod_fs_client::{Client, Error, Layout, Path};
 use synod_io::process::{Monitor, Signal};
@@ -108,21 +109,19 @@ impl Storage {
     }
 
     /// Starts `count` nodes, waits for their disks, and writes the ballast.
-    pub(crate) async fn begin(&self, count: u64, target: &Target) -> Result<(), String> {
+    pub(crate) async fn begin(&self, count: u64, target: &Target) -> Result<(), ErrorMessage> {
         for _ in 0..count {
             self.add_node().map_err(|verdict| verdict.details().to_owned())?;
         }
         let (client, started) = (connect(&target.servers(), BALLAST_TIMEOUT_MS), Instant::now());
         while let Err(why) = self.fills(&client).await {
             match self.unexpected_exit() {
-                Some(exit) => return Err(exit),
+                Some(exit) => return Err(exit.into()),
                 None if started.elapsed() > START_TIMEOUT => return Err(why),
                 None => sleep(POLL_INTERVAL).await,
             }
         }
-        self.write_ballast(&client)
-            .await
-            .map_err(|error| format!("the disks cannot be filled: {error}"))
+        self.write_ballast(&client).await.context("the disks cannot be filled")
     }
 
     /// Starts a new node with empty disks.
@@ -199,9 +198,9 @@ impl Storage {
     }
 
     /// Runs `synod fs` with these arguments. Returns its output if it fails.
-    pub(super) async fn command(&self, arguments: &[&str]) -> Result<(), String> {
+    pub(super) async fn command(&self, arguments: &[&str]) -> Result<(), ErrorMessage> {
         let arguments = [&["fs", "--cluster", CLUSTER_FILE], arguments].concat();
-        self.program.run(&arguments).await.map(drop)
+        Ok(self.program.run(&arguments).await.map(drop)?)
     }
 
     fn log(&self, node: u64) -> PathBuf {
@@ -209,8 +208,8 @@ impl Storage {
     }
 
     /// The fill level of each disk. Fails unless exactly the disks of the nodes take chunks.
-    pub(super) async fn fills(&self, client: &Client) -> Result<Vec<Fill>, String> {
-        let mut servers = client.space().await.map_err(|error| error.to_string())?.servers;
+    pub(super) async fn fills(&self, client: &Client) -> Result<Vec<Fill>, ErrorMessage> {
+        let mut servers = client.space().await.map_err(ErrorMessage::new)?.servers;
         let disks: Vec<Disk> = lock(&self.disks).values().flatten().cloned().collect();
         let fills = disks.iter().map(|disk| {
             let found = disk.id().and_then(|id| servers.remove_entry(&NodeId(id)));
@@ -220,15 +219,15 @@ impl Storage {
             let capacity_bytes = disk.units * self.unit_bytes;
             Ok(Fill { disk: id.0, used_bytes: found.load.bytes, capacity_bytes })
         });
-        let fills = fills.collect::<Result<_, String>>()?;
+        let fills = fills.collect::<Result<_, ErrorMessage>>()?;
         match servers.iter().find(|(_, other)| other.load.chunks > 0) {
-            Some((id, other)) => Err(format!("node {} holds {} chunks", id.0, other.load.chunks)),
+            Some((id, other)) => Err(message!("node {} holds {} chunks", id.0, other.load.chunks)),
             None => Ok(fills),
         }
     }
 
     /// Checks that the disks are balanced, and that every copy of every chunk is intact.
-    pub(super) async fn check_disks(&self, client: &Client) -> Result<(), String> {
+    pub(super) async fn check_disks(&self, client: &Client) -> Result<(), ErrorMessage> {
         let range = balance::check(&self.fills(client).await?)?;
         self.command(&["check", "--verify"]).await?;
         info!("{range}");

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use synod_engine::Random;
+use synod_error::{ErrorMessage, message};
 
 const RECORDS: u64 = 2_000;
 const KEYS: u64 = 100;
@@ -35,7 +36,7 @@ impl Expected {
     }
 
     /// Checks that the files in `dir` together hold exactly the expected lines.
-    pub(super) fn check_output(&self, dir: &Path) -> Result<(), String> {
+    pub(super) fn check_output(&self, dir: &Path) -> Result<(), ErrorMessage> {
         let unreadable = |error| format!("the output cannot be read: {error}");
         let mut lines = Vec::new();
         for entry in fs::read_dir(dir).map_err(unreadable)? {
@@ -49,16 +50,16 @@ impl Expected {
         };
         let [actual, expected] =
             [&lines, &self.lines].map(|lines| lines.get(index).map_or("nothing", String::as_str));
-        Err(format!("the sorted output has `{actual}` where `{expected}` is correct"))
+        Err(message!("the sorted output has `{actual}` where `{expected}` is correct"))
     }
 
     /// Checks that the job is done, and that its counter counts each record once.
-    pub(super) fn check_status(&self, status: &Value) -> Result<(), String> {
+    pub(super) fn check_status(&self, status: &Value) -> Result<(), ErrorMessage> {
         let (state, counted) = (&status["state"], &status["counters"]["torture,records"]);
         if state == "done" && counted == RECORDS {
             return Ok(());
         }
-        Err(format!("its state is {state}, and it has counted {counted} of {RECORDS} records"))
+        Err(message!("its state is {state}, and it has counted {counted} of {RECORDS} records"))
     }
 }
 
@@ -78,7 +79,9 @@ mod tests {
             expected.check_output(dir.path())
         };
         assert_eq!(check(second), Ok(()));
-        assert!(check(&second[..second.len() - 1]).unwrap_err().contains("has `nothing`"));
+        assert!(
+            check(&second[..second.len() - 1]).unwrap_err().to_string().contains("has `nothing`")
+        );
         assert!(check(&expected.lines[39..]).is_err());
         assert!(check(&Expected::generate(2).1.lines[40..]).is_err());
         assert!(expected.check_output(&dir.path().join("missing")).is_err());

@@ -1,5 +1,7 @@
 //! The first records of a table: which of them names the columns, and where each column is.
 
+use synod_error::{ErrorMessage, message};
+
 use super::TableOptions;
 
 /// Texts that commonly stand for no value. They say nothing about the type of their column.
@@ -122,7 +124,7 @@ impl Row {
         &self,
         is_header: bool,
         options: &TableOptions,
-    ) -> Result<Vec<usize>, String> {
+    ) -> Result<Vec<usize>, ErrorMessage> {
         options.wanted().map(|column| self.index_of(column, is_header, options)).collect()
     }
 
@@ -131,13 +133,13 @@ impl Row {
         column: &str,
         is_header: bool,
         options: &TableOptions,
-    ) -> Result<usize, String> {
+    ) -> Result<usize, ErrorMessage> {
         let found = if is_header { self.named(column, options) } else { Vec::new() };
         let position = options.position(column);
         let other_than = |index: usize| found.iter().find(|other| **other != index);
         if let Some(index) = position.filter(|index| *index < self.names.len()) {
             return other_than(index).map_or(Ok(index), |other| {
-                Err(format!(
+                Err(message!(
                     "{column:?} is both the position of a column and the name of column {}; pass \
                      --select-by position or --select-by name, or --no-header if the first record \
                      is data",
@@ -147,15 +149,15 @@ impl Row {
         }
         match found.as_slice() {
             [index] => Ok(*index),
-            [one, other, ..] => Err(format!(
+            [one, other, ..] => Err(message!(
                 "the columns {} and {} are both named {column:?}; use a number",
                 one + 1,
                 other + 1
             )),
             [] if position.is_none() && !is_header => {
-                Err(format!("without a header there is no column {column:?}; use numbers from 1"))
+                Err(message!("without a header there is no column {column:?}; use numbers from 1"))
             }
-            [] => Err(format!(
+            [] => Err(message!(
                 "there is no column {column:?}; the first record has {:?}",
                 self.names.iter().take(50).map(|name| format!("{name:.60}")).collect::<Vec<_>>()
             )),

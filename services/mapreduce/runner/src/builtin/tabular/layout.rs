@@ -5,6 +5,8 @@
 use std::io::{self, Read};
 use std::sync::atomic::AtomicU64;
 
+use synod_error::{ErrorMessage, bail, message};
+
 use super::csv::Dialect;
 use super::header::{Role, Row};
 use super::reading::{Head, Reading, SAMPLE_RECORDS};
@@ -57,7 +59,7 @@ impl Layout {
         })
     }
 
-    fn of(head: &[u8], options: &TableOptions) -> Result<Option<Self>, String> {
+    fn of(head: &[u8], options: &TableOptions) -> Result<Option<Self>, ErrorMessage> {
         let is_whole_file = (head.len() as u64) < HEAD_BYTES;
         let line_starts =
             std::iter::once(0).chain(memchr::memchr_iter(b'\n', head).map(|end| end + 1));
@@ -103,7 +105,7 @@ impl Layout {
     }
 
     /// The layout of lines with numbered fields, and without quotes or a header.
-    fn of_text(text: &[u8], options: &TableOptions) -> Result<Self, String> {
+    fn of_text(text: &[u8], options: &TableOptions) -> Result<Self, ErrorMessage> {
         let indexes: Option<Vec<_>> = options.wanted().map(|name| options.position(name)).collect();
         let indexes =
             indexes.ok_or("without a header there are no column names; use numbers from 1")?;
@@ -123,7 +125,7 @@ impl Layout {
     }
 
     /// The layout of a table in which quotes are ordinary characters, as in many TSV files.
-    fn of_text_with_header(text: &[u8], options: &TableOptions) -> Result<Self, String> {
+    fn of_text_with_header(text: &[u8], options: &TableOptions) -> Result<Self, ErrorMessage> {
         let end = memchr::memchr(b'\n', text).ok_or("the first 256 KiB hold no complete record")?;
         let line = without_cr(&text[..end]);
         let count = |separator: &u8| memchr::memchr_iter(*separator, line).count();
@@ -141,7 +143,7 @@ impl Layout {
         head: Head<'_>,
         expects_header: bool,
         options: &TableOptions,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ErrorMessage> {
         // Excel names the separator in a line of its own.
         let (named, skipped) = match head.lines {
             [b's', b'e', b'p', b'=', separator, b'\n', ..] => (Some(*separator), 6),
@@ -154,8 +156,8 @@ impl Layout {
         let (best, is_tied) = best_reading(head, &separators, expects_header, options);
         let Some(first) = best.rows.first() else {
             return Err(best.error.map_or_else(
-                || "the first 256 KiB hold no complete record".to_owned(),
-                |error| format!("in the first record, {error}"),
+                || "the first 256 KiB hold no complete record".into(),
+                |error| message!("in the first record, {error}"),
             ));
         };
 
@@ -295,20 +297,17 @@ fn is_json(text: &[u8]) -> bool {
 }
 
 /// The wanted paths, with `tags[0]` written as `tags.0`.
-fn json_paths(text: &[u8], options: &TableOptions) -> Result<Vec<Vec<u8>>, String> {
+fn json_paths(text: &[u8], options: &TableOptions) -> Result<Vec<Vec<u8>>, ErrorMessage> {
     if options.separator.is_some()
         || options.escape.is_some()
         || options.trims
         || options.has_header == Some(false)
         || options.decimal_mark == Some(b',')
     {
-        return Err(
-            "JSON Lines has no separator, escape character, padding, header or decimal comma"
-                .into(),
-        );
+        bail!("JSON Lines has no separator, escape character, padding, header or decimal comma");
     }
     if text.trim_ascii_start().starts_with(b"[") && is_json(text) {
-        return Err("this is a JSON array, not JSON Lines; convert it with `jq -c '.[]'`".into());
+        bail!("this is a JSON array, not JSON Lines; convert it with `jq -c '.[]'`");
     }
     let step = |part: &str| match part.split_once(']') {
         Some((index, rest)) if index.parse::<usize>().is_ok() => format!(".{index}{rest}"),
@@ -327,7 +326,7 @@ mod tests {
     use super::*;
 
     /// The header of a `.csv` file and its number of doubts, for a job that reads one column.
-    fn header(text: &str, column: &str) -> Result<(String, usize), String> {
+    fn header(text: &str, column: &str) -> Result<(String, usize), ErrorMessage> {
         let options = TableOptions {
             columns: vec![column.into()],
             has_header: Some(true),
@@ -352,6 +351,6 @@ mod tests {
     #[test]
     fn the_default_header_of_pandas_is_not_read_as_data() {
         assert_eq!(header("0,1,2\n5.5,6,7\n", "3"), Ok(("0,1,2".into(), 1)));
-        assert!(header("0,1,2\n5.5,6,7\n", "1").unwrap_err().contains("--select-by"));
+        assert!(header("0,1,2\n5.5,6,7\n", "1").unwrap_err().to_string().contains("--select-by"));
     }
 }

@@ -1,5 +1,7 @@
 //! The map side of each built-in job, for the rows of a table.
 
+use synod_error::ErrorMessage;
+
 use super::TableOptions;
 use super::number::{self, Number};
 use super::rows::Rows;
@@ -59,7 +61,7 @@ impl<'a> Mapper<'a> {
         row: &Rows<'_>,
         warnings: &mut Warnings,
         out: &mut Emit<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ErrorMessage> {
         let Self { options, job, key, .. } = self;
         let columns = options.columns.len();
         if !matches!(job, Job::Sort(Order { is_numeric: true, .. }, _)) {
@@ -140,7 +142,7 @@ pub(super) fn start_sort_key(
     options: &TableOptions,
     warnings: &mut Warnings,
     key: &mut Vec<u8>,
-) -> Result<(), String> {
+) -> Result<(), ErrorMessage> {
     key.clear();
     for column in 0..options.columns.len() {
         if !order.is_numeric {

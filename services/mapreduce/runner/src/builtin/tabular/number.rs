@@ -1,5 +1,7 @@
 //! Reads the numbers in a table, exactly. A form that could mean two numbers is an error.
 
+use synod_error::{ErrorMessage, message};
+
 use super::TableOptions;
 use super::rows::Rows;
 use crate::builtin::pattern::to_utf8;
@@ -26,7 +28,7 @@ pub(super) fn read(
     column: usize,
     options: &TableOptions,
     warnings: &mut Warnings,
-) -> Result<Number, String> {
+) -> Result<Number, ErrorMessage> {
     let text = row.cell(column).trim_ascii();
     if text.is_empty() || options.missing.iter().any(|missing| missing.as_bytes() == text) {
         return Ok(Number::Missing);
@@ -104,7 +106,7 @@ fn digit_by_digit(digits: &[u8], mark: u8) -> Option<(i64, u32)> {
 }
 
 #[inline(never)]
-fn long(text: &[u8], mark: Option<u8>) -> Result<Decimal, String> {
+fn long(text: &[u8], mark: Option<u8>) -> Result<Decimal, ErrorMessage> {
     if mark != Some(b',')
         && let Some(number) = Decimal::parse(text)
     {
@@ -121,7 +123,7 @@ fn long(text: &[u8], mark: Option<u8>) -> Result<Decimal, String> {
             (None, Some(_)) => "--decimal-mark , reads it",
             (None, None) => "if it stands for no value, name it with --missing",
         };
-        format!("{:?} is not a number such as -1234.5; {advice}", format!("{text:.60}"))
+        message!("{:?} is not a number such as -1234.5; {advice}", format!("{text:.60}"))
     })
 }
 

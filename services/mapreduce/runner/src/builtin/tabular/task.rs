@@ -168,7 +168,7 @@ impl MapTask<'_, '_> {
                         self.rows += 1;
                         continue;
                     }
-                    Err(what) => BadRow::Content(what),
+                    Err(what) => BadRow::Content(what.into()),
                 },
                 Err(BadRow::Quotes(QuoteError::Unclosed)) if !is_last => return Ok(rows.start()),
                 Err(problem) => problem,
