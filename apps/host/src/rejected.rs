@@ -2,16 +2,18 @@
 
 use std::path::Path;
 
+use synod_error::{ErrorMessage, message};
+
 /// Checks that the node in `dir` was not stopped while it replaced a replica.
 ///
 /// # Errors
 /// If the directory has the runtime's file `rejected-GROUP`. Its snapshot may then hold a wrong state.
 #[doc(hidden)]
-pub fn check_not_rejected(dir: &Path) -> Result<(), String> {
+pub fn check_not_rejected(dir: &Path) -> Result<(), ErrorMessage> {
     let mut entries = dir.read_dir().into_iter().flatten().flatten();
     match entries.find(|entry| entry.file_name().to_string_lossy().starts_with("rejected-")) {
         None => Ok(()),
-        Some(marker) => Err(format!(
+        Some(marker) => Err(message!(
             "a replica in {} differs from the majority; use another node, or delete {} to keep \
              that state anyway",
             dir.display(),

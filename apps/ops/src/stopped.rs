@@ -42,7 +42,7 @@ pub(crate) async fn save(plan: Plan<'_>, node: &Path, out: &mut Destination) -> 
         Some(Layout::Etcd) => None,
         _ => Some(Lock::take_existing(dir).map_err(|error| Failure::new(Exit::Data, error))?),
     };
-    synod_host::check_not_rejected(dir).map_err(refused)?;
+    synod_host::check_not_rejected(dir).map_err(|why| refused(why.into()))?;
     let States { manifest, held, others } = match &lock {
         Some(lock) => {
             read(lock, file.as_ref()).map_err(|why| refused(format!("{}: {why}", dir.display())))?

@@ -8,6 +8,8 @@ use alloc::format;
 use alloc::string::String;
 use core::ops::RangeInclusive;
 
+use synod_codec::hex;
+
 use crate::Digest;
 
 /// The beginning of the digest. The bytes of the id and of the secret follow.
@@ -47,13 +49,13 @@ impl AccessKey {
     /// The name that clients send.
     #[must_use]
     pub fn id(&self) -> String {
-        format!("{ID_PREFIX}{}", hexadecimal(&self.0[MARK.len()..ID_END]).to_uppercase())
+        format!("{ID_PREFIX}{}", hex(&self.0[MARK.len()..ID_END]).to_uppercase())
     }
 
     /// The secret with which clients sign.
     #[must_use]
     pub fn secret(&self) -> String {
-        hexadecimal(&self.0[ID_END..])
+        hex(&self.0[ID_END..])
     }
 
     /// The digest of the key's token.
@@ -67,8 +69,4 @@ impl core::fmt::Debug for AccessKey {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str(&self.id())
     }
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use synod_consensus::{Index, RestoreError, StateMachine};
+use synod_error::{ErrorMessage, message};
 
 use crate::{
     AccessKey, Command, Digest, KV, KeyGrant, KeySet, Kind, ListedToken, ListedUser, Listing, NODE,
@@ -168,7 +169,8 @@ impl Rights {
                 Ok(())
             }
             Command::SetPassword(user, password) => {
-                self.user(&user).map(|account| account.password = password)
+                self.user(&user)?.password = password;
+                Ok(())
             }
             Command::GrantRole(user, role) => {
                 self.role(&role)?;
@@ -227,12 +229,12 @@ impl Rights {
         holders.try_for_each(|(name, _)| self.change(Command::RevokeRole(name, role.into())))
     }
 
-    fn user(&mut self, name: &str) -> Result<&mut User, String> {
-        self.users.get_mut(name).ok_or_else(|| format!("there is no user {name:?}"))
+    fn user(&mut self, name: &str) -> Result<&mut User, ErrorMessage> {
+        self.users.get_mut(name).ok_or_else(|| message!("there is no user {name:?}"))
     }
 
-    fn role(&mut self, name: &str) -> Result<&mut BTreeSet<Permission>, String> {
-        self.roles.get_mut(name).ok_or_else(|| format!("there is no role {name:?}"))
+    fn role(&mut self, name: &str) -> Result<&mut BTreeSet<Permission>, ErrorMessage> {
+        self.roles.get_mut(name).ok_or_else(|| message!("there is no role {name:?}"))
     }
 }
 

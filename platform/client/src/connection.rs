@@ -10,10 +10,11 @@ use synod_api::wire::{
     FromServer, Garbled, Goodbye, Hello, Limits, OLDEST_PROTOCOL, PROTOCOL, Welcome, admin,
 };
 use synod_engine::ClusterId;
-use synod_tls::{Connector, DENIED, Stream};
+use synod_tls::{Connector, Stream};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
+use crate::denial::Denial;
 use crate::options::Options;
 
 const READ_BYTES: usize = 64 << 10;
@@ -61,21 +62,26 @@ impl OpenError {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::PermissionDenied)
     }
 
-    /// Whether the server rejected the credentials. The protocol marks this only by its prefix: a
-    /// node that has not loaded its users yet sends another one.
+    /// Whether the server rejected the credentials.
     pub(crate) fn is_rejection(&self) -> bool {
-        self.is_denial() && self.to_string().starts_with(&format!("{DENIED}:"))
+        matches!(self.denial(), Some(Denial::Rejected(_)))
     }
 
     /// Whether a retry would be denied too. A node that has not loaded its users yet denies
     /// credentials only for the time being.
     #[must_use]
     pub fn is_lasting_denial(&self) -> bool {
-        self.is_rejection() || self.is_denial() && !self.to_string().starts_with(DENIED)
+        self.is_denial() && !matches!(self.denial(), Some(Denial::ForNow(_)))
     }
 
-    pub(crate) fn denial(why: String) -> Self {
-        io::Error::new(io::ErrorKind::PermissionDenied, why).into()
+    // This enum cannot gain a variant, so a denial travels inside an I/O error.
+    pub(crate) fn denied(denial: Denial) -> Self {
+        io::Error::new(io::ErrorKind::PermissionDenied, denial).into()
+    }
+
+    fn denial(&self) -> Option<&Denial> {
+        let Self::Io(error) = self else { return None };
+        error.get_ref()?.downcast_ref()
     }
 }
 
@@ -137,8 +143,9 @@ impl Connection {
             }
             match FromServer::read(&mut input)? {
                 Some(FromServer::Welcome(welcome)) => break welcome,
-                Some(FromServer::Goodbye(Goodbye::Malformed(why))) if why.starts_with(DENIED) => {
-                    return Err(OpenError::denial(why));
+                Some(FromServer::Goodbye(Goodbye::Malformed(why))) => {
+                    let denied = Denial::decode(&why).map(OpenError::denied);
+                    return Err(denied.unwrap_or(OpenError::Goodbye(Goodbye::Malformed(why))));
                 }
                 Some(FromServer::Goodbye(goodbye)) => return Err(OpenError::Goodbye(goodbye)),
                 Some(

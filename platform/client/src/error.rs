@@ -8,6 +8,7 @@ use synod_consensus::Refusal;
 
 use crate::connection::OpenError;
 use crate::crashes::NOT_REPEATED;
+use crate::denial::Denial;
 
 /// A write that was not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -101,9 +102,20 @@ impl RequestError {
     /// Whether the user lacks a permission, was removed, or has a credential that is no longer valid.
     #[must_use]
     pub fn is_denial(&self) -> bool {
-        // The protocol marks a denial only by this prefix.
-        let prefix = format!("{}:", synod_tls::DENIED);
-        matches!(self, Self::NotDone(Reason::BadRequest(why)) if why.starts_with(&prefix))
+        matches!(self, Self::NotDone(reason) if matches!(reason.denial(), Some(Denial::Rejected(_))))
+    }
+}
+
+impl Reason {
+    /// Whether the server denied access, for good or until it has loaded its users.
+    #[must_use]
+    pub fn is_denial(&self) -> bool {
+        self.denial().is_some()
+    }
+
+    fn denial(&self) -> Option<Denial> {
+        let Self::BadRequest(why) = self else { return None };
+        Denial::decode(why)
     }
 }
 

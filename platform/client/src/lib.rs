@@ -63,6 +63,7 @@ mod clerk;
 mod connection;
 mod crashes;
 mod delete;
+mod denial;
 mod deprecated;
 mod driver;
 mod error;

@@ -159,6 +159,11 @@ impl Operator {
         loop {
             let nodes = self.nodes(ANSWER).await;
             let Err(why) = nodes.led() else { return Ok(nodes) };
+            // A denial by nodes of which none has reported says already that nothing was changed.
+            let why = match why {
+                NotOperated::NotDone(_) if nodes.newest().is_none() => why,
+                why => why.and("nothing was changed"),
+            };
             let errors = || nodes.iter().map(|node| node.report.as_ref().err());
 
             // A report or a denial explains more than the timeout of a later attempt.
@@ -168,7 +173,7 @@ impl Operator {
             // A denial by one node is not final, because its list of users may be out of date.
             let is_denied = errors().all(|error| error.is_some_and(OpenError::is_lasting_denial));
             if is_denied || !self.may_retry() {
-                return Err(reported.unwrap_or(why).and("nothing was changed"));
+                return Err(reported.unwrap_or(why));
             }
             sleep(PAUSE).await;
         }
@@ -431,10 +436,9 @@ impl Operator {
 }
 
 impl NotOperated {
-    /// Appends `more` to the message, unless a refusal already ends with it.
+    /// Appends `more` to the message.
     fn and(self, more: &str) -> Self {
         match self {
-            Self::NotDone(what) if what.ends_with(more) => Self::NotDone(what),
             Self::Unreachable(what) => Self::Unreachable(format!("{what}; {more}")),
             Self::NotDone(what) => Self::NotDone(format!("{what}; {more}")),
             Self::Unknown(what) => Self::Unknown(format!("{what}; {more}")),

@@ -93,7 +93,7 @@ impl Nodes {
     }
 
     /// The report of the most up-to-date node.
-    fn newest(&self) -> Option<&NodeReport> {
+    pub(crate) fn newest(&self) -> Option<&NodeReport> {
         self.reports().max_by_key(|report| (report.log.epoch, report.log.commit))
     }
 

@@ -9,10 +9,10 @@ use synod_api::wire::{
     FromServer, NodeReport, Operation, Outcome, Reply, write_operation, write_stale, write_status,
 };
 use synod_consensus::Refusal;
-use synod_tls::DENIED;
 use tokio::time::timeout;
 
 use crate::connection::{Connection, OpenError};
+use crate::denial::Denial;
 use crate::error::{ReadError, Reason};
 use crate::options::Options;
 use crate::search::{Search, SearchTarget};
@@ -112,12 +112,14 @@ async fn ask(
         connection.flush()?;
         loop {
             match connection.read()? {
-                Some(FromServer::Reply(Reply { outcome: Outcome::BadRequest(why), .. }))
-                    if why.starts_with(DENIED) =>
-                {
-                    return Err(OpenError::denial(why));
+                Some(FromServer::Reply(Reply { outcome, .. })) => {
+                    if let Outcome::BadRequest(why) = &outcome
+                        && let Some(denial) = Denial::decode(why)
+                    {
+                        return Err(OpenError::denied(denial));
+                    }
+                    return Ok(outcome);
                 }
-                Some(FromServer::Reply(reply)) => return Ok(reply.outcome),
                 Some(FromServer::Goodbye(goodbye)) => return Err(OpenError::Goodbye(goodbye)),
                 Some(FromServer::Members(_)) => {}
                 Some(FromServer::Welcome(_) | FromServer::Told(..) | FromServer::Progress(_)) => {

@@ -16,6 +16,7 @@ use synod_consensus::Contact;
 use synod_engine::{ClusterId, Incarnation, NodeId, Sound};
 use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
+use synod_error::{ErrorMessage, bail, message};
 use synod_log::Part;
 use synod_runtime::Resolver;
 
@@ -199,7 +200,7 @@ impl Node {
         }
         node.check_log().map_err(|error| invalid(path, &format!("[log] {error}")))?;
         node.limits.check().map_err(|what| invalid(path, &format!("[limits] {what}")))?;
-        node.check_tables().map_err(|what| invalid(path, &what))?;
+        node.check_tables().map_err(|what| invalid(path, &what.to_string()))?;
         Ok(node)
     }
 
@@ -247,18 +248,18 @@ impl Node {
     }
 
     /// Checks the log settings. The error names the invalid one.
-    fn check_log(&self) -> std::result::Result<(), String> {
+    fn check_log(&self) -> std::result::Result<(), ErrorMessage> {
         let forwarding = self.services.profiles().find(|profile| !profile.forwards.is_empty());
         if let (Some(Profile { name, .. }), Some(false)) = (forwarding, self.log.forward_proposals)
         {
-            return Err(format!("forward_proposals is false, but the service {name} needs it"));
+            bail!("forward_proposals is false, but the service {name} needs it");
         }
         let set = toml::Table::try_from(&self.log).expect("settings are a table");
         with_engine!(self.engine, Log => {
             match Log::LACKS.iter().find(|setting| set.contains_key(**setting)) {
-                Some(setting) => Err(format!("{} has no {setting}", self.engine)),
+                Some(setting) => Err(message!("{} has no {setting}", self.engine)),
                 None => Log::check(&Log::config(self.part(None), &self.log_settings(), Sound))
-                    .map_err(|fault| fault.to_string()),
+                    .map_err(ErrorMessage::new),
             }
         })
     }
@@ -307,11 +308,11 @@ impl Listen {
     }
 
     /// Checks the addresses. The error names the invalid key.
-    fn check(&self) -> std::result::Result<(), String> {
+    fn check(&self) -> std::result::Result<(), ErrorMessage> {
         let keys = [("client", &self.client), ("peer", &self.peer), ("http", &self.http)];
         for (key, address) in keys {
             if let Some(address) = address.as_ref().filter(|address| !is_host_and_port(address)) {
-                return Err(format!("{key} = {address:?} is not host:port"));
+                bail!("{key} = {address:?} is not host:port");
             }
         }
         Ok(())

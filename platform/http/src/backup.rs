@@ -21,6 +21,7 @@ use axum::{Extension, Router};
 use bytes::Bytes;
 use hyper::body::Frame;
 use serde_json::{Map, Value, json};
+use synod_error::ErrorMessage;
 use synod_io::clock;
 use synod_lifecycle::{Health, ServiceHealth};
 use synod_rights::{AUTH, BACKUP, Kind, Names, Need};
@@ -166,7 +167,7 @@ impl Sources {
         for (name, freezer) in &self.held {
             let frozen = match freshness {
                 Freshness::Current => freeze(freezer, limit).await,
-                Freshness::Applied => freezer.freeze_applied().await.map_err(|why| why.to_string()),
+                Freshness::Applied => freezer.freeze_applied().await.map_err(ErrorMessage::new),
             };
             let Some(frozen) = frozen.map_err(|why| unavailable(format!("{name}: {why}")))? else {
                 continue;
@@ -232,7 +233,7 @@ impl Sources {
 }
 
 /// Freezes a state, retrying through an election for up to `limit`.
-async fn freeze(freezer: &Freezer, limit: Duration) -> Result<Option<Frozen>, String> {
+async fn freeze(freezer: &Freezer, limit: Duration) -> Result<Option<Frozen>, ErrorMessage> {
     let mut why = "the leader does not answer, or this node has not caught up".to_owned();
     let retry = async {
         loop {
@@ -244,7 +245,7 @@ async fn freeze(freezer: &Freezer, limit: Duration) -> Result<Option<Frozen>, St
         }
     };
     let frozen = timeout(limit, retry).await;
-    frozen.map_err(|_| why)
+    frozen.map_err(|_| why.into())
 }
 
 /// Encodes the backup. Returns `None` if the client has disconnected. The kernel closes the

@@ -57,6 +57,7 @@ mod lifecycle;
 mod location;
 mod machine;
 mod memory;
+mod owners;
 mod page;
 mod pages;
 mod ports;

@@ -147,8 +147,9 @@ impl fmt::Debug for KeyFile {
 }
 
 fn fingerprints(keys: &Keys) -> Vec<(Role, String)> {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    keys.all().map(|(role, key)| (role, hex(&key.derive("fingerprint", &[])[..4]))).collect()
+    keys.all()
+        .map(|(role, key)| (role, synod_io::hex(&key.derive("fingerprint", &[])[..4])))
+        .collect()
 }
 
 fn read(path: &Path) -> Result<Keys, Error> {
@@ -165,7 +166,7 @@ fn read(path: &Path) -> Result<Keys, Error> {
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(malformed(format!("it has more than {MAX_FILE_BYTES} bytes")));
     }
-    Keys::parse(&bytes).map_err(malformed)
+    Keys::parse(&bytes).map_err(|reason| malformed(reason.into()))
 }
 
 fn replace(path: &Path, keys: &Keys) -> io::Result<()> {

@@ -5,6 +5,7 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::hkdf;
+use synod_error::{ErrorMessage, bail};
 
 const KEY_BYTES: usize = 32;
 
@@ -99,7 +100,7 @@ impl Keys {
     }
 
     /// Parses a key file. The error never quotes the file, because a damaged key is still a secret.
-    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, ErrorMessage> {
         let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8 text")?;
         let mut active = None;
         let mut other = None;
@@ -114,9 +115,9 @@ impl Keys {
                 Role::Next | Role::Previous => other.replace((role, key)).is_some(),
             };
             if is_repeated {
-                return Err(format!(
+                bail!(
                     "line {number} is one key too many: one is active, and one more may be next or previous"
-                ));
+                );
             }
         }
         Ok(Self { active: active.ok_or("it has no active key")?, other })

@@ -1,6 +1,7 @@
 //! The declaration of a service that a node can host.
 
 use synod_engine::GroupId;
+use synod_error::ErrorMessage;
 use synod_hosted_logs::stored::StoredLog;
 use synod_http::{Hosted, Neutral, Setup};
 use synod_runtime::{AnyNode, AnySeed, Frozen, HostedState};
@@ -32,7 +33,7 @@ pub struct Service {
     pub check_settings: fn(&Node) -> Result<(), String>,
     /// Returns the connector for the other nodes, if the service's table decides on their TLS and on
     /// who is a node. An error is a message for the operator.
-    pub connector: fn(&Node) -> Result<Option<Connector>, String>,
+    pub connector: fn(&Node) -> Result<Option<Connector>, ErrorMessage>,
     /// Whether the service takes up to `max_connections` clients of its own at the client port.
     pub shares_client_port: bool,
     /// The part of the lifecycle that needs no running node.

@@ -1,6 +1,7 @@
 //! The node's budget, and the defaults that depend on the size of its disk.
 
 use synod_engines::settings::LogSettings;
+use synod_error::{ErrorMessage, bail};
 use synod_log::Bounds;
 use synod_runtime::Limits;
 use synod_runtime::budget::Plan;
@@ -40,19 +41,15 @@ impl Node {
     }
 
     /// Checks that each share belongs to a service with an account on this node.
-    pub(super) fn check_shares(&self) -> Result<(), String> {
+    pub(super) fn check_shares(&self) -> Result<(), ErrorMessage> {
         for name in self.limits.shares.keys() {
             let profile = Profile::declared().into_iter().find(|profile| profile.name == name);
             if let Some(service) = profile.and_then(|profile| profile.front_end_of) {
-                return Err(format!(
-                    "[limits] shares: {name} uses the share of {service}; set that one"
-                ));
+                bail!("[limits] shares: {name} uses the share of {service}; set that one");
             }
             let is_hosted = self.services.hosted().any(|hosted| hosted == name);
             if !(is_hosted || self.joins_all_services() && profile.is_some()) {
-                return Err(format!(
-                    "[limits] shares has {name:?}, but `services` does not name it"
-                ));
+                bail!("[limits] shares has {name:?}, but `services` does not name it");
             }
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, UdpSocket};
 
+use synod_error::{ErrorMessage, message};
 use synod_tls::address::host;
 
 use super::Member;
@@ -10,10 +11,10 @@ use super::Member;
 const DEFAULT_PORTS: [u16; 3] = [7101, 7201, 7301];
 
 /// Parses a comma-separated list of `[ID=]HOST[:CLIENT:PEER:HTTP]`. Ids default to the position.
-pub(super) fn parse(list: &str) -> Result<Vec<Member>, String> {
+pub(super) fn parse(list: &str) -> Result<Vec<Member>, ErrorMessage> {
     let member = |(position, entry): (u64, &str)| {
         parse_entry(position, entry.trim()).ok_or_else(|| {
-            format!(
+            message!(
                 "{entry:?} is not HOST or HOST:CLIENT:PEER:HTTP, with an optional ID= before it"
             )
         })
@@ -48,7 +49,7 @@ pub(super) fn host_name() -> String {
 
 /// The id of the member that has this host name or, failing that, an IP address of this machine.
 /// No name is resolved, since DNS may not know a new machine yet.
-pub(super) fn own_id(members: &[Member], host_name: &str) -> Result<u64, String> {
+pub(super) fn own_id(members: &[Member], host_name: &str) -> Result<u64, ErrorMessage> {
     let ids = |is_own: &dyn Fn(&str) -> bool| {
         let has_own = |member: &&Member| is_own(host(&member.peer)) || is_own(host(&member.client));
         members.iter().filter(has_own).map(|member| member.id).collect::<Vec<_>>()
@@ -61,7 +62,7 @@ pub(super) fn own_id(members: &[Member], host_name: &str) -> Result<u64, String>
         return Ok(id);
     }
     let hosts: Vec<_> = members.iter().map(|member| host(&member.peer)).collect();
-    Err(format!(
+    Err(message!(
         "id is missing, and this machine ({host_name}) is {} of the hosts {}: set id, --id or \
          SYNOD_NODE_ID",
         if own.is_empty() { "none" } else { "more than one" },
@@ -97,7 +98,7 @@ mod tests {
         assert_eq!(id("a,b", "b.example"), Ok(2));
         // No machine has the first address, and nothing is sent there.
         assert_eq!(id("192.0.2.1,127.0.0.1", "192"), Ok(2));
-        assert!(id("a,b", "c").unwrap_err().contains("(c) is none of the hosts a, b"));
-        assert!(id("db.east,db.west", "db").unwrap_err().contains("more than one"));
+        assert!(id("a,b", "c").unwrap_err().to_string().contains("(c) is none of the hosts a, b"));
+        assert!(id("db.east,db.west", "db").unwrap_err().to_string().contains("more than one"));
     }
 }

@@ -1,5 +1,6 @@
 //! The ports that a service opens for itself: their default addresses, and conflicts.
 
+use synod_error::{ErrorMessage, bail, message};
 use toml::Value;
 
 use super::{Node, Profile, is_host_and_port};
@@ -32,10 +33,10 @@ impl Profile {
     /// # Errors
     /// If a default would be above the highest port.
     pub fn addresses(&self, node: &Node) -> Result<Vec<PortAddresses>, String> {
-        self.ports.iter().map(|port| self.addresses_of(port, node)).collect()
+        self.ports.iter().map(|port| Ok(self.addresses_of(port, node)?)).collect()
     }
 
-    fn addresses_of(&self, port: &OwnPort, node: &Node) -> Result<PortAddresses, String> {
+    fn addresses_of(&self, port: &OwnPort, node: &Node) -> Result<PortAddresses, ErrorMessage> {
         let table = node.table(self.name);
         let address = table.get(port.address_key).and_then(Value::as_str);
         let listen = table.get(port.listen_key).and_then(Value::as_str);
@@ -64,7 +65,7 @@ impl Profile {
     }
 
     /// The listen addresses that no other port may have: all but the defaults of optional ports.
-    fn required_addresses(&self, node: &Node) -> Result<Vec<String>, String> {
+    fn required_addresses(&self, node: &Node) -> Result<Vec<String>, ErrorMessage> {
         let table = node.table(self.name);
         let is_required = |port: &&OwnPort| {
             !self.optional_ports.contains(&port.name)
@@ -76,11 +77,11 @@ impl Profile {
     }
 
     /// Checks the service's addresses. The error names the invalid key.
-    pub(super) fn check_ports(&self, node: &Node) -> Result<(), String> {
+    pub(super) fn check_ports(&self, node: &Node) -> Result<(), ErrorMessage> {
         let table = node.table(self.name);
         let check = |key: &str, is_valid: fn(&str) -> bool| match table.get(key) {
             Some(Value::String(value)) if !is_valid(value) => {
-                Err(format!("{key} = {value:?} is not host:port"))
+                Err(message!("{key} = {value:?} is not host:port"))
             }
             _ => Ok(()),
         };
@@ -99,7 +100,7 @@ impl Profile {
         for listen in self.required_addresses(node)? {
             // Port 0 may repeat: each use takes another free port.
             if is_host_and_port(&listen) && taken.contains(&listen) {
-                return Err(format!("{listen} is used twice: {}", self.advice()));
+                bail!("{listen} is used twice: {}", self.advice());
             }
             taken.push(listen);
         }

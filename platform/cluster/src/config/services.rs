@@ -1,6 +1,7 @@
 //! The names of the services that a node hosts. The program that starts the node interprets them.
 
 use serde::{Deserialize, Serialize};
+use synod_error::{ErrorMessage, bail, message};
 use toml_edit::{Array, DocumentMut};
 
 use super::Profile;
@@ -89,14 +90,14 @@ impl Services {
     }
 
     /// Checks that no service is repeated and that the key-value store is present.
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(super) fn check(&self) -> Result<(), ErrorMessage> {
         let is_twice = |name: &&String| self.names.iter().filter(|other| other == name).count() > 1;
         if let Some(name) = self.names.iter().find(is_twice) {
-            return Err(format!("{name:?} is named twice"));
+            bail!("{name:?} is named twice");
         }
         match self.has(STORE) {
             true => Ok(()),
-            false => Err(format!("{STORE:?} is missing; every node must host it")),
+            false => Err(message!("{STORE:?} is missing; every node must host it")),
         }
     }
 }

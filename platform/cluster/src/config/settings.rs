@@ -6,6 +6,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use synod_error::{ErrorMessage, message};
 use toml::{Table, Value};
 
 use super::tables::declared_tables;
@@ -97,7 +98,7 @@ impl Settings {
     /// # Errors
     /// If there is no such setting, or the value has the wrong type.
     pub fn set(&mut self, source: &str, key: &str, text: &str) -> Result<()> {
-        let value = value_of(key, text).map_err(|why| refused(source, &why))?;
+        let value = value_of(key, text).map_err(|why| refused(source, &why.to_string()))?;
         let key = if key == "hosts" { "node" } else { key };
         // A minimal file with only this setting attributes an error to its source.
         let minimal = "id = 1\ndir = ''\ncluster = '0'\nnode = []\ntls.ca = ''";
@@ -162,7 +163,8 @@ impl Settings {
         let mut node = Node::from_values(table)
             .map_err(|error| invalid(path, error.to_string().trim_end()))?;
         if !has_id {
-            node.id = hosts::own_id(&node.nodes, host_name).map_err(|why| invalid(path, &why))?;
+            node.id = hosts::own_id(&node.nodes, host_name)
+                .map_err(|why| invalid(path, &why.to_string()))?;
         }
         node.checked(path)
     }
@@ -200,22 +202,22 @@ fn is_service_link(name: &str, value: &str) -> bool {
         || name.split("_PORT_").skip(1).any(is_port)
 }
 
-fn value_of(key: &str, text: &str) -> std::result::Result<Value, String> {
+fn value_of(key: &str, text: &str) -> std::result::Result<Value, ErrorMessage> {
     match key {
-        _ if !is_key(key) => Err(format!(
+        _ if !is_key(key) => Err(message!(
             "there is no such setting; there are {}, and the keys of {}",
             KEYS.join(", "),
             sections().join(", ")
         )),
         _ if text.is_empty() => Err("the value is empty".into()),
-        "hosts" => Value::try_from(hosts::parse(text)?).map_err(|error| error.to_string()),
+        "hosts" => Value::try_from(hosts::parse(text)?).map_err(ErrorMessage::new),
         "services" => Ok(text.split(',').map(str::trim).collect::<Vec<_>>().into()),
         // `Node::checked` deals with a tilde that no shell has expanded.
         "dir" if text.starts_with('~') => Ok(text.into()),
         // Relative paths start at the working directory, not at the file.
         "dir" | "tls.ca" | "tls.cert" | "tls.key" | "tls.revoked" => {
-            let path = std::path::absolute(text).map_err(|error| error.to_string())?;
-            Value::try_from(path).map_err(|error| error.to_string())
+            let path = std::path::absolute(text).map_err(ErrorMessage::new)?;
+            Value::try_from(path).map_err(ErrorMessage::new)
         }
         "cluster" => Ok(text.into()),
         _ => Ok(text.parse().unwrap_or_else(|_| text.into())),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use synod_error::{ErrorMessage, bail};
 use toml::de::{DeTable, Deserializer, Error};
 use toml::{Spanned, Table, Value};
 use toml_edit::{DocumentMut, TomlError};
@@ -108,7 +109,7 @@ impl Node {
     }
 
     /// Checks the addresses in each table, and that no table or share would be ignored.
-    pub(super) fn check_tables(&self) -> Result<(), String> {
+    pub(super) fn check_tables(&self) -> Result<(), ErrorMessage> {
         for profile in Profile::declared() {
             let name = profile.name;
             profile.check_ports(self).map_err(|what| format!("[{name}] {what}"))?;
@@ -116,9 +117,7 @@ impl Node {
             let is_hosted =
                 self.joins_all_services() || self.services.hosted().any(|hosted| hosted == name);
             if !is_hosted && !profile.is_always_on && !self.table(name).is_empty() {
-                return Err(format!(
-                    "[{name}] has settings, but `services` does not name {name:?}"
-                ));
+                bail!("[{name}] has settings, but `services` does not name {name:?}");
             }
         }
         self.check_shares()

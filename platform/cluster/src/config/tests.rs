@@ -25,14 +25,11 @@ fn node() -> Node {
     }
 }
 
-fn read(text: &str) -> std::result::Result<Node, String> {
+fn read(text: &str) -> crate::Result<Node> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.toml");
     std::fs::write(&path, text).unwrap();
-    Node::read(&path).map_err(|failure| {
-        assert_eq!(failure.kind, Kind::Usage);
-        failure.what
-    })
+    Node::read(&path).inspect_err(|failure| assert_eq!(failure.kind, Kind::Usage))
 }
 
 #[test]
@@ -91,7 +88,7 @@ fn errors_name_the_invalid_setting() {
         ),
     ] {
         assert!(good.contains(from));
-        let what = read(&good.replacen(from, to, 1)).unwrap_err();
+        let what = read(&good.replacen(from, to, 1)).unwrap_err().what;
         assert!(what.contains(word), "{word:?} is not in {what:?}");
         assert!(what.contains("nothing was changed"));
     }
@@ -102,7 +99,7 @@ fn shares_are_percentages_of_hosted_services() {
     let with = |shares| read(&format!("limits.shares = {{ {shares} }}\n{}", node().to_toml()));
     let valid = with("kv = 40").unwrap();
     assert_eq!(read(&valid.to_toml()).unwrap().plan().shares["kv"], 40);
-    assert!(with("kv = 76").unwrap_err().contains("at most 75"));
-    assert!(with("kv = 0").unwrap_err().contains("above 0"));
-    assert!(with("queue = 5").unwrap_err().contains("`services` does not name it"));
+    assert!(with("kv = 76").unwrap_err().what.contains("at most 75"));
+    assert!(with("kv = 0").unwrap_err().what.contains("above 0"));
+    assert!(with("queue = 5").unwrap_err().what.contains("`services` does not name it"));
 }

@@ -113,10 +113,10 @@ mod tests {
     use super::*;
     use crate::layout::{node_file, prepare};
 
-    fn read(settings: &str) -> Result<Node, String> {
+    fn read(settings: &str) -> crate::Result<Node> {
         let member = r#"node = [{ id = 1, client = "db:7101", peer = "db:7201" }]"#;
         let text = format!("id = 1\ndir = 'd'\ncluster = '1'\n{member}\n{settings}");
-        Node::of(Path::new("node.toml"), &text).map_err(|error| error.what)
+        Node::of(Path::new("node.toml"), &text)
     }
 
     #[test]
@@ -143,10 +143,10 @@ mod tests {
             ("cache.address = 'db:7201'", "db:7201 is used twice"),
             ("listen.client = 'db:65500'", "too high"),
         ] {
-            let what = read(&format!("services = ['kv', 'cache']\n{settings}")).unwrap_err();
+            let what = read(&format!("services = ['kv', 'cache']\n{settings}")).unwrap_err().what;
             assert!(what.contains(words), "{what}");
         }
-        assert!(read("cache.safe = true").unwrap_err().contains("does not name \"cache\""));
+        assert!(read("cache.safe = true").unwrap_err().what.contains("does not name \"cache\""));
         assert!(read("join = true\ncache.safe = true").is_ok());
     }
 

@@ -3,14 +3,17 @@
 #![allow(deprecated)]
 
 use std::ops::Deref;
+use std::sync::Mutex;
 
 use synod_engines::EngineName;
+use synod_io::sync::lock;
 
 use crate::LocalOptions;
 
-/// A `&Wish` is accepted wherever a `&LocalOptions` is. Each such use leaks one small copy.
+/// A `&Wish` is accepted wherever a `&LocalOptions` is. The conversion of each distinct
+/// value is made once, and kept until the process ends.
 #[deprecated(note = "use `LocalOptions`")]
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wish {
     pub services: Vec<String>,
     pub nodes: Option<u64>,
@@ -31,7 +34,15 @@ impl Deref for Wish {
     fn deref(&self) -> &LocalOptions {
         // A field that owned the copy would break struct literals. Generic parameters in place of
         // `&LocalOptions` would break calls with `&Default::default()`.
-        Box::leak(Box::new(self.clone().into()))
+        static CONVERTED: Mutex<Vec<(Wish, &LocalOptions)>> = Mutex::new(Vec::new());
+
+        let mut converted = lock(&CONVERTED);
+        if let Some(&(_, options)) = converted.iter().find(|(wish, _)| wish == self) {
+            return options;
+        }
+        let options: &'static LocalOptions = Box::leak(Box::new(LocalOptions::from(self.clone())));
+        converted.push((self.clone(), options));
+        options
     }
 }
 
@@ -46,6 +57,8 @@ mod tests {
             Wish { services: vec![], nodes: Some(2), engine: None, port: Some(0), restart: false };
         let Wish { services, nodes, engine, port, restart } = first.clone();
         let second = LocalOptions { services, nodes, engine, port, restart, safe_cache: false };
+
+        assert!(std::ptr::eq::<LocalOptions>(&*first, &*first.clone()), "converted once");
 
         let dir = tempfile::tempdir().unwrap();
         let made = prepare(dir.path(), &first).unwrap().0;

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use synod_codec::Hash;
 use synod_codec::frame::{self, Frame};
+use synod_error::{ErrorMessage, bail};
 
 /// The first bytes of every backup.
 pub const MAGIC: &[u8; 8] = b"synodbak";
@@ -264,7 +265,7 @@ impl Decoder {
             let frame = frame::read(&mut self.buffer, max);
             let frame = frame.map_err(|error| Flaw::Damaged(at, error.to_string()))?;
             let Some(frame) = frame else { break };
-            if let Some(chunk) = self.take(frame).map_err(|why| Flaw::Damaged(at, why))? {
+            if let Some(chunk) = self.take(frame).map_err(|why| Flaw::Damaged(at, why.into()))? {
                 return Ok(Some((self.service as usize, chunk)));
             }
         }
@@ -297,24 +298,26 @@ impl Decoder {
         Ok(self.has_begun)
     }
 
-    fn take(&mut self, Frame { kind, group, payload }: Frame) -> Result<Option<Bytes>, String> {
+    fn take(
+        &mut self,
+        Frame { kind, group, payload }: Frame,
+    ) -> Result<Option<Bytes>, ErrorMessage> {
         match (kind, &self.manifest) {
             (MANIFEST, None) => self.manifest = Some(Manifest::read(&payload)?),
             (CHUNK, Some(manifest)) if group >= self.service && manifest.has(group) => {
                 self.service = group;
             }
             (MISSING, Some(_)) => {
-                self.missing
-                    .push(serde_json::from_slice(&payload).map_err(|error| error.to_string())?);
+                self.missing.push(serde_json::from_slice(&payload).map_err(ErrorMessage::new)?);
             }
             (END, Some(_)) if payload[..] == self.hash.finish().to_le_bytes() => {
                 self.has_ended = true;
                 return Ok(None);
             }
             (END, Some(_)) => {
-                return Err("frames before the end are missing or out of place".into());
+                bail!("frames before the end are missing or out of place");
             }
-            _ => return Err("a frame is out of place".into()),
+            _ => bail!("a frame is out of place"),
         }
         sum_up(&mut self.hash, group, &payload);
         Ok((kind == CHUNK).then_some(payload))
@@ -326,8 +329,8 @@ impl Manifest {
         (service as usize) < self.services.len() + self.copied.len()
     }
 
-    fn read(json: &[u8]) -> Result<Self, String> {
-        let read: Self = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+    fn read(json: &[u8]) -> Result<Self, ErrorMessage> {
+        let read: Self = serde_json::from_slice(json).map_err(ErrorMessage::new)?;
         let held = read.services.iter().map(|held| &held.name).chain(&read.copied);
         let others = read.left_out.iter().flat_map(|service| [&service.name, &service.instead]);
         let texts = held.chain(others).chain([&read.cluster, &read.version, &read.engine]);

@@ -4,6 +4,7 @@
 //! node must apply those alike.
 
 use synod_auth_core::{AUTH, BACKUP, CLUSTER, Kind, Permission};
+use synod_error::{ErrorMessage, bail};
 
 /// Built-in services whose requests name no key or path, and so always need a right to the whole service.
 const WITHOUT_NAMES: [&str; 3] = [BACKUP, CLUSTER, AUTH];
@@ -11,42 +12,39 @@ const WITHOUT_NAMES: [&str; 3] = [BACKUP, CLUSTER, AUTH];
 const WITH_PATHS: [&str; 2] = ["fs", "zookeeper"];
 
 /// Checks the permissions of one grant. `services` are the names that this program has, if they are known.
-pub(crate) fn check(permissions: &[Permission], services: Option<&[&str]>) -> Result<(), String> {
+pub(crate) fn check(
+    permissions: &[Permission],
+    services: Option<&[&str]>,
+) -> Result<(), ErrorMessage> {
     for Permission { service, prefix, kind } in permissions {
         let service = service.as_str();
         if service == "s3" {
-            return Err(
-                "buckets are folders: grant a right on fs, such as to /buckets/NAME/".into()
-            );
+            bail!("buckets are folders: grant a right on fs, such as to /buckets/NAME/");
         }
         if let Some(services) = services.filter(|_| ![BACKUP, CLUSTER, "*"].contains(&service))
             && !services.contains(&service)
         {
             let known = services.join(", ");
-            return Err(format!(
-                "there is no service {service:?}, but {known}, {BACKUP}, {CLUSTER} and *"
-            ));
+            bail!("there is no service {service:?}, but {known}, {BACKUP}, {CLUSTER} and *");
         }
         if !prefix.is_empty() && WITHOUT_NAMES.contains(&service) {
-            return Err(format!("rights on {service} cover all of it; leave out the prefix"));
+            bail!("rights on {service} cover all of it; leave out the prefix");
         }
         if WITH_PATHS.contains(&service) && !prefix.is_empty() && !prefix.starts_with('/') {
-            return Err(format!("a prefix of {service} begins with /"));
+            bail!("a prefix of {service} begins with /");
         }
         if service == "queue" && prefix == "default" {
-            return Err(
-                "the default queue needs a right to all queues; leave out the prefix".into()
-            );
+            bail!("the default queue needs a right to all queues; leave out the prefix");
         }
         let is_part_of_jobs =
             ["", "builtin", "programs"].contains(&prefix.as_str()) || prefix.starts_with("users/");
         if service == "jobs" && !is_part_of_jobs {
-            return Err("a prefix of jobs is builtin, programs, or users/NAME/".into());
+            bail!("a prefix of jobs is builtin, programs, or users/NAME/");
         }
         // `read,write,watch` is a common way to write "all but admin", so one kind that applies is enough.
         let mut same = permissions.iter().filter(|other| other.service == service);
         if !same.any(|other| applies(other.kind, service)) {
-            return Err(format!("no request to {service} needs {}", kind.name()));
+            bail!("no request to {service} needs {}", kind.name());
         }
     }
     Ok(())
@@ -69,7 +67,7 @@ fn applies(kind: Kind, service: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn grant(words: &str, services: Option<&[&str]>) -> Result<(), String> {
+    fn grant(words: &str, services: Option<&[&str]>) -> Result<(), ErrorMessage> {
         let mut words = words.split(' ');
         let [kinds, service, prefix] = [(); 3].map(|()| words.next().unwrap_or_default());
         let permission = |kind: &str| Permission {
@@ -97,7 +95,7 @@ mod tests {
             ("watch fs", "no request to fs needs watch"),
             ("write cluster", "no request to cluster needs write"),
         ] {
-            assert!(grant(words, services).unwrap_err().contains(why), "{words}");
+            assert!(grant(words, services).unwrap_err().to_string().contains(why), "{words}");
         }
         for words in ["watch kv a/", "read,write,watch fs /a/", "admin * a/", "write queue web"] {
             assert_eq!(grant(words, services), Ok(()), "{words}");

@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use serde_json::json;
 use synod_auth_core::{AUTH, Command, Kind, Names, Password, Rights};
+use synod_error::ErrorMessage;
 use synod_http::{Caller, Calls, Hosted, JsonService, Needs, refuse};
 use synod_runtime::{Handle, Oneshot, Outcome};
 use synod_tls::Credential;
@@ -128,7 +129,7 @@ fn changes_own_password(caller: &Caller, headers: &HeaderMap, command: &Command)
 }
 
 /// Refuses a command that the state machine would accept, but that must not be proposed.
-fn check(command: &Command, services: Option<&[&'static str]>) -> Result<(), String> {
+fn check(command: &Command, services: Option<&[&'static str]>) -> Result<(), ErrorMessage> {
     match command {
         Command::Grant(_, permissions) => grants::check(permissions, services),
         // This route does not know the feature level, and older nodes cannot read such a hash.
@@ -166,7 +167,7 @@ async fn change(
         return denial.into_response();
     }
     if let Some(Err(why)) = command.as_ref().map(|command| check(command, services.as_deref())) {
-        let refusal = format!("{}\n", json!({ "Err": why }));
+        let refusal = format!("{}\n", json!({ "Err": why.to_string() }));
         return ([(CONTENT_TYPE, "application/json")], refusal).into_response();
     }
     let is_forwarded = caller.is_trusted_as_node() && head.headers.contains_key("synod-forwarded");

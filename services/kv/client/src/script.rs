@@ -32,6 +32,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use synod_api::message::{Action, Compare, Relation, Span, Target, Txn};
+use synod_error::{ErrorMessage, bail, message};
 
 mod nested;
 
@@ -45,7 +46,7 @@ pub fn parse(text: &str) -> Result<Txn, Mistake> {
     let mut txn = Txn::default();
     let mut section = None;
     for (line, number) in text.lines().zip(1..) {
-        let mistake = |what: String| Mistake { line: number, what };
+        let mistake = |what: ErrorMessage| Mistake { line: number, what };
         let words = words(line).map_err(mistake)?;
         let plain: Vec<_> = words.iter().map(|word| &word.text[..]).collect();
         match (&plain[..], section) {
@@ -84,7 +85,7 @@ enum Section {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mistake {
     line: usize,
-    what: String,
+    what: ErrorMessage,
 }
 
 impl std::error::Error for Mistake {}
@@ -111,13 +112,13 @@ impl Word {
         !self.is_quoted && self.text == name.as_bytes()
     }
 
-    fn number(&self) -> Result<u64, String> {
+    fn number(&self) -> Result<u64, ErrorMessage> {
         let text = String::from_utf8_lossy(&self.text);
-        text.parse().map_err(|_| format!("`{text}` is not a number"))
+        text.parse().map_err(|_| message!("`{text}` is not a number"))
     }
 }
 
-fn words(line: &str) -> Result<Vec<Word>, String> {
+fn words(line: &str) -> Result<Vec<Word>, ErrorMessage> {
     let mut words = Vec::new();
     let mut letters = line.chars().peekable();
     loop {
@@ -128,7 +129,7 @@ fn words(line: &str) -> Result<Vec<Word>, String> {
                 letters.next();
                 words.push(Word { text: quoted(&mut letters)?, is_quoted: true });
                 if letters.peek().is_some_and(|letter| !letter.is_whitespace()) {
-                    return Err("a blank follows the closing quote".into());
+                    bail!("a blank follows the closing quote");
                 }
             }
             Some(_) => {
@@ -143,7 +144,7 @@ fn words(line: &str) -> Result<Vec<Word>, String> {
 }
 
 /// The rest of a word in quotes.
-fn quoted(letters: &mut impl Iterator<Item = char>) -> Result<Vec<u8>, String> {
+fn quoted(letters: &mut impl Iterator<Item = char>) -> Result<Vec<u8>, ErrorMessage> {
     let mut text = Vec::new();
     while let Some(letter) = letters.next() {
         match letter {
@@ -157,7 +158,7 @@ fn quoted(letters: &mut impl Iterator<Item = char>) -> Result<Vec<u8>, String> {
                     let byte = u8::from_str_radix(&digits, 16);
                     text.push(byte.map_err(|_| format!("`\\x{digits}` is not a byte"))?);
                 }
-                _ => return Err("after a backslash come n, t, x and two digits, \" or \\".into()),
+                _ => bail!("after a backslash come n, t, x and two digits, \" or \\"),
             },
             other => text.extend_from_slice(other.encode_utf8(&mut [0; 4]).as_bytes()),
         }
@@ -165,10 +166,10 @@ fn quoted(letters: &mut impl Iterator<Item = char>) -> Result<Vec<u8>, String> {
     Err("a quote is not closed".into())
 }
 
-fn compare(words: &[Word]) -> Result<Compare, String> {
+fn compare(words: &[Word]) -> Result<Compare, ErrorMessage> {
     let is_prefix = words.iter().any(|word| word.is_flag("--prefix"));
     let words: Vec<_> = words.iter().filter(|word| !word.is_flag("--prefix")).collect();
-    let [key, rest @ ..] = &words[..] else { return Err("a comparison names a key".into()) };
+    let [key, rest @ ..] = &words[..] else { bail!("a comparison names a key") };
     let keys = span(is_prefix, key);
     let plain: Vec<_> = rest.iter().map(|word| &word.text[..]).collect();
     let (relation, target) = match &plain[..] {
@@ -180,7 +181,7 @@ fn compare(words: &[Word]) -> Result<Compare, String> {
                 b"!=" => Relation::NotEqual,
                 b"<" => Relation::Less,
                 b">" => Relation::Greater,
-                _ => return Err("a comparison is one of = != < >".into()),
+                _ => bail!("a comparison is one of = != < >"),
             };
             let operand = &rest[2];
             let target = match *what {
@@ -188,23 +189,22 @@ fn compare(words: &[Word]) -> Result<Compare, String> {
                 b"version" => Target::Version(operand.number()?),
                 b"created" => Target::Created(operand.number()?),
                 b"modified" => Target::Modified(operand.number()?),
-                _ => return Err("compare value, version, created or modified".into()),
+                _ => bail!("compare value, version, created or modified"),
             };
             (relation, target)
         }
         _ => {
-            return Err(
+            bail!(
                 "write `KEY absent`, `KEY exists`, or `KEY value|version|created|modified \
                  =|!=|<|> OPERAND`"
-                    .into(),
             );
         }
     };
     Ok(Compare { keys, relation, target })
 }
 
-fn action(words: &[Word]) -> Result<Action, String> {
-    let [verb, rest @ ..] = words else { return Err("an action is missing".into()) };
+fn action(words: &[Word]) -> Result<Action, ErrorMessage> {
+    let [verb, rest @ ..] = words else { bail!("an action is missing") };
     let (mut is_prefix, mut prev, mut limit) = (false, false, None);
     let mut operands = Vec::new();
     let mut rest = rest.iter();
@@ -216,9 +216,7 @@ fn action(words: &[Word]) -> Result<Action, String> {
         } else if word.is_flag("--limit") {
             limit = Some(rest.next().ok_or("--limit needs a number")?.number()?);
         } else if !word.is_quoted && word.text.starts_with(b"--") {
-            return Err(
-                "a flag is one of --prefix, --prev, --limit N; put other words in quotes".into()
-            );
+            bail!("a flag is one of --prefix, --prev, --limit N; put other words in quotes");
         } else {
             operands.push(word);
         }
@@ -306,7 +304,10 @@ mod tests {
             ("then\nput a \"1\"2", 2, "blank"),
         ] {
             let mistake = parse(text).unwrap_err();
-            assert!(mistake.line == line && mistake.what.contains(what), "{text:?}: {mistake}");
+            assert!(
+                mistake.line == line && mistake.what.to_string().contains(what),
+                "{text:?}: {mistake}"
+            );
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::client::{append, bytes};
 use synod_codec::encode;
 use synod_consensus::{Index, StateMachine};
 use synod_engine::{Random, Sound, Without};
+use synod_error::{ErrorMessage, bail, message};
 use synod_kv_core::Store;
 use synod_kv_core::limits::MIN_LEASE_MS;
 use synod_kv_core::message::{Answer, Command, Query, Rejected, Response, SessionId};
@@ -48,7 +49,7 @@ impl<R: Rules + Default> Scenario<R> {
         }
     }
 
-    fn run(mut self) -> Result<(), String> {
+    fn run(mut self) -> Result<(), ErrorMessage> {
         self.open()?;
         for _ in 0..1_500 {
             match self.random.below(100) {
@@ -62,10 +63,10 @@ impl<R: Rules + Default> Scenario<R> {
         self.check()
     }
 
-    fn open(&mut self) -> Result<(), String> {
+    fn open(&mut self) -> Result<(), ErrorMessage> {
         match self.commit(&Command::Open { lease_ms: MIN_LEASE_MS })? {
             Response::Opened { session, .. } => self.session = session,
-            other => return Err(format!("no session was opened: {other:?}")),
+            other => bail!("no session was opened: {other:?}"),
         }
         self.first_token += self.next_number;
         self.next_number = 1;
@@ -93,7 +94,7 @@ impl<R: Rules + Default> Scenario<R> {
         self.in_flight.push(Command::Write { session: self.session, number, answered_below, op });
     }
 
-    fn deliver(&mut self) -> Result<(), String> {
+    fn deliver(&mut self) -> Result<(), ErrorMessage> {
         if self.in_flight.is_empty() {
             return Ok(());
         }
@@ -114,12 +115,12 @@ impl<R: Rules + Default> Scenario<R> {
             }
             Response::Rejected(Rejected::NoSession) => self.open()?,
             Response::Written(_) | Response::Rejected(Rejected::AlreadyAnswered) => {}
-            other => return Err(format!("number {number} was answered {other:?}")),
+            other => bail!("number {number} was answered {other:?}"),
         }
         Ok(())
     }
 
-    fn pause(&mut self) -> Result<(), String> {
+    fn pause(&mut self) -> Result<(), ErrorMessage> {
         for _ in 0..3 {
             self.commit(&Command::Tick { elapsed_ms: MIN_LEASE_MS })?;
         }
@@ -132,33 +133,33 @@ impl<R: Rules + Default> Scenario<R> {
     }
 
     /// Both replicas apply the command, and answer the same.
-    fn commit(&mut self, command: &Command) -> Result<Response, String> {
+    fn commit(&mut self, command: &Command) -> Result<Response, ErrorMessage> {
         self.index += 1;
         let mut encoded = Vec::new();
         encode(command, &mut encoded);
         let steady = self.steady.apply(Index(self.index), &encoded);
         let restored = self.restored.apply(Index(self.index), &encoded);
         if steady != restored {
-            return Err(format!("{command:?} was answered {steady:?} and {restored:?}"));
+            bail!("{command:?} was answered {steady:?} and {restored:?}");
         }
         Ok(steady)
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ErrorMessage> {
         let Answer::Value { entry: Some(entry), .. } =
             self.steady.read(&Query::Get { key: bytes("k") })
         else {
-            return Err("nothing was ever applied".into());
+            bail!("nothing was ever applied");
         };
         let text = String::from_utf8(entry.value.to_vec()).expect("tokens are text");
         let applied: Vec<u64> =
             text.split_terminator('.').map(|token| token.parse().expect("a number")).collect();
         let once: BTreeSet<u64> = applied.iter().copied().collect();
         if once.len() != applied.len() {
-            return Err(format!("something was applied twice: {applied:?}"));
+            bail!("something was applied twice: {applied:?}");
         }
         match self.acknowledged_tokens.iter().find(|token| !once.contains(token)) {
-            Some(lost) => Err(format!("{lost} was acknowledged and is lost: {applied:?}")),
+            Some(lost) => Err(message!("{lost} was acknowledged and is lost: {applied:?}")),
             None => Ok(()),
         }
     }

@@ -6,6 +6,7 @@
 
 use crate::client::{Log, append, put, snapshot};
 use bytes::Bytes;
+use synod_codec::hex;
 use synod_consensus::{Epoch, Index, StateMachine};
 use synod_kv_core::Store;
 use synod_kv_core::limits::MIN_LEASE_MS;
@@ -14,10 +15,6 @@ use synod_kv_core::message::{
 };
 use synod_kv_core::message::{Entry, Expiry};
 use synod_kv_core::mvcc::{self, Alarm, Configure, Delete, Import, KeyValue, Put, Range, Write};
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
 
 fn unhex(line: &str) -> Vec<u8> {
     let byte = |at| u8::from_str_radix(&line[at..at + 2], 16).expect("a hexadecimal digit");

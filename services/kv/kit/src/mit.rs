@@ -10,6 +10,7 @@ use synod_cli::output::{print_json, write_bytes};
 use synod_cli::program::program;
 use synod_cli::{interrupt, outln};
 use synod_engines::EngineName;
+use synod_error::{ErrorMessage, message};
 use synod_harness::report::as_json;
 use synod_harness::sim::narrated;
 use synod_kit::command::{exit, planted, rows};
@@ -51,10 +52,10 @@ pub(crate) struct MitArgs {
     json: bool,
 }
 
-fn scenario(name: &str) -> std::result::Result<&'static str, String> {
+fn scenario(name: &str) -> std::result::Result<&'static str, ErrorMessage> {
     Scenario::named(name).map(|scenario| scenario.name).ok_or_else(|| {
         let names: Vec<_> = SCENARIOS.iter().map(|scenario| scenario.name).collect();
-        format!("there is no such scenario; there are {}", names.join(", "))
+        message!("there is no such scenario; there are {}", names.join(", "))
     })
 }
 

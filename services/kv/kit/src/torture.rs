@@ -191,7 +191,7 @@ impl CheckedWorkload for Kv {
             Some(torn) => Err(torn.clone()),
             None => {
                 let received = lock(&self.received);
-                watchers::check(&received, history)
+                Ok(watchers::check(&received, history)?)
             }
         }
     }
@@ -291,7 +291,7 @@ impl Service for Kv {
         }
         let history = watchers::reference(&lock(&self.received));
         let checked = observed.map_or(Ok(()), |observed| observed.check(history.as_deref()));
-        checked.map_err(Verdict::Violation)
+        checked.map_err(|why| Verdict::Violation(why.into()))
     }
 
     fn final_call(&self, client: &mut Client) -> Option<Input> {

@@ -236,7 +236,8 @@ impl Holders {
     fn check(&self) -> Result<(), Violation> {
         let violation = |invariant| move |detail| Violation { invariant, detail };
         self.leases.check_expiry(self.drift_ppm).map_err(violation("Lease Lasts"))?;
-        let history = self.watches.check(&self.acknowledged).map_err(violation("Watch"))?;
+        let history = self.watches.check(&self.acknowledged);
+        let history = history.map_err(String::from).map_err(violation("Watch"))?;
         if self.is_closing && self.missing().is_none() {
             self.leases.check_keys(&history).map_err(violation("Lease Ends At Once"))?;
         }
@@ -363,7 +364,7 @@ impl<L: ReplicatedLog> Workload<L, Node> for Holders {
             Reply::Stale { answer, .. } => {
                 let checked = self.watches.on_answer(world, client, call, answer, &mut self.leases);
                 if let Err(detail) = checked {
-                    world.violated(Violation { invariant: "Watch", detail });
+                    world.violated(Violation { invariant: "Watch", detail: detail.into() });
                 }
             }
             reply if client.0 >= RIVALS => {

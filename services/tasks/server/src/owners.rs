@@ -1,15 +1,14 @@
 //! Stops the apps and frameworks of users who were removed.
 //!
-//! An owner is recorded as `NAME:MARK`. The mark is a hash of the user's secret key, so a new user
-//! with the same name owns nothing. Root and nodes cannot be removed, and are not recorded.
+//! An owner is recorded as `NAME:MARK`. [`Security::owner_mark`] gives the mark. Root and nodes cannot
+//! be removed, and are not recorded.
 
 #![allow(clippy::result_large_err, reason = "the error is the response, and is moved once")]
 
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use synod_auth_core::{Proof, Rights};
-use synod_http::Gate;
+use synod_http::Security;
 use synod_lifecycle::FeatureLevel;
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{AppName, AppSpec, Cluster, FrameworkInfo, Order, Replicated, Text};
@@ -27,11 +26,6 @@ pub(crate) fn name_of(owner: &str) -> &str {
     owner.rsplit_once(':').map_or(owner, |(name, _)| name)
 }
 
-fn record_of(gate: &dyn Gate, rights: &Rights, name: &str) -> Option<Text> {
-    let key = rights.standing(name, &Proof::Certificate)?.key?;
-    Some(format!("{name}:{:08x}", gate.keyed_hash(&key, b"owner")).into())
-}
-
 fn owner_in(info: &FrameworkInfo) -> Option<Text> {
     let info: Value = serde_json::from_str(&info.json).ok()?;
     let labels = info["labels"]["labels"].as_array()?;
@@ -39,24 +33,24 @@ fn owner_in(info: &FrameworkInfo) -> Option<Text> {
 }
 
 impl Front {
-    fn gate(&self) -> Option<&Arc<dyn Gate>> {
-        self.security.get()?.gate()
+    /// The node's security, if the cluster has users.
+    fn users(&self) -> Option<&Arc<Security>> {
+        self.security.get().filter(|security| security.gate().is_some())
     }
 
     /// The caller as an owner; `None` if the caller cannot be removed.
     fn owner(&self, access: &Access) -> Option<Text> {
-        let (gate, name) = (self.gate()?, access.removable_user()?);
-        let record = record_of(&**gate, &gate.rights().borrow().clone().unwrap_or_default(), name);
+        let name = access.removable_user()?;
+        let record =
+            self.users()?.owner_mark(name).map(|mark| Text::from(format!("{name}:{mark}")));
         // A user who was removed during this request must not leave something without an owner.
         Some(record.unwrap_or_else(|| name.into()))
     }
 
     /// Whether an owner was removed, as far as this node knows.
     pub(crate) fn is_removed(&self, owner: &str) -> bool {
-        let Some(gate) = self.gate() else { return false };
-        // A node has no rights until it has caught up with them.
-        let Some(rights) = gate.rights().borrow().clone() else { return false };
-        record_of(&**gate, &rights, name_of(owner)).as_deref() != Some(owner)
+        let (name, mark) = owner.rsplit_once(':').unwrap_or((owner, ""));
+        self.users().is_some_and(|users| users.is_owner_removed(name, Some(mark)))
     }
 
     /// Makes the caller the owner of a `FrameworkInfo`.
@@ -74,14 +68,9 @@ impl Front {
 
     /// Stops what removed users have left running, if this node is the master.
     pub(crate) async fn stop_removed_owners(self: &Arc<Self>) {
-        if self.gate().is_none() || !*self.leading.borrow() {
-            return;
-        }
+        let Some(users) = self.users().filter(|_| *self.leading.borrow()) else { return };
         let orders = self.orders_for_removed_owners().await;
-        // This node may lag behind the creation of a user, who would then seem removed.
-        let accounts = self.gate().and_then(|gate| gate.accounts());
-        let Some(accounts) = accounts.filter(|_| !orders.is_empty()) else { return };
-        if !accounts.catch_up().await {
+        if orders.is_empty() || !users.catch_up_with_users().await {
             return;
         }
 
@@ -124,7 +113,7 @@ impl AtMaster {
     /// Makes the caller the owner of an app whose owner was removed. Otherwise an order that starts
     /// the app would be undone a moment later.
     pub(crate) async fn adopt(&self, access: &Access, name: &AppName) -> Answer<()> {
-        if self.0.gate().is_none() {
+        if self.0.users().is_none() {
             return Ok(());
         }
         let name = name.clone();

@@ -31,7 +31,7 @@ pub(crate) static PROFILE: Profile = Profile {
 /// ZooKeeper's protocol as a service of a node.
 pub static DECLARATION: Service = Service {
     check_settings: |file| Settings::of(file).map(drop).map_err(String::from),
-    connector: |file| crate::links::connector(file).map_err(String::from),
+    connector: crate::links::connector,
     backup: StateBackup { facts, ..StateBackup::unchanged::<Replica>() },
     startup_text: Some(startup_text),
     hints: &["{synod} zookeeper tree /{cluster}"],

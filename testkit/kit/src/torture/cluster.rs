@@ -12,6 +12,7 @@ use synod_cluster::layout::{self, CLUSTER_FILE};
 use synod_cluster::lock::{DirLock, acquire};
 use synod_cluster::{Error, Kind, ports};
 use synod_engine::ClusterId;
+use synod_error::ErrorMessage;
 use synod_harness::workload::Server;
 use synod_io::process::{Monitor, Signal};
 use synod_io::sync::lock;
@@ -71,7 +72,8 @@ impl Cluster {
             listens.push(Listen { peer: Some(listen), ..Listen::default() });
         }
         let cluster = u64::from(std::process::id()) << 32 | u64::from(ports[0]);
-        let no_disks = wants_disks.then(|| make_disks(dir, count).err()).flatten();
+        let no_disks =
+            wants_disks.then(|| make_disks(dir, count).err()).flatten().map(String::from);
         let has_disks = wants_disks && no_disks.is_none();
         for (member, listen) in nodes.iter().zip(listens) {
             let join = member.id > founders;
@@ -114,7 +116,7 @@ impl Cluster {
         for member in &described.nodes {
             if image(&dir, member.id).exists() {
                 let disk = Disk::open(&image(&dir, member.id), &mount(&dir, member.id));
-                let disk = disk.map_err(|why| Error::new(Kind::Data, why))?;
+                let disk = disk.map_err(|why| Error::new(Kind::Data, why.to_string()))?;
                 disks.insert(member.id, disk);
             }
             let file = Node::read(&layout::node_file(&dir, member.id))?;
@@ -196,7 +198,7 @@ impl Cluster {
     }
 
     /// Loads the library for hung and failing syncs into all nodes. Fails with the reason.
-    pub(crate) fn preload(&self) -> std::result::Result<(), String> {
+    pub(crate) fn preload(&self) -> std::result::Result<(), ErrorMessage> {
         preload::build(&self.program)?;
         for node in self.nodes() {
             preload::reset(self.dir(), node);
@@ -206,7 +208,7 @@ impl Cluster {
     }
 
     /// Prepares the disks for power cuts, before any node runs. Fails with the reason.
-    pub(crate) fn try_power_cuts(&self) -> std::result::Result<(), String> {
+    pub(crate) fn try_power_cuts(&self) -> std::result::Result<(), ErrorMessage> {
         self.disks.values().try_for_each(Disk::try_power_cut)
     }
 
@@ -288,13 +290,13 @@ impl Cluster {
     }
 
     /// Runs a `synod` command against this cluster. Returns its error message if it fails.
-    pub(crate) async fn synod(&self, arguments: &[&str]) -> std::result::Result<(), String> {
+    pub(crate) async fn synod(&self, arguments: &[&str]) -> std::result::Result<(), ErrorMessage> {
         let mut command = self.program.command(arguments);
         command.env("SYNOD_CLUSTER", self.program.dir.join(CLUSTER_FILE));
         match command.output().await {
             Ok(output) if output.status.success() => Ok(()),
-            Ok(output) => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-            Err(error) => Err(error.to_string()),
+            Ok(output) => Err(ErrorMessage::new(String::from_utf8_lossy(&output.stderr))),
+            Err(error) => Err(ErrorMessage::new(error)),
         }
     }
 
@@ -334,7 +336,7 @@ fn tune(node: &mut Node, plan: &Plan) {
 }
 
 /// Creates a disk for each node. On failure, removes them all and returns the reason.
-fn make_disks(dir: &Path, count: u64) -> std::result::Result<(), String> {
+fn make_disks(dir: &Path, count: u64) -> std::result::Result<(), ErrorMessage> {
     // `Cluster::open` mounts them again.
     let made =
         (1..=count).try_for_each(|node| Disk::make(&image(dir, node), &mount(dir, node)).map(drop));

@@ -5,13 +5,15 @@
 use std::path::Path;
 use std::process::Command;
 
+use synod_error::{ErrorMessage, message};
+
 pub(super) const MEMORY_BYTES: u64 = 1 << 30;
 pub(super) const DISK_BYTES: u64 = 1 << 30;
 pub(super) const OPEN_FILES: u64 = 2_048;
 
 /// Returns the arguments with which `unshare` runs a further command within the limits, with its
 /// disk at the existing directory `data`. Fails with the reason if the system forbids that.
-pub(super) fn arguments(data: &Path) -> Result<Vec<String>, String> {
+pub(super) fn arguments(data: &Path) -> Result<Vec<String>, ErrorMessage> {
     // The command runs only if the mount succeeded, so it can never fill the real disk.
     let script = format!(
         "mount -t tmpfs -o size={DISK_BYTES},mode=700 synod \"$0\" && ulimit -c 0 && \
@@ -22,8 +24,8 @@ pub(super) fn arguments(data: &Path) -> Result<Vec<String>, String> {
         let arguments = [flags, "sh", "-c", &script, &data.to_string_lossy()].map(String::from);
         match Command::new("unshare").args(&arguments).arg("true").output() {
             Ok(output) if output.status.success() => Ok(arguments.to_vec()),
-            Ok(output) => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-            Err(error) => Err(format!("unshare: {error}")),
+            Ok(output) => Err(String::from_utf8_lossy(&output.stderr).trim().into()),
+            Err(error) => Err(message!("unshare: {error}")),
         }
     };
 
@@ -41,7 +43,7 @@ mod tests {
         assert!(arguments(&dir.path().join("missing")).is_err(), "nothing runs without the disk");
         let arguments = match arguments(dir.path()) {
             Ok(arguments) => arguments,
-            Err(why) => return synod_skip::skipped(&why),
+            Err(why) => return synod_skip::skipped(&why.to_string()),
         };
 
         let mut command = Command::new("unshare");

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
+use synod_error::{Context, ErrorMessage, message};
 
 /// Beside the 256 MiB that a node keeps free by default, room for its log and snapshots. The file is sparse.
 const SIZE_BYTES: u64 = 1 << 30;
@@ -40,16 +41,16 @@ pub(crate) struct Disk {
 
 impl Disk {
     /// Creates a file system in the file `image` and mounts it at `mount`.
-    pub(crate) fn make(image: &Path, mount: &Path) -> Result<Self, String> {
-        let file = File::create_new(image).map_err(|error| error.to_string())?;
-        file.set_len(SIZE_BYTES).map_err(|error| error.to_string())?;
+    pub(crate) fn make(image: &Path, mount: &Path) -> Result<Self, ErrorMessage> {
+        let file = File::create_new(image).map_err(ErrorMessage::new)?;
+        file.set_len(SIZE_BYTES).map_err(ErrorMessage::new)?;
         run("mkfs.ext4", &["-q".as_ref(), image])?;
         Self::open(image, mount)
     }
 
     /// Mounts the file system in the file `image` at `mount`.
-    pub(crate) fn open(image: &Path, mount: &Path) -> Result<Self, String> {
-        std::fs::create_dir_all(mount).map_err(|error| error.to_string())?;
+    pub(crate) fn open(image: &Path, mount: &Path) -> Result<Self, ErrorMessage> {
+        std::fs::create_dir_all(mount).map_err(ErrorMessage::new)?;
         // A killed earlier run may have left the disk mounted and frozen. Otherwise these commands
         // fail.
         run("fsfreeze", &["-u".as_ref(), mount]).ok();
@@ -86,25 +87,25 @@ impl Disk {
     }
 
     /// Blocks all writes and syncs until `thaw`.
-    pub(crate) fn freeze(&self) -> Result<(), String> {
+    pub(crate) fn freeze(&self) -> Result<(), ErrorMessage> {
         run("fsfreeze", &["-f".as_ref(), &self.mount])
     }
 
     /// Unblocks writes and syncs.
-    pub(crate) fn thaw(&self) -> Result<(), String> {
+    pub(crate) fn thaw(&self) -> Result<(), ErrorMessage> {
         run("fsfreeze", &["-u".as_ref(), &self.mount])
     }
 
     /// Prepares the unused disk for power cuts, and makes one to see that they work.
-    pub(crate) fn try_power_cut(&self) -> Result<(), String> {
+    pub(crate) fn try_power_cut(&self) -> Result<(), ErrorMessage> {
         self.remount()?;
         self.cut_power()?;
         self.restore_power()
     }
 
     /// Discards all that was not synced, and fails all further I/O.
-    pub(crate) fn cut_power(&self) -> Result<(), String> {
-        std::fs::write(self.canary(), "not synced").map_err(|error| error.to_string())?;
+    pub(crate) fn cut_power(&self) -> Result<(), ErrorMessage> {
+        std::fs::write(self.canary(), "not synced").map_err(ErrorMessage::new)?;
         // With -I, no variable of the environment can switch assertions off.
         run(
             "python3",
@@ -113,7 +114,7 @@ impl Disk {
     }
 
     /// Mounts the disk again after a cut, and checks that the cut has lost unsynced data.
-    pub(crate) fn restore_power(&self) -> Result<(), String> {
+    pub(crate) fn restore_power(&self) -> Result<(), ErrorMessage> {
         self.remount()?;
         let has_survived = self.canary().metadata().is_ok_and(|file| file.len() > 0);
         // The canary is usually gone.
@@ -121,7 +122,7 @@ impl Disk {
         if has_survived { Err("a file that was not synced has survived".into()) } else { Ok(()) }
     }
 
-    fn remount(&self) -> Result<(), String> {
+    fn remount(&self) -> Result<(), ErrorMessage> {
         // A child that another thread is starting may have a file open for a moment.
         let unmount = || run("umount", &[&self.mount]);
         (0..50).fold(unmount(), |result, _| {
@@ -151,14 +152,14 @@ impl Drop for Disk {
 }
 
 /// Runs a program of the system.
-pub(super) fn run(program: &str, arguments: &[&Path]) -> Result<(), String> {
+pub(super) fn run(program: &str, arguments: &[&Path]) -> Result<(), ErrorMessage> {
     let output = Command::new(program).args(arguments).output();
-    let output = output.map_err(|error| format!("{program}: {error}"))?;
+    let output = output.context(program)?;
     match output.status.success() {
         true => Ok(()),
         false => {
             let message = String::from_utf8_lossy(&output.stderr);
-            Err(format!(
+            Err(message!(
                 "{program}: {}",
                 message.lines().next().unwrap_or("failed without a message")
             ))
@@ -175,7 +176,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let disk = match Disk::make(&dir.path().join("image"), &dir.path().join("disk")) {
             Ok(disk) => disk,
-            Err(why) => return synod_skip::skipped(&why),
+            Err(why) => return synod_skip::skipped(&why.to_string()),
         };
         let other = dir.path().join("disk/other");
         disk.fill().unwrap();
@@ -194,7 +195,7 @@ mod tests {
         let made = Disk::make(&dir.join("image"), &dir.join("disk"));
         let mut disk = match made.and_then(|disk| run("python3", &["-V".as_ref()]).map(|()| disk)) {
             Ok(disk) => disk,
-            Err(why) => return synod_skip::skipped(&why),
+            Err(why) => return synod_skip::skipped(&why.to_string()),
         };
         disk.try_power_cut().unwrap();
         let file = dir.join("disk/file");
@@ -209,6 +210,6 @@ mod tests {
         let image = std::mem::replace(&mut disk.image, dir.join("another image"));
         assert!(disk.cut_power().is_err());
         disk.image = image;
-        assert!(disk.restore_power().unwrap_err().contains("has survived"));
+        assert!(disk.restore_power().unwrap_err().to_string().contains("has survived"));
     }
 }

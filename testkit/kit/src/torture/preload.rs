@@ -7,6 +7,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use synod_error::ErrorMessage;
+
 use super::Program;
 use super::disk::run;
 
@@ -26,10 +28,10 @@ fn file(dir: &Path, node: u64, extension: &str) -> PathBuf {
 }
 
 /// Builds the library, and checks that the program loads it. Fails with the reason.
-pub(super) fn build(program: &Program) -> Result<(), String> {
+pub(super) fn build(program: &Program) -> Result<(), ErrorMessage> {
     let dir = &program.dir;
     let source = dir.join("preload.c");
-    fs::write(&source, include_str!("preload.c")).map_err(|error| error.to_string())?;
+    fs::write(&source, include_str!("preload.c")).map_err(ErrorMessage::new)?;
     run("cc", &["-shared".as_ref(), "-fPIC".as_ref(), "-o".as_ref(), &dir.join(LIBRARY), &source])?;
 
     // The wrapper itself loads no library, because it sets the variable only for the program.

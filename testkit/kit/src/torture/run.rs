@@ -307,13 +307,13 @@ fn choose_faults(
         });
     };
     let no_disks = no_disks.unwrap_or_else(|| "the nodes have no disks of their own".into());
-    let no_library =
-        plan.kinds.iter().any(|kind| kind.needs_library()).then(|| cluster.preload().err());
+    let needs_library = plan.kinds.iter().any(|kind| kind.needs_library());
+    let no_library = needs_library.then(|| cluster.preload().err().map(String::from));
     let node_count = report.nodes;
     report.choose(&plan.kinds, |kind| match kind {
         _ if kind.needs_disks() && !cluster.has_disks() => Some(no_disks.clone()),
         _ if kind.needs_library() => no_library.clone().flatten(),
-        Kind::Power => cluster.try_power_cuts().err(),
+        Kind::Power => cluster.try_power_cuts().err().map(String::from),
         Kind::Bitflip if node_count < 3 => {
             Some("a damaged node needs a majority without it".into())
         }

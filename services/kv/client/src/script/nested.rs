@@ -3,6 +3,7 @@
 use synod_api::limits::MAX_TXN_ACTIONS;
 use synod_api::message::{self, Action};
 use synod_api::mvcc::{Compare, Delete, LeaseId, NO_LEASE, Op, Put, Range, Target, Txn};
+use synod_error::{ErrorMessage, bail};
 
 use super::{Mistake, Section, Word, action, compare, words};
 
@@ -46,14 +47,14 @@ struct Parser {
 }
 
 impl Parser {
-    fn line(&mut self, words: Vec<Word>) -> Result<(), String> {
+    fn line(&mut self, words: Vec<Word>) -> Result<(), ErrorMessage> {
         let plain: Vec<_> = words.iter().map(|word| &word.text[..]).collect();
         match (&plain[..], self.section) {
             ([], _) => {}
             ([b"if"], None) => self.section = Some(Section::If),
             ([b"if"], Some(branch @ (Section::Then | Section::Else))) => {
                 if self.outer.len() >= MAX_TXN_ACTIONS {
-                    return Err(format!("transactions nest at most {MAX_TXN_ACTIONS} deep"));
+                    bail!("transactions nest at most {MAX_TXN_ACTIONS} deep");
                 }
                 self.outer.push((std::mem::take(&mut self.txn), branch));
                 self.section = Some(Section::If);
@@ -67,9 +68,9 @@ impl Parser {
                 self.push(Op::Txn(nested));
             }
             ([b"if" | b"then" | b"else" | b"end"], _) => {
-                return Err("`if`, `then` and `else` come in this order, once".into());
+                bail!("`if`, `then` and `else` come in this order, once");
             }
-            (_, None) => return Err("a transaction begins with `if` or `then`".into()),
+            (_, None) => bail!("a transaction begins with `if` or `then`"),
             (_, Some(Section::If)) => self.txn.compares.push(comparison(words)?),
             (_, Some(Section::Then | Section::Else)) => self.push(operation(words)?),
         }
@@ -84,7 +85,7 @@ impl Parser {
     }
 }
 
-fn comparison(mut words: Vec<Word>) -> Result<Compare, String> {
+fn comparison(mut words: Vec<Word>) -> Result<Compare, ErrorMessage> {
     // A comparison of a lease has the form of a comparison of a value.
     let mut operands = words.iter_mut().filter(|word| !word.is_flag("--prefix"));
     let field = operands.nth(1).filter(|field| field.text == b"lease");
@@ -101,7 +102,7 @@ fn comparison(mut words: Vec<Word>) -> Result<Compare, String> {
     Ok(Compare { keys, relation, target })
 }
 
-fn operation(mut words: Vec<Word>) -> Result<Op, String> {
+fn operation(mut words: Vec<Word>) -> Result<Op, ErrorMessage> {
     let id = take_flag(&mut words, "--lease")?.map(|id| lease(&id.text)).transpose()?;
     let revision = take_flag(&mut words, "--revision")?.map(|word| word.number()).transpose()?;
     match (action(&words)?, id, revision) {
@@ -119,15 +120,15 @@ fn operation(mut words: Vec<Word>) -> Result<Op, String> {
 }
 
 /// Removes the flag `name` from `words`, and returns its value.
-fn take_flag(words: &mut Vec<Word>, name: &str) -> Result<Option<Word>, String> {
+fn take_flag(words: &mut Vec<Word>, name: &str) -> Result<Option<Word>, ErrorMessage> {
     let Some(position) = words.iter().position(|word| word.is_flag(name)) else { return Ok(None) };
     words.remove(position);
     let value = (position < words.len()).then(|| words.remove(position));
-    value.map(Some).ok_or_else(|| format!("{name} needs a value"))
+    value.map(Some).ok_or_else(|| format!("{name} needs a value").into())
 }
 
-fn lease(text: &[u8]) -> Result<LeaseId, String> {
-    parse_lease(&String::from_utf8_lossy(text))
+fn lease(text: &[u8]) -> Result<LeaseId, ErrorMessage> {
+    Ok(parse_lease(&String::from_utf8_lossy(text))?)
 }
 
 #[cfg(test)]
@@ -166,7 +167,10 @@ mod tests {
             (&"if\nthen\n".repeat(200), 259, "nest at most"),
         ] {
             let mistake = parse_nested(text).unwrap_err();
-            assert!(mistake.line == line && mistake.what.contains(what), "{text:?}: {mistake}");
+            assert!(
+                mistake.line == line && mistake.what.to_string().contains(what),
+                "{text:?}: {mistake}"
+            );
         }
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use synod_check::watch::{Batch, Event};
 use synod_engine::Random;
+use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use synod_kit::torture::Verdict;
 use synod_kv_client::mvcc::{self, Output, Read};
@@ -80,7 +81,7 @@ pub(super) struct LeaseClients {
     clerk: Clerk,
     holders: JoinSet<()>,
     compactor: JoinSet<()>,
-    watchers: JoinSet<Result<Watch, String>>,
+    watchers: JoinSet<Result<Watch, ErrorMessage>>,
     /// The revision at which the watchers may stop, once known.
     until: watch::Sender<Option<u64>>,
 }
@@ -109,7 +110,7 @@ impl LeaseClients {
         prefix: &str,
         compactable: Option<Progress>,
         seed: u64,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, ErrorMessage> {
         let client = |number: usize| {
             let mut addresses = addresses.to_vec();
             let first = number % addresses.len();
@@ -122,9 +123,9 @@ impl LeaseClients {
             return Ok(None);
         }
         let clerk = Clerk::connect(addresses.to_vec(), options.clone()).await;
-        let clerk = clerk.map_err(|error| error.to_string())?;
+        let clerk = clerk.map_err(ErrorMessage::new)?;
         let read = clerk.evaluate(Read::Leases).await;
-        let revision = read.map_err(|error| error.to_string())?.revision;
+        let revision = read.map_err(ErrorMessage::new)?.revision;
         let (prefix, start) = (prefix.to_owned(), Instant::now());
         let (leases, is_ending) = (Mutex::default(), AtomicBool::new(false));
         let shared = Arc::new(Shared { prefix, start, leases, is_ending });
@@ -157,7 +158,8 @@ impl LeaseClients {
         self.until.send_replace(Some(through));
         let watches = timeout(bound, self.watchers.join_all()).await;
         let watches = watches.map_err(|_| stalled("a watcher did not see the leases expire"))?;
-        let watches = watches.into_iter().collect::<Result<_, _>>().map_err(Verdict::Violation)?;
+        let watches = watches.into_iter().collect::<Result<_, _>>();
+        let watches = watches.map_err(|why| Verdict::Violation(why.into()))?;
         Ok(Observed { shared: self.shared, watches, through })
     }
 
@@ -177,14 +179,14 @@ impl LeaseClients {
 
 impl Observed {
     /// Checks the observations. `history` has all events of the round, if they are known.
-    pub(super) fn check(&self, history: Option<&[Event]>) -> Result<(), String> {
+    pub(super) fn check(&self, history: Option<&[Event]>) -> Result<(), ErrorMessage> {
         let leases = lock(&self.shared.leases);
         let compactions: usize = self.watches.iter().map(Watch::compactions).sum();
         tracing::info!("{} leases expired; {compactions} watches were compacted", leases.expired());
         leases.check_expiry(DRIFT_PPM)?;
         let Some(history) = history else { return Ok(()) };
         leases.check_keys(history)?;
-        self.watches.iter().try_for_each(|watch| watch.check(history, self.through))
+        Ok(self.watches.iter().try_for_each(|watch| watch.check(history, self.through))?)
     }
 }
 
@@ -274,7 +276,7 @@ async fn follow<P: Protocol>(
     revision: u64,
     mut interruptions: Option<Random>,
     until: watch::Receiver<Option<u64>>,
-) -> Result<Watch, String> {
+) -> Result<Watch, ErrorMessage> {
     let watch = Mutex::new(Watch::after(revision, P::HAS_PREV));
     let is_complete = || until.borrow().is_some_and(|until| lock(&watch).through() >= until);
     while !is_complete() {

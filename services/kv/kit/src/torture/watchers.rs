@@ -10,6 +10,7 @@ use bytes::Bytes;
 use synod_check::Operation;
 use synod_check::registers::{Input, Output};
 use synod_check::watch::{Batch, Event, Watched, check_watch};
+use synod_error::{Context, ErrorMessage, bail};
 use synod_kit::torture::Verdict;
 use synod_kv_client::{Clerk, Options, WatchError, WatchOptions, Watcher};
 use tokio::sync::watch;
@@ -52,18 +53,17 @@ impl Watchers {
         addresses: &[String],
         options: &Options,
         prefix: &str,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ErrorMessage> {
         let until = watch::channel(None).0;
         let (mut watching, mut progress) = (JoinSet::new(), Progress::default());
         for index in 0..addresses.len() {
             let mut addresses = addresses.to_vec();
             addresses.rotate_left(index);
             let clerk = Clerk::connect(addresses, options.clone()).await;
-            let clerk = clerk.map_err(|error| error.to_string())?;
+            let clerk = clerk.map_err(ErrorMessage::new)?;
             let watch_options = WatchOptions::prefix(prefix.to_owned()).with_prev();
             let watch = clerk.watch(watch_options).await;
-            let (watcher, from) =
-                watch.map_err(|error| format!("a watch could not begin: {error}"))?;
+            let (watcher, from) = watch.context("a watch could not begin")?;
             let reached = Arc::new(AtomicU64::new(0));
             progress.0.push(reached.clone());
             watching.spawn(listen(clerk, watcher, from, reached, until.subscribe()));
@@ -145,12 +145,11 @@ pub(super) fn reference(all: &[Received]) -> Option<Vec<Event>> {
 
 /// Checks that all watchers received the same events, including every completed write of `history`.
 /// The first watcher's events are the reference.
-pub(super) fn check(all: &[Received], history: &[Recorded]) -> Result<(), String> {
+pub(super) fn check(all: &[Received], history: &[Recorded]) -> Result<(), ErrorMessage> {
     let Some(reference) = reference(all) else { return Ok(()) };
     for Received { from, batches } in all {
         let watched = Watched { from: *from, wants: &|_| true, prev: true, told: batches.clone() };
-        check_watch(&reference, &watched)
-            .map_err(|broken| format!("two watchers received different events: {broken}"))?;
+        check_watch(&reference, &watched).context("two watchers received different events")?;
     }
     let by_revision_and_key: BTreeMap<(u64, &Bytes), &Option<Bytes>> =
         reference.iter().map(|event| ((event.revision, &event.key), &event.value)).collect();
@@ -173,7 +172,7 @@ pub(super) fn check(all: &[Received], history: &[Recorded]) -> Result<(), String
             Input::Get { .. } => false,
         });
         if !was_received {
-            return Err(format!("no watcher received the event of this write: {operation}"));
+            bail!("no watcher received the event of this write: {operation}");
         }
     }
     Ok(())

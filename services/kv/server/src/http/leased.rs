@@ -5,7 +5,6 @@ use bytes::Bytes;
 use synod_kv_client::{Clerk, Reads, Reason, RequestError, WriteError};
 use synod_kv_core::message::{Action, Entry, Revision, Span};
 use synod_kv_core::mvcc::{Compare, LeaseId, NO_LEASE, Op, Output, Put, Target, Txn, Write};
-use synod_tls::DENIED;
 
 use super::request::Conditions;
 use super::response::Refusal;
@@ -66,10 +65,11 @@ impl Gateway {
 }
 
 fn refused_put(reason: Reason) -> Refusal {
+    let is_denial = reason.is_denial();
     match reason {
         // The native protocol has no code for the quota. It is the only reason for which a leader
         // refuses a well-formed and permitted put of one key in this way.
-        Reason::BadRequest(why) if !why.starts_with(DENIED) => {
+        Reason::BadRequest(why) if !is_denial => {
             Refusal::unchanged(StatusCode::INSUFFICIENT_STORAGE, why)
         }
         reason => WriteError::NotDone(reason).into(),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_check::watch::{Batch, Event, Write, check_history};
 use synod_consensus::ReplicatedLog;
+use synod_error::{ErrorMessage, message};
 use synod_kv_core::message::{Answer, Query, Revision, Span};
 use synod_sim::ClientId;
 use synod_sim::replicated::Call;
@@ -78,7 +79,7 @@ impl Watches {
         call: u64,
         answer: Answer,
         leases: &mut Leases,
-    ) -> Result<(), String> {
+    ) -> Result<(), ErrorMessage> {
         let watcher = &mut self.watchers[(client.0 - WATCHERS) as usize];
         if watcher.call.take_if(|current| *current == call).is_none() {
             return Ok(());
@@ -103,19 +104,19 @@ impl Watches {
             }
             Answer::Compacted { compacted, .. } if compacted < self.max_compaction => {
                 world.reached("watch compacted by request");
-                watcher.watch.compacted(compacted)
+                Ok(watcher.watch.compacted(compacted)?)
             }
-            answer => Err(format!("after {}: {answer:?}", watcher.watch.through())),
+            answer => Err(message!("after {}: {answer:?}", watcher.watch.through())),
         }
     }
 
     /// Checks the events of all watchers, and returns those of the first.
-    pub(super) fn check(&self, acknowledged: &[Write]) -> Result<Vec<Event>, String> {
+    pub(super) fn check(&self, acknowledged: &[Write]) -> Result<Vec<Event>, ErrorMessage> {
         let reference = &self.watchers[0].watch;
         let history: Vec<Event> = reference.events().cloned().collect();
         let mut writes = acknowledged.to_vec();
         writes.retain(|write| write.revision <= reference.through());
-        check_history(0, &history, &writes).map_err(|broken| broken.to_string())?;
+        check_history(0, &history, &writes).map_err(ErrorMessage::new)?;
         for watcher in &self.watchers {
             watcher.watch.check(&history, reference.through())?;
         }

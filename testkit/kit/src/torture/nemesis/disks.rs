@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 
 use synod_engine::Random;
+use synod_error::ErrorMessage;
 use synod_io::process::Signal;
 use synod_wal::{Log, Survey};
 
@@ -64,10 +65,10 @@ pub(super) async fn fill_or_freeze(target: &Target, random: &mut Random) -> Resu
     let Some(reserved) = target.victim(random).await else { return Ok(()) };
     let node = reserved.node;
     let Some(disk) = target.cluster().disk(node) else { return Ok(()) };
-    let failed = |why: String| Verdict::Died(format!("the disk of node {node}: {why}"));
+    let failed = |why: ErrorMessage| Verdict::Died(format!("the disk of node {node}: {why}"));
     if random.below(2) == 0 {
         let _fault = target.timeline.fault(Kind::Disk, format!("node {node}, full"));
-        disk.fill().map_err(|error| failed(error.to_string()))?;
+        disk.fill().map_err(|error| failed(ErrorMessage::new(error)))?;
         target.sleep_until_healing(log_uniform(random, 500, 8_000)).await;
         disk.free();
     } else {

@@ -6,6 +6,7 @@ use synod_client::{operate, status_of};
 use synod_cluster::config::Node;
 use synod_consensus::MemberRole;
 use synod_engine::{NodeId, Random};
+use synod_error::{Context, ErrorMessage};
 use synod_io::process::Signal;
 use tokio::time::sleep;
 
@@ -29,7 +30,7 @@ pub(super) async fn churn(target: &Target, random: &mut Random) -> Result<(), Ve
     let Some(old) = target.victim(random).await else { return Ok(()) };
     let _fault =
         target.timeline.fault(Kind::Churn, format!("node {new} replaces node {}", old.node));
-    empty(target, new).map_err(Verdict::Died)?;
+    empty(target, new).map_err(|why| Verdict::Died(why.into()))?;
     start(target, new)?;
     wait_until_serving(target, new).await;
     let address = cluster.client(new).to_owned();
@@ -65,18 +66,18 @@ pub(super) async fn lead(target: &Target, random: &mut Random) {
 }
 
 /// Deletes a node's data and configures it to join as a new member.
-fn empty(target: &Target, node: u64) -> Result<(), String> {
+fn empty(target: &Target, node: u64) -> Result<(), ErrorMessage> {
     let cluster = target.cluster();
     let data = cluster.data(node);
     if data.exists() {
         std::fs::remove_dir_all(data)
-            .map_err(|error| format!("{} cannot be emptied: {error}", data.display()))?;
+            .with_context(|| format!("{} cannot be emptied", data.display()))?;
     }
     let path = cluster.file(node);
     let file = Node::read(&path).map_err(|error| error.what)?;
     let file = Node { join: true, ..file };
     std::fs::write(&path, file.to_toml())
-        .map_err(|error| format!("{} cannot be written: {error}", path.display()))
+        .with_context(|| format!("{} cannot be written", path.display()))
 }
 
 /// Waits until a node answers status requests. The node need not be a member.
