@@ -8,3 +8,4 @@ mod inodes;
 mod leader;
 mod maintenance;
 mod master;
+mod public_access;
