@@ -1,4 +1,6 @@
 //! Directories and files by their paths.
+//!
+//! Next: `Links::master` in `links.rs`, which carries each command and query to the master.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind::PermissionDenied;
@@ -13,6 +15,7 @@ use synod_fs_namespace::{Answer, Command, Done, InodeId, PAGE, Query, Response};
 use synod_io::random;
 use synod_io::sync::lock;
 
+use crate::links::Pending;
 use crate::pins::Pins;
 use crate::wire::{DiskSpace, Request, within};
 use crate::{
@@ -89,17 +92,15 @@ impl Client {
     pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>, options: Options) -> Self {
         let addresses = addresses.into_iter().map(Into::into).collect();
         let links = Links::new(addresses, options.cluster, options.near);
-        let (sessions, staleness) = (Mutex::default(), Mutex::new(Some(Duration::ZERO)));
-        let (is_extended, has_objects, has_level_6) = Default::default();
         Self(Arc::new(Shared {
             options,
             links,
-            sessions,
+            sessions: Mutex::default(),
             pins: Pins::default(),
-            staleness,
-            is_extended,
-            has_objects,
-            has_level_6,
+            staleness: Mutex::new(Some(Duration::ZERO)),
+            is_extended: AtomicBool::default(),
+            has_objects: AtomicBool::default(),
+            has_level_6: AtomicBool::default(),
         }))
     }
 
@@ -270,18 +271,27 @@ impl Client {
         self.0.options.stale_reads
     }
 
-    pub(crate) async fn query(&self, query: Query, within: Option<&Path>) -> Result<Answer, Error> {
-        let (links, time) = (self.links(), self.timeout());
-        if !self.0.options.stale_reads {
-            return Ok(links
-                .master::<Result<_, Refusal>>(&Request::Query(query).within(within), time)
-                .await??);
-        }
-        let (answer, age): (Result<_, Refusal>, Option<Duration>) =
-            links.master(&Request::StaleQuery(query).within(within), time).await?;
-        let mut worst = lock(&self.0.staleness);
-        *worst = worst.zip(age).map(|(worst, age)| worst.max(age));
-        Ok(answer?)
+    /// Sends a query to the master. `within` names the file for the permission check.
+    pub(crate) fn query<'a>(
+        &'a self,
+        query: Query,
+        within: Option<&'a Path>,
+    ) -> Pending<'a, Result<Answer, Error>> {
+        Box::pin(async move {
+            if !self.0.options.stale_reads {
+                let request = Request::Query(query).within(within);
+                let answer: Result<Answer, Refusal> =
+                    self.links().master(&request, self.timeout()).await?;
+                return answer.map_err(Error::Refused);
+            }
+
+            let request = Request::StaleQuery(query).within(within);
+            let (answer, age): (Result<Answer, Refusal>, Option<Duration>) =
+                self.links().master(&request, self.timeout()).await?;
+            let mut worst = lock(&self.0.staleness);
+            *worst = worst.zip(age).map(|(worst, age)| worst.max(age));
+            answer.map_err(Error::Refused)
+        })
     }
 
     /// The deadline of an operation that begins now.

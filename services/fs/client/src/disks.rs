@@ -15,7 +15,7 @@ use synod_fs_namespace::{Answer, Command, Done, Query, Response};
 pub use synod_fs_namespace::{Drain, Load};
 
 use crate::wire::Request;
-use crate::{Client, Error, File, Path, Refusal};
+use crate::{Client, Error, File, Path};
 
 /// Size of the reads that verify a copy.
 const VERIFY_BYTES: u32 = 1 << 20;
@@ -83,8 +83,7 @@ impl Client {
 
     async fn query_disks(&self, query: DiskQuery) -> Result<DiskAnswer, Error> {
         self.require_extended().await?;
-        let request = Request::Query(Query::Disk(query));
-        match self.links().master::<Result<_, Refusal>>(&request, self.timeout()).await?? {
+        match self.links().query(Query::Disk(query), self.timeout()).await? {
             Answer::Disk(answer) => Ok(answer),
             _ => Err(Error::unexpected()),
         }

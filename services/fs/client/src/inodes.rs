@@ -2,6 +2,9 @@
 //!
 //! Changes fail with [`InodeError::NotUpgraded`] below feature level 3. Nodes of an older version
 //! close the connection instead, so that a request ends only with its timeout.
+//!
+//! Next: `Links::master` in `links.rs` sends the request, and `server/src/connection.rs` receives
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -176,9 +179,12 @@ impl Client {
         reservation: Option<ReservationId>,
         op: Op,
     ) -> Result<Outcome, Error> {
+        // Every attempt carries the same id, so the master applies the operation once.
         let id = self.begin_request();
         let request = Request::Command(Command::Inode(id, reservation, op));
         let response: Response = self.links().master(&request, self.timeout()).await?;
+
+        // Only an answered request frees its session. Any other may still take effect.
         self.end_request(id);
         let Done::Inode(outcome) = response? else { return Err(Error::unexpected()) };
         Ok(*outcome?)

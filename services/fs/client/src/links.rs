@@ -1,8 +1,11 @@
 //! Connections to the nodes of one cluster, and the requests that choose among them.
+//!
+//! Next: `server/src/connection.rs`, at the other end of each connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
+use std::pin::Pin;
 use std::sync::{LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -38,6 +41,10 @@ static LOCAL_READS: LazyLock<Threads> = LazyLock::new(Threads::default);
 
 /// The reply to a stale query: the answer and its age.
 type StaleReply = Result<(Result<Answer, Refusal>, Option<Duration>), Declined>;
+
+/// A future that is compiled in this crate only. Each crate that awaits an `async fn` compiles its
+/// body again, and the decoder of an [`Answer`] is large.
+pub(crate) type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The connections of a client or a chunk server.
 pub struct Links {
@@ -109,6 +116,7 @@ impl Links {
             let failure = match self.ask(&address, request, deadline, &mut hung_up).await {
                 Ok(answer) => return Ok(answer),
                 Err(Declined::NotLeader(leader)) => Failure::NotLeader(leader),
+                // The protocol has no variant for a denial by the master, only this prefix.
                 Err(Declined::Refused(why)) if why.starts_with(DENIED) => Failure::Denied(why),
                 Err(Declined::Refused(why)) => Failure::Refused(why),
                 Err(Declined::Unknown) => Failure::Unknown,
@@ -127,6 +135,16 @@ impl Links {
         }
     }
 
+    /// Like [`master`](Self::master), for a linearizable query.
+    #[doc(hidden)]
+    pub fn query(&self, query: Query, time: Duration) -> Pending<'_, Result<Answer, Error>> {
+        Box::pin(async move {
+            let request = Request::Query(query);
+            let answer: Result<Answer, Refusal> = self.master(&request, time).await?;
+            answer.map_err(Error::Refused)
+        })
+    }
+
     /// Makes one attempt. A node that closes the connection instead of answering is added to `hung_up`.
     async fn ask<T: DeserializeOwned>(
         &self,
@@ -139,6 +157,8 @@ impl Links {
         let dialled = within(capped(CONNECT_TIMEOUT), self.dial(address)).await;
         let (node, mut connection) =
             dialled.map_err(|error| Declined::Refused(error.to_string()))?;
+
+        // After any error of the connection except a denial, the request may have taken effect.
         let reply = within(capped(MASTER_TIMEOUT), connection.call(request)).await;
         let reply = reply.map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => Declined::Refused(error.to_string()),
@@ -154,52 +174,62 @@ impl Links {
 
     /// Whether a running member closes the connection on this stale query, as an older version does
     /// on one that it cannot decode.
-    pub(crate) async fn some_member_hangs_up_on(&self, query: &Request) -> bool {
-        let hangs_up = async |address: &str| {
-            let (_, mut connection) = self.dial(address).await?;
-            let reply = connection.call::<StaleReply>(query).await;
-            // A member that has crashed closes its connections too, but accepts no new one.
-            Connection::open(&self.http, address).await?;
-            Ok(reply.is_err_and(|error| error.kind() == io::ErrorKind::UnexpectedEof))
-        };
-        let members: Vec<_> = {
-            let known = self.known();
-            let members = known.servers.iter().filter(|(id, _)| !is_disk(**id));
-            members.map(|(_, member)| member.address.clone()).collect()
-        };
-        for address in &members {
-            if within(CONNECT_TIMEOUT, hangs_up(address)).await.unwrap_or(false) {
-                return true;
+    pub(crate) fn some_member_hangs_up_on<'a>(&'a self, query: &'a Request) -> Pending<'a, bool> {
+        Box::pin(async move {
+            let hangs_up = async |address: &str| {
+                let (_, mut connection) = self.dial(address).await?;
+                let reply = connection.call::<StaleReply>(query).await;
+                // A member that has crashed closes its connections too, but accepts no new one.
+                Connection::open(&self.http, address).await?;
+                Ok(reply.is_err_and(|error| error.kind() == io::ErrorKind::UnexpectedEof))
+            };
+            let members: Vec<_> = {
+                let known = self.known();
+                let members = known.servers.iter().filter(|(id, _)| !is_disk(**id));
+                members.map(|(_, member)| member.address.clone()).collect()
+            };
+            for address in &members {
+                if within(CONNECT_TIMEOUT, hangs_up(address)).await.unwrap_or(false) {
+                    return true;
+                }
             }
-        }
-        false
+            false
+        })
     }
 
     async fn dial(&self, address: &str) -> io::Result<(NodeId, Connection)> {
         if let Some(idle) = self.known().take_idle(address) {
             return Ok(idle);
         }
-        let (mut connection, hello) = Connection::open(&self.http, address).await?;
-        if *self.known().cluster.get_or_insert(hello.cluster) != hello.cluster {
-            return Err(io::Error::other("it belongs to another cluster"));
-        }
-        let (own_ip, is_same_machine) = connection.local_ip()?;
-        self.peers().add_own_host(&own_ip.to_string());
-        if is_same_machine {
-            self.peers().add_own_host(host_of(address));
-        }
-        // With the other nodes' addresses, the client outlives the one that it was given. A disk has
-        // no list of servers.
-        if !is_disk(hello.node) {
-            let reply: StaleReply = connection.call(&Request::StaleQuery(Query::Servers)).await?;
-            if let Ok((Ok(Answer::Servers(servers)), _)) = reply {
-                self.learn(servers);
+        self.open(address).await
+    }
+
+    /// Opens a new connection, and learns about the cluster from the node's greeting.
+    fn open<'a>(&'a self, address: &'a str) -> Pending<'a, io::Result<(NodeId, Connection)>> {
+        Box::pin(async move {
+            let (mut connection, hello) = Connection::open(&self.http, address).await?;
+            if *self.known().cluster.get_or_insert(hello.cluster) != hello.cluster {
+                return Err(io::Error::other("it belongs to another cluster"));
             }
-        }
-        self.peers().set_up(hello.node, true);
-        lock(&self.masters).connected(&address.into(), hello.leader);
-        self.known().greeted.insert(address.into(), hello.node);
-        Ok((hello.node, connection))
+            let (own_ip, is_same_machine) = connection.local_ip()?;
+            self.peers().add_own_host(&own_ip.to_string());
+            if is_same_machine {
+                self.peers().add_own_host(host_of(address));
+            }
+            // With the other nodes' addresses, the client outlives the one that it was given. A
+            // disk has no list of servers.
+            if !is_disk(hello.node) {
+                let reply: StaleReply =
+                    connection.call(&Request::StaleQuery(Query::Servers)).await?;
+                if let Ok((Ok(Answer::Servers(servers)), _)) = reply {
+                    self.learn(servers);
+                }
+            }
+            self.peers().set_up(hello.node, true);
+            lock(&self.masters).connected(&address.into(), hello.leader);
+            self.known().greeted.insert(address.into(), hello.node);
+            Ok((hello.node, connection))
+        })
     }
 
     /// A connection to a chunk server. [Release](Self::release) it after a complete exchange.
@@ -207,10 +237,8 @@ impl Links {
         let address = || self.known().servers.get(&server).map(|known| known.address.clone());
         if address().is_none() || self.peers().suspects(self.now()).contains(&server) {
             // The server may be new or have moved. Without a master, use the known address.
-            let answer = self
-                .master::<Result<Answer, Refusal>>(&Request::Query(Query::Servers), CONNECT_TIMEOUT)
-                .await;
-            if let Ok(Ok(Answer::Servers(servers))) = answer {
+            if let Ok(Answer::Servers(servers)) = self.query(Query::Servers, CONNECT_TIMEOUT).await
+            {
                 self.learn(servers);
             }
         }
@@ -266,8 +294,8 @@ impl Links {
         chunk: &Chunk,
         range: Range<u32>,
     ) -> Result<Bytes, Fault> {
-        let (mut machine, mut input) =
-            (HolderRead::new(&chunk.holders, range, Sizes::REAL), Input::Start);
+        let mut machine = HolderRead::new(&chunk.holders, range, Sizes::REAL);
+        let mut input = Input::Start;
         loop {
             let step = machine.step(input, self.now(), &mut self.peers());
             input = match step {

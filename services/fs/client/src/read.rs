@@ -1,4 +1,7 @@
 //! Reading a file: a few pieces ahead, each from any holder that has it intact.
+//!
+//! Next: `Links::read_within` in `links.rs` chooses the holder, and `Node::read` in
+//! `server/src/connection.rs` answers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -50,11 +53,14 @@ impl Reader {
             }
             let room = PIECE_BYTES.min(self.file.layout.chunk_bytes - start);
             let length = (self.range.end - self.range.start).min(room.into());
+            // A chunk that the file lacks is a hole, which reads as zeros.
             let chunk = self.page.get(&index).cloned().unwrap_or_default();
             let piece = read(self.file.clone(), index, chunk, start..start + length as u32);
             self.ahead.push_back(tokio::spawn(piece));
             self.range.start += length;
         }
+
+        // The piece leaves the queue only after it has arrived, so a cancelled call loses nothing.
         let Some(first) = self.ahead.front_mut() else { return Ok(None) };
         let piece = first.await.map_err(|error| Error::Unavailable(error.to_string()));
         self.ahead.pop_front();

@@ -1,4 +1,10 @@
 //! Writing a file: cuts the bytes into pieces, and performs the steps of each piece's write.
+//!
+//! `PieceWrite` in `core/src/client/write.rs` chooses the steps. A piece gets a lease on its chunk
+//! from the master, is pushed to the memory of the lease's chain, and is then submitted to the
+//! primary.
+//!
+//! Next: `server/src/push.rs` for the bytes, and `server/src/rounds.rs` for the submission.
 
 use std::time::Duration;
 
@@ -112,6 +118,10 @@ impl Writer {
     async fn send(&mut self, bytes: Bytes) -> Result<(), Error> {
         let (index, start) = self.file.split(self.offset)?;
         let length = bytes.len() as u64;
+        assert!(
+            u64::from(start) + length <= u64::from(self.file.layout.chunk_bytes),
+            "a piece lies within one chunk"
+        );
         self.offset += length;
         let mut piece = PendingWrite::new(
             self.file.clone(),
@@ -119,6 +129,9 @@ impl Writer {
             (self.position)(start),
             bytes,
         );
+
+        // The push overlaps with the sync of the previous piece. The submission waits for that
+        // piece, so that a failure leaves no gap in the file.
         if self.previous.is_some() {
             piece.stage_ahead().await;
         }
@@ -148,7 +161,8 @@ pub(crate) struct PendingWrite {
 
 impl PendingWrite {
     pub(crate) fn new(file: File, target: Target, position: Position, bytes: Bytes) -> Self {
-        let (id, chunk_bytes) = (file.client.begin_request(), file.layout.chunk_bytes);
+        let id = file.client.begin_request();
+        let chunk_bytes = file.layout.chunk_bytes;
         let piece = Piece { id, file: file.id, chunk_bytes, target, position, bytes };
         let deadline = file.client.deadline();
         let machine = PieceWrite::new(piece, Sizes::REAL, deadline);
@@ -166,6 +180,7 @@ impl PendingWrite {
 
     /// Writes the piece. Returns the file offset at which it took effect.
     pub(crate) async fn finish(mut self) -> Result<u64, Error> {
+        // The wait for the previous piece does not count against this one's timeout.
         self.deadline = self.file.client.deadline();
         self.machine.set_deadline(self.deadline);
         let mut step = self.staged.take().unwrap_or_else(|| self.step(Input::Ready));
@@ -221,12 +236,16 @@ impl PendingWrite {
         onward: Vec<NodeId>,
         bytes: Bytes,
     ) -> Result<u64, WriteError> {
-        let (links, buffer) = (self.file.client.links(), random::u64());
-        let (length, checksum) = (bytes.len() as u32, synod_codec::hash(&bytes));
+        let links = self.file.client.links();
+        let buffer = random::u64();
+        let length = bytes.len() as u32;
+        let checksum = synod_codec::hash(&bytes);
         let push = Push { buffer, length, checksum, onward };
         let timeout = push.timeout();
         let exchange = async {
             let mut connection = links.connect(first).await?;
+            // The first reply says that the whole chain has reserved memory, and the second that it
+            // has the bytes.
             let mut reply: Result<(), WriteError> =
                 within(timeout, connection.call(&Request::Push(push))).await?;
             if reply.is_ok() {
@@ -244,7 +263,8 @@ impl PendingWrite {
     }
 
     async fn submit(&self, lease: Lease, write: Write) -> Result<u32, WriteError> {
-        let (primary, timeout) = (lease.chain[0], self.time_left().min(3 * TIMEOUT));
+        let primary = lease.chain[0];
+        let timeout = self.time_left().min(3 * TIMEOUT);
         let request = self.within_file(Request::Write(lease, write));
         let reply = self.file.client.links().call(primary, &request, timeout).await;
         reply.map_err(|fault| WriteError::Server(primary, fault))?

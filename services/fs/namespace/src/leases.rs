@@ -3,6 +3,9 @@
 //! Granting a lease changes nothing that a reader sees. Only its first commit adds a new chunk to
 //! its file, or makes its chain the holders. The master therefore revokes a lease by dropping it,
 //! without contacting any chunk server.
+//!
+//! Next: the client takes a lease to the chunk servers in `client/src/write.rs`, and the primary
+//! brings the commit from `server/src/rounds.rs`.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -57,6 +60,7 @@ pub(crate) struct Grant {
 
 impl<R: Rules> Namespace<R> {
     pub(crate) fn lease(&mut self, request: &LeaseRequest) -> Response {
+        // Only the lease that has failed is revoked. Another writer may already have a newer one.
         if let Some((handle, version)) = request.failed
             && self.grants.get(&handle).is_some_and(|grant| grant.version == version)
         {
@@ -71,6 +75,8 @@ impl<R: Rules> Namespace<R> {
             Target::Index(index) => index,
             Target::LastFrom(index) => index.max(end_index(inode.size, layout.chunk_bytes)),
         };
+
+        // All writers of a chunk share one lease, so that one primary orders their writes.
         let slot = (request.file, index);
         if let Some(&handle) = self.writing.get(&slot) {
             if self.grants[&handle].chain.iter().all(|server| self.is_up(*server)) {
@@ -78,6 +84,8 @@ impl<R: Rules> Namespace<R> {
             }
             self.revoke(handle);
         }
+
+        // A sealed chunk is copied on write: it is the base of a new chunk with a new handle.
         let handle = match self.slots.get(&slot) {
             Some(handle) if !self.chunks[handle].is_sealed => *handle,
             Some(_) | None => Handle(self.next_number()),
@@ -120,9 +128,13 @@ impl<R: Rules> Namespace<R> {
 
     pub(crate) fn commit(&mut self, commit: &Commit) -> Response {
         let Commit { handle, stamp, length, .. } = *commit;
+        // A primary repeats a commit whose answer it has not received.
         if self.chunks.get(&handle).is_some_and(|chunk| chunk.stamp == stamp) {
             return Ok(Done::Committed(handle));
         }
+
+        // This check fences old primaries. A commit counts only under the current lease, and only
+        // as the direct successor of the committed state.
         let grant = self.grants.get(&handle).ok_or(Error::Superseded)?.clone();
         let (_, base) = self.base(handle, grant.slot);
         let is_leased = stamp.version == grant.version
@@ -134,6 +146,8 @@ impl<R: Rules> Namespace<R> {
             self.move_chunk(handle, grant.chain);
             return Ok(Done::Moved(handle));
         }
+
+        // Every server of the chain has synced the new state. Earlier holders outside it are stale.
         let mut chunk = Stored { stamp, length, holders: grant.chain.as_slice().into(), ..base };
         if let Some(slot) = grant.slot {
             let layout = self.inodes[&slot.0].layout.expect("only files have leases");
@@ -143,6 +157,7 @@ impl<R: Rules> Namespace<R> {
             let start = u64::from(slot.1) * u64::from(layout.chunk_bytes);
             self.check_commit(slot.0, start, commit)?;
             if !self.chunks.contains_key(&handle) {
+                // The first commit puts the chunk into its slot, in place of any sealed base.
                 chunk = Stored { copies: layout.copies, references: 1, is_sealed: false, ..chunk };
                 self.cuts.remove(&slot);
                 if let Some(shared) = self.slots.insert(slot, handle) {
@@ -217,6 +232,7 @@ impl<R: Rules> Namespace<R> {
             return;
         }
         let start = u64::from(index) * u64::from(chunk_bytes);
+        // A writer that repeats its request gets this offset, and does not write twice.
         for (id, offset) in &commit.writes {
             self.sessions.remember(*id, Ok(Done::Written(start + u64::from(*offset))));
         }
@@ -247,7 +263,8 @@ impl<R: Rules> Namespace<R> {
         slot: Option<Slot>,
         verify: bool,
     ) -> Box<Lease> {
-        let (version, used_at_ms) = (Version(self.next_number()), self.counters.uptime_ms);
+        let version = Version(self.next_number());
+        let used_at_ms = self.counters.uptime_ms;
         self.insert_grant(handle, Grant { version, chain, slot, verify, used_at_ms });
         self.describe(handle)
     }
@@ -336,8 +353,8 @@ impl<R: Rules> Namespace<R> {
     /// Sets the length of a file. No replica changes.
     pub(crate) fn resize(&mut self, file: InodeId, layout: Layout, size: u64) {
         let chunk_bytes = u64::from(layout.chunk_bytes);
-        let (slot, kept) =
-            ((file, end_index(size, layout.chunk_bytes)), (size % chunk_bytes) as u32);
+        let slot = (file, end_index(size, layout.chunk_bytes));
+        let kept = (size % chunk_bytes) as u32;
         self.revoke_within(file, 0..=u32::MAX);
         if let Ok(from) = u32::try_from(size.div_ceil(chunk_bytes)) {
             self.release_chunks(file, from);

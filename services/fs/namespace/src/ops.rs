@@ -1,4 +1,6 @@
 //! The tables that dispatch every [`Op`] and every [`InodeQuery`].
+//!
+//! Next: `objects/changes.rs` for a put of S3, and `objects.rs` for a get.
 
 use alloc::boxed::Box;
 use alloc::vec;
@@ -21,6 +23,8 @@ impl<R: Rules> Namespace<R> {
         if !self.is_extended {
             return Done::Inode(Err(InodeError::NotUpgraded));
         }
+        // Another mount's buffered changes must reach the log first. The server proposes this
+        // operation again.
         if !self.mounts.reserved.is_empty() && self.recall(&self.touched_by_op(&op), reservation) {
             return Done::Reserved;
         }
@@ -122,7 +126,8 @@ impl<R: Rules> Namespace<R> {
             Op::EnableObjects | Op::EnableLevel6 => {
                 self.has_objects = true;
                 if matches!(op, Op::EnableLevel6) && !self.has_level_6 {
-                    (self.has_level_6, self.level_6_since_ms) = (true, self.counters.now_ms);
+                    self.has_level_6 = true;
+                    self.level_6_since_ms = self.counters.now_ms;
                 }
                 self.follow_all_quotas();
                 Vec::new()
@@ -133,6 +138,9 @@ impl<R: Rules> Namespace<R> {
         if let Some(changed_ms) = changed_ms {
             self.change_details(changed[0]).changed_ms = changed_ms;
         }
+
+        // The new attributes save the client a query. An inode that the operation has freed has
+        // none.
         let remaining = changed.into_iter().filter(|id| self.inodes.contains_key(id));
         outcome.stats = remaining.map(|id| self.stat(id)).collect();
         outcome.number = self.counters.last;
@@ -181,7 +189,10 @@ impl<R: Rules> Namespace<R> {
     }
 
     pub(crate) fn open(&self, file: InodeId) -> Opened {
-        let (stat, chunks) = (self.stat(file), self.page(file, 0, OPENED_CHUNKS));
+        let stat = self.stat(file);
+        let chunks = self.page(file, 0, OPENED_CHUNKS);
+
+        // If one logged chunk is the whole file, the reader needs no chunk server.
         let first = chunks.get(&0).filter(|chunk| u64::from(chunk.length) == stat.status.size);
         let contents = first.and_then(|chunk| {
             Some(self.logged(chunk.handle, chunk.stamp)?.slice(..chunk.length as usize))

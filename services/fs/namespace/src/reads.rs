@@ -1,4 +1,6 @@
 //! The answers that every node can give from its state.
+//!
+//! Next: `ops.rs` for the queries about inodes and objects.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -51,6 +53,7 @@ impl<R: Rules> Namespace<R> {
             Query::Locate(handles) => {
                 Answer::Located(handles.iter().map(|handle| self.chunk(*handle)).collect())
             }
+            // These need the reports of the chunk servers, which are not in the log.
             Query::Health
             | Query::Disk(_)
             | Query::Repairs(..)

@@ -22,6 +22,7 @@ impl Sessions {
     pub(crate) fn recall(&self, id: RequestId) -> Option<Response> {
         let (last, response) = self.young.get(&id.session).or_else(|| self.old.get(&id.session))?;
         match id.number.cmp(last) {
+            // A session sends its next request only after the answer, so this is a late duplicate.
             Ordering::Less => Some(Err(Error::Superseded)),
             Ordering::Equal => Some(response.clone()),
             Ordering::Greater => None,

@@ -1,4 +1,7 @@
 //! The replicated state, and the one table that dispatches every command.
+//!
+//! Next: `tree.rs` for a change by path, `ops.rs` for inodes and objects, `leases.rs` for the
+//! writes to chunks, and `reads.rs` for queries.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -246,6 +249,8 @@ impl<R: Rules> Namespace<R> {
     fn once(&mut self, id: RequestId, apply: impl FnOnce(&mut Self) -> Response) -> Response {
         self.sessions.recall(id).unwrap_or_else(|| {
             let response = apply(self);
+            // A request that met a reservation has not been applied, and is proposed again.
+            // Refusals are remembered too, so that a late duplicate cannot succeed.
             if response != Ok(Done::Reserved) {
                 self.sessions.remember(id, response.clone());
             }
@@ -259,11 +264,15 @@ impl<R: Rules> Namespace<R> {
             Change::Purge | Change::Set(_) => None,
             _ => Some(path),
         };
+
+        // A mount may have buffered changes in a directory that it has reserved. The reservation is
+        // recalled, and the command waits until the mount has released it.
         if let Some(target) = target.filter(|_| !self.mounts.reserved.is_empty())
             && self.recall(&self.touched_by(target), None)
         {
             return Ok(Done::Reserved);
         }
+
         if let Err(error) = self.check_change(path, &change) {
             return Ok(Done::Inode(Err(error)));
         }
@@ -283,6 +292,8 @@ impl<R: Rules> Namespace<R> {
     }
 
     fn apply_duty(&mut self, epoch: Epoch, duty: Duty) -> Response {
+        // A duty rests on what its leader has observed. A deposed leader's observations are
+        // outdated.
         if epoch < self.counters.epoch {
             return Err(Error::Superseded);
         }
@@ -326,6 +337,8 @@ impl<R: Rules> StateMachine for Namespace<R> {
         match command {
             Command::Change(id, path, change) => self.once(id, |state| state.change(&path, change)),
             Command::Lease(request) => {
+                // A lease is not remembered, since one write may need several. The id is that of
+                // the write: if it was committed, the client gets its result instead of a lease.
                 self.sessions.recall(request.id).unwrap_or_else(|| self.lease(&request))
             }
             Command::Commit(commit) => self.commit(&commit),

@@ -151,7 +151,8 @@ impl<R: Rules> Namespace<R> {
         to: &Path,
         replace: bool,
     ) -> Result<InodeId, Error> {
-        let (id, old) = (self.resolve(from)?, self.entry_name(from)?);
+        let id = self.resolve(from)?;
+        let old = self.entry_name(from)?;
         if from == to {
             return Ok(id);
         }
@@ -192,7 +193,8 @@ impl<R: Rules> Namespace<R> {
     }
 
     pub(crate) fn snapshot(&mut self, from: &Path, to: &Path) -> Result<InodeId, Error> {
-        let (root, entry) = (self.resolve(from)?, self.entry_name(to)?);
+        let root = self.resolve(from)?;
+        let entry = self.entry_name(to)?;
         if self.lookup(entry).is_some() {
             return Err(Error::Exists);
         }
@@ -202,7 +204,10 @@ impl<R: Rules> Namespace<R> {
             return Err(Error::TooManyFiles);
         }
         let is_read_only = to.parent().name() == Some(SNAPSHOTS);
-        let (before, copied_root) = (self.clone(), self.copy_inode(root, is_read_only));
+
+        // The walk reads a clone, which shares all tables, while the copies are added to `self`.
+        let before = self.clone();
+        let copied_root = self.copy_inode(root, is_read_only);
         // The copies of the files that have several names.
         let mut linked = BTreeMap::new();
         let mut stack = vec![(root, copied_root)];

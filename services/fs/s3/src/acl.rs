@@ -7,7 +7,7 @@ use synod_fs_client::objects::public::{Acl, Action, Grants, Ground};
 use synod_fs_client::objects::{ACL, Attributes, Key, ObjectAnswer, ObjectOp, ObjectQuery};
 
 use crate::api::{Call, Gateway, owner};
-use crate::error::{Translated, no_key, unexpected};
+use crate::error::{no_key, translate, unexpected};
 use crate::screen::unsupported;
 
 /// The group that stands for anyone.
@@ -127,7 +127,7 @@ impl Gateway {
         // On a bucket, `READ` means listing. The empty name stands for all keys.
         let [readers, writers] =
             [Action::List, Action::Put].map(|action| groups(grants.decide(action, "", None)));
-        let name = self.client.status(&bucket).await.s3()?.access.owner.clone();
+        let name = self.client.status(&bucket).await.map_err(translate)?.access.owner.clone();
         Ok(dto::GetBucketAclOutput {
             grants: Some(report(&name, readers, writers)),
             owner: Some(owner(&name)),
@@ -158,7 +158,7 @@ impl Gateway {
         // As at Amazon, publishing an object does not publish its ACL.
         let key = self.key(&input.bucket, &input.key)?;
         call.requester.may_use(Kind::Read, &key)?;
-        let answer = self.client.query_objects(ObjectQuery::Get(key.clone(), false)).await.s3()?;
+        let answer = self.query(ObjectQuery::Get(key.clone(), false)).await?;
         let ObjectAnswer::Get(bucket, object) = answer else { return Err(unexpected()) };
         let object = object.ok_or_else(no_key)?;
 
@@ -194,7 +194,7 @@ impl Gateway {
             call.audit(format_args!("let the object {path:?} follow the ACL of its bucket"));
         }
         let value = acl.map(|acl| acl.name().into());
-        self.perform(ObjectOp::SetAttribute(key, ACL.into(), value)).await.s3()?;
+        self.perform(ObjectOp::SetAttribute(key, ACL.into(), value)).await?;
         Ok(dto::PutObjectAclOutput::default())
     }
 }

@@ -1,4 +1,6 @@
 //! The table of S3's operations. One that is missing here is refused by name.
+//!
+//! Next: `write.rs` for a put, and `read.rs` for a get.
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -8,11 +10,12 @@ use hyper::HeaderMap;
 use s3s::dto::{self, Owner, Timestamp};
 use s3s::{S3, S3Request, S3Response, S3Result, TrailingHeaders, s3_error};
 use synod_fs_client::inode::{Op, Outcome};
-use synod_fs_client::objects::{Key, ObjectOp};
-use synod_fs_client::{Client, Error, Path};
+use synod_fs_client::objects::{Key, ObjectAnswer, ObjectOp, ObjectQuery};
+use synod_fs_client::{Client, Path};
 use tokio::sync::{Semaphore, watch};
 
 use crate::access::{Arrival, Requester};
+use crate::error::translate;
 use crate::http::Counters;
 use crate::meter::FormMemory;
 use crate::settings::Settings;
@@ -72,8 +75,14 @@ impl Gateway {
         Ok(Key { bucket: self.bucket(bucket)?, name: name.into() })
     }
 
-    pub(crate) async fn perform(&self, op: ObjectOp) -> Result<Outcome, Error> {
-        self.client.perform(Op::Object(op.into())).await
+    /// Sends a command to the master, which applies it once.
+    pub(crate) async fn perform(&self, op: ObjectOp) -> S3Result<Outcome> {
+        self.client.perform(Op::Object(op.into())).await.map_err(translate)
+    }
+
+    /// Sends a linearizable query to the master.
+    pub(crate) async fn query(&self, query: ObjectQuery) -> S3Result<ObjectAnswer> {
+        self.client.query_objects(query).await.map_err(translate)
     }
 }
 

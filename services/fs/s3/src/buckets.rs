@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::access::Requester;
 use crate::acl;
 use crate::api::{Call, Gateway, owner, timestamp};
-use crate::error::{Translated, custom, translate, unexpected};
+use crate::error::{custom, translate, unexpected};
 use crate::screen::unsupported;
 
 /// The region that is reported. Signatures may name any.
@@ -45,6 +45,8 @@ pub(crate) fn from_xml<T: for<'xml> xml::Deserialize<'xml>>(bytes: Option<&Bytes
 impl Gateway {
     /// Makes the buckets that the settings name, once the file system has objects.
     pub(crate) async fn start(self, _work: Arc<str>) {
+        // This task waits for as long as the node runs, because the cluster may form much later.
+        // Requests wait for it only until `START_TIMEOUT`.
         while self.client.has_objects().await != Ok(true) {
             sleep(START_PAUSE).await;
         }
@@ -57,7 +59,7 @@ impl Gateway {
                     Requester::Configured.name(),
                     Attributes::new(),
                 );
-                match self.perform(op).await {
+                match self.client.perform(Op::Object(op.into())).await {
                     Ok(_) | Err(Error::Refused(Refusal::Exists)) => break,
                     Err(Error::Unavailable(_) | Error::Unknown(_)) => sleep(START_PAUSE).await,
                     Err(error) => {
@@ -88,14 +90,14 @@ impl Gateway {
     pub(crate) async fn all_buckets(&self) -> S3Result<Vec<(String, Status)>> {
         let mut entries = match self.client.list(&self.settings.root).await {
             Err(Error::Refused(Refusal::NotFound)) => Vec::new(),
-            entries => entries.s3()?,
+            entries => entries.map_err(translate)?,
         };
         entries.retain(|(name, status)| status.is_directory() && check_bucket_name(name).is_ok());
         Ok(entries)
     }
 
     pub(crate) async fn bucket_attributes(&self, bucket: &Path) -> S3Result<Attributes> {
-        match self.client.query_objects(ObjectQuery::Bucket(bucket.clone())).await.s3()? {
+        match self.query(ObjectQuery::Bucket(bucket.clone())).await? {
             ObjectAnswer::Bucket(attributes) => Ok(attributes),
             _ => Err(unexpected()),
         }
@@ -121,7 +123,7 @@ impl Gateway {
         self.bucket_attributes(&bucket).await?;
         let op =
             Op::SetAttribute { subject: (&bucket).into(), name: name.into(), value, exists: None };
-        self.client.perform(op).await.map(drop).s3()
+        self.client.perform(op).await.map(drop).map_err(translate)
     }
 
     /// Checks that the requester may read this prefix, or that the bucket grants the action to anyone.
@@ -220,10 +222,8 @@ impl Gateway {
             ));
         }
         let attributes = acl::attributes(acl);
-        match self
-            .perform(ObjectOp::MakeBucket(bucket.clone(), call.requester.name(), attributes))
-            .await
-        {
+        let op = ObjectOp::MakeBucket(bucket.clone(), call.requester.name(), attributes);
+        match self.client.perform(Op::Object(op.into())).await {
             Ok(_) => Ok(made),
             Err(Error::Refused(Refusal::Exists)) => match self.bucket_attributes(&bucket).await {
                 Ok(_) => Err(s3_error!(
@@ -250,13 +250,13 @@ impl Gateway {
                 .client
                 .quotas(&bucket)
                 .await
-                .s3()?
+                .map_err(translate)?
                 .iter()
                 .any(|(path, _)| path == bucket.as_str())
         {
             call.requester.may(Kind::Admin, &bucket, "")?;
         }
-        self.perform(ObjectOp::RemoveBucket(bucket)).await.s3()?;
+        self.perform(ObjectOp::RemoveBucket(bucket)).await?;
         Ok(dto::DeleteBucketOutput::default())
     }
 

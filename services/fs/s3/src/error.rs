@@ -1,7 +1,7 @@
 //! The file system's errors in S3's terms.
 
 use hyper::StatusCode;
-use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
+use s3s::{S3Error, S3ErrorCode, s3_error};
 use synod_fs_client::inode::InodeError;
 use synod_fs_client::{Error, Refusal};
 
@@ -62,14 +62,39 @@ pub(crate) fn translate(error: Error) -> S3Error {
     }
 }
 
-/// Converts the result of a request to the file system.
-pub(crate) trait Translated<T> {
-    fn s3(self) -> S3Result<T>;
+/// The reason why an object has not got its key.
+pub(crate) enum CommitError {
+    /// The master has no room for the contents. Nothing was changed, and a draft can take them.
+    NoRoom,
+    /// The contents that the command names have changed or are gone. Nothing was changed.
+    Stale,
+    /// Any other failure, as the client gets it.
+    Other(S3Error),
 }
 
-impl<T> Translated<T> for Result<T, Error> {
-    fn s3(self) -> S3Result<T> {
-        self.map_err(translate)
+impl From<Error> for CommitError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Inode(InodeError::NoRoom) => Self::NoRoom,
+            Error::Inode(InodeError::Stale) => Self::Stale,
+            error => Self::Other(translate(error)),
+        }
+    }
+}
+
+impl From<S3Error> for CommitError {
+    fn from(error: S3Error) -> Self {
+        Self::Other(error)
+    }
+}
+
+impl From<CommitError> for S3Error {
+    fn from(error: CommitError) -> Self {
+        match error {
+            CommitError::NoRoom => translate(InodeError::NoRoom.into()),
+            CommitError::Stale => translate(InodeError::Stale.into()),
+            CommitError::Other(error) => error,
+        }
     }
 }
 

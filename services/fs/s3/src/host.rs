@@ -1,4 +1,6 @@
 //! The threads that serve S3's clients, and their connections.
+//!
+//! Next: `Router::answer` in `http.rs`, for each request.
 
 use std::convert::Infallible;
 use std::io;
@@ -119,7 +121,8 @@ impl Host {
 
     /// Waits a bounded time for the requests in flight, and ends the threads.
     pub(crate) fn stopped(&self) -> impl Future<Output = ()> + use<> {
-        let (slots, is_stopped) = (self.slots.clone(), self.is_stopped.clone());
+        let slots = self.slots.clone();
+        let is_stopped = self.is_stopped.clone();
         async move {
             timeout(DRAIN, slots.all_free()).await.ok();
             is_stopped.send_replace(true);
@@ -138,16 +141,14 @@ impl Host {
         let has_buckets = watch::Sender::new(self.settings.buckets.iter().next().is_none());
 
         for (index, Thread { runtime, listeners, client }) in self.threads.into_iter().enumerate() {
-            let (settings, memory, has_buckets) =
-                (self.settings.clone(), memory.clone(), has_buckets.clone());
             let gateway = Gateway {
                 client,
-                settings,
-                memory,
+                settings: self.settings.clone(),
+                memory: memory.clone(),
                 listings: Semaphore::new(MAX_LISTINGS).into(),
                 writes: Semaphore::new(MAX_WRITES).into(),
                 form_memory: form_memory.clone(),
-                has_buckets,
+                has_buckets: has_buckets.clone(),
                 counters: self.counters.clone(),
             };
             if index == 0 {
@@ -157,7 +158,8 @@ impl Host {
             }
             let port = Port { http: http.clone(), router: Arc::new(Router::new(gateway, http)) };
             for listener in listeners {
-                let (port, slots) = (port.clone(), self.slots.clone());
+                let port = port.clone();
+                let slots = self.slots.clone();
                 runtime.spawn(async move {
                     tokio::select! {
                         () = port.http.stopping() => {}
@@ -188,10 +190,12 @@ impl Thread {
             listener.set_nonblocking(true)?;
             tokio::net::TcpListener::from_std(listener.try_clone()?)
         };
+        // Every thread accepts on the same sockets, and keeps the connections that it has accepted.
         let listeners = listeners.iter().map(register).collect::<io::Result<_>>()?;
 
         let mut options = Options::default();
-        (options.cluster, options.near) = (Some(file.cluster().0), Some(file.id()));
+        options.cluster = Some(file.cluster().0);
+        options.near = Some(file.id());
         Ok(Self { listeners, client: Client::new(file.me().http.clone(), options), runtime })
     }
 }
@@ -250,6 +254,8 @@ impl Port {
                 () = slot.evicted() => {}
                 () = self.http.stopping() => {}
             }
+
+            // A request in flight may finish. Only the next one is refused.
             serving.as_mut().graceful_shutdown();
             while timeout(DRAIN, serving.as_mut()).await.is_err() && !slot.is_idle() {}
             false

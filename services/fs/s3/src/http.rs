@@ -1,4 +1,7 @@
 //! The steps of one HTTP request, around those of `s3s`.
+//!
+//! Next: `s3s` parses the request, checks its signature with `access.rs`, and calls the operation
+//! from the table in `api.rs`.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -99,8 +102,8 @@ impl Router {
         };
         let mut config = S3Config::default();
         config.xml_max_body_size = MAX_XML_BYTES;
-        (config.form_max_field_size, config.form_max_fields_size) =
-            (MAX_FIELDS_BYTES, MAX_FIELDS_BYTES + 2 * forms::PIECE_BYTES);
+        config.form_max_field_size = MAX_FIELDS_BYTES;
+        config.form_max_fields_size = MAX_FIELDS_BYTES + 2 * forms::PIECE_BYTES;
         // The library holds a form's file in memory.
         config.post_object_max_file_size = gateway.memory.available_permits() as u64;
         let requests = builder(&config).build();
@@ -129,6 +132,7 @@ impl Router {
         }
 
         let is_head = request.method() == Method::HEAD;
+        // A fault of the file system ends the request at once, instead of after its timeouts.
         let routed = tokio::select! {
             biased;
             fault = self.health.failed() => Err(s3_error!(ServiceUnavailable, "{}", fault.refusal())),
@@ -192,13 +196,13 @@ impl Router {
         };
         screen::check(&mut head)?;
 
-        let (service, (body, form)) = match is_form {
+        let (service, body, form) = match is_form {
             true => {
                 let (body, fields) = forms::prepare(&head, body).await?;
                 let body = meter.in_turn(body, &fields, length_bytes, &self.gateway.form_memory);
-                (&self.forms, (body, fields))
+                (&self.forms, body, fields)
             }
-            false => (&self.requests, (body, forms::Fields::new())),
+            false => (&self.requests, body, forms::Fields::new()),
         };
         let arrival = Arc::new(Arrival {
             origin: connection.origin.clone(),
@@ -208,8 +212,12 @@ impl Router {
             is_identified: false.into(),
             parsing: Parsing::default(),
         });
+
+        // The operation runs within the library's call. Only the request's extensions pass through
+        // the library, so they carry the facts about the connection.
         head.extensions.insert(arrival.clone());
         let response = arrival.parsing.guard(service.call(Request::from_parts(head, body))).await;
+        // If this server has cut the body off, that is the cause of the library's error.
         arrival.meter.refusal().map_or(Ok(()), Err)?;
         let response =
             response.ok_or_else(|| s3_error!(InvalidRequest, "the request is malformed"))?;
@@ -238,7 +246,8 @@ impl Router {
                 .bytes()
                 .is_some_and(|xml| xml.ends_with(b"<Code>SignatureDoesNotMatch</Code></Error>"))
             {
-                let (host, path) = (exchange.host(), exchange.uri.path());
+                let host = exchange.host();
+                let path = exchange.uri.path();
                 return Err(s3_error!(
                     SignatureDoesNotMatch,
                     "the secret is wrong, or a proxy has changed the request: it arrived for the host {host} and the path {path}"

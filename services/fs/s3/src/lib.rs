@@ -18,6 +18,10 @@
 //! | `receive`, `checksums` | the contents of a new object, and their digests |
 //! | `metadata`, `tags`, `acl`, `policy`, `cors`, `lifecycle` | the attributes of objects and buckets |
 //! | `error` | the file system's errors in S3's terms |
+//!
+//! A put passes `host`, `http`, `write` and `receive`, and a get passes `host`, `http` and `read`.
+//! Each of these files names the next step. Paths such as `client/src/write.rs` are relative to
+//! `services/fs`.
 
 mod access;
 mod acl;

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 
 use crate::api::{Call, Gateway, seconds};
 use crate::buckets::{from_xml, to_xml};
-use crate::error::{Translated, unexpected};
+use crate::error::{translate, unexpected};
 use crate::screen::unsupported;
 use crate::tags::{self, Pair};
 use crate::write::PARALLEL;
@@ -238,17 +238,13 @@ impl Gateway {
 
     /// Removes the expired objects of one page. Returns the next page.
     async fn expire_objects(&self, rule: &Rule, page: Page) -> S3Result<Option<Page>> {
-        let answer = self
-            .client
-            .query_objects(ObjectQuery::List(page.clone(), !rule.tags.is_empty()))
-            .await
-            .s3()?;
+        let answer = self.query(ObjectQuery::List(page.clone(), !rule.tags.is_empty())).await?;
         let ObjectAnswer::List(entries, next) = answer else { return Err(unexpected()) };
         let is_expired =
             |object: &Summary| rule.has_expired(object, self.settings.lifecycle_day_ms);
         // Older nodes hang up on this question, so it is asked only if the answer is needed.
         let has_level_6 = entries.iter().filter_map(|(_, object)| object.as_ref()).any(is_expired)
-            && self.client.has_level_6().await.s3()?;
+            && self.client.has_level_6().await.map_err(translate)?;
         let expired = entries.into_iter().filter_map(|(name, object)| {
             let object = object.filter(is_expired)?;
             let mut conditions = vec![
@@ -266,11 +262,7 @@ impl Gateway {
     async fn expire_uploads(&self, rules: &[Rule], stale_days: u64, mut page: Page) -> S3Result {
         let mut after_id = 0;
         loop {
-            let answer = self
-                .client
-                .query_objects(ObjectQuery::Uploads(page.clone(), after_id))
-                .await
-                .s3()?;
+            let answer = self.query(ObjectQuery::Uploads(page.clone(), after_id)).await?;
             let ObjectAnswer::Uploads(entries, has_more) = answer else { return Err(unexpected()) };
             let mut aborts = Vec::new();
             for (name, upload) in
@@ -295,7 +287,7 @@ impl Gateway {
 
     async fn expire(&self, ops: Vec<ObjectOp>) -> S3Result {
         let removals = stream::iter(ops).map(|op| async move {
-            match self.perform(op).await.s3() {
+            match self.perform(op).await {
                 Ok(_) => drop(self.counters.expired.inc()),
                 // A client or another node was faster.
                 Err(error)

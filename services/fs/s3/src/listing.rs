@@ -9,7 +9,7 @@ use synod_fs_client::objects::public::Action;
 use synod_fs_client::objects::{MAX_PAGE, ObjectAnswer, ObjectQuery, Page, Summary};
 
 use crate::api::{Call, Gateway, owner, timestamp};
-use crate::error::{Translated, unexpected};
+use crate::error::unexpected;
 use crate::signature::IN_PATH;
 use crate::uploads::parse_id;
 
@@ -99,8 +99,7 @@ impl Gateway {
         let page = &request.page;
         self.may_list(&mut call, Action::List, &page.bucket, &page.prefix).await?;
         let _memory = self.reserve_listing(&call, page.max.into()).await;
-        let answer =
-            self.client.query_objects(ObjectQuery::List(page.clone(), false)).await.s3()?;
+        let answer = self.query(ObjectQuery::List(page.clone(), false)).await?;
         let ObjectAnswer::List(entries, next) = answer else { return Err(unexpected()) };
         if page.max == 0 {
             return Ok(Listed::default());
@@ -226,15 +225,15 @@ impl Gateway {
         let ids = self.id_format().await?;
         let after_id =
             input.upload_id_marker.as_deref().and_then(|id| parse_id(id).ok()).unwrap_or(u64::MAX);
-        let answer =
-            self.client.query_objects(ObjectQuery::Uploads(request.page.clone(), after_id)).await;
-        let ObjectAnswer::Uploads(mut entries, has_more) = answer.s3()? else {
+        let answer = self.query(ObjectQuery::Uploads(request.page.clone(), after_id)).await?;
+        let ObjectAnswer::Uploads(mut entries, has_more) = answer else {
             return Err(unexpected());
         };
         entries.truncate(request.page.max.into());
 
         let last = entries.last().filter(|_| has_more).cloned();
-        let (mut uploads, mut prefixes) = (Vec::new(), Vec::new());
+        let mut uploads = Vec::new();
+        let mut prefixes = Vec::new();
         for (key, upload) in entries {
             let key = Some(request.encode(key));
             let Some(upload) = upload else {

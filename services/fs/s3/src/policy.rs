@@ -11,7 +11,7 @@ use synod_auth_core::Kind;
 use synod_fs_client::objects::public::{Action, BucketPolicy, Grants, POLICY, Patterns};
 
 use crate::api::{Call, Gateway};
-use crate::error::{Translated, custom};
+use crate::error::{custom, translate};
 use crate::screen::unsupported;
 
 /// Amazon's limit.
@@ -280,7 +280,7 @@ impl Gateway {
         self.bucket_attributes(&bucket).await?;
         let patterns = parse(&input.bucket, &input.policy)?;
         // An older node would refuse the requests that the others serve.
-        if !self.client.has_level_6().await.s3()? {
+        if !self.client.has_level_6().await.map_err(translate)? {
             return Err(s3_error!(
                 NotImplemented,
                 "bucket policies need feature level 6: upgrade and start every node"

@@ -1,4 +1,10 @@
 //! Finds objects, and sends their contents.
+//!
+//! One query returns an object's attributes with the locations of its first chunks, or with its
+//! contents if the master still has them.
+//!
+//! Next: `Client::query` in `client/src/client.rs` for the query, and `Reader` in
+//! `client/src/read.rs` for the chunks.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,7 +25,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::access::Requester;
 use crate::api::{Call, Gateway, seconds, timestamp};
 use crate::checksums::{Sum, Sums, with_sum};
-use crate::error::{Translated, no_key, precondition_failed, unexpected};
+use crate::error::{no_key, precondition_failed, translate, unexpected};
 use crate::exchange::Exchange;
 use crate::listing::page_size;
 use crate::metadata::Headers;
@@ -83,7 +89,8 @@ struct Selection {
 }
 
 fn select(input: &dto::GetObjectInput, object: &Object) -> S3Result<Selection> {
-    let (size, sums) = (object.summary.size, Sums::of(&object.attributes));
+    let size = object.summary.size;
+    let sums = Sums::of(&object.attributes);
     let whole =
         Selection { range: 0..size, is_partial: false, sum: sums.whole.clone(), parts_count: None };
     match (input.part_number, &input.range) {
@@ -111,6 +118,9 @@ fn select(input: &dto::GetObjectInput, object: &Object) -> S3Result<Selection> {
                 usize::try_from(i64::from(number) - 1).ok().filter(|index| *index < parts.len());
             let index =
                 index.ok_or_else(|| s3_error!(InvalidPart, "the object has no part {number}"))?;
+
+            // The sizes come from an attribute, which any client of the file system can set. The
+            // range is therefore cut to the object.
             let start =
                 parts[..index].iter().fold(0, |start: u64, (size, _)| start.saturating_add(*size));
             let range = start.min(size)..start.saturating_add(parts[index].0).min(size);
@@ -152,7 +162,7 @@ impl Download {
         loop {
             let working = self.buffers.as_ref().map(Buffers::working);
             if let Some(reader) = &mut self.reader
-                && let Some(piece) = reader.next().await.s3()?
+                && let Some(piece) = reader.next().await.map_err(translate)?
             {
                 return Ok(Some(match (reserved, &self.buffers) {
                     (Some(charge), _) => charge.attach(piece),
@@ -165,6 +175,9 @@ impl Download {
             if self.rest.is_empty() {
                 return Ok(None);
             }
+
+            // A download with a share reads all the rest, a few pieces ahead. Any other reads one
+            // small span at a time, in memory that it reserves first.
             let end = if self.share.is_some() {
                 self.rest.end
             } else {
@@ -188,12 +201,10 @@ impl Gateway {
         with_contents: bool,
     ) -> S3Result<(Box<Object>, bool)> {
         let has_right = call.requester.has(Kind::Read, &key.bucket, &format!("{}/", key.name));
-        let found = match self
-            .client
-            .query_objects(ObjectQuery::Get(key.clone(), with_contents))
-            .await
-            .s3()
-        {
+
+        // The query comes before any denial, because its answer says whether the object is public.
+        // A missing bucket is reported last, so that only a requester with the right learns of it.
+        let found = match self.query(ObjectQuery::Get(key.clone(), with_contents)).await {
             Ok(ObjectAnswer::Get(bucket, object)) => Ok((bucket, object)),
             Ok(_) => return Err(unexpected()),
             Err(error) if *error.code() == S3ErrorCode::NoSuchBucket => Err(error),
@@ -208,7 +219,8 @@ impl Gateway {
         if !has_right && !is_public() {
             call.requester.may_use(Kind::Read, key)?;
         }
-        Ok((found?.1.ok_or_else(no_key)?, !has_right))
+        let (_, object) = found?;
+        Ok((object.ok_or_else(no_key)?, !has_right))
     }
 
     /// The bytes of a range of an object.
@@ -218,6 +230,9 @@ impl Gateway {
         range: Range<u64>,
         buffers: Option<Buffers>,
     ) -> S3Result<impl Stream<Item = S3Result<Bytes>> + Unpin + use<>> {
+        assert!(range.end <= object.summary.size, "the caller has cut the range to the object");
+
+        // The contents of a small new object came with the master's answer.
         let opened = object.opened;
         if opened.contents.is_some() || range.is_empty() {
             let bytes =
@@ -228,8 +243,12 @@ impl Gateway {
             };
             return Ok(stream::iter(bytes.map(hold).map(Ok)).left_stream());
         }
+
+        // The pin keeps the chunks of a long download, even if the object is replaced and purged
+        // meanwhile.
         let length = range.end - range.start;
-        let file = self.client.file(&Path::root(), &opened.stat).s3()?.pinned(length).await;
+        let file =
+            self.client.file(&Path::root(), &opened.stat).map_err(translate)?.pinned(length).await;
         let take_share = || {
             let bytes = AHEAD_BYTES.min(length) as u32;
             let permit = self.memory.clone().try_acquire_many_owned(bytes).ok()?;
@@ -260,6 +279,9 @@ impl Gateway {
         let buffers = call.arrival.meter.buffers.clone();
         let mut pieces = self.contents(*object, range, Some(buffers.clone())).await?;
         let first = pieces.next().await.transpose()?;
+
+        // The right to read is checked again for each piece, so that a revocation ends a download.
+        // A public object was read without such a right.
         let mut requester = call.requester;
         if is_public {
             requester = Requester::Configured;
@@ -354,7 +376,8 @@ impl Gateway {
         };
         let sums = Sums::of(&object.attributes);
 
-        let (parts, max) = (sums.parts(), page_size(input.max_parts)?);
+        let parts = sums.parts();
+        let max = page_size(input.max_parts)?;
         let marker = input.part_number_marker.unwrap_or(0).max(0);
         let describe = |(number, (size, sum)): (i32, &(u64, Option<Sum>))| {
             with_sum!(

@@ -1,4 +1,7 @@
 //! Receives the contents of an object or a part, checks their digests, and writes them to a draft.
+//!
+//! Next: `Writer` in `client/src/write.rs` for the bytes of a draft, and then `Gateway::store` in
+//! `write.rs`.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -21,7 +24,7 @@ use tokio::time::timeout;
 
 use crate::api::{Call, Gateway};
 use crate::checksums::{Algorithm, Hasher, Sum};
-use crate::error::{Translated, custom, unexpected};
+use crate::error::{custom, translate, unexpected};
 use crate::meter::Meter;
 
 /// The threads that compute the digests of uploads.
@@ -44,6 +47,7 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
+    /// Marks the draft as committed, so that dropping it sends no command.
     pub(crate) fn keep(mut self) {
         self.gateway = None;
     }
@@ -51,7 +55,8 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        let (Some(gateway), id) = (self.gateway.take(), self.id) else { return };
+        let Some(gateway) = self.gateway.take() else { return };
+        let id = self.id;
         // If this fails, the draft expires.
         tokio::spawn(async move { gateway.perform(ObjectOp::Discard(id)).await.ok() });
     }
@@ -127,6 +132,8 @@ impl Claims {
         if self.md5.as_ref().is_some_and(|claimed| claimed != md5) {
             return Err(s3_error!(BadDigest, "the contents do not match Content-MD5"));
         }
+
+        // The trailers are known only now, because they follow the body.
         let trailing = self.trailer.as_ref().map(|name| {
             let trailers =
                 call.trailers.as_ref().and_then(s3s::TrailingHeaders::take).unwrap_or_default();
@@ -199,7 +206,8 @@ impl<S: Stream<Item = S3Result<Bytes>> + Unpin> Pieces<'_, S> {
     /// Fills `piece` up to `length` bytes, or to the end of the stream.
     async fn fill(&mut self, piece: &mut BytesMut, length: usize) -> S3Result {
         while piece.len() < length && self.has_more().await? {
-            piece.extend_from_slice(&self.rest.split_to(self.rest.len().min(length - piece.len())));
+            let count = self.rest.len().min(length - piece.len());
+            piece.extend_from_slice(&self.rest.split_to(count));
         }
         Ok(())
     }
@@ -217,6 +225,9 @@ impl<S: Stream<Item = S3Result<Bytes>> + Unpin> Pieces<'_, S> {
 
     /// The next piece, of at most `length` bytes.
     async fn next(&mut self, mut length: usize) -> S3Result<Bytes> {
+        assert!(length > 0, "an empty piece would consume no input");
+
+        // While memory is short, an upload waits for a small piece instead of a large one.
         let charge = match self.meter.buffers.try_reserve(length) {
             Some(charge) => charge,
             None => {
@@ -225,6 +236,7 @@ impl<S: Stream<Item = S3Result<Bytes>> + Unpin> Pieces<'_, S> {
             }
         };
         let mut piece = BytesMut::with_capacity(length);
+        // The timeout is no failure: the piece is written with the bytes that it has.
         timeout(PIECE_TIME, self.fill(&mut piece, length)).await.unwrap_or(Ok(()))?;
         Ok(charge.attach(piece.freeze()))
     }
@@ -245,12 +257,10 @@ impl AsRef<[u8]> for Writing {
 impl Gateway {
     /// Makes a draft, unless an object of this size cannot get the key.
     pub(crate) async fn draft(&self, key: &Key, size: u64) -> S3Result<Draft> {
-        let made = self
-            .perform(ObjectOp::Draft(self.settings.layout(), Some((key.clone(), size))))
-            .await
-            .s3()?;
+        let intent = Some((key.clone(), size));
+        let made = self.perform(ObjectOp::Draft(self.settings.layout(), intent)).await?;
         let stat = made.stats.first().ok_or_else(unexpected)?;
-        let file = self.client.file(&Path::root(), stat).s3()?;
+        let file = self.client.file(&Path::root(), stat).map_err(translate)?;
         Ok(Draft { id: stat.status.id, file, gateway: Some(Box::new(self.clone())) })
     }
 
@@ -260,11 +270,13 @@ impl Gateway {
             Contents::Draft(draft) => Ok(draft),
             Contents::Small(bytes) => {
                 let draft = self.draft(key, bytes.len() as u64).await?;
-                draft.file.write(0, bytes).await.s3().map(|()| draft)
+                draft.file.write(0, bytes).await.map_err(translate)?;
+                Ok(draft)
             }
         }
     }
 
+    /// Receives contents that are not yet visible under any key, and checks them against `claims`.
     pub(crate) async fn receive(
         &self,
         call: &Call,
@@ -275,19 +287,23 @@ impl Gateway {
         let mut pieces =
             Pieces { stream, meter: &call.arrival.meter, rest: Bytes::new(), has_ended: false };
         let digests = Digests(Md5::new(), claims.algorithm.map(Hasher::new));
-        let (contents, size, Digests(md5, hasher)) =
-            match claims.length.map(|length| length as usize) {
-                Some(length @ ..=MAX_CONTENTS_BYTES) => {
-                    let bytes = pieces.whole(length).await?;
-                    (Contents::Small(bytes.clone()), bytes.len() as u64, digests.with(&bytes))
-                }
-                _ => {
-                    // A refusal comes before a client that waits for `100 Continue` sends its body.
-                    let draft = self.draft(key, claims.length.unwrap_or(0)).await?;
-                    let (size, digests) = self.fill(&draft, pieces, digests, claims.length).await?;
-                    (Contents::Draft(draft), size, digests)
-                }
-            };
+
+        // Only contents whose stated length fits into one command are held in memory as a whole.
+        let stated_bytes = claims.length.map(|length| length as usize);
+        let (contents, size, Digests(md5, hasher)) = match stated_bytes {
+            Some(length @ ..=MAX_CONTENTS_BYTES) => {
+                let bytes = pieces.whole(length).await?;
+                let size = bytes.len() as u64;
+                let digests = digests.with(&bytes);
+                (Contents::Small(bytes), size, digests)
+            }
+            _ => {
+                // A refusal comes before a client that waits for `100 Continue` sends its body.
+                let draft = self.draft(key, claims.length.unwrap_or(0)).await?;
+                let (size, digests) = self.fill(&draft, pieces, digests, claims.length).await?;
+                (Contents::Draft(draft), size, digests)
+            }
+        };
 
         let md5 = md5.finalize();
         let sum = claims.algorithm.zip(hasher).map(|(algorithm, hasher)| Sum {
@@ -295,6 +311,7 @@ impl Gateway {
             value: hasher.finish(),
             of_parts: None,
         });
+        // After a mismatch the draft is dropped, so damaged contents never get a key.
         claims.check(call, size, &md5, sum.as_ref())?;
         Ok(Received { contents, etag: hex(&md5), sum })
     }
@@ -307,27 +324,37 @@ impl Gateway {
         digests: Digests,
         length: Option<u64>,
     ) -> S3Result<(u64, Digests)> {
+        // Large pieces need fewer syncs, but a share of the memory that all transfers use. The
+        // share is held until this function returns.
         let length = length.map_or(usize::MAX, |length| length as usize);
         let share = self.memory.try_acquire_many(length.min(PIECES_HELD * PIECE_BYTES) as u32);
         let piece_bytes = if share.is_ok() { PIECE_BYTES } else { SMALL_PIECE_BYTES };
 
         // A piece waits for the client only briefly, so any longer delay is that of the file system.
         let _working = pieces.meter.buffers.working();
-        let (mut writer, mut size) = (draft.file.writer(0), 0);
+        let mut writer = draft.file.writer(0);
+        let mut size = 0;
         let mut hashing = tokio::spawn(async { Ok(digests) });
         while pieces.has_more().await? {
             // A body may be longer than it claims, which the caller reports.
             let expected_bytes = length.saturating_sub(size).max(pieces.rest.len());
             let piece = pieces.next(piece_bytes.min(expected_bytes)).await?;
             size += piece.len();
+
             // The digests of one piece are computed while it is written and the next is received.
-            let (digests, hashed) =
-                (hashing.await.flatten().map_err(S3Error::internal_error)?, piece.clone());
+            let digests = hashing.await.flatten().map_err(S3Error::internal_error)?;
+            let hashed = piece.clone();
             hashing = tokio::spawn(HASHING.run(move || digests.with(&hashed)));
+
+            // Excess pieces wait here, because the timeout of a write runs once the writer has it.
             let _turn = self.writes.clone().acquire_owned().await.ok();
-            writer.write_unbuffered(Bytes::from_owner(Writing { piece, _turn })).await.s3()?;
+            let piece = Bytes::from_owner(Writing { piece, _turn });
+            writer.write_unbuffered(piece).await.map_err(translate)?;
         }
-        writer.finish().await.s3()?;
-        Ok((size as u64, hashing.await.flatten().map_err(S3Error::internal_error)?))
+
+        // The draft must be durable on its chunk servers before a command gives it a key.
+        writer.finish().await.map_err(translate)?;
+        let digests = hashing.await.flatten().map_err(S3Error::internal_error)?;
+        Ok((size as u64, digests))
     }
 }

@@ -8,7 +8,6 @@ use synod_fs_client::objects::{Attributes, ObjectOp, TAGS};
 
 use crate::api::{Call, Gateway};
 use crate::buckets::from_xml;
-use crate::error::Translated;
 use crate::screen::parameters;
 
 /// Amazon's limits: the tags of an object and of a bucket, and the characters of a key and a value.
@@ -116,7 +115,7 @@ impl Gateway {
     ) -> S3Result {
         let key = self.key(bucket, name)?;
         call.requester.may_use(Kind::Write, &key)?;
-        self.perform(ObjectOp::SetAttribute(key, TAGS.into(), value)).await.map(drop).s3()
+        self.perform(ObjectOp::SetAttribute(key, TAGS.into(), value)).await.map(drop)
     }
 
     pub(crate) async fn bucket_tags(

@@ -5,7 +5,6 @@ use std::ops::Range;
 use s3s::dto::{self, ChecksumAlgorithm, CompletedPart, ETag, Initiator};
 use s3s::{S3ErrorCode, S3Result, s3_error};
 use synod_auth_core::Kind;
-use synod_fs_client::Error;
 use synod_fs_client::inode::InodeError;
 use synod_fs_client::objects::{
     ACL, Attributes, Body, ETAG, Key, ObjectAnswer, ObjectOp, ObjectQuery, Part, Upload,
@@ -13,7 +12,7 @@ use synod_fs_client::objects::{
 
 use crate::api::{Call, Gateway, owner, timestamp};
 use crate::checksums::{Sum, Sums, claimed, joined_etag, with_sum};
-use crate::error::{Translated, translate, unexpected};
+use crate::error::{CommitError, translate, unexpected};
 use crate::listing::page_size;
 use crate::metadata::headers;
 use crate::receive::{Claims, Received, body_of};
@@ -109,7 +108,7 @@ fn choose<'a>(stored: &'a [Part], named: &[CompletedPart]) -> S3Result<Vec<&'a P
 impl Gateway {
     /// The format that every node reads, since a client may send each part to another one.
     pub(crate) async fn id_format(&self) -> S3Result<IdFormat> {
-        Ok(if self.client.has_level_6().await.s3()? {
+        Ok(if self.client.has_level_6().await.map_err(translate)? {
             IdFormat::Lettered
         } else {
             IdFormat::Digits
@@ -125,12 +124,7 @@ impl Gateway {
         with_parts: bool,
     ) -> S3Result<(Upload, Vec<Part>)> {
         call.requester.may_use(Kind::Write, key)?;
-        match self
-            .client
-            .query_objects(ObjectQuery::Upload(key.clone(), parse_id(id)?, with_parts))
-            .await
-            .s3()?
-        {
+        match self.query(ObjectQuery::Upload(key.clone(), parse_id(id)?, with_parts)).await? {
             ObjectAnswer::Upload(upload, parts) => Ok((upload, parts)),
             _ => Err(unexpected()),
         }
@@ -150,10 +144,8 @@ impl Gateway {
         Sums::single(planned.clone()).store(&mut attributes);
 
         let ids = self.id_format().await?;
-        let begun = self
-            .perform(ObjectOp::BeginUpload(key, call.requester.name(), attributes))
-            .await
-            .s3()?;
+        let begun =
+            self.perform(ObjectOp::BeginUpload(key, call.requester.name(), attributes)).await?;
         Ok(dto::CreateMultipartUploadOutput {
             bucket: Some(input.bucket),
             key: Some(input.key),
@@ -169,7 +161,8 @@ impl Gateway {
         mut call: Call,
         input: dto::UploadPartInput,
     ) -> S3Result<dto::UploadPartOutput> {
-        let (key, number) = (self.key(&input.bucket, &input.key)?, part_number(input.part_number)?);
+        let key = self.key(&input.bucket, &input.key)?;
+        let number = part_number(input.part_number)?;
         let (upload, _) = self.upload(&mut call, &key, &input.upload_id, false).await?;
         let mut claims = Claims::new(
             &call,
@@ -200,7 +193,8 @@ impl Gateway {
         mut call: Call,
         mut input: dto::UploadPartCopyInput,
     ) -> S3Result<dto::UploadPartCopyOutput> {
-        let (key, number) = (self.key(&input.bucket, &input.key)?, part_number(input.part_number)?);
+        let key = self.key(&input.bucket, &input.key)?;
+        let number = part_number(input.part_number)?;
         let (upload, _) = self.upload(&mut call, &key, &input.upload_id, false).await?;
         let conditions = source_conditions!(input);
         let (_, object) = self.source(&mut call, &input.copy_source, &conditions).await?;
@@ -236,7 +230,7 @@ impl Gateway {
         Sums::single(sum.clone()).store(&mut attributes);
         let draft = self.drafted(&key, contents).await?;
         call.requester.may_use(Kind::Write, &key)?;
-        self.perform(ObjectOp::PutPart(key, upload, number, draft.id, attributes)).await.s3()?;
+        self.perform(ObjectOp::PutPart(key, upload, number, draft.id, attributes)).await?;
         draft.keep();
         Ok((ETag::Strong(etag), sum))
     }
@@ -250,7 +244,7 @@ impl Gateway {
         let attributes = match self.join(&mut call, &key, &input).await {
             // A client that has got no answer repeats its request.
             Err(error) if *error.code() == S3ErrorCode::NoSuchUpload => {
-                let answer = self.client.query_objects(ObjectQuery::Get(key, false)).await.s3()?;
+                let answer = self.query(ObjectQuery::Get(key, false)).await?;
                 let ObjectAnswer::Get(_, Some(object)) = answer else { return Err(error) };
                 let is_same =
                     Sums::of(&object.attributes).upload == Some(parse_id(&input.upload_id)?);
@@ -316,12 +310,15 @@ impl Gateway {
             attributes.extend(parts.iter().flat_map(|part| acl::inherited(&part.attributes)));
         }
 
+        // Each part is named with its inode, so the master notices one that was replaced after the
+        // digests above were joined.
         let body = Body::Parts(id, parts.iter().map(|part| (part.number, part.id)).collect());
-        match self.commit(call, key, body, &attributes).await? {
-            Err(Error::Inode(InodeError::Stale)) => {
+        match self.commit(call, key, body, &attributes).await {
+            Ok(_) => Ok(attributes),
+            Err(CommitError::Stale) => {
                 Err(s3_error!(InvalidPart, "a part has just been sent again"))
             }
-            joined => joined.s3().map(|_| attributes),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -332,7 +329,7 @@ impl Gateway {
     ) -> S3Result<dto::AbortMultipartUploadOutput> {
         let key = self.key(&input.bucket, &input.key)?;
         call.requester.may_use(Kind::Write, &key)?;
-        self.perform(ObjectOp::AbortUpload(key, parse_id(&input.upload_id)?)).await.s3()?;
+        self.perform(ObjectOp::AbortUpload(key, parse_id(&input.upload_id)?)).await?;
         Ok(dto::AbortMultipartUploadOutput::default())
     }
 
@@ -341,7 +338,8 @@ impl Gateway {
         mut call: Call,
         input: dto::ListPartsInput,
     ) -> S3Result<dto::ListPartsOutput> {
-        let (key, max) = (self.key(&input.bucket, &input.key)?, page_size(input.max_parts)?);
+        let key = self.key(&input.bucket, &input.key)?;
+        let max = page_size(input.max_parts)?;
         let _memory = self.reserve_listing(&call, synod_fs_client::objects::MAX_PAGE).await;
         let (upload, mut parts) = self.upload(&mut call, &key, &input.upload_id, true).await?;
         parts.retain(|part| Some(part.number.into()) > input.part_number_marker);

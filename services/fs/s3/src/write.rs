@@ -1,12 +1,18 @@
 //! Stores, copies and removes objects. Each change is one command, with its conditions.
+//!
+//! A put receives its contents in `receive.rs`, and then gives them their key in one command. Small
+//! contents travel in that command. Larger ones are written to a draft first, so no reader sees a
+//! part of an object.
+//!
+//! Next: `receive.rs` for the contents, and `Client::perform` in `client/src/inodes.rs` for the
+//! command.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::header::{IF_MATCH, IF_NONE_MATCH};
 use s3s::dto::{self, CopySource, ETag, ETagCondition, Timestamp};
 use s3s::{S3Result, s3_error};
 use synod_auth_core::Kind;
-use synod_fs_client::Error;
-use synod_fs_client::inode::{InodeError, Stat};
+use synod_fs_client::inode::{Op, Stat};
 use synod_fs_client::objects::public::Acl;
 use synod_fs_client::objects::{
     Attributes, Body, Condition, ETAG, Key, MAX_KEY_BYTES, MAX_PAGE, Object, ObjectOp, Put, TAGS,
@@ -15,7 +21,7 @@ use synod_fs_client::objects::{
 use crate::access::Requester;
 use crate::api::{Call, Gateway, seconds, timestamp};
 use crate::checksums::{Algorithm, Hasher, Sum, Sums, claimed, with_sum};
-use crate::error::{Translated, precondition_failed, translate};
+use crate::error::{CommitError, precondition_failed, unexpected};
 use crate::metadata::{Headers, headers};
 use crate::read::Conditions;
 use crate::receive::{Claims, Contents, Received, body_of};
@@ -24,19 +30,21 @@ use crate::{acl, forms, tags};
 
 /// Objects of one request that are removed at a time.
 pub(crate) const PARALLEL: usize = 32;
+/// Maximum attempts to copy an object that other clients keep changing.
+const MAX_COPY_ATTEMPTS: usize = 32;
 
 /// The conditions in the headers of a write.
 pub(crate) fn conditions(call: &Call) -> S3Result<Vec<Condition>> {
     let mut conditions = Vec::new();
-    for (name, value) in call
-        .headers
-        .iter()
-        .filter(|(name, value)| [IF_MATCH, IF_NONE_MATCH].contains(name) && !value.is_empty())
-    {
+    for (name, value) in &call.headers {
+        if ![IF_MATCH, IF_NONE_MATCH].contains(name) || value.is_empty() {
+            continue;
+        }
         let condition = ETagCondition::parse_http_header(value.as_bytes());
         let etag = condition
             .map_err(|_| s3_error!(InvalidArgument, "{name} has no entity tag"))?
             .into_etag();
+        // The library reads the list `"a", "b"` as one tag, with the inner quotes in it.
         if etag.as_ref().is_some_and(|etag| etag.value().contains('"')) {
             return Err(s3_error!(InvalidArgument, "{name} of a write takes one entity tag"));
         }
@@ -102,8 +110,12 @@ impl Gateway {
         key: &Key,
         body: Body,
         attributes: &Attributes,
-    ) -> S3Result<Result<Stat, Error>> {
+    ) -> Result<Stat, CommitError> {
+        // An upload can take long, and the right to write may have been withdrawn meanwhile.
         self.may_still_write(&mut call.requester, key).await?;
+
+        // The master checks the conditions as it applies the put. A check here would race with
+        // other writers.
         let put = Put {
             key: key.clone(),
             body,
@@ -111,9 +123,9 @@ impl Gateway {
             attributes: attributes.clone(),
             conditions: conditions(call)?,
         };
-        let outcome = self.perform(ObjectOp::Put(put.into())).await;
-        Ok(outcome
-            .and_then(|outcome| outcome.stats.into_iter().next().ok_or_else(Error::unexpected)))
+        let op = ObjectOp::Put(put.into());
+        let outcome = self.client.perform(Op::Object(op.into())).await?;
+        Ok(outcome.stats.into_iter().next().ok_or_else(unexpected)?)
     }
 
     pub(crate) async fn put(
@@ -121,6 +133,7 @@ impl Gateway {
         mut call: Call,
         mut input: dto::PutObjectInput,
     ) -> S3Result<dto::PutObjectOutput> {
+        // The headers are checked before the body is read, so that a refusal costs no upload.
         forms::complete(&call.arrival.form, &mut input)?;
         let key = self.key(&input.bucket, &input.key)?;
         let mut attributes = first_attributes(&mut call, &key, input.acl.as_ref())?;
@@ -137,6 +150,8 @@ impl Gateway {
 
         let Received { contents, etag, sum } =
             self.receive(&call, &key, body_of(input.body), &claims).await?;
+
+        // The digests are stored in the same command as the contents, so they always match.
         attributes.insert(ETAG.into(), etag.clone().into());
         Sums::single(sum.clone()).store(&mut attributes);
         self.store(&mut call, &key, contents, &attributes).await?;
@@ -153,6 +168,7 @@ impl Gateway {
         ))
     }
 
+    /// Stores contents under a key. They are durable when this returns.
     async fn store(
         &self,
         call: &mut Call,
@@ -160,17 +176,21 @@ impl Gateway {
         contents: Contents,
         attributes: &Attributes,
     ) -> S3Result {
+        // Small contents take one command, and become durable with the log. The master keeps them
+        // in memory until it packs them into a chunk, so its room for them is limited.
         if let Contents::Small(bytes) = &contents {
-            match self
-                .commit(call, key, Body::Bytes(self.settings.layout(), bytes.clone()), attributes)
-                .await?
-            {
-                Err(Error::Inode(InodeError::NoRoom)) => {}
-                stored => return stored.map(drop).s3(),
+            let body = Body::Bytes(self.settings.layout(), bytes.clone());
+            match self.commit(call, key, body, attributes).await {
+                Ok(_) => return Ok(()),
+                Err(CommitError::NoRoom) => {}
+                Err(error) => return Err(error.into()),
             }
         }
+
+        // After a failure the draft is dropped, and so discarded. That is safe even if the outcome
+        // is unknown: the master does not discard a draft that has become an object.
         let draft = self.drafted(key, contents).await?;
-        self.commit(call, key, Body::Draft(draft.id), attributes).await?.s3()?;
+        self.commit(call, key, Body::Draft(draft.id), attributes).await?;
         draft.keep();
         Ok(())
     }
@@ -216,7 +236,7 @@ impl Gateway {
             .transpose()?;
         let conditions = source_conditions!(input);
 
-        loop {
+        for _ in 0..MAX_COPY_ATTEMPTS {
             let (source, object) = self.source(&mut call, &input.copy_source, &conditions).await?;
             if source == key
                 && !replaces_headers
@@ -228,7 +248,9 @@ impl Gateway {
                     "a copy of an object to itself must replace its metadata"
                 ));
             }
-            let (mut attributes, etag) = (first.clone(), object.summary.etag.clone());
+
+            let etag = object.summary.etag.clone();
+            let mut attributes = first.clone();
             attributes.insert(ETAG.into(), etag.clone().into());
             if input.acl.is_none() {
                 attributes.extend(acl::inherited(&object.attributes));
@@ -246,27 +268,20 @@ impl Gateway {
             let sums = self.sums_of_copy(&object, algorithm).await?;
             sums.store(&mut attributes);
 
-            // The source of no bytes may be a directory.
+            // No bytes move: the copy shares the chunks of its source. An empty source may be a
+            // directory, which has no chunks to share.
             let body = match object.summary.size {
                 0 => Body::Bytes(self.settings.layout(), bytes::Bytes::new()),
                 _ => Body::Copy(object.opened.stat.status.id, etag.clone()),
             };
-            let stat = match self.commit(&mut call, &key, body, &attributes).await? {
-                // The source has just been written or freed.
-                Err(Error::Inode(InodeError::Stale)) => continue,
-                stat => stat.s3()?,
-            };
-            let result = dto::CopyObjectResult {
-                e_tag: Some(ETag::Strong(etag)),
-                last_modified: Some(timestamp(stat.status.modified_ms)),
-                checksum_type: sums.whole.as_ref().map(Sum::kind),
-                ..Default::default()
-            };
-            return Ok(dto::CopyObjectOutput {
-                copy_object_result: Some(with_sum!(&sums.whole, result)),
-                ..Default::default()
-            });
+            match self.commit(&mut call, &key, body, &attributes).await {
+                Ok(stat) => return Ok(copy_output(etag, &stat, &sums)),
+                // The source was written or freed after it was read, so `attributes` are outdated.
+                Err(CommitError::Stale) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
+        Err(s3_error!(ServiceUnavailable, "the source keeps changing; nothing was copied"))
     }
 
     /// The checksums of the source. Only one with another algorithm needs its contents.
@@ -277,10 +292,9 @@ impl Gateway {
         else {
             return Ok(sums);
         };
-        let (mut pieces, mut hasher) = (
-            self.contents(object.clone(), 0..object.summary.size, None).await?,
-            Hasher::new(algorithm),
-        );
+
+        let mut pieces = self.contents(object.clone(), 0..object.summary.size, None).await?;
+        let mut hasher = Hasher::new(algorithm);
         while let Some(piece) = pieces.try_next().await? {
             hasher.update(&piece);
         }
@@ -309,7 +323,7 @@ impl Gateway {
         conditions: Vec<Condition>,
     ) -> S3Result {
         requester.may_use(Kind::Write, &key)?;
-        self.perform(ObjectOp::Remove(key, conditions)).await.map(drop).map_err(translate)
+        self.perform(ObjectOp::Remove(key, conditions)).await.map(drop)
     }
 
     pub(crate) async fn remove_many(
@@ -327,8 +341,8 @@ impl Gateway {
         self.bucket_attributes(&bucket).await?;
 
         let removals = stream::iter(input.delete.objects).map(|object| {
-            let (mut requester, key) =
-                (call.requester.clone(), Key { bucket: bucket.clone(), name: object.key.clone() });
+            let mut requester = call.requester.clone();
+            let key = Key { bucket: bucket.clone(), name: object.key.clone() };
             let etag = object.e_tag.as_ref().map(|etag| etag.value().to_owned());
             let same =
                 etag.map(|etag| if etag == "*" { Condition::Exists } else { Condition::Has(etag) });
@@ -344,17 +358,20 @@ impl Gateway {
                 (object, removed)
             }
         });
-        let (mut deleted, mut errors) = (Vec::new(), Vec::new());
+
+        let mut deleted = Vec::new();
+        let mut errors = Vec::new();
         for (object, removed) in removals.buffered(PARALLEL).collect::<Vec<_>>().await {
-            let (key, version_id) = (Some(object.key), object.version_id);
+            let key = Some(object.key);
+            let version_id = object.version_id;
             match removed {
                 Ok(()) if input.delete.quiet == Some(true) => {}
                 Ok(()) => {
                     deleted.push(dto::DeletedObject { key, version_id, ..Default::default() });
                 }
                 Err(error) => {
-                    let (code, message) =
-                        (Some(error.code().as_str().into()), error.message().map(Into::into));
+                    let code = Some(error.code().as_str().into());
+                    let message = error.message().map(Into::into);
                     errors.push(dto::Error { key, version_id, code, message });
                 }
             }
@@ -365,6 +382,17 @@ impl Gateway {
             ..Default::default()
         })
     }
+}
+
+fn copy_output(etag: String, stat: &Stat, sums: &Sums) -> dto::CopyObjectOutput {
+    let result = dto::CopyObjectResult {
+        e_tag: Some(ETag::Strong(etag)),
+        last_modified: Some(timestamp(stat.status.modified_ms)),
+        checksum_type: sums.whole.as_ref().map(Sum::kind),
+        ..Default::default()
+    };
+    let copy_object_result = Some(with_sum!(&sums.whole, result));
+    dto::CopyObjectOutput { copy_object_result, ..Default::default() }
 }
 
 fn further_conditions(

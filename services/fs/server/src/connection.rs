@@ -1,4 +1,7 @@
 //! Serves one connection of a client or another chunk server, and dispatches its requests.
+//!
+//! Next: `master.rs` for commands and queries, `push.rs` and `rounds.rs` for the bytes of a write,
+//! and `store.rs` for those of a read. `Node::answer` is the table.
 
 use std::io;
 use std::ops::Range;
@@ -121,7 +124,8 @@ impl Node {
         let mut charge = buffers.map(|buffers| buffers.charge(0));
         let mut permit = Some(permit);
         let stream = synod_net::http::upgraded(upgraded)?;
-        let (mut connection, mut stopping) = (Connection::from(stream), self.stopping.subscribe());
+        let mut connection = Connection::from(stream);
+        let mut stopping = self.stopping.subscribe();
         let hello = Hello { cluster: self.cluster.0, node: self.id, leader: self.leader() };
         connection.send(&hello).await?;
         // The report of a disk can list far more chunks than any request of a user has elements.
@@ -145,6 +149,7 @@ impl Node {
                 _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
             };
             if let Requester::Caller(caller) = &mut from {
+                // A connection can outlive the rights with which it was opened.
                 caller.refresh();
                 // Every disk stays connected to the leader, and must not crowd out the clients.
                 permit.take_if(|_| {
@@ -175,6 +180,7 @@ impl Node {
                 self.answer(from, request, buffers, to).await
             }
             (Verdict::Denied(why), _) => to.deny(&why).await,
+            // The client's chunk or lease is outdated. After each of these answers it tries again.
             (_, Request::Read(..)) => to.send(&Err::<u64, _>(Fault::Busy)).await,
             (_, Request::Write(..)) => to.send(&Err::<u32, _>(WriteError::LeaseOver)).await,
             _ => self.redirect(to).await,

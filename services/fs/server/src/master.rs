@@ -1,4 +1,10 @@
 //! Commands and queries, to this node's copy of the master.
+//!
+//! A command is checked here, and then goes through the replicated log, as "How a write travels" in
+//! ARCHITECTURE.md describes. Checks that depend on one node's memory or disk belong here, because
+//! applying an entry must give the same result on every node.
+//!
+//! Next: `apply` and `read` in `namespace/src/state.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -95,6 +101,8 @@ impl Master {
     }
 
     pub(crate) async fn command(&self, mut command: Command) -> Result<Response, Declined> {
+        // Only the leader's own duties may propose a duty. A command of a newer feature level must
+        // stay out of the log until every member can apply it.
         match command {
             Command::Duty(..) => return Ok(Err(Error::Malformed)),
             Command::Change(..) if self.makes_long_path(&command).await => {
@@ -121,7 +129,10 @@ impl Master {
         }
         let _turn = crate::removal::admit(self, &mut command).await?;
 
-        let (started_at, mut entry) = (Instant::now(), Entry { now_ms: 0, command });
+        // The time travels in the entry, so that every node records the same one. The state does
+        // not remember a request that met a reservation, so its id can be proposed again.
+        let started_at = Instant::now();
+        let mut entry = Entry { now_ms: 0, command };
         loop {
             entry.now_ms = synod_io::clock::now_ms();
             match self.propose(&entry).await? {
@@ -151,6 +162,8 @@ impl Master {
             ..=SMALL_ENTRY_BYTES => None,
             bytes => self.window.acquire_many(bytes.min(WINDOW_BYTES) as u32).await.ok(),
         };
+
+        // The outcome is `Done` once the entry is durable on a majority and applied on this node.
         match self.group.write(encoded).await {
             Outcome::Refused(Refusal::TooLarge { .. }) => Ok(Err(Error::Malformed)),
             Outcome::Refused(refusal @ Refusal::DiskFull { .. }) => {
@@ -312,6 +325,9 @@ impl Master {
 
     async fn read(&self, query: Query) -> Result<Answered, Declined> {
         self.check_fault()?;
+
+        // The answer includes all that was committed before the query began. The time is therefore
+        // taken first: it bounds the age of later stale answers.
         let asked_at = Instant::now();
         let answer = self.done(self.group.query(query).await)?;
         *lock(&self.current_at) = Some(asked_at);

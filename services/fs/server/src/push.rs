@@ -3,6 +3,8 @@
 //!
 //! The whole chain reserves memory before the first byte is sent, and a server without free memory
 //! refuses. If it waited, two crossing chains could deadlock.
+//!
+//! Next: `rounds.rs`, which writes the buffered bytes.
 
 use std::io;
 use std::time::Duration;
@@ -36,7 +38,9 @@ impl Node {
         let Ok((mut buffer, mut next)) = reserved else { return Ok(()) };
 
         let bytes = buffer.bytes_mut();
-        let (mut received, mut hash, mut outcome) = (0, Hash::default(), Ok(()));
+        let mut received = 0;
+        let mut hash = Hash::default();
+        let mut outcome = Ok(());
         // If the next server fails, the rest is still received, so that the sender learns which
         // server failed.
         while received < bytes.len() {

@@ -1,4 +1,10 @@
 //! Performs the steps of rounds: as a primary, and as a replica.
+//!
+//! A round writes a batch of pushed pieces. Every server of the chain syncs it, and then the
+//! primary commits it at the master. The writes are acknowledged only after that commit.
+//!
+//! Next: `Store::prepare` in `store.rs` for the disk, and `commit` in `namespace/src/leases.rs` for
+//! the master.
 
 use std::sync::Arc;
 
@@ -54,6 +60,8 @@ impl Node {
         while let Some(step) = next {
             let input = match step {
                 Step::Prepare(mutation) => {
+                    // The servers sync in parallel. All must succeed, because the commit makes the
+                    // whole chain the chunk's holders.
                     let mut replies = JoinSet::new();
                     for &server in &lease.chain {
                         let prepared = self.clone().prepare_on(server, mutation.clone());
@@ -82,14 +90,16 @@ impl Node {
     pub(crate) async fn prepare(&self, mutation: Mutation) -> Result<(), Fault> {
         use prepare::{Input, Step};
         let edits = lock(&self.buffers).take_edits(&mutation)?;
-        let (mut preparation, mut input) = (Preparation::new(&mutation, Sizes::REAL), Input::Start);
+        let mut preparation = Preparation::new(&mutation, Sizes::REAL);
+        let mut input = Input::Start;
         let mut _memory = None;
         loop {
             input = match preparation.step(input) {
                 Step::Write(fetched) => {
                     let write = |allowance| {
-                        let (mutation, edits, fetched) =
-                            (mutation.clone(), edits.clone(), fetched.clone());
+                        let mutation = mutation.clone();
+                        let edits = edits.clone();
+                        let fetched = fetched.clone();
                         self.on_disk(move |store| {
                             store.prepare(&mutation, &edits, fetched, allowance)
                         })

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use crate::buffer::BufferPool;
 use crate::console::{self, Console};
 use crate::heartbeat::Standing;
-use crate::master::{Answered, Master};
+use crate::master::Master;
 use crate::rounds::Waiter;
 use crate::{Config, FileLifecycle, Store, connection};
 
@@ -212,14 +212,11 @@ impl Node {
 
     /// Sends a linearizable query to the master. Returns `None` if it gets no answer.
     pub(crate) async fn query(&self, query: Query) -> Option<Answer> {
-        let answer: Answered = match &self.master {
-            MasterAccess::Local(master) if master.members() == 0 => return None,
-            MasterAccess::Local(master) => master.query(query).await.ok()?,
-            MasterAccess::Remote => {
-                self.client.links().master(&Request::Query(query), TIMEOUT).await.ok()?
-            }
-        };
-        answer.ok()
+        match &self.master {
+            MasterAccess::Local(master) if master.members() == 0 => None,
+            MasterAccess::Local(master) => master.query(query).await.ok()?.ok(),
+            MasterAccess::Remote => self.client.links().query(query, TIMEOUT).await.ok(),
+        }
     }
 
     /// Sends a request to the master. A member that leads tries `locally` first, which saves a

@@ -1,5 +1,8 @@
 //! Opens the chunk directory, and guards its replicas with locks, the disk reserve and the proof of
 //! ownership. Every function that touches a file blocks.
+//!
+//! Next: `core/src/server/replicas.rs` opens the replica, and `chunks/src/replica.rs` has its
+//! format on disk.
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io;

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use synod_fs_client::wire::Request;
-use synod_fs_client::{Client, NodeId, Options, Refusal};
+use synod_fs_client::{Client, NodeId, Options};
 use synod_fs_namespace::{Answer, Query};
 use synod_kit::torture::{Cluster, Extent, FileKind, Kind, Plan, Result, Target, cannot_use};
 
@@ -44,10 +43,8 @@ async fn live(target: &Target, node: u64) -> Option<Vec<Extent>> {
     let client = connect(target);
     let mut next = Some(Default::default());
     while let Some(from) = next {
-        let request = Request::Query(Query::Holdings(NodeId(node), from));
-        let answer =
-            client.links().master::<std::result::Result<Answer, Refusal>>(&request, TIMEOUT);
-        let Answer::Holdings(holdings) = answer.await.ok()?.ok()? else { return None };
+        let answer = client.links().query(Query::Holdings(NodeId(node), from), TIMEOUT).await;
+        let Answer::Holdings(holdings) = answer.ok()? else { return None };
         for chunk in holdings.held.iter().filter(|chunk| chunk.length > 0) {
             let (path, ranges) = synod_fs_server::live_bytes(&dir, chunk);
             // A damaged header hides the places, so the whole file counts until it is replaced.

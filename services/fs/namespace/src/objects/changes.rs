@@ -1,4 +1,6 @@
 //! Changes buckets, drafts and objects. Each change checks all that can fail before it touches anything.
+//!
+//! Next: `logged.rs` keeps small contents, and `folders.rs` gives the object its name.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -123,7 +125,9 @@ impl<R: Rules> Namespace<R> {
         if !(1..=MAX_KEY_BYTES).contains(&key.name.len()) {
             return Err(Error::BadPath.into());
         }
+
         let way = self.way_to(key);
+        assert_eq!(way.first(), Some(&bucket), "the way begins at the bucket");
         way.iter().try_for_each(|id| self.inodes[id].writable().map(drop))?;
         Ok((way, self.find_object(bucket, &key.name)))
     }
@@ -136,6 +140,8 @@ impl<R: Rules> Namespace<R> {
     ) -> Result<(InodeId, Option<InodeId>), InodeError> {
         let (way, old) = self.check_key(key)?;
         self.check_room()?;
+
+        // Only the growth counts against a quota, so that a full bucket can replace an object.
         let nearest = way.iter().rfind(|id| self.inodes[*id].is_directory());
         let freed = old.map_or(Amount::default(), |old| self.amount_of(old));
         let added = Amount { bytes: size, files: 1 }.without(freed);
@@ -203,7 +209,9 @@ impl<R: Rules> Namespace<R> {
                 id
             }
             Body::Draft(id) => {
-                self.drafts.remove(&id);
+                // From here on, the file neither expires nor can be discarded.
+                let expiry_ms = self.drafts.remove(&id);
+                assert!(expiry_ms.is_some(), "`check_body` has found the draft");
                 // A late write of the draft's writer must not change the object.
                 self.revoke_within(id, 0..=u32::MAX);
                 id
@@ -236,6 +244,8 @@ impl<R: Rules> Namespace<R> {
             replaced.and_then(|old| self.details.get(&old)).map(|old| (old.uid, old.gid));
         let was_private = self.is_private(old);
 
+        // Nothing can fail from here on. The old object goes and the new one comes in one entry, so
+        // a reader sees one or the other.
         let id = self.take_body(&key, body);
         let (names, last) = split(&key.name);
         let directory = self.make_way(bucket, &names, &owner);
@@ -243,14 +253,18 @@ impl<R: Rules> Namespace<R> {
 
         let now_ms = self.counters.now_ms;
         access.group.clone_from(&self.inodes[&directory].access.group);
-        let inode =
-            Inode::new(self.inodes[&id].layout, self.intern(kept_access.unwrap_or(access)), now_ms);
+        let access = self.intern(kept_access.unwrap_or(access));
+        let inode = Inode::new(self.inodes[&id].layout, access, now_ms);
         self.put_inode(id, Inode { size, ..inode });
         // The time of creation replaces the record of the draft's last write.
         self.arrivals.remove(&id);
         let details = self.change_details(id);
         details.created_ms = now_ms;
-        (details.uid, details.gid) = kept_ids.unwrap_or((details.uid, details.gid));
+        if let Some((uid, gid)) = kept_ids {
+            details.uid = uid;
+            details.gid = gid;
+        }
+
         self.replace_attributes(id, attributes);
         if was_private {
             self.keep_private(id);

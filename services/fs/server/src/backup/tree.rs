@@ -7,14 +7,12 @@ use std::ops::Range;
 use bytes::Bytes;
 use synod_consensus::StateMachine;
 use synod_fs_client::inode::{InodeAnswer, InodeQuery, Stat};
-use synod_fs_client::wire::Request;
 use synod_fs_client::{Chunk, Error, InodeId, Path, Refusal, Status};
 use synod_fs_namespace::{Answer, Namespace, PAGE, Query};
 
 use super::piece::Piece;
 use super::view::View;
 use super::{Done, Files};
-use crate::master::Answered;
 use crate::{Store, indirect};
 
 #[derive(Clone, Copy)]
@@ -151,8 +149,7 @@ impl Tree<'_> {
     async fn query(self, query: Query) -> Done<Answer> {
         match self {
             Self::Snapshot(files) | Self::PlainSnapshot(files) => {
-                let request = Request::Query(query);
-                Ok(files.client.links().master::<Answered>(&request, files.timeout).await??)
+                files.client.links().query(query, files.timeout).await
             }
             Self::View(_, view) => view.query(query).await,
             Self::Stopped(state, _) => Ok(state.read(&query)?),
