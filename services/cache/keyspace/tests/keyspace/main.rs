@@ -6,6 +6,7 @@ mod copies;
 mod costs;
 mod memory;
 mod models;
+mod released;
 mod time;
 mod waiting;
 
