@@ -1,4 +1,6 @@
 //! The requests of this node's clients, from their arrival until their answer.
+//!
+//! Start at `submit`; `answer` is the way back. Next: `leader/requests.rs`, on the leader's node.
 
 mod gaps;
 
@@ -102,7 +104,6 @@ pub(crate) struct Gateway {
 
 impl Gateway {
     pub(crate) fn new(id: u64, node: NodeId, rules: Without) -> Self {
-        let (pending, listeners) = Default::default();
         Self {
             id,
             node,
@@ -114,11 +115,11 @@ impl Gateway {
             silence: Silence::default(),
             gaps: Gaps::default(),
             cut_offs: 0,
-            pending,
+            pending: BTreeMap::new(),
             due_ms: 0,
             last_request: 0,
             breaks: 0,
-            listeners,
+            listeners: BTreeMap::new(),
         }
     }
 
@@ -172,6 +173,9 @@ impl Gateway {
         self.link = None;
         self.breaks += 1;
         self.due_ms = 0;
+
+        // A read can simply be sent again. A write may be in a batch that the log still commits, so
+        // it waits for its response or for the fence (invariant 4).
         for pending in self.pending.values_mut() {
             let is_in_doubt = pending.request.may_write && self.rules.retry_waits_for_fence();
             pending.stage = match pending.stage {
@@ -211,18 +215,22 @@ impl Gateway {
             }
             None => Stage::Unsent,
         };
+
+        // The request is kept, so that it can be sent again. The driver times blocked commands.
         let deadline_ms = (request.work != Work::Wait).then_some(now_ms + TIMEOUT_MS);
         let pending =
             Pending { request, stage, deadline_ms, is_cancelled: false, is_held, lost_at: None };
         self.due_ms = self.due_ms.min(pending.due_ms());
-        self.pending.insert(self.last_request, pending);
+        let earlier = self.pending.insert(self.last_request, pending);
+        assert!(earlier.is_none(), "a gateway uses no number twice");
         self.last_request
     }
 
     /// Ends a request's wait, and its retries. Its answer still follows, because it may have run.
     pub(crate) fn cancel(&mut self, id: u64, now_ms: u64, out: &mut Vec<Output>) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
-        (pending.is_cancelled, pending.deadline_ms) = (true, Some(now_ms + TIMEOUT_MS));
+        pending.is_cancelled = true;
+        pending.deadline_ms = Some(now_ms + TIMEOUT_MS);
         self.due_ms = self.due_ms.min(pending.due_ms());
         match pending.stage {
             Stage::Sent | Stage::SentBeforeSnapshot => self.send(Up::Cancel(id), out),
@@ -232,9 +240,9 @@ impl Gateway {
     }
 
     pub(crate) fn cancel_all(&mut self, now_ms: u64, out: &mut Vec<Output>) {
-        Vec::from_iter(self.pending.keys().copied())
-            .into_iter()
-            .for_each(|id| self.cancel(id, now_ms, out));
+        for id in Vec::from_iter(self.pending.keys().copied()) {
+            self.cancel(id, now_ms, out);
+        }
     }
 
     /// Forgets a request whose client has left. It is not sent again, or it could undo a later write.
@@ -308,6 +316,8 @@ impl Gateway {
     }
 
     pub(crate) fn fenced(&mut self, number: u64, out: &mut Vec<Output>) {
+        // The response of a write that has run precedes the fence in the log, and has removed its
+        // request by now. The requests that are left have not run.
         for pending in self.pending.values_mut() {
             if matches!(pending.stage, Stage::InDoubt { fence } if fence <= number) {
                 pending.stage = Stage::Unsent;
@@ -334,14 +344,11 @@ impl Gateway {
 
     /// Gives up the requests that are `chosen`.
     fn fail(&mut self, chosen: impl Fn(&Pending) -> bool, out: &mut Vec<Output>) {
-        for (id, pending) in
-            Vec::from_iter(self.pending.extract_if(.., |_, pending| chosen(pending)))
-        {
+        let failed = Vec::from_iter(self.pending.extract_if(.., |_, pending| chosen(pending)));
+        for (id, pending) in failed {
             let may_have_run = pending.stage != Stage::Unsent && pending.request.may_write;
-            out.push(Output::Answer(
-                pending.request.connection,
-                if may_have_run { Answer::Unknown } else { Answer::NotRun },
-            ));
+            let answer = if may_have_run { Answer::Unknown } else { Answer::NotRun };
+            out.push(Output::Answer(pending.request.connection, answer));
             self.send(Up::Cancel(id), out);
         }
     }

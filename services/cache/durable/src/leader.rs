@@ -1,4 +1,8 @@
 //! The leader: it collects the effects of requests in batches, and holds back their responses.
+//!
+//! `flush` passes a batch to the log, and `complete` releases its responses. Next: the driver
+//! carries out [`Output::Propose`] or [`Output::Confirm`], and the result enters at
+//! `server/log.rs`.
 
 mod admission;
 mod databases;
@@ -159,6 +163,9 @@ impl Leader {
         if self.needs_flush() {
             self.seal(context);
         }
+
+        // A batch may exceed the log's limit on an entry, so it is proposed in pieces. It takes
+        // effect with its last piece, which keeps a large transaction atomic.
         for Batch { header, records, .. } in &mut self.sealed {
             while header.offset < header.length && self.pieces_in_flight < MAX_PIECES {
                 let rest = &records[header.offset as usize..];
@@ -175,6 +182,10 @@ impl Leader {
     }
 
     fn seal(&mut self, context: &mut Context<'_>) {
+        assert!(self.sealed.len() < MAX_BATCHES, "a batch is sealed only if there is room");
+        let last_write = self.sealed.iter().rfind(|batch| !batch.records.is_empty());
+        assert!(last_write.is_none_or(|last| last.header.id == self.tip), "batches form a chain");
+
         let next = Batch { marks: context.state.marks(), ..Batch::default() };
         let mut batch = std::mem::replace(&mut self.open, next);
         self.last_number += 1;
@@ -186,14 +197,18 @@ impl Leader {
             offset: 0,
             length: batch.records.len() as u64,
         };
+
         let rules = context.config.rules;
         let is_held = if batch.records.is_empty() {
+            // Reads need no disk. But another leader may have committed writes that they have
+            // missed, which only a majority can rule out (invariant 3).
             context.out.push(Output::Confirm(Ticket { batch: batch.header.id, is_last: true }));
             rules.read_waits_for_majority()
         } else {
             self.tip = batch.header.id;
             rules.response_waits_for_commit()
         };
+        // Only a simulation that has disabled a rule responds this early.
         if !is_held {
             batch.respond(context.out);
         }
@@ -216,17 +231,21 @@ impl Leader {
         for (earlier, batch) in self.sealed.range_mut(..=position).enumerate() {
             batch.is_done |= earlier == position || batch.records.is_empty();
         }
+
+        // Responses leave in the order of the batches. A confirmed read may have seen the effects
+        // of an earlier batch that is not committed yet.
         while let Some(mut batch) = self.sealed.pop_front_if(|batch| batch.is_done) {
             batch.respond(context.out);
         }
 
         // Snapshots undo the whole journal, so it must not keep a committed change.
-        let marks = &self.sealed.iter().find(|batch| !batch.is_done).unwrap_or(&self.open).marks;
-        context.state.forget_before(marks);
+        let first_undecided = self.sealed.iter().find(|batch| !batch.is_done).unwrap_or(&self.open);
+        context.state.forget_before(&first_undecided.marks);
     }
 
     /// The log has reported the fate of a piece. Returns whether its batch is still to complete.
     pub(crate) fn piece_ended(&mut self, id: BatchId) -> bool {
+        // The report may be for a piece of an earlier leadership of this node.
         self.pieces_in_flight -= usize::from(id.leader == self.id);
         self.has_run(id)
     }
@@ -243,6 +262,8 @@ impl Leader {
             }
             batch.fences.into_iter().for_each(|link| self.peers.lost_fence(link));
         }
+
+        // The gateways send the undone requests again, and the log would refuse them again.
         if is_disk_full {
             self.full_until_ms = Some(context.now.monotonic_ms + FULL_DISK_MS);
             context.state.set_role(true, false);
@@ -275,7 +296,8 @@ impl Leader {
         }
 
         // Without a majority, deletions would only pile up.
-        let (start, mut is_busy) = (self.open.records.len(), false);
+        let start = self.open.records.len();
+        let mut is_busy = false;
         if start < context.config.piece_bytes && !self.is_log_busy(context) {
             let used = Vec::from_iter(context.state.databases().map(|(database, _)| database));
             let mut run = self.run(None, context);

@@ -10,6 +10,14 @@
 //! of its clients to the *leader*, which runs them on its own copy at once. The log stores their
 //! effects, never the commands, so scripts and random commands need not be deterministic.
 //!
+//! # The way of a command
+//!
+//! 1. `gateway.rs` numbers the request, sends it to the leader, and keeps it until its answer.
+//! 2. `leader/requests.rs` and `leader/run.rs` run it. Its effects and response join the open batch.
+//! 3. `leader.rs` seals the batch, and proposes it to the log. A batch of reads alone has nothing to
+//!    store, and only asks a majority to confirm that the leader is current.
+//! 4. `server/log.rs` takes the committed batch, or the confirmation, and releases the responses.
+//!
 //! # Invariants
 //!
 //! 1. **Batches form a chain.** Each names its parent, and takes effect only directly after it. A
@@ -32,7 +40,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `server.rs`, `driver.rs`, `config.rs` | the inputs, outputs and settings of a node |
+//! | `server.rs`, `server/`, `driver.rs`, `config.rs` | the inputs, outputs and settings of a node |
 //! | `gateway.rs`, `message.rs` | the requests of this node's clients, and the messages on a link |
 //! | `leader.rs`, `leader/` | batches, commands, transactions and blocked clients |
 //! | `state.rs`, `record.rs`, `snapshot.rs` | the replicated state, and its formats |

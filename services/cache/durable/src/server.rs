@@ -1,4 +1,9 @@
 //! A node: its state, its gateway, and the leader while this node is it.
+//!
+//! Start at `submit` and `take_outputs`. Next: `gateway.rs` for a client's request,
+//! `leader/requests.rs` for a gateway's message, and `server/log.rs` for the inputs from the log.
+
+mod log;
 
 use bytes::Bytes;
 use synod_cache_keyspace::Now;
@@ -6,18 +11,14 @@ use synod_cache_scripts::Scripts;
 use synod_engine::{NodeId, Random};
 
 use crate::clock::Clock;
-use crate::coding::{Malformed, Reader};
 use crate::config::{Config, Pressure};
-use crate::driver::{Fate, LinkId, Output, Ticket, Time};
+use crate::driver::{LinkId, Output, Ticket, Time};
 use crate::gateway::Gateway;
 use crate::leader::{Context, Leader};
-use crate::message::{Channel, ClockReading, Down, Request, Response, Up};
-use crate::record::{BatchId, Header, Record};
+use crate::message::{Channel, ClockReading, Down, Request, Up};
+use crate::record::BatchId;
 use crate::snapshot::{SnapshotId, Snapshots};
 use crate::state::State;
-
-/// Maximum time for which a node that was down waits for another node's clock before it leads.
-const CLOCK_WAIT_MS: u64 = 500;
 
 /// A node of the durable mode.
 #[derive(Debug)]
@@ -154,6 +155,7 @@ impl Server {
     pub fn submit(&mut self, request: Request) -> u64 {
         let is_first = !self.gateway.has_work();
         let id = self.gateway.submit(request, self.time.elapsed_ms, &mut self.unrouted);
+        // An idle node has no link, and the request must not wait for the next tick to open one.
         if is_first {
             self.resume();
         }
@@ -210,6 +212,8 @@ impl Server {
         {
             self.take_clock_report(reading);
         }
+
+        // A node that does not lead closes the link, so that the gateway opens another.
         if self.lead(|leader, context| leader.receive(link, message, scripts, context)).is_none() {
             self.unrouted.push(Output::Close(link));
         }
@@ -217,6 +221,7 @@ impl Server {
 
     /// Takes a message from the leader.
     pub fn receive_down(&mut self, link: LinkId, message: Down) {
+        // The gateway has already decided on the requests of an earlier link.
         if self.gateway.link() == Some(link) {
             if let Down::Clock(reading) = message {
                 self.take_clock_report(reading);
@@ -231,109 +236,6 @@ impl Server {
             self.gateway.broken();
         }
         self.lead(|leader, context| leader.remove_peer(link, context));
-    }
-
-    /// Applies a committed entry.
-    ///
-    /// # Errors
-    /// [`Malformed`]. The node must stop, because its keys may differ from those of the others.
-    pub fn apply(&mut self, index: u64, entry: &[u8]) -> Result<(), Malformed> {
-        let mut piece = Reader(entry);
-        let header = Header::read(&mut piece)?;
-        let Some(records) = self.state.receive(index, header, piece.0) else { return Ok(()) };
-        let is_own = self.leader.as_ref().is_some_and(|leader| leader.has_run(header.id));
-        if !is_own {
-            self.step_down();
-            self.snapshots.add(&records);
-            self.read_clock(self.state.last_reading());
-        }
-
-        let mut input = Reader(&records);
-        while !input.0.is_empty() {
-            match Record::read(&mut input)? {
-                Record::Publish { kind, channel, message } if self.gateway.has_work() => {
-                    self.unrouted.push(Output::Publish(kind, channel.into(), message.into()));
-                }
-                Record::Response { gateway, request, response }
-                    if gateway == self.gateway.id && self.gateway.awaits(request) =>
-                {
-                    self.gateway.answer(
-                        request,
-                        Response::read(&mut Reader(response))?,
-                        &mut self.unrouted,
-                    );
-                }
-                Record::Fence { gateway, number } if gateway == self.gateway.id => {
-                    self.gateway.fenced(number, &mut self.unrouted);
-                }
-                Record::Effects { .. } | Record::Script { .. } | Record::ForgetScripts
-                    if is_own => {}
-                Record::Crossing(_) if is_own => {}
-                record => self.state.apply(record)?,
-            }
-        }
-        self.lead(|leader, context| leader.complete(header.id, context));
-        Ok(())
-    }
-
-    /// Replaces the state by that of a snapshot. Returns the old one, which may take long to free.
-    pub fn install(&mut self, mut state: State) -> State {
-        self.step_down();
-        self.gateway.missed_entries(&mut self.unrouted);
-        self.snapshots.restart();
-        if self.state.is_upgraded {
-            state.upgrade();
-        }
-
-        // The drivers' interpreters keep using the same cache.
-        self.state.scripts.replace(&state.scripts);
-        state.scripts = self.state.scripts.clone();
-        self.read_clock(state.last_reading());
-        std::mem::replace(&mut self.state, state)
-    }
-
-    /// Reports the end of an [`Output::Propose`].
-    pub fn proposed(&mut self, ticket: Ticket, fate: Fate) {
-        if !self.leader.as_mut().is_some_and(|leader| leader.piece_ended(ticket.batch)) {
-            return;
-        }
-        match fate {
-            Fate::Applied if !ticket.is_last => {}
-            // An applied batch that has not completed was ignored.
-            Fate::Applied | Fate::Unknown => self.step_down(),
-            Fate::DiskFull | Fate::Refused => {
-                self.lead(|leader, context| {
-                    leader.refused(ticket.batch, fate == Fate::DiskFull, context);
-                });
-            }
-        }
-    }
-
-    /// Reports the end of an [`Output::Confirm`].
-    pub fn confirmed(&mut self, ticket: Ticket, has_succeeded: bool) {
-        self.gateway.gaps.majority.end(ticket.batch, self.time.elapsed_ms);
-        if self.catching_up.take_if(|awaited| *awaited == ticket.batch).is_none() {
-            if has_succeeded {
-                self.lead(|leader, context| leader.complete(ticket.batch, context));
-            } else if self.leader.as_ref().is_some_and(|leader| leader.has_run(ticket.batch)) {
-                // Later batches may still be committed, which only a fence can show.
-                self.step_down();
-            }
-        } else if has_succeeded {
-            let last = self.state.last.stamp;
-            let mut clock = *self.clock.get_or_insert(Clock::guess(last, self.time));
-
-            // A node that has kept running knows the time better, and reports it when it connects.
-            let awaits_clock = clock.is_doubtful(self.state.is_upgraded)
-                && self.state.has_expiring_keys()
-                && self.time.elapsed_ms < self.elected_ms + CLOCK_WAIT_MS;
-            if self.is_due_to_lead() && !awaits_clock {
-                let id = clock.lead(self.random.bits(), self.state.last_reading(), self.time);
-                self.clock = Some(clock);
-                self.leader = Some(Leader::new(id, &mut self.state));
-                self.resume();
-            }
-        }
     }
 
     /// Runs timeouts and background work. Returns whether the next call should follow at once
@@ -385,6 +287,9 @@ impl Server {
             if self.unrouted.is_empty() {
                 return;
             }
+
+            // The leader's own gateway follows the same protocol as the others, but its messages
+            // are delivered here. Each may cause further outputs, which the next pass takes.
             let mut batch = std::mem::replace(&mut self.unrouted, std::mem::take(&mut self.spare));
             for output in batch.drain(..) {
                 match output {
@@ -456,6 +361,9 @@ impl Server {
     fn resume(&mut self) {
         let Some(leader) = self.known_leader else { return };
         let is_due_to_lead = self.is_due_to_lead();
+
+        // A new leader must have applied every committed batch, or its own would name the wrong
+        // parent and be ignored (invariant 1).
         if (is_due_to_lead || self.clock.is_none()) && self.catching_up.is_none() {
             let batch = BatchId { leader: 0, number: self.next_number() };
             self.catching_up = Some(batch);

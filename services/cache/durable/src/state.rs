@@ -1,4 +1,7 @@
 //! The replicated state. On the leader, the keys also have the effects that are not committed yet.
+//!
+//! `Server::apply` in `server/log.rs` calls `receive` for each entry, and `apply` for its records.
+//! Next: [`Keyspace::apply`].
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -175,12 +178,21 @@ impl State {
         // A snapshot can be ahead of its index, so some entries after that are in the state already.
         // A new cluster may have fewer entries than the one that wrote the snapshot.
         let is_known = index <= self.index && header.cluster == self.last.cluster;
-        if is_known || header.parent != self.last.id {
+        if is_known {
             return None;
         }
+
+        // The effects were computed on the state after the parent, and fit no other (invariant 1).
+        if header.parent != self.last.id {
+            return None;
+        }
+
+        // A first piece replaces an incomplete batch, whose leader has failed. Any other piece counts
+        // only directly after its predecessor.
         let (first, received) = &mut self.partial;
         if header.offset == 0 {
-            (*first, *received) = (header, Vec::new());
+            *first = header;
+            *received = Vec::new();
         } else if header.id != first.id || header.offset != received.len() as u64 {
             return None;
         }
@@ -190,8 +202,10 @@ impl State {
             received.extend(piece);
             return None;
         }
+
         self.last = header;
         let (_, mut records) = std::mem::take(&mut self.partial);
+        // Most batches have one piece, which needs no copy.
         if records.is_empty() {
             return Some(piece.into());
         }
@@ -203,6 +217,9 @@ impl State {
     pub(crate) fn apply(&mut self, record: Record<'_>) -> Result<(), Malformed> {
         match record {
             Record::Effects { database, clock_ms, effects } => {
+                assert!(!self.is_led, "a leader undoes its own effects before it applies others");
+
+                // Lifetimes count from the leader's time, so all nodes compute the same deadlines.
                 let now = Now { monotonic_ms: clock_ms, unix_ms: 0 };
                 self.database(database).apply(effects, now).or(Err(Malformed))?;
             }

@@ -2,6 +2,9 @@
 //!
 //! One round reads once, runs all complete requests without leaving the thread, waits until their
 //! replies may leave, and writes once.
+//!
+//! Next: [`Backend::dispatch`], in `durable/session.rs` for the durable mode, and in `sharded.rs`
+//! for the sharded one.
 
 mod departure;
 #[cfg(test)]
@@ -265,9 +268,12 @@ impl<B: Backend> Connection<B> {
                 pause = self.run_batch();
             }
             while self.backend.is_pending() {
+                // In the durable mode, this awaits the leader's response, and so the commit.
                 self.backend.finish(self.wire.stream.socket(), &mut self.wire.output).await?;
                 let is_blocked = self.backend.client().mailbox.is_blocked.load(Ordering::Relaxed);
                 let needs_room = self.backend.client().needed_bytes.is_some();
+
+                // Earlier replies must neither wait behind a blocked command nor pile up.
                 if self.backend.is_pending()
                     && (is_blocked || needs_room || self.wire.output.len() >= OUTPUT_BYTES)
                 {
@@ -325,7 +331,7 @@ impl<B: Backend> Connection<B> {
             *drops_output = false;
             wire.output.clear();
         }
-        let (client, mut count) = (backend.client(), 0);
+        let client = backend.client();
         if *drops_output {
             client.refresh_rights();
         } else {
@@ -335,7 +341,9 @@ impl<B: Backend> Connection<B> {
         wire.limits =
             if client.access.is_authenticated() { limits } else { limits.unauthenticated() };
         let limits = wire.limits.request;
+
         backend.begin_batch();
+        let mut count = 0;
         let pause = loop {
             if count == MAX_BATCH
                 || wire.output.len() >= OUTPUT_BYTES
@@ -370,7 +378,9 @@ impl<B: Backend> Connection<B> {
                 break Pause::At(step);
             }
             backend.client().note_request(length);
-            (*current, wire.parsed, count) = (None, wire.parsed + length, count + 1);
+            *current = None;
+            wire.parsed += length;
+            count += 1;
             if std::mem::take(&mut backend.client().was_slow) || *drops_output {
                 break Pause::Full;
             }

@@ -1,5 +1,8 @@
 //! The durable mode as the service `redis` of a node. [`synod_cache_durable`] makes the decisions.
 //!
+//! A command passes `connection.rs`, `session`, `pipeline` and `node`, and then enters that crate,
+//! whose guide follows it to the log and back.
+//!
 //! | module | job |
 //! |---|---|
 //! | `node` | shares the server between the data thread and the log, and carries out its outputs |

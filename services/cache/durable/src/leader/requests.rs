@@ -1,4 +1,7 @@
 //! The messages of gateways, and the running of their requests.
+//!
+//! A request passes `receive`, may wait in `probes.rs` if it pushes or pops, and runs in `execute`.
+//! Next: `run.rs` for each command, and then `Leader::flush` in `leader.rs`.
 
 use synod_cache_keyspace::Reply;
 use synod_cache_scripts::Scripts;
@@ -40,10 +43,9 @@ impl Leader {
                 let is_local = context.local_link == Some(link);
                 let liveness =
                     Liveness::new(if is_local { u64::MAX } else { self.pushes.last_arrival });
-                self.peers.0.insert(
-                    link,
-                    Peer { gateway, fence, is_fence_due: fence != 0, liveness, ..Peer::default() },
-                );
+                let peer =
+                    Peer { gateway, fence, is_fence_due: fence != 0, liveness, ..Peer::default() };
+                self.peers.0.insert(link, peer);
                 self.add_fences();
                 // The first reading lets the gateway notice a freeze before it sends its pops.
                 self.send_clock(link, context);
@@ -80,9 +82,8 @@ impl Leader {
     /// An item that a blocked command took now would be lost with its client.
     pub(crate) fn remove_peer(&mut self, link: LinkId, context: &mut Context<'_>) {
         self.held.remove_link(link);
-        for number in
-            self.peers.0.remove(&link).into_iter().flat_map(|peer| peer.waits.into_values())
-        {
+        let Some(peer) = self.peers.0.remove(&link) else { return };
+        for number in peer.waits.into_values() {
             self.end_wait(number, context);
         }
     }
@@ -123,9 +124,13 @@ impl Leader {
         scripts: &mut Scripts,
         context: &mut Context<'_>,
     ) {
+        // A busy leader need not store the request. The gateway has it, and sends it again.
         if self.puts_off(&request, context) {
             return context.out.push(Output::Down(link, Down::Undone(id)));
         }
+
+        // The request changes the keys now, before its commit, so that the next one can build on
+        // it. No client sees the change early, because all later responses wait too (invariant 3).
         let start = self.open.records.len();
         let mut response = Response { database: request.database, ..Response::default() };
         let bounds = self.bounds(&request, context);
@@ -164,6 +169,7 @@ impl Leader {
                 return self.respond((link, id), false, response);
             }
         };
+
         match ran {
             Err(Need::Room(bytes)) => response.needed_bytes = Some(bytes),
             Err(Need::Proof(popped)) if response.replies.is_empty() => {
@@ -189,7 +195,8 @@ impl Leader {
         let mut ending = Ok(());
         response.remaining_bytes = request.commands.bytes();
         request.commands.visit(|args, remaining_bytes| {
-            let (start, replied) = (self.open.records.len(), response.replies.len());
+            let start = self.open.records.len();
+            let replied_bytes = response.replies.len();
             let reply = &mut Reply::new(&mut response.replies, request.protocol);
             let mut run = self.run(Some((link, request)), context);
             run.database = response.database;
@@ -206,18 +213,23 @@ impl Leader {
                 }
             };
             response.database = run.database;
+
+            // A snapshot in progress may have copied these keys already, and needs the effects too.
             context.snapshots.add(&self.open.records[start..]);
             let Ok(blocked) = ran else {
                 ending = ran.map(drop);
                 return false;
             };
+
+            // As in Redis, blocked clients get a pushed item before the next command can take it.
             self.serve_waits(context);
 
             response.remaining_bytes = remaining_bytes;
+            // A command that blocks ends the request. The gateway sends it again as a wait.
             if let Some(blocked) = blocked {
                 let mut command = Commands::default();
                 command.push(&blocked.args);
-                response.replies.truncate(replied);
+                response.replies.truncate(replied_bytes);
                 response.blocked = Some((blocked.timeout_ms, command));
             }
             response.blocked.is_none() && response.replies.len() < PIPELINE_BYTES
@@ -253,12 +265,14 @@ impl Leader {
     /// Queues a response. That of a write also goes into the log, for a gateway that loses its link.
     fn respond(&mut self, (link, request): (LinkId, u64), has_written: bool, response: Response) {
         if let Some(peer) = self.peers.get(link).filter(|_| has_written) {
+            assert!(self.scratch.is_empty(), "all effects are recorded before their response");
             response.write(&mut self.scratch);
             Record::Response { gateway: peer.gateway, request, response: &self.scratch }
                 .write(&mut self.open.records);
             self.scratch.clear();
         }
         self.scratch.shrink_to(PIPELINE_BYTES);
+
         // Idle workers poll all the time, and no client waits for the news that its command blocks.
         let only_blocks = response.blocked.is_some() && response.replies.is_empty();
         self.open.unhurried += usize::from(only_blocks && self.waits.len() >= MANY_WAITS);

@@ -1,4 +1,7 @@
 //! Runs a command on the leader's state, and records its effects in the open batch.
+//!
+//! A plain command passes `bounded`, `alone`, `run` and `on`. Next: [`Keyspace::execute_admitted`],
+//! which has the commands of Redis, and then `Leader::conclude` in `requests.rs`.
 
 use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Blocked, Flags, Keyspace, Kind, Now, OOM_ERROR, Reply, Watch};
@@ -89,11 +92,16 @@ impl Run<'_> {
     ) -> T {
         let keyspace = self.state.database(database);
         let result = change(keyspace, self.now, self.scratch);
+
+        // The log gets the effects, and not the command, whose result may depend on time or chance.
+        // A read has none, unless it removes an expired key.
         if !self.scratch.is_empty() {
             Record::Effects { database, clock_ms: self.now.monotonic_ms, effects: self.scratch }
                 .write(self.records);
             self.scratch.clear();
         }
+
+        // Events go through the log too, so they reach every node, and only once committed.
         keyspace.take_events(database, |channel, message| {
             // A read that misses its key must succeed although its event cannot be stored.
             if !self.is_disk_full {
@@ -136,6 +144,7 @@ impl Run<'_> {
         reply: &mut Reply<'_>,
         step: impl FnOnce(&mut Self, &mut Reply<'_>) -> T,
     ) -> Result<T, Need> {
+        // The size of a reply is known only after its command has run (invariant 6).
         let checkpoint = self.checkpoint();
         let start = reply.position();
         let listed_bytes = self.script_calls.bytes();
@@ -242,15 +251,19 @@ impl Run<'_> {
             }
             _ => args.get(2).copied().filter(|_| is("load")),
         };
+
         // A script's `SELECT` ends with it.
-        let (database, had_scripts) = (self.database, !self.state.scripts.is_empty());
-        let (start, used_bytes) = (reply.position(), self.state.used_bytes());
+        let database = self.database;
+        let had_scripts = !self.state.scripts.is_empty();
+        let start = reply.position();
+        let used_bytes = self.state.used_bytes();
         self.has_added = false;
         self.is_compound = true;
         self.lists_calls = self.client.is_some_and(|(_, request)| request.is_monitored);
         let mut ending = scripts.execute_on(command, args, self, reply);
         self.lists_calls = false;
         self.database = database;
+
         // As in Redis, a script that has begun with a pop may go on above the limit, so that workers
         // can empty their queues. That must not let memory grow without end.
         let is_over =
@@ -364,9 +377,9 @@ impl Target for Run<'_> {
             Id::Publish | Id::Spublish => {
                 let kind = if command.id == Id::Publish { Channel::Plain } else { Channel::Shard };
                 Record::Publish { kind, channel: args[1], message: args[2] }.write(self.records);
-                reply.integer(
-                    self.peers.listeners().map(|node| node.receivers(kind, args[1]) as i64).sum(),
-                );
+                let receivers =
+                    self.peers.listeners().map(|node| node.receivers(kind, args[1]) as i64);
+                reply.integer(receivers.sum());
             }
             Id::Pubsub => Listeners::describe(&Vec::from_iter(self.peers.listeners()), args, reply),
             Id::Watch => {

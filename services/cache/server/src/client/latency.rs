@@ -31,8 +31,10 @@ pub(super) fn run(counters: &Counters, args: &[&[u8]], reply: &mut Reply<'_>) {
 
 /// Redis's bounds are powers of two.
 fn write_histogram(histogram: &[(u64, u64)], reply: &mut Reply<'_>) {
-    let coarse = histogram.iter().map(|(end_us, below)| (end_us.next_power_of_two(), *below));
-    let coarse = BTreeMap::from_iter(coarse);
+    let mut coarse = BTreeMap::new();
+    for (end_us, below) in histogram {
+        coarse.insert(end_us.next_power_of_two(), *below);
+    }
     reply.map(2);
     reply.bulk(b"calls");
     reply.integer(histogram.last().map_or(0, |(_, below)| *below as i64));

@@ -2,6 +2,9 @@
 //!
 //! The caller sends [`MARK`], and the ids of itself and of the cluster as little-endian `u64`. Each
 //! frame is a little-endian `u32` length and a message. An empty frame shows that its sender runs.
+//!
+//! The leader's own gateway needs no connection. Next: `Server::receive_up` on the leader, and
+//! `Server::receive_down` on the gateway.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -91,18 +94,13 @@ pub(super) fn open(node: &Arc<Node>, link: LinkId, leader: NodeId) -> Outbox {
         let connect = async {
             let address = node.log().peer_address(leader).ok_or(io::ErrorKind::NotFound)?;
             let mut stream = node.serving().connector.connect(&address).await?;
-            stream
-                .write_all(
-                    &[MARK.as_bytes(), &node.id.0.to_le_bytes(), &node.cluster.to_le_bytes()]
-                        .concat(),
-                )
-                .await?;
+            let preamble =
+                [MARK.as_bytes(), &node.id.0.to_le_bytes(), &node.cluster.to_le_bytes()].concat();
+            stream.write_all(&preamble).await?;
             Ok(stream)
         };
-        end.run(
-            timeout(SETUP_TIMEOUT, connect).await.unwrap_or_else(|elapsed| Err(elapsed.into())),
-        )
-        .await;
+        let connected = timeout(SETUP_TIMEOUT, connect).await;
+        end.run(connected.unwrap_or_else(|elapsed| Err(elapsed.into()))).await;
     });
     outbox
 }
@@ -179,11 +177,11 @@ impl End {
     }
 
     async fn receive(&self, mut reader: impl AsyncRead + Unpin) -> io::Result<()> {
-        let (mut buffer, mut silent_beats) = (Vec::<u8>::new(), 0);
+        let mut buffer = Vec::<u8>::new();
         let mut charge = self.node.serving().front.budget.charge();
-        while silent_beats
-            <= if self.is_gateway { MAX_SILENT_GATEWAY_BEATS } else { MAX_SILENT_BEATS }
-        {
+        let max_beats = if self.is_gateway { MAX_SILENT_GATEWAY_BEATS } else { MAX_SILENT_BEATS };
+        let mut silent_beats = 0;
+        while silent_beats <= max_beats {
             // Doubling the buffer could take twice the memory of a large frame.
             let frame_bytes = buffer.first_chunk().map_or(0, |length| u32::from_le_bytes(*length));
             buffer.reserve_exact(frame_bytes as usize + BUFFER_BYTES / 2 - buffer.len());
@@ -213,16 +211,15 @@ impl End {
                 }
                 let Some((frame, after)) = after.split_at_checked(length) else { break };
                 rest = after;
-                match self.is_gateway {
-                    _ if frame.is_empty() => {}
-                    true => inner.server.receive_up(
-                        self.link,
-                        Up::read(frame).map_err(io::Error::other)?,
-                        scripts,
-                    ),
-                    false => inner
-                        .server
-                        .receive_down(self.link, Down::read(frame).map_err(io::Error::other)?),
+                if frame.is_empty() {
+                    continue;
+                }
+                if self.is_gateway {
+                    let message = Up::read(frame).map_err(io::Error::other)?;
+                    inner.server.receive_up(self.link, message, scripts);
+                } else {
+                    let message = Down::read(frame).map_err(io::Error::other)?;
+                    inner.server.receive_down(self.link, message);
                 }
             }
             Ok(buffer.len() - rest.len())

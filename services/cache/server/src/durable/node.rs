@@ -2,6 +2,9 @@
 //!
 //! Only the data thread takes outputs. Proposals therefore keep their order, and a batch's clients
 //! are woken with one signal between threads.
+//!
+//! Start at `submit` and `drive`. Next: `server.rs` of [`synod_cache_durable`], which decides. Its
+//! proposals enter the log here, and return through `replica.rs`.
 
 mod absence;
 
@@ -12,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use synod_cache_durable::{
-    Answer, Config, Fate, LinkId, Output, Request, Server, State, Ticket, Time,
+    Answer, Channel, Config, Fate, LinkId, Output, Request, Server, State, Ticket, Time,
 };
 use synod_cache_scripts::{Limits, Scripts};
 use synod_engine::NodeId;
@@ -45,7 +48,7 @@ pub(super) const WINDOW_BYTES: usize = 2 << 20;
 
 pub(super) type Log = Handle<Replica, Waiter>;
 
-/// The log's word on an output.
+/// The log's report on an output.
 pub(super) enum Report {
     Proposed(Ticket, Fate),
     Confirmed(Ticket, bool),
@@ -53,32 +56,46 @@ pub(super) enum Report {
 
 /// The state's totals after the last entry, for threads that must not wait for a script.
 #[derive(Default)]
-pub(super) struct Figures([AtomicU64; 4]);
+pub(super) struct Figures {
+    keys: AtomicU64,
+    used_bytes: AtomicU64,
+    max_memory_bytes: AtomicU64,
+    peak_bytes: AtomicU64,
+}
 
 impl Figures {
     pub(super) fn update(&self, state: &State) {
-        let keys = state.stats().map(|(_, stats)| stats.keys).sum();
-        for (figure, value) in
-            self.0.iter().zip([keys, state.used_bytes(), state.max_memory_bytes()])
-        {
-            figure.store(value, Ordering::Relaxed);
-        }
-        self.0[3].fetch_max(self.memory().0, Ordering::Relaxed);
+        let used_bytes = state.used_bytes();
+        self.keys.store(state.stats().map(|(_, stats)| stats.keys).sum(), Ordering::Relaxed);
+        self.used_bytes.store(used_bytes, Ordering::Relaxed);
+        self.max_memory_bytes.store(state.max_memory_bytes(), Ordering::Relaxed);
+        self.peak_bytes.fetch_max(used_bytes, Ordering::Relaxed);
     }
 
     /// The most memory that the keys have taken.
     pub(super) fn peak_bytes(&self) -> u64 {
-        self.0[3].load(Ordering::Relaxed)
+        self.peak_bytes.load(Ordering::Relaxed)
     }
 
     pub(super) fn keys(&self) -> u64 {
-        self.0[0].load(Ordering::Relaxed)
+        self.keys.load(Ordering::Relaxed)
     }
 
     /// The memory of the keys, and the setting `maxmemory`.
     pub(super) fn memory(&self) -> (u64, u64) {
-        (self.0[1].load(Ordering::Relaxed), self.0[2].load(Ordering::Relaxed))
+        (self.used_bytes.load(Ordering::Relaxed), self.max_memory_bytes.load(Ordering::Relaxed))
     }
+}
+
+/// An output for this node's subscribers.
+enum Delivery {
+    Message {
+        kind: Channel,
+        channel: Vec<u8>,
+        message: Vec<u8>,
+    },
+    /// Messages were lost, which a subscriber can learn only from the end of its connection.
+    CloseAll,
 }
 
 /// The parts that exist once the port is open.
@@ -192,6 +209,7 @@ impl Node {
         self.is_upgraded.load(Ordering::Relaxed)
     }
 
+    /// Queues a report from one of the log's threads for the data thread.
     pub(super) fn report(&self, report: Report) {
         lock(&self.reports).push(report);
         self.has_work.notify_one();
@@ -202,7 +220,9 @@ impl Node {
         self: &Arc<Self>,
         step: impl FnOnce(&mut Inner, &mut Scripts) -> T,
     ) -> T {
+        // The Lua interpreter is not `Send`, so it cannot be a part of `Inner`.
         thread_local!(static SCRIPTS: RefCell<Option<Scripts>> = const { RefCell::new(None) });
+
         let mut inner = self.lock();
         inner.server.pressure_mut().is_disk_low = self.log().memory().is_disk_low();
         let mut outputs = std::mem::take(&mut inner.outputs);
@@ -218,13 +238,18 @@ impl Node {
             result
         });
 
-        let (mut calls, mut messages) = (Vec::new(), Vec::new());
+        let mut calls = Vec::new();
+        let mut deliveries = Vec::new();
         for output in outputs.drain(..) {
             match output {
-                Output::Propose(ticket, command) => calls
-                    .push(Call::Propose { command, reply: Waiter::Server(self.clone(), ticket) }),
-                Output::Confirm(ticket) => calls
-                    .push(Call::Read { query: (), reply: Waiter::Server(self.clone(), ticket) }),
+                Output::Propose(ticket, command) => {
+                    let reply = Waiter::Server(self.clone(), ticket);
+                    calls.push(Call::Propose { command, reply });
+                }
+                Output::Confirm(ticket) => {
+                    let reply = Waiter::Server(self.clone(), ticket);
+                    calls.push(Call::Read { query: (), reply });
+                }
                 Output::Open(link, leader) => {
                     drop(inner.links.insert(link, links::open(self, link, leader)));
                 }
@@ -238,9 +263,9 @@ impl Node {
                     }
                 }
                 Output::Publish(kind, channel, message) => {
-                    messages.push(Some((kind, channel, message)));
+                    deliveries.push(Delivery::Message { kind, channel, message });
                 }
-                Output::MessagesLost => messages.push(None),
+                Output::MessagesLost => deliveries.push(Delivery::CloseAll),
             }
         }
         inner.outputs = outputs;
@@ -252,17 +277,24 @@ impl Node {
         }
         drop(inner);
 
+        // The log's apply thread needs the lock, so work that does not need it comes last.
         if !calls.is_empty() {
             self.log().call_all(calls);
         }
-        for message in messages {
-            let subscribers = lock(&self.serving().front.subscribers);
-            match message {
-                Some((kind, channel, message)) => _ = subscribers.publish(kind, &channel, &message),
-                None => subscribers.close_all(),
-            }
+        for delivery in deliveries {
+            self.deliver(&delivery);
         }
         result
+    }
+
+    fn deliver(&self, delivery: &Delivery) {
+        let subscribers = lock(&self.serving().front.subscribers);
+        match delivery {
+            Delivery::Message { kind, channel, message } => {
+                subscribers.publish(*kind, channel, message);
+            }
+            Delivery::CloseAll => subscribers.close_all(),
+        }
     }
 
     /// Updates the account for buffers, and the leader's view of its links.
@@ -279,7 +311,10 @@ impl Node {
         request: Request,
     ) -> Option<(u64, oneshot::Receiver<Answer>)> {
         self.drive(|inner, _| {
-            (!inner.is_closed).then_some(())?;
+            if inner.is_closed {
+                return None;
+            }
+
             let (sender, receiver) = oneshot::channel();
             inner.waiting.insert(request.connection, sender);
             Some((inner.server.submit(request), receiver))
@@ -328,6 +363,9 @@ impl Node {
                         }
                     }
                 }
+
+                // This is the only place where batches are sealed and proposed. All requests that
+                // have run since the last pass share one batch.
                 self.update_allowance(server);
                 server.flush();
             });

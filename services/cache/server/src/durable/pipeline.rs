@@ -1,4 +1,6 @@
 //! The way of a client's commands to the leader and back.
+//!
+//! Start at `run_pending`. Next: `Node::submit` in `node.rs`.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -85,6 +87,9 @@ impl Session {
         may_write: bool,
         reserved_bytes: usize,
     ) -> Result<InFlight, End> {
+        // `Node` finds the receiver of an answer by the connection alone.
+        assert!(self.in_flight.is_none(), "a connection has one request at a time");
+
         // The server has cancelled the pops that it had. This one was between two of its requests.
         let may_pop = may_write && commands.may_pop();
         if may_pop && self.cut_offs != self.node.absence.cut_offs() {
@@ -165,8 +170,10 @@ impl Session {
         may_write: bool,
         socket: &TcpStream,
     ) -> Result<Answered, End> {
-        let (absence, last_write) = (&self.node.absence, &mut self.last_write);
-        if may_write && absence.is_orphaned_pop(last_write, socket, || commands.may_pop()).await {
+        // An item that is popped for a client that has left would be lost.
+        let absence = &self.node.absence;
+        let may_pop = || commands.may_pop();
+        if may_write && absence.is_orphaned_pop(&mut self.last_write, socket, may_pop).await {
             return Err(End::Unavailable(ORPHANED));
         }
 
@@ -178,11 +185,14 @@ impl Session {
             reserved_bytes = self.expected_bytes;
             budget.hold(reserved_bytes)
         });
+
+        // All clients of this node share one link, on which large messages would delay small ones.
         let _window = match commands.bytes() + reserved_bytes {
             ..=SMALL_REQUEST_BYTES => None,
             bytes => Some(Box::pin(self.enter_window(bytes, socket)).await?),
         };
 
+        // The session keeps the request, so that its `Drop` can end it if the connection closes.
         let request = self.submit(work, commands, may_write, reserved_bytes)?;
         let InFlight { number, pops_in, .. } = request;
         let answer = &mut self.in_flight.insert(request).answer;
@@ -196,6 +206,7 @@ impl Session {
             }
         };
         self.in_flight = None;
+
         match answer {
             Ok(Answer::Done(response, commands)) => {
                 response.script_calls.for_each(&mut |call| {
@@ -209,11 +220,11 @@ impl Session {
             }
             other => {
                 self.client.front.stats.unavailable.fetch_add(1, Ordering::Relaxed);
-                Err(if other == Ok(Answer::NotRun) {
-                    End::Unavailable(NO_LEADER)
-                } else {
-                    End::Closed
-                })
+                match other {
+                    Ok(Answer::NotRun) => Err(End::Unavailable(NO_LEADER)),
+                    // The write may have run, and an error reply would claim that it has not.
+                    _ => Err(End::Closed),
+                }
             }
         }
     }
@@ -228,10 +239,14 @@ impl Session {
         if self.client.refresh_rights() && !self.may_run_pending() {
             return Err(End::Closed);
         }
-        let (commands, began) = (std::mem::take(&mut self.pending), Instant::now());
+
+        let commands = std::mem::take(&mut self.pending);
+        let began = Instant::now();
         let request_bytes = commands.bytes();
         let mut answered = self.call(Work::Pipeline, commands, self.may_write, socket).await?;
         let Answered { response, commands, .. } = &mut answered;
+
+        // Only the whole request is timed, so the slow log names its first command.
         if self.client.front.observers.is_slow(began.elapsed()) {
             let mut is_first = true;
             commands.for_each(&mut |args| {
@@ -240,6 +255,8 @@ impl Session {
                 }
             });
         }
+
+        // A slow first attempt counts toward the timeout. That stays above 0, which is no limit.
         if let Some((timeout_ms @ 1.., _)) = &mut response.blocked
             && response.replies.is_empty()
         {
@@ -250,6 +267,9 @@ impl Session {
 
         // A reply shows that a repeated blocking command has ended.
         self.blocked_until.take_if(|_| !response.replies.is_empty());
+
+        // The leader stops at a command that blocks, or when the replies are large. The rest stays
+        // pending, and the connection calls again.
         let blocked = response.blocked.take();
         let rest = self.deliver(answered, socket, out)?;
         self.may_write &= !rest.is_empty() || blocked.is_some();

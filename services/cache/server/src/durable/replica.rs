@@ -1,4 +1,7 @@
 //! The server as the log's state machine.
+//!
+//! The log calls `apply` on every node, once a majority has the entry on disk. Next:
+//! `server/log.rs` of [`synod_cache_durable`].
 
 use std::sync::Arc;
 
@@ -113,6 +116,7 @@ impl StateMachine for Replica {
 
     fn apply(&mut self, index: Index, entry: &[u8]) {
         let applied = self.change(|server| server.apply(index.0, entry));
+        // A node that skipped a committed entry would serve other keys than the rest, so it stops.
         applied.expect("this version can read the log of the service `redis`");
     }
 
@@ -130,11 +134,13 @@ impl StateMachine for Replica {
     }
 
     fn settle(&mut self) {
+        // The log calls this after a run of entries, which then costs one signal between threads.
         if std::mem::take(&mut self.has_outputs) {
             self.node.has_work.notify_one();
         }
     }
 
+    /// A read has no result. Its success shows that this node has applied every committed batch.
     fn read(&self, (): &()) {}
 
     fn freeze(&self) -> Frozen {

@@ -116,7 +116,8 @@ impl Node {
         }
     }
 
-    /// Repeats a write only while it has certainly not run.
+    /// Repeats a write only while it has certainly not run. Giving up would lose the items, so only
+    /// a permanent error or the stop of the node ends the attempts.
     async fn run_once(self: &Arc<Self>, request: Request) -> Result<(), &'static str> {
         loop {
             let (_, answer) = self.submit(request.clone()).ok_or("the node is stopping")?;

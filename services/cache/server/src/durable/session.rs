@@ -1,4 +1,7 @@
 //! A connection of the durable mode. Commands on data go to the leader, and the others run here.
+//!
+//! Start at `dispatch`, which collects commands, and `finish`, which sends them as one request.
+//! Next: `pipeline.rs`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -67,11 +70,10 @@ fn queued_command(args: &[Vec<u8>]) -> &'static Command {
 impl Session {
     pub(super) fn new(node: &Arc<Node>, client: Client) -> Self {
         node.note_client();
-        let pending = Commands::default();
         Self {
             node: node.clone(),
             client,
-            pending,
+            pending: Commands::default(),
             may_write: false,
             pending_database: None,
             subscribing: Commands::default(),
@@ -243,12 +245,16 @@ impl Session {
             Reply::new(out, self.client.protocol).error(&error.to_string());
             return Ok(());
         }
+
+        // `SELECT` is sent too, because it changes the database of the commands after it.
         let is_sent = |command: &Command| is_for_leader(command) || command.id == Id::Select;
-        let (mut commands, mut writes) = (Commands::default(), false);
+        let mut commands = Commands::default();
+        let mut writes = false;
         for args in queue.commands.iter().filter(|args| is_sent(queued_command(args))) {
             commands.push(args);
             writes |= may_write(queued_command(args));
         }
+
         let work = Work::Transaction(self.watches);
         let Answered { response, .. } = self.call(work, commands, writes, socket).await?;
         if response.needed_bytes.is_some() {
@@ -258,6 +264,8 @@ impl Session {
         }
         self.take_watches();
         self.select(response.database);
+
+        // The reply is complete if the leader has run every command, or none.
         if reply::array(&response.replies).is_none_or(|(count, _)| count == queue.commands.len()) {
             append(out, response.replies);
             return Ok(());
@@ -266,13 +274,11 @@ impl Session {
         // The commands on this node run afterwards. Their replies take their places.
         Reply::new(out, self.client.protocol).array(queue.commands.len());
         let mut replies = reply::elements(&response.replies);
+        let max_bytes = response.replies.len() + self.client.front.limits.transaction_output_bytes;
         for args in &queue.commands {
             match queued_command(args) {
                 command if is_sent(command) => out.extend(replies.next().ok_or(End::Closed)?),
-                _ if out.len()
-                    > response.replies.len()
-                        + self.client.front.limits.transaction_output_bytes =>
-                {
+                _ if out.len() > max_bytes => {
                     Reply::new(out, self.client.protocol)
                         .error("ERR the command has not run: the replies are too large");
                 }
@@ -306,10 +312,13 @@ impl Backend for Session {
                     && self.subscribing.is_empty()
                     && self.pending.bytes() < REQUEST_BYTES =>
             {
+                // The command only joins the request, so that a whole pipeline costs one commit.
+                // Reads go the same way, because this node's copy may lack acknowledged writes.
                 self.pending.push(args);
                 self.may_write |= may_write(command);
             }
             Some(command) if self.is_pending() => return self.join_pending(command, args),
+            // The error reply must follow the replies of the pending commands.
             None if self.is_pending() => return Step::AfterPending,
             Some(command) => return self.run_other(command, args, out),
             None => self.client.reject(args, out),
