@@ -223,9 +223,11 @@ impl Session {
             Command::Create { path, data, parents, sequential, container, ttl, acl } => {
                 let data = read_data(data)?;
                 let flags = match (container, ttl) {
-                    (true, _) => 4,
-                    (false, Some(_)) => 5 + i32::from(sequential),
-                    (false, None) => 2 * i32::from(sequential),
+                    (true, _) => Create::CONTAINER,
+                    (false, Some(_)) if sequential => Create::PERSISTENT_SEQUENTIAL_WITH_TTL,
+                    (false, Some(_)) => Create::PERSISTENT_WITH_TTL,
+                    (false, None) if sequential => Create::PERSISTENT_SEQUENTIAL,
+                    (false, None) => Create::PERSISTENT,
                 };
                 let ttl_ms = ttl.map(|ttl| ttl.as_millis().try_into().unwrap_or(i64::MAX));
                 let create =
@@ -319,7 +321,7 @@ impl Session {
                 path: &path[..slash],
                 data: Some(&[]),
                 acl,
-                flags: 0,
+                flags: Create::PERSISTENT,
                 ttl_ms: None,
                 with_stat: false,
             };

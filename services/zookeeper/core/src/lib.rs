@@ -20,6 +20,9 @@
 //! 6. A node serves a session only while no other node can end it. Linearizable reads
 //!    [confirm](Server::confirm) that while the disks delay its renewals.
 //!
+//! A request enters at `server/queue.rs`. A read runs in `reads.rs`, on this node's copy. A write goes
+//! through the log, returns at `server/apply.rs`, and runs in `writes.rs`, on every node.
+//!
 //! The formats and the order of all checks follow ZooKeeper 3.8. The paper is Hunt and others,
 //! *ZooKeeper: wait-free coordination for Internet-scale systems* (2010).
 

@@ -1,5 +1,7 @@
 //! The requests that one node answers alone. A watch is set in the same step as its read, so no
 //! change can fall between the two.
+//!
+//! Next: `answer_reads` in `server/queue.rs` frames the answer, and the driver sends it.
 
 use alloc::borrow::Cow;
 use alloc::format;
@@ -34,7 +36,8 @@ pub(crate) struct Reading<'a> {
 impl<'a> Reading<'a> {
     /// Runs a request, and appends the body of its answer.
     pub(crate) fn run(&mut self, request: &Request<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
-        let (tree, connection) = (self.tree, self.connection);
+        let tree = self.tree;
+        let connection = self.connection;
         match *request {
             Request::Exists { path, .. } if path.contains('\0') => return Err(Error::BadArguments),
             Request::Exists { path, watch } => {
@@ -154,16 +157,23 @@ impl<'a> Reading<'a> {
 
     /// Sets the watches that the client had on its previous connection.
     fn restore_watches(&mut self, last_zxid: i64, lists: &WatchLists<'_>) {
+        // The positions in `WatchLists`.
+        const ON_DATA: usize = 0;
+        const ON_CREATION: usize = 1;
+        const ON_CHILDREN: usize = 2;
+
         let kinds = [DATA, DATA, CHILDREN, PERSISTENT, RECURSIVE];
         for (list, (paths, kind)) in lists.iter().zip(kinds).enumerate() {
             for path in paths {
                 // The client has received every event up to the zxid of its last answer. As in
                 // ZooKeeper, persistent watches get no events for the time without a connection.
                 let missed = match (list, self.tree.get(path)) {
-                    (0 | 2, None) => Some(EventKind::Deleted),
-                    (0, Some(node)) if node.mzxid > last_zxid => Some(EventKind::DataChanged),
-                    (1, Some(_)) => Some(EventKind::Created),
-                    (2, Some(node)) if node.pzxid > last_zxid => Some(EventKind::ChildrenChanged),
+                    (ON_DATA | ON_CHILDREN, None) => Some(EventKind::Deleted),
+                    (ON_DATA, Some(node)) if node.mzxid > last_zxid => Some(EventKind::DataChanged),
+                    (ON_CREATION, Some(_)) => Some(EventKind::Created),
+                    (ON_CHILDREN, Some(node)) if node.pzxid > last_zxid => {
+                        Some(EventKind::ChildrenChanged)
+                    }
                     _ => None,
                 };
                 match missed.filter(|_| self.restored_watches_catch_up) {

@@ -101,12 +101,24 @@ pub struct Create<'a> {
     pub data: Option<&'a [u8]>,
     /// The node's access control list.
     pub acl: Vec<Acl>,
-    /// 1 is ephemeral, 2 sequential, 3 both, 4 a container, 5 has a TTL, and 6 is sequential too.
+    /// The mode, such as [`Create::EPHEMERAL`]. A client may send any number.
     pub flags: i32,
-    /// The time to live of the flags 5 and 6.
+    /// The time to live, for the two modes that have one.
     pub ttl_ms: Option<i64>,
     /// Whether the answer includes the node's `Stat`.
     pub with_stat: bool,
+}
+
+/// The modes, with the names and numbers of ZooKeeper's `CreateMode`. They are no bit flags.
+#[allow(missing_docs, reason = "the names are ZooKeeper's")]
+impl Create<'_> {
+    pub const PERSISTENT: i32 = 0;
+    pub const EPHEMERAL: i32 = 1;
+    pub const PERSISTENT_SEQUENTIAL: i32 = 2;
+    pub const EPHEMERAL_SEQUENTIAL: i32 = 3;
+    pub const CONTAINER: i32 = 4;
+    pub const PERSISTENT_WITH_TTL: i32 = 5;
+    pub const PERSISTENT_SEQUENTIAL_WITH_TTL: i32 = 6;
 }
 
 impl<'a> Request<'a> {
@@ -207,7 +219,7 @@ impl<'a> Request<'a> {
         match self {
             Self::Create(Create { ttl_ms: Some(_), .. }) => Op::CreateTtl,
             Self::Create(Create { with_stat: false, .. }) => Op::Create,
-            Self::Create(Create { flags: 4, .. }) => Op::CreateContainer,
+            Self::Create(Create { flags: Create::CONTAINER, .. }) => Op::CreateContainer,
             Self::Create(_) => Op::Create2,
             Self::Delete { .. } => Op::Delete,
             Self::SetData { .. } => Op::SetData,

@@ -102,6 +102,7 @@ impl State {
         time_ms: i64,
         changes: &'a mut Vec<Change>,
     ) -> Transaction<'a> {
+        assert!(changes.is_empty(), "the watches of the previous transaction have fired");
         self.zxid += 1;
         Transaction { tree: &mut self.tree, zxid: self.zxid, time_ms, changes }
     }

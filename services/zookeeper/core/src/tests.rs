@@ -148,14 +148,20 @@ fn a_sweep_removes_used_containers_and_expired_nodes() {
             path,
             data: None,
             acl,
-            flags: 5,
+            flags: Create::PERSISTENT_WITH_TTL,
             ttl_ms: Some(ttl_ms),
             with_stat: true,
         })
     };
     let child =
         [Request::create("/used/a", b"", 0), Request::Delete { path: "/used/a", version: -1 }];
-    bench.call(&mut link, &[Request::create("/new", b"", 4), Request::create("/used", b"", 4)]);
+    bench.call(
+        &mut link,
+        &[
+            Request::create("/new", b"", Create::CONTAINER),
+            Request::create("/used", b"", Create::CONTAINER),
+        ],
+    );
     bench.call(
         &mut link,
         &[&child[..], &[timed("/short", 1_000), timed("/long", 100_000)]].concat(),
@@ -171,7 +177,7 @@ fn a_sweep_removes_used_containers_and_expired_nodes() {
 fn a_snapshot_keeps_sessions_and_a_restored_backup_does_not() {
     let mut bench = Bench::new(1, State::default());
     let mut link = bench.session();
-    bench.call(&mut link, &[Request::create("/a", b"v", 1)]);
+    bench.call(&mut link, &[Request::create("/a", b"v", Create::EPHEMERAL)]);
     let state = State::restore(bench.server.state().chunks()).unwrap();
     assert_eq!(state, *bench.server.state());
 
@@ -184,7 +190,7 @@ fn damaged_requests_and_commands_are_survived() {
     let (mut bench, mut random) = (Bench::new(1, State::default()), Random::new(1));
     let parts = [
         Request::create("/a", b"v", 0),
-        Request::create("/zookeeper/quota/a", b"v", 2),
+        Request::create("/zookeeper/quota/a", b"v", Create::PERSISTENT_SEQUENTIAL),
         set("/a"),
         get("/a"),
     ];

@@ -1,5 +1,8 @@
 //! The requests that change the tree. Clients depend on which error comes first, so the order of the
 //! checks is that of ZooKeeper's `PrepRequestProcessor`.
+//!
+//! Next: `tree.rs` stores the nodes. Back in `server/apply.rs`, the changes fire watches, and the
+//! client gets its answer.
 
 use alloc::format;
 use alloc::string::String;
@@ -30,6 +33,7 @@ pub(crate) struct Transaction<'a> {
     pub(crate) changes: &'a mut Vec<Change>,
 }
 
+/// Returns the next version. A client that expects -1 accepts any.
 fn check_version(current: i32, expected: i32) -> Result<i32, Error> {
     if expected == -1 || expected == current {
         Ok(current.wrapping_add(1))
@@ -38,15 +42,27 @@ fn check_version(current: i32, expected: i32) -> Result<i32, Error> {
     }
 }
 
-/// The owner that the flags ask for, and whether the node is sequential.
-fn mode(create: &Create<'_>, session: i64) -> Result<(Owner, bool), Error> {
+/// The owner that the mode asks for. A negative time to live counts as none.
+fn owner(create: &Create<'_>, session: i64) -> Result<Owner, Error> {
     match (create.flags, create.ttl_ms.unwrap_or(-1)) {
-        (flags @ (0 | 2), ..0) => Ok((Owner::NONE, flags == 2)),
-        (flags @ (1 | 3), ..0) => Ok((Owner(session), flags == 3)),
-        (4, ..0) => Ok((Owner::CONTAINER, false)),
-        (flags @ (5 | 6), ttl_ms @ 1..=MAX_TTL_MS) => Ok((Owner::ttl(ttl_ms), flags == 6)),
+        (Create::PERSISTENT | Create::PERSISTENT_SEQUENTIAL, ..0) => Ok(Owner::NONE),
+        (Create::EPHEMERAL | Create::EPHEMERAL_SEQUENTIAL, ..0) => Ok(Owner(session)),
+        (Create::CONTAINER, ..0) => Ok(Owner::CONTAINER),
+        (
+            Create::PERSISTENT_WITH_TTL | Create::PERSISTENT_SEQUENTIAL_WITH_TTL,
+            ttl_ms @ 1..=MAX_TTL_MS,
+        ) => Ok(Owner::ttl(ttl_ms)),
         _ => Err(Error::BadArguments),
     }
+}
+
+fn is_sequential(create: &Create<'_>) -> bool {
+    matches!(
+        create.flags,
+        Create::PERSISTENT_SEQUENTIAL
+            | Create::EPHEMERAL_SEQUENTIAL
+            | Create::PERSISTENT_SEQUENTIAL_WITH_TTL
+    )
 }
 
 impl Transaction<'_> {
@@ -64,11 +80,9 @@ impl Transaction<'_> {
                 if ["/", path::SYSTEM, path::QUOTAS, path::CONFIG].contains(&path) {
                     return Err(Error::BadArguments);
                 }
-                acl::check(
-                    self.tree.find(path::checked_parent(path)?)?.acl(),
-                    Acl::DELETE,
-                    caller,
-                )?;
+                // The right to delete a node is in the ACL of its parent.
+                let parent = self.tree.find(path::checked_parent(path)?)?;
+                acl::check(parent.acl(), Acl::DELETE, caller)?;
                 check_version(self.tree.find(path)?.version, version)?;
                 self.remove(path)?;
             }
@@ -124,7 +138,7 @@ impl Transaction<'_> {
         batch: &Batch<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        let (owner, is_sequential) = mode(create, batch.session)?;
+        let owner = owner(create, batch.session)?;
         let parent_path = path::checked_parent(create.path)?;
         let acl = acl::resolve(&create.acl, &batch.identities)?;
         let parent = self.tree.find(parent_path)?;
@@ -132,7 +146,7 @@ impl Transaction<'_> {
 
         // The path is validated with its number, so `/parent/` is valid for a sequential node.
         let mut path = String::from(create.path);
-        if is_sequential {
+        if is_sequential(create) {
             path += &format!("{:010}", parent.created);
         }
         path::validate(&path)?;
@@ -147,6 +161,7 @@ impl Transaction<'_> {
             self.tree.check_quota(&path, usage)?;
         }
 
+        // All checks have passed. A single request has no undo, so nothing may fail from here on.
         let node = Node::new(create.data, owner, self.zxid, self.time_ms);
         out.text(&path);
         if create.with_stat {
@@ -185,7 +200,9 @@ impl Transaction<'_> {
     fn set_data(&mut self, path: &str, data: Option<&[u8]>, version: i32, out: &mut Vec<u8>) {
         let acl = self.tree.update(path, |node| {
             node.data = data.map(Into::into);
-            (node.version, node.mzxid, node.mtime) = (version, self.zxid, self.time_ms);
+            node.version = version;
+            node.mzxid = self.zxid;
+            node.mtime = self.time_ms;
             node.stat().write(out);
             node.acl().clone()
         });
@@ -202,6 +219,10 @@ impl Transaction<'_> {
 
     /// A failed transaction is a successful request: its parts carry the error.
     fn multi(&mut self, parts: &[Request<'_>], batch: &Batch<'_>, out: &mut Vec<u8>) {
+        // A failure clears both buffers, which must not discard anything of another request.
+        assert!(out.is_empty() && self.changes.is_empty(), "a `multi` is never a part of another");
+
+        // The copy shares its nodes with the tree, and takes constant time.
         let before = self.tree.clone();
         for (position, part) in parts.iter().enumerate() {
             // Clients know only two codes for the result of a creation.

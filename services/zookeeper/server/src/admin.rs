@@ -105,7 +105,7 @@ fn fields(object: Value) -> impl Iterator<Item = (String, Value)> {
 }
 
 fn server_stats(host: &Host) -> Value {
-    let figures = BTreeMap::from_iter(figures(host));
+    let figures = Value::from_iter(figures(host));
     let same = "packets_sent packets_received outstanding_requests server_state min_latency avg_latency max_latency uptime";
     let mut stats = Value::from_iter(same.split(' ').map(|name| (name, figures[name].clone())));
     stats["num_alive_client_connections"] = figures["num_alive_connections"].clone();

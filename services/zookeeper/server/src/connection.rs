@@ -1,4 +1,7 @@
 //! A client's socket: the handshake, and then frames in both directions.
+//!
+//! Start at `Connection::run`. Next: [`Server::receive`] and [`Server::poll`], in the core's
+//! `server/queue.rs`. Both are called through `Shared::drive` in `replica.rs`.
 
 use std::io;
 use std::net::IpAddr;
@@ -10,7 +13,7 @@ use synod_io::sync::lock;
 use synod_tls::{Stream, send_and_close};
 use synod_zookeeper_core::jute::Reader;
 use synod_zookeeper_core::{ConnectionId, Error, Handshake, Mode, Op, Password, Request, Server};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -109,6 +112,11 @@ impl Port {
     }
 }
 
+/// Returns the bytes written. TLS keeps the end of a write until it is flushed.
+async fn write_or_flush(writer: &mut WriteHalf<Stream>, unsent: &[u8]) -> io::Result<usize> {
+    if unsent.is_empty() { writer.flush().await.map(|()| 0) } else { writer.write(unsent).await }
+}
+
 /// A connection that the server knows.
 struct Connection<'a> {
     host: &'a Host,
@@ -159,18 +167,23 @@ impl<'a> Connection<'a> {
         buffers: &Buffers,
     ) -> io::Result<()> {
         let (mut reader, mut writer) = tokio::io::split(stream);
-        let (mut input, mut output) = (Vec::with_capacity(FIRST_READ_BYTES), Vec::new());
-        let (mut sent, mut is_flushed) = (0, true);
+        let mut input = Vec::with_capacity(FIRST_READ_BYTES);
+        let mut output = Vec::new();
+        let mut sent = 0;
+        let mut is_flushed = true;
         let mut room = Room::new(buffers);
         let login_deadline = Instant::now() + OPENING_TIMEOUT;
 
         // The permissions are checked before each poll, so no event passes after they have ended.
         while self.access.refresh() {
+            // The server passes on new output only into an empty buffer.
             if sent == output.len() {
                 output.clear();
                 output.shrink_to(KEPT_BYTES);
                 sent = 0;
             }
+
+            // This step answers reads, and proposes writes. `woken` reports the answers to those.
             let (used, progress, wanted_bytes) = self.host.shared.drive(|inner| {
                 let used = self.pass_on(&input, &mut inner.server);
                 (used, inner.server.poll(self.id, &mut output), inner.server.wanted_bytes(self.id))
@@ -194,15 +207,8 @@ impl<'a> Connection<'a> {
             let is_logged_in = self.access.is_logged_in();
             slot.set_idle(!is_logged_in);
 
-            // TLS keeps the end of a write until it is flushed.
             let unsent = &output[sent..];
-            let write = async {
-                if unsent.is_empty() {
-                    writer.flush().await.map(|()| 0)
-                } else {
-                    writer.write(unsent).await
-                }
-            };
+            let write = write_or_flush(&mut writer, unsent);
             let changed = async {
                 match &mut self.access.caller {
                     Some(caller) => caller.changed().await,
@@ -240,6 +246,7 @@ impl<'a> Connection<'a> {
             && let Ok(frame) = rest.bytes()
         {
             let (xid, op, mut body) = Op::split(frame);
+            // A login may wait, so it runs outside the lock. `make_room` refuses large frames.
             if matches!(op, Ok(Op::Auth | Op::Sasl)) || frame.len() > self.max_frame_bytes(op) {
                 break;
             }
@@ -256,16 +263,19 @@ impl<'a> Connection<'a> {
                 self.is_ending = true;
                 break;
             }
-            let is_denied = self.access.needs_checks()
-                && !is_harmless
-                && op
-                    .and_then(|op| Request::read(op, &mut body))
-                    .is_ok_and(|request| !self.access.allows(&request));
+
+            // This checks the permissions of the cluster's users. The core checks the ACLs.
+            let is_denied = self.access.needs_checks() && !is_harmless && {
+                let request = op.and_then(|op| Request::read(op, &mut body));
+                request.is_ok_and(|request| !self.access.allows(&request))
+            };
             if !is_denied {
                 self.reconfigures |= op == Ok(Op::Reconfig);
                 server.receive(self.id, frame);
                 continue;
             }
+
+            // Clients expect answers in the order of their requests, so a refusal is queued too.
             server.answer_in_turn(self.id, xid, Err(Error::NoAuth));
             // Clients ignore this answer, and would go on without their watches.
             if matches!(op, Ok(Op::SetWatches | Op::SetWatches2)) {
@@ -324,10 +334,9 @@ impl<'a> Connection<'a> {
         self.is_ending = answer.is_err();
         self.host.shared.drive(|inner| {
             let server = &mut inner.server;
-            self.access
-                .identities
-                .iter()
-                .for_each(|identity| server.identify(self.id, identity.clone()));
+            for identity in &self.access.identities {
+                server.identify(self.id, identity.clone());
+            }
             if answer != Err(Error::ConnectionLoss) {
                 server.answer_in_turn(self.id, xid, answer.as_deref().map_err(|error| *error));
             }

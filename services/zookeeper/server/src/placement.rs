@@ -211,7 +211,9 @@ async fn look(host: &Host, listed: &Ensemble, claimed: Option<u64>) -> View {
             timeout(ASK_TIMEOUT, ask(host, id, &server.election_address(), &request)).await;
         (id, answer.ok().flatten().unwrap_or(Answer::Silent))
     });
-    let others = BTreeMap::from_iter(join_all(answers).await);
+    let answers = join_all(answers).await;
+    let mut others = BTreeMap::new();
+    others.extend(answers);
 
     // The own state is read last, so that a step rests on the newest one.
     let status = host.shared.log().status();

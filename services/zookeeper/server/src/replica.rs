@@ -2,6 +2,9 @@
 //!
 //! One lock covers the state, the watches and every connection's output. An event therefore cannot be
 //! overtaken by a read on another thread.
+//!
+//! `flush` passes proposals to the log, which calls `apply` on every node once a majority has them
+//! on disk. Next: [`Server::apply`], in the core's `server/apply.rs`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -84,6 +87,7 @@ impl Shared {
 
     fn admit(self: &Arc<Self>, proposal: Proposal) -> Option<Call<Replica, Waiter>> {
         let Proposal { command, ticket, growth_bytes } = proposal;
+        // A committed command cannot be refused, so its memory is reserved before it is proposed.
         match self.log().memory().reserve(growth_bytes) {
             Ok(_memory) => {
                 let reply = Waiter::Server { shared: self.clone(), ticket, _memory };
@@ -193,9 +197,11 @@ impl StateMachine for Replica {
     }
 
     fn settle(&mut self) {
+        // The log calls this after a run of entries, so each connection is woken once for all.
         self.shared.flush(self.shared.lock());
     }
 
+    /// Clients' reads do not come here. This one serves [`Shared::is_current`].
     fn read(&self, (): &()) {}
 
     fn uses_disk_reserve(command: &[u8]) -> bool {

@@ -149,7 +149,7 @@ pub(crate) fn figures(facts: &Facts) -> Vec<(&'static str, Value)> {
 }
 
 fn summary(host: &Host, lists_clients: bool, out: &mut String) -> std::fmt::Result {
-    let figures = BTreeMap::from_iter(figures(host));
+    let figures = Value::from_iter(figures(host));
     let (role, inner) = (role(host), host.shared.lock());
     writeln!(out, "Zookeeper version: {VERSION}")?;
     if role == "read-only" {

@@ -10,7 +10,7 @@ use serde::Serialize;
 use synod_check::Operation;
 use synod_engine::Violation;
 use synod_sim::Rng;
-use synod_zookeeper_core::{Error, Event, Request, Response};
+use synod_zookeeper_core::{Create, Error, Event, Request, Response};
 
 /// A request. The nodes `ROOT/KEY` exist with the value 0, and so does `ROOT/owners`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -106,7 +106,7 @@ impl Call {
             Self::Set { .. } => Request::SetData { path, data: Some(data), version: -1 },
             Self::Get(_) => Request::GetData { path, watch: true },
             Self::Sync => Request::Sync { path },
-            Self::Claim => Request::create(path, data, 1),
+            Self::Claim => Request::create(path, data, Create::EPHEMERAL),
             Self::Owners => Request::GetChildren { path, watch: false, with_stat: false },
             Self::Close => Request::CloseSession,
         }

@@ -9,7 +9,7 @@ use synod_engines::Raft;
 use synod_engines::settings::LogSettings;
 use synod_lab::{Action, Setup, SimOf, Spec, System, Textbook};
 use synod_sim::{App, ClientId, Sim, Transport, Workload};
-use synod_zookeeper_core::{Error, Request, Response};
+use synod_zookeeper_core::{Create, Error, Request, Response};
 
 use crate::link::{Link, News, Packet, World};
 use crate::node::Node;
@@ -82,7 +82,7 @@ impl Contender {
     fn send(&mut self, world: &mut World<'_, Raft>, step: Step) {
         let (name, place) = (self.name.as_bytes(), self.place.clone().unwrap_or_default());
         let request = match step {
-            Step::Enqueue => Request::create("/lock/", name, 3),
+            Step::Enqueue => Request::create("/lock/", name, Create::EPHEMERAL_SEQUENTIAL),
             Step::Look => Request::GetChildren { path: QUEUE, watch: true, with_stat: false },
             Step::Write => Request::Multi(vec![
                 Request::Check { path: &place, version: -1 },

@@ -1,4 +1,7 @@
 //! Applies the commands of the log, and passes their results to this node's connections.
+//!
+//! Start at `apply_batch`. Next: `writes.rs` changes the tree, and `answer_write` in `queue.rs`
+//! wakes the connection, whose driver sends the answer.
 
 use alloc::vec::Vec;
 
@@ -48,9 +51,9 @@ impl<R: Rules> Server<R> {
                 }
             }
             Ok(Entry::Sweep { time_ms }) => {
-                for path in
-                    Vec::from_iter(self.state.tree.expired(time_ms).take(MAX_SWEPT).cloned())
-                {
+                let expired =
+                    Vec::from_iter(self.state.tree.expired(time_ms).take(MAX_SWEPT).cloned());
+                for path in expired {
                     let removed = self.state.begin(time_ms, &mut self.changes).remove(&path);
                     removed.expect("an expired node has no children");
                     self.fire_watches();
@@ -140,6 +143,8 @@ impl<R: Rules> Server<R> {
             // The reads before this write must not see it.
             self.answer_reads(id, usize::MAX);
 
+            // The log has the request, not its result. Every node checks it against the same state,
+            // and so finds the same error, if any.
             let (_, op, mut input) = Op::split(frame);
             let request = op.and_then(|op| Request::read(op, &mut input));
             let result = self.write(request.as_ref().map_err(|error| *error), batch);
@@ -153,6 +158,7 @@ impl<R: Rules> Server<R> {
             }
         }
 
+        // The writes that have arrived meanwhile form the next batch.
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.flight = None;
             connection.sequence += 1;

@@ -1,4 +1,7 @@
 //! The requests of one connection, which take effect and are answered in the order of their arrival.
+//!
+//! `receive` queues a request, and `advance` answers reads and proposes writes. Next: `reads.rs`
+//! for a read. A write goes to the driver as a [`Proposal`], and returns at `apply.rs`.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -131,7 +134,9 @@ impl Connection {
     }
 
     pub(super) fn close(&mut self) {
-        (self.phase, self.flight, self.queued_bytes) = (Phase::Closed, None, 0);
+        self.phase = Phase::Closed;
+        self.flight = None;
+        self.queued_bytes = 0;
         self.queue.clear();
     }
 
@@ -143,6 +148,7 @@ impl Connection {
     fn pop(&mut self) -> Queued {
         let queued = self.queue.pop_front().expect("every answer has its request");
         self.queued_bytes -= QUEUED_BYTES + queued.bytes.len();
+        assert_eq!(self.queue.is_empty(), self.queued_bytes == 0, "every request is counted once");
         queued
     }
 
@@ -180,6 +186,12 @@ impl Connection {
     }
 }
 
+impl Queued {
+    fn is_write(&self) -> bool {
+        matches!(self.work, Work::Write { .. })
+    }
+}
+
 impl Flight {
     fn new(command: Bytes, span: usize, growth_bytes: usize) -> Self {
         Self { command, span, growth_bytes, is_in_doubt: false, has_failed: false }
@@ -206,6 +218,9 @@ impl<R: Rules> Server<R> {
             Ok(op) if op.is_write() => Work::Write { may_grow: true },
             Ok(_) => Work::Read,
         };
+
+        // Even an answer that is known now waits in the queue, because clients expect answers in
+        // the order of their requests.
         let is_prepared = matches!(work, Work::Answer { .. });
         self.enqueue(id, work, if is_prepared { &[] } else { frame });
         if is_prepared && matches!(op, Err(_) | Ok(Op::CloseSession)) {
@@ -233,7 +248,8 @@ impl<R: Rules> Server<R> {
         let connection = self.connections.get_mut(&id);
         let Some(connection) = connection.filter(|own| own.phase != Phase::Closed) else { return };
         let now_ms = self.time.elapsed_ms;
-        (connection.heard_ms, connection.needs_renewal) = (now_ms, true);
+        connection.heard_ms = now_ms;
+        connection.needs_renewal = true;
         connection.received += 1;
         self.counters.received += 1;
         connection.push(work, bytes, now_ms);
@@ -276,17 +292,21 @@ impl<R: Rules> Server<R> {
     pub(super) fn advance(&mut self, id: ConnectionId) {
         self.answer_reads(id, MAX_OUTPUT_BYTES);
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        let is_due =
-            matches!(connection.queue.front(), Some(Queued { work: Work::Write { .. }, .. }))
-                && connection.phase == Phase::Open
-                && connection.flight.is_none()
-                && connection.output.len() < MAX_OUTPUT_BYTES;
+
+        // With two batches in flight, the second could be committed while the first is lost (rule 2).
+        // A client that takes no answers gets no further writes either, which bounds its output.
+        let is_due = connection.queue.front().is_some_and(Queued::is_write)
+            && connection.phase == Phase::Open
+            && connection.flight.is_none()
+            && connection.output.len() < MAX_OUTPUT_BYTES;
         if !is_due {
             return;
         }
 
         let mut frames = Vec::new();
-        let (mut size_bytes, mut growth_bytes, mut span) = (0, 0, 0);
+        let mut size_bytes = 0;
+        let mut growth_bytes = 0;
+        let mut span = 0;
         for (position, Queued { work, bytes, .. }) in connection.queue.iter().enumerate() {
             // Reads between writes are answered while the batch is applied, whether or not the client
             // takes its output. Their size therefore limits the batch too.
@@ -303,7 +323,10 @@ impl<R: Rules> Server<R> {
                 span = position + 1;
             }
         }
+        assert!(span > 0, "a batch begins with a write; only a handshake spans no request");
 
+        // Every node runs the writes, and must get the same result. The batch therefore carries all
+        // that only this node knows. The requests stay in the queue until they are answered.
         let batch = Batch {
             session: connection.handshake.session,
             connection: id,
@@ -322,12 +345,11 @@ impl<R: Rules> Server<R> {
     pub(super) fn answer_reads(&mut self, id: ConnectionId, max_output_bytes: usize) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         while connection.phase == Phase::Open && connection.output.len() < max_output_bytes {
-            if matches!(
-                connection.queue.front(),
-                None | Some(Queued { work: Work::Write { .. }, .. })
-            ) {
+            // A read behind a write must see that write, so it waits for the log too (rule 3).
+            if connection.queue.front().is_none_or(Queued::is_write) {
                 return;
             }
+
             let max_answer_bytes = match connection.room {
                 // A read within a batch cannot wait. The size of the batch bounds it.
                 _ if max_output_bytes == usize::MAX => usize::MAX,
@@ -342,6 +364,8 @@ impl<R: Rules> Server<R> {
                 Work::Close => return self.close(id),
                 Work::Answer { xid, error } => (xid, error.map_or(Ok(&*bytes), Err)),
                 Work::Read | Work::Write { .. } => {
+                    // As in ZooKeeper, the node's own copy answers, and may lack the newest writes
+                    // of other sessions. A client that needs those sends `sync` first.
                     let mut reading = Reading {
                         tree: &self.state.tree,
                         watches: &mut self.watches,
@@ -375,6 +399,7 @@ impl<R: Rules> Server<R> {
 
     /// Answers the write at the front of a connection's queue, with the body in the buffer.
     pub(super) fn answer_write(&mut self, id: ConnectionId, result: Result<(), Error>) {
+        // Every node applies the write, but only one has its connection.
         let connection = self.connections.get_mut(&id);
         let Some(connection) = connection.filter(|own| own.phase == Phase::Open) else { return };
         let Queued { work, bytes, received_ms } = connection.pop();
@@ -424,8 +449,11 @@ impl<R: Rules> Server<R> {
                 }
                 connection.wake(&mut self.effects);
             }
+            // An attempt may still be committed, so the client must get no error. A tick proposes
+            // the batch again, and its number makes it take effect once.
             Failure::Unknown | Failure::DiskFull | Failure::OverQuota => {
-                (flight.is_in_doubt, flight.has_failed) = (true, true);
+                flight.is_in_doubt = true;
+                flight.has_failed = true;
             }
         }
     }
