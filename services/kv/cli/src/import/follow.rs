@@ -15,7 +15,7 @@ use synod_cli::{note, outln};
 use synod_kv_client::mvcc::{Checksum, Configure, Error, Following, Import, Output, Read, Write};
 use synod_kv_client::{Clerk, RequestError};
 use synod_kv_etcd::messages::{AuthUserListRequest, Event, EventType};
-use synod_kv_etcd::{AWAITS_AUTHENTICATION, Status};
+use synod_kv_etcd::{AWAITS_AUTHENTICATION, Code, Status};
 use synod_lifecycle::FeatureLevel;
 use tokio::time::sleep;
 
@@ -52,7 +52,8 @@ pub(super) async fn run(
                 note!("etcd has compacted changes that the store lacks; copying all keys again");
                 (following, is_copy_usable) = (None, false);
             }
-            Break::Source(status) => {
+            // An outage is awaited until the switch-over. No new connection restores a lost right.
+            Break::Source(status) if status.code != Code::PermissionDenied => {
                 note!("etcd at {}: {}; trying again", source.args.etcd, status.message);
                 sleep(CHECK_INTERVAL).await;
                 // A new connection also replaces an expired token. The next round reports a failure.
