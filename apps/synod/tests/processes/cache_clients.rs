@@ -4,9 +4,10 @@
 //! `SYNOD_TEST_VALKEY_CLI` the program `valkey-cli`.
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
+use synod_io::process::KillOnDrop;
 
 use crate::cluster::{Cluster, Ran, run, three_ports};
 use crate::manual::root;
@@ -56,7 +57,7 @@ fn address<'a>(status: &'a Value, node: usize, port: &str) -> &'a str {
 }
 
 /// The process of `libraries.py`.
-struct Libraries(Child);
+struct Libraries(KillOnDrop);
 
 impl Libraries {
     /// Waits until every library has completed more rounds. Returns the errors since the last call.
@@ -67,13 +68,6 @@ impl Libraries {
         let report: Value = serde_json::from_str(&line).expect("the libraries make progress");
         assert_eq!(report["lost_sessions"], 0, "{report}");
         report["failures"].as_array().unwrap().iter().map(Value::to_string).collect()
-    }
-}
-
-impl Drop for Libraries {
-    fn drop(&mut self) {
-        self.0.kill().ok();
-        self.0.wait().ok();
     }
 }
 
@@ -90,8 +84,9 @@ async fn libraries_survive_kills(is_safe: bool) {
     let mut command = Command::new(python);
     command.arg(root().join("apps/synod/tests/processes/cache_clients/libraries.py"));
     command.arg(format!("redis://{}", address(&status, 1, "plain")));
-    let mut libraries =
-        Libraries(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+    let mut libraries = Libraries(KillOnDrop(
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap(),
+    ));
     let mut errors = libraries.progress();
 
     // Only a write that is in flight at a failover may fail, or be lost outside safe mode. The limit

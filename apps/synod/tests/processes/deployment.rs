@@ -3,23 +3,15 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
+use synod_io::process::KillOnDrop;
 use synod_tls::{Connector, Files, Tls};
 
 use crate::cluster::{Cluster, run, synod, three_ports, until};
 use crate::kv_http::Reply;
 use crate::manual::root;
-
-/// Kills the process when a test fails.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.0.kill().and_then(|()| self.0.wait()).ok();
-    }
-}
 
 /// Makes `command` a node that only variables configure. Returns its HTTP address.
 fn configure(command: &mut Command, services: &str) -> String {
@@ -52,7 +44,7 @@ async fn a_secure_node_starts_from_variables_and_exports_every_metric_of_the_ale
     command.env("SYNOD_NODE_TLS_CA", "certs/ca.pem").env("SYNOD_NODE_TLS_CERT", "overridden.pem");
     command.env("SYNOD_NODE_BACKUP_DIR", dir.path().join("backups"));
     command.args(["--set", "tls.cert=certs/any.pem", "--dir", "flag"]);
-    let _node = Running(command.spawn().unwrap());
+    let _node = KillOnDrop(command.spawn().unwrap());
     let file = |name: &str| dir.path().join("certs").join(name);
     let own = Some((file("root.pem"), file("root.key")));
     let files = Files { own, ..Files::trusting(file("ca.pem")) };
@@ -98,7 +90,7 @@ async fn http_writes_never_reach_another_cluster_at_a_members_address() {
     let mut command = synod(dir.path());
     configure(&mut command, "kv");
     let hosts = format!("{}:{port}:{}", cluster.clients[1], port + 1);
-    let _other = Running(command.args(["--cluster", "ff", "--hosts", &hosts]).spawn().unwrap());
+    let _other = KillOnDrop(command.args(["--cluster", "ff", "--hosts", &hosts]).spawn().unwrap());
     let plain = Connector::default();
     wait_until_ready(&plain, &format!("127.0.0.1:{}", port + 1)).await;
     cluster.run(1);
@@ -204,7 +196,7 @@ async fn process_one_reaps_orphans_and_stops_on_sigterm() {
     command.args(["--pid", "--kill-child", "sh", "-c", "sleep 600 & exec \"$@\"", "sh"]);
     command.arg(env!("CARGO_BIN_EXE_synod")).current_dir(dir.path());
     let address = configure(&mut command, "kv");
-    let mut unshare = Running(command.spawn().unwrap());
+    let mut unshare = KillOnDrop(command.spawn().unwrap());
     wait_until_ready(&Connector::default(), &address).await;
     let first = children(&unshare.0.id().to_string()).remove(0);
     let orphan = children(&first).remove(0);

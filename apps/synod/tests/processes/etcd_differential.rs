@@ -16,9 +16,10 @@ mod watches;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use synod_error::{ErrorMessage, message};
+use synod_io::process::KillOnDrop;
 use synod_kv_etcd::Status;
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{
@@ -41,7 +42,7 @@ const MAX_WATCHES: usize = 12;
 
 /// A running etcd process.
 struct Etcd {
-    process: Child,
+    _process: KillOnDrop,
     _dir: TempDir,
 }
 
@@ -58,15 +59,11 @@ impl Etcd {
         command.arg(format!("default={peer}"));
         command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
         command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-        let etcd = Self { process: command.stderr(Stdio::null()).spawn().unwrap(), _dir: dir };
+        let etcd = Self {
+            _process: KillOnDrop(command.stderr(Stdio::null()).spawn().unwrap()),
+            _dir: dir,
+        };
         Some((etcd, connect(&client).await))
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        self.process.kill().ok();
-        self.process.wait().ok();
     }
 }
 

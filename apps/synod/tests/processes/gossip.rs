@@ -3,10 +3,11 @@
 use std::fs::{self, File};
 use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
+use synod_io::process::KillOnDrop;
 use tempfile::TempDir;
 
 use crate::cluster::{Ran, run, synod, three_ports};
@@ -14,7 +15,7 @@ use crate::signals;
 
 /// A background command whose output goes to the files `out` and `err`.
 struct Running {
-    child: Child,
+    child: KillOnDrop,
     dir: TempDir,
     /// The value of `--name`.
     name: Option<String>,
@@ -32,7 +33,7 @@ impl Running {
             .spawn()
             .unwrap();
         let name = words.split(' ').skip_while(|word| *word != "--name").nth(1).map(Into::into);
-        Self { child, dir, name }
+        Self { child: KillOnDrop(child), dir, name }
     }
 
     fn first() -> Self {
@@ -85,13 +86,6 @@ impl Running {
 
     fn signal(&self, signal: Signal) {
         signals::send(Pid::from_child(&self.child), signal).unwrap();
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.child.kill().ok();
-        self.child.wait().ok();
     }
 }
 

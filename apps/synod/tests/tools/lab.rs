@@ -2,10 +2,10 @@
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use synod_io::process::Signal;
+use synod_io::process::{KillOnDrop, Signal};
 use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
 
@@ -17,21 +17,12 @@ fn synod(arguments: &str) -> (Option<i32>, String) {
     (ran.status.code(), String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap())
 }
 
-struct RunningLab(Child);
-
-impl Drop for RunningLab {
-    fn drop(&mut self) {
-        self.0.kill().ok();
-        self.0.wait().ok();
-    }
-}
-
 /// Runs the `synod lab` command in `text`, and returns the state that its page would show.
 fn open_printed_command(text: &str) -> Value {
     let link = text.split_once(" lab --link '").unwrap().1.split_once('\'').unwrap().0;
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     command.args(["lab", "--link", link, "--port", "0", "--no-open"]);
-    let mut lab = RunningLab(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
+    let mut lab = KillOnDrop(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
     let url = BufReader::new(lab.0.stdout.take().unwrap()).lines().next().unwrap().unwrap();
     let (address, fragment) = url.strip_prefix("http://").unwrap().split_once("/#").unwrap();
     assert!(address.starts_with("127.0.0.1:") && fragment.starts_with("open+"), "{url}");
@@ -138,7 +129,7 @@ fn an_interrupted_test_kills_its_nodes() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     command.args(["lab", "test", "echo", "--node-count", "1", "--bin", "sh", "--", "-c"]);
     command.arg("echo $$ >pipe; exec sleep 60").current_dir(folder.path()).stderr(Stdio::null());
-    let mut lab = RunningLab(command.spawn().unwrap());
+    let mut lab = KillOnDrop(command.spawn().unwrap());
     let node: u32 = std::fs::read_to_string(&pipe).unwrap().trim().parse().unwrap();
 
     synod_io::process::signal(lab.0.id(), Signal::INT).unwrap();

@@ -1,19 +1,12 @@
 //! `synod cache import`, from a real Valkey. `SYNOD_TEST_VALKEY_CLI` names a program in its folder.
 
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+
+use synod_io::process::KillOnDrop;
 
 use super::{Client, connect, start};
 use crate::cluster::{three_ports, until};
-
-struct Valkey(Child);
-
-impl Drop for Valkey {
-    fn drop(&mut self) {
-        self.0.kill().ok();
-        self.0.wait().ok();
-    }
-}
 
 #[tokio::test]
 async fn every_type_is_imported_from_valkey_and_goes_back() {
@@ -21,7 +14,7 @@ async fn every_type_is_imported_from_valkey_and_goes_back() {
     let (mut command, port) =
         (Command::new(cli.with_file_name("valkey-server")), three_ports().to_string());
     command.args(["--bind", "127.0.0.1", "--port", &port, "--save", "", "--requirepass", "p@ss"]);
-    let Ok(_valkey) = command.stdout(Stdio::null()).spawn().map(Valkey) else {
+    let Ok(_valkey) = command.stdout(Stdio::null()).spawn().map(KillOnDrop) else {
         return synod_skip::skipped(
             "valkey-server is not installed; SYNOD_TEST_VALKEY_CLI names its folder's valkey-cli",
         );
