@@ -9,6 +9,7 @@ use synod_cluster::config::{Setting, Settings};
 use synod_cluster::layout::{node_file, prepare_with};
 use synod_cluster::listening::Listening;
 use synod_consensus::Role;
+use synod_error::ErrorMessage;
 use synod_queue::Queue;
 use synod_runtime::{AnyNode, DiskReserve, Oneshot, Resolver, start_mixed};
 use synod_service::{Base, Front, Node, Startup};
@@ -20,10 +21,11 @@ use inbox::DECLARATION;
 const FILE: &str = "id = 1\ndir = '/d'\ncluster = '1'\nservices = ['kv', 'inbox', 'cache']\n\
     node = [{ id = 1, client = 'db:7101', peer = 'db:7201' }]\n";
 
-fn read(text: &str) -> Result<Node, String> {
+fn read(text: &str) -> Result<Node, ErrorMessage> {
     DECLARATION.profile.declare();
     let node = Node::of(Path::new("node.toml"), text).map_err(|error| error.what)?;
-    DECLARATION.check(&node).map(|()| node)
+    DECLARATION.check(&node)?;
+    Ok(node)
 }
 
 #[test]
@@ -52,11 +54,11 @@ fn errors_name_the_invalid_setting() {
         ("outbox.address = 'db:1'", "unknown field `outbox`"),
         ("tls.ca = 'ca.pem'", "has no login"),
     ] {
-        let what = read(&format!("{FILE}{setting}")).unwrap_err();
+        let what = read(&format!("{FILE}{setting}")).unwrap_err().to_string();
         assert!(what.contains(words), "{what}");
     }
     let unnamed = FILE.replace("'inbox', ", "") + "inbox.max_task_bytes = 9";
-    assert!(read(&unnamed).unwrap_err().contains("does not name \"inbox\""));
+    assert!(read(&unnamed).unwrap_err().to_string().contains("does not name \"inbox\""));
 }
 
 /// Starts a node that hosts only the inbox.

@@ -31,6 +31,8 @@ pub(crate) enum End {
     Gone,
     /// The server closes the connection with this reason.
     Part(Goodbye),
+    /// The server refuses the credentials with this reason.
+    Denied(String),
     /// The client does not read what it is sent.
     Stalled,
 }
@@ -82,11 +84,18 @@ pub(crate) async fn run(shared: &Arc<Shared>, arrival: Arrival, place: &Connecti
         End::Stalled => {
             shared.metrics.stalled.inc();
         }
+        End::Denied(why) => {
+            // The audit log has the denial.
+            shared.metrics.garbled.inc();
+            let goodbye = denied(why);
+            tracing::debug!(%goodbye, "closing a client's connection");
+            part(stream, &goodbye).await;
+        }
         End::Part(goodbye) => {
-            if let Goodbye::Malformed(why) = &goodbye {
+            if matches!(goodbye, Goodbye::Malformed(_)) {
                 shared.metrics.garbled.inc();
-                // Denials are in the audit log. This text never varies, so the log folds its repeats.
-                if let (false, Ok(from)) = (why.starts_with(DENIED), stream.socket().peer_addr()) {
+                // This text never varies, so the log folds its repeats.
+                if let Ok(from) = stream.socket().peer_addr() {
                     tracing::warn!(
                         address = %from.ip(),
                         "a caller at the client port does not speak its protocol"
@@ -124,7 +133,7 @@ async fn identify(shared: &Shared, stream: &mut Stream, input: &mut Input) -> Re
     }
     let caller =
         shared.http.security().identify(&Origin::of(stream), authorization.as_deref()).await;
-    caller.map(Permit::new).map_err(|why| End::Part(denied(why.to_string())))
+    caller.map(Permit::new).map_err(|why| End::Denied(why.to_string()))
 }
 
 /// Performs the handshake. Returns the client's protocol version and permissions.
