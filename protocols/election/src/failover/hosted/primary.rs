@@ -138,7 +138,12 @@ impl Shard {
         let granted = |voter| primary.grants.get(&voter).copied();
         let start_ns = voters.reached(|voter| granted(voter).map(|(_, start)| start)).flatten();
         let version = voters.reached(|voter| granted(voter).map(|(version, _)| version)).flatten();
-        if start_ns > primary.lease_start_ns {
+        // The user answers a new lease with a report, which is all that a sole voter needs for the
+        // next lease. Without waiting for a heartbeat, the two would keep a processor busy.
+        let must_wait = voters.is_quorum(|voter| voter == config.node)
+            && primary.lease_start_ns.is_some()
+            && primary.unanswered_beats == 0;
+        if start_ns > primary.lease_start_ns && !must_wait {
             primary.lease_start_ns = start_ns;
             primary.unanswered_beats = 0;
         }

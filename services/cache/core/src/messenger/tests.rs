@@ -1,7 +1,6 @@
 //! Idle hosts on a network without delay, whose messages are counted.
 
 use alloc::collections::BTreeSet;
-use alloc::vec;
 use core::mem;
 use core::time::Duration;
 
@@ -34,7 +33,7 @@ impl Hosts {
         let place = |node: &NodeId| Placement {
             shard: node.0 as u32,
             founders: all.clone(),
-            hosts: vec![*node, NodeId((node.0 + 1) % count)],
+            hosts: (0..count.min(2)).map(|next| NodeId((node.0 + next) % count)).collect(),
         };
         let shards = all.iter().map(place).collect();
         let layout = Layout { version: 1, hosts: all.clone(), is_safe: false, shards };
@@ -152,6 +151,23 @@ fn idle_traffic_per_peer(count: u64, uses_deltas: bool) -> (usize, usize) {
     let bytes: usize = hosts.sent.iter().map(|signal| encoded(signal).len()).sum();
     let peers = count as usize - 1;
     (hosts.sent.len().div_ceil(peers), bytes.div_ceil(peers))
+}
+
+#[test]
+fn a_sole_host_renews_its_lease_only_at_heartbeats() {
+    let node = NodeId(0);
+    let mut hosts = Hosts::settled(1, |_| true);
+    let assigned = hosts.hosts[0].view();
+
+    // A server answers each new assignment with a report, so a report must not always cause one.
+    hosts.now = hosts.now + Duration::from_micros(100);
+    let (report, _) = hosts.describe(node);
+    hosts.request(node, MessengerRequest::Election(hosted::Request::Report(report)));
+    hosts.step(node, Input::Flush);
+    assert_eq!(hosts.hosts[0].view(), assigned);
+
+    hosts.run(1);
+    hosts.assert_leases();
 }
 
 #[test]
