@@ -22,6 +22,9 @@ use crate::segment::name;
 /// Bytes read from the oldest segment per sync, in whole batches. Raised to twice the sync's own
 /// size if that is more.
 const READ_BYTES: u64 = 4 << 20;
+/// The same for a sync that commits wait for. Direct writes leave nothing in the page cache, so
+/// these reads go to the disk.
+const BUSY_READ_BYTES: u64 = 256 << 10;
 /// Maximum bytes copied per sync. Raised to the sync's own size, or to one record, if that is more.
 const COPY_BYTES: usize = 1 << 20;
 
@@ -115,7 +118,8 @@ impl Copier {
 
         // The limits bound the delay of this sync. They grow with its size, so that copying keeps
         // up with heavy writing.
-        let stop = source.offset + READ_BYTES.max(2 * written as u64);
+        let least_bytes = if written == 0 { READ_BYTES } else { BUSY_READ_BYTES };
+        let stop = source.offset + least_bytes.max(2 * written as u64);
         let most = COPY_BYTES.max(written);
         loop {
             while let Some(record) = first_record(&source.body[source.at..]) {
