@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate};
@@ -16,8 +17,13 @@ const SIZE_BYTES: u64 = 1 << 30;
 /// The file system's smallest unit of allocation.
 const BLOCK_BYTES: u64 = 4096;
 
-/// Mount options with which ext4 keeps as little as it may of what was not synced.
-const FORGETFUL: &str = "loop,commit=600,data=writeback,noauto_da_alloc";
+/// Mount options with which ext4 keeps as little as it may of what is in the page cache. Direct
+/// writes, such as the log's, survive without a sync.
+const LOSES_CACHED_WRITES: &str = "loop,commit=600,data=writeback,noauto_da_alloc";
+
+/// Mount options with which direct writes pass through the journal, and are lost with it. But a sync
+/// of one file then saves all others, so power cuts alternate between the two.
+const LOSES_DIRECT_WRITES: &str = "loop,commit=600,data=journal";
 
 /// Shuts down the file system at the first argument without flushing its journal. The assertion must
 /// stay: after a failed mount, the call would shut down the file system of the host.
@@ -36,6 +42,8 @@ os.close(fd)
 pub(crate) struct Disk {
     image: PathBuf,
     mount: PathBuf,
+    /// Whether the last `remount` used `LOSES_CACHED_WRITES`.
+    loses_cached_writes: AtomicBool,
 }
 
 impl Disk {
@@ -55,7 +63,11 @@ impl Disk {
         run("fsfreeze", &["-u".as_ref(), mount]).ok();
         run("umount", &[mount]).ok();
         run("mount", &["-o".as_ref(), "loop".as_ref(), image, mount])?;
-        let disk = Self { image: image.to_owned(), mount: mount.to_owned() };
+        let disk = Self {
+            image: image.to_owned(),
+            mount: mount.to_owned(),
+            loses_cached_writes: AtomicBool::new(false),
+        };
         disk.free();
         Ok(disk)
     }
@@ -114,8 +126,11 @@ impl Disk {
 
     /// Mounts the disk again after a cut, and checks that the cut has lost unsynced data.
     pub(crate) fn restore_power(&self) -> Result<(), String> {
+        // In the other mode, any sync of the running node may have saved the canary.
+        let must_be_lost = self.loses_cached_writes.load(Ordering::Relaxed);
         self.remount()?;
-        let has_survived = self.canary().metadata().is_ok_and(|file| file.len() > 0);
+        let has_survived =
+            must_be_lost && self.canary().metadata().is_ok_and(|file| file.len() > 0);
         // The canary is usually gone.
         std::fs::remove_file(self.canary()).ok();
         if has_survived { Err("a file that was not synced has survived".into()) } else { Ok(()) }
@@ -130,7 +145,9 @@ impl Disk {
                 unmount()
             })
         })?;
-        run("mount", &["-o".as_ref(), FORGETFUL.as_ref(), &self.image, &self.mount])
+        let loses_cached_writes = !self.loses_cached_writes.fetch_not(Ordering::Relaxed);
+        let options = if loses_cached_writes { LOSES_CACHED_WRITES } else { LOSES_DIRECT_WRITES };
+        run("mount", &["-o".as_ref(), options.as_ref(), &self.image, &self.mount])
     }
 
     fn canary(&self) -> PathBuf {
@@ -188,7 +205,15 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn a_power_cut_loses_what_was_not_synced_and_needs_the_right_image() {
+        use std::io::Write;
+
+        use rustix::fs::{Mode, OFlags};
+
+        #[repr(align(4096))]
+        struct Block([u8; 4096]);
+
         let temporary = tempfile::tempdir().unwrap();
         let dir = temporary.path().canonicalize().unwrap();
         let made = Disk::make(&dir.join("image"), &dir.join("disk"));
@@ -199,10 +224,18 @@ mod tests {
         disk.try_power_cut().unwrap();
         let file = dir.join("disk/file");
         synod_io::file::write_durably(&file, b"synced").unwrap();
+
+        // The log writes directly into blocks that exist.
+        let segment = dir.join("disk/segment");
+        synod_io::file::write_durably(&segment, &[0; 4096]).unwrap();
+        let direct = rustix::fs::open(&segment, OFlags::WRONLY | OFlags::DIRECT, Mode::empty());
+        let block = Block([7; 4096]);
+        File::from(direct.unwrap()).write_all(&block.0).unwrap();
         std::fs::write(dir.join("disk/unsynced"), "lost").unwrap();
         disk.cut_power().unwrap();
         disk.restore_power().unwrap();
         assert_eq!(std::fs::read(&file).unwrap(), b"synced");
+        assert!(std::fs::read(&segment).unwrap() == [0; 4096], "the direct write has survived");
         assert_eq!(std::fs::read(dir.join("disk/unsynced")).unwrap_or_default(), b"");
 
         // The guard refuses, so the disk goes on working, and the canary shows that there was no cut.
