@@ -5,6 +5,7 @@ lengths and numbers of keys. A small one, such as 0.002, shows that a benchmark 
 """
 
 import json
+import math
 import os
 import subprocess
 import time
@@ -18,11 +19,14 @@ import results
 
 SCALE_VARIABLE = "BENCH_SCALE"
 EARLIER_VARIABLE = "SYNOD_EARLIER"
+LONG_VARIABLE = "BENCH_LONG"
 CURRENT, EARLIER = "synod", "earlier"
 # The longest wait for the background work of the previous system.
 SETTLE_S = 30
 # A round is planned for this many times the operations that it needs, because the rate varies.
-MARGIN = 1.2
+MARGIN = 1.05
+# The warm-up of a load, and each try of a shape, as parts of the shortest round.
+WARM_UP_SHARE, TRY_SHARE = 0.4, 0.2
 # A round that is scaled below this might complete no request.
 MIN_SECONDS = 0.5
 
@@ -45,16 +49,21 @@ Builds = Mapping[str, Load]
 class Length(NamedTuple):
     """A round lasts at least this long, and has at least this many operations."""
 
-    seconds: float = 20
+    seconds: float = 10
     operations: int = 0
 
-    def scaled_seconds(self) -> float:
-        return max(MIN_SECONDS, self.seconds * scale())
+    def scaled_seconds(self, share: float = 1) -> float:
+        return max(MIN_SECONDS, share * self.seconds * scale())
 
 
-# etcd and ZooKeeper write a snapshot every 100,000 writes. This many values of 256 bytes also exceed the 64 MiB of log
-# from which synod writes one.
-WITH_SNAPSHOTS = Length(operations=250_000)
+def for_writes(in_flight: int) -> Length:
+    """The length of a round that writes values of 256 bytes to 50,000 keys."""
+    # A snapshot's pause delays only the requests in flight. So few cannot reach the p99, and would take minutes to
+    # cause a snapshot. BENCH_LONG waits for that too.
+    if in_flight < 10 and LONG_VARIABLE not in os.environ:
+        return Length()
+    # etcd and ZooKeeper write a snapshot every 100,000 writes, and synod after 64 MiB of log.
+    return Length(operations=250_000)
 
 
 def scale() -> float:
@@ -106,31 +115,39 @@ def best_shape(shapes: Mapping[str, Load], length: Length) -> str:
     names = list(shapes)
     if len(names) == 1:
         return names[0]
-    seconds = length.scaled_seconds()
-    run(shapes[names[0]], seconds)
+    run(shapes[names[0]], length.scaled_seconds(WARM_UP_SHARE))
 
     # Trying the shapes there and back cancels a steady change of the peer's speed.
     rates = dict.fromkeys(names, 0.0)
     for name in names + names[::-1]:
-        rates[name] += run(shapes[name], seconds / 4).rate / 2
+        rates[name] += run(shapes[name], length.scaled_seconds(TRY_SHARE)).rate / 2
     print("the peer's rates: " + "; ".join(f"{name}: {rate:,.0f}" for name, rate in rates.items()), flush=True)
     return max(names, key=rates.__getitem__)
+
+
+def run_round(load: Load, seconds: float, operations: float) -> Sample:
+    """Runs on until the round has its operations. To repeat a slow round instead would hide the stall that slowed it."""
+    sample = run(load, seconds)
+    while (missing := operations - sample.rate * seconds) > 0:
+        more_s = max(1, math.ceil(MARGIN * missing / sample.rate))
+        more = load(more_s)
+        rate = (sample.rate * seconds + more.rate * more_s) / (seconds + more_s)
+        # The p99 of the whole lies between those of its parts. The longer part's is the best estimate.
+        sample = Sample(rate, sample.p99_ms if seconds >= more_s else more.p99_ms)
+        seconds += more_s
+    return sample
 
 
 def measure(loads: Sequence[Load], length: Length) -> list[list[Sample]]:
     """For each load, the sample of each round. A warm-up comes first, whose rate determines the length of a round."""
     least_s, operations = length.scaled_seconds(), length.operations * scale()
-    rates = [run(load, least_s).rate for load in loads]
+    rates = [run(load, length.scaled_seconds(WARM_UP_SHARE)).rate for load in loads]
     samples: list[list[Sample]] = [[] for _ in loads]
     for number in range(results.MIN_ROUNDS):
         for index in in_turn(range(len(loads)), number):
-            # A round with too few operations may have missed the snapshot, and is repeated at its own rate.
-            while len(samples[index]) == number:
-                seconds = max(least_s, MARGIN * operations / rates[index])
-                sample = run(loads[index], seconds)
-                rates[index] = sample.rate
-                if sample.rate * seconds >= operations:
-                    samples[index].append(sample)
+            sample = run_round(loads[index], max(least_s, MARGIN * operations / rates[index]), operations)
+            rates[index] = sample.rate
+            samples[index].append(sample)
     return samples
 
 

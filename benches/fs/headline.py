@@ -29,7 +29,7 @@ import rounds
 
 PEER = "moosefs-fsync"
 COPIES = 2
-OPERATIONS = rounds.scaled(10_000)
+OPERATIONS = rounds.scaled(5_000)
 LARGE_MIB = rounds.scaled(256)
 RECORD = loads.BLOCK[:1024]
 # The longest wait for the background work of the previous load.
