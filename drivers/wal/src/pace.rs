@@ -43,6 +43,7 @@ impl Activity {
             busy_until: now,
             first_log_bytes: log_bytes,
             last_log_bytes: log_bytes,
+            max_growth_bytes: MAX_GROWTH_BYTES,
         }
     }
 
@@ -66,6 +67,7 @@ pub struct Pacer {
     /// The log's bytes when the write began, and after its last step.
     first_log_bytes: u64,
     last_log_bytes: u64,
+    max_growth_bytes: u64,
 }
 
 /// The size that the next step of a background write should have.
@@ -78,6 +80,13 @@ pub enum Step {
 }
 
 impl Pacer {
+    /// Ends the pauses early enough for a log that refuses writes once it has grown by `room_bytes`.
+    #[must_use]
+    pub fn within(self, room_bytes: u64) -> Self {
+        // The rest of the write needs the other three quarters, even at full speed.
+        Self { max_growth_bytes: self.max_growth_bytes.min(room_bytes / 4), ..self }
+    }
+
     /// Ends a step, after which the write has `written_bytes` in all. May sleep for a few
     /// milliseconds.
     pub fn end_step(&mut self, written_bytes: u64) -> Step {
@@ -97,7 +106,8 @@ impl Pacer {
 
         let growth_bytes = log_bytes - self.first_log_bytes;
         let is_ahead = growth_bytes <= written_bytes / MIN_LEAD;
-        let is_overdue = growth_bytes >= MAX_GROWTH_BYTES || now - self.began_at >= MAX_PACED_TIME;
+        let is_overdue =
+            growth_bytes >= self.max_growth_bytes || now - self.began_at >= MAX_PACED_TIME;
         let pause = ((now - self.resumed_at) * PAUSE_FACTOR).min(MAX_PAUSE);
         (now < self.busy_until && is_ahead && !is_overdue).then_some(pause)
     }
@@ -133,6 +143,16 @@ mod tests {
         activity.add(1000);
         assert_eq!(pacer.pause(now, 1999), None);
         assert!(pacer.pause(now, 2000).is_some());
+    }
+
+    #[test]
+    fn pauses_leave_most_of_a_small_room() {
+        let (activity, pacer, now) = begin();
+        let mut pacer = pacer.within(16 << 20);
+        activity.add(3 << 20);
+        assert!(pacer.pause(now, u64::MAX).is_some());
+        activity.add(1 << 20);
+        assert_eq!(pacer.pause(now, u64::MAX), None);
     }
 
     #[test]

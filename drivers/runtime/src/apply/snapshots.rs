@@ -148,9 +148,10 @@ impl Writer {
         yield_to_others();
 
         // A disk that lacks room needs the snapshot soon, in order to trim the log.
-        let lacks_room = self.memory.account().budget().pressure().lacks_room();
-        let pacer =
-            if lacks_room { Activity::default().pacer() } else { self.log_activity.pacer() };
+        let budget = self.memory.account().budget();
+        let room_bytes =
+            if budget.pressure().lacks_room() { 0 } else { budget.snapshot_room_bytes() };
+        let pacer = self.log_activity.pacer().within(room_bytes);
         match file::write_paced(&self.store, frozen, &self.stopped, pacer) {
             Ok((blob, claim)) => {
                 let index = frozen.index;

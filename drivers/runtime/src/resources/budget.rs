@@ -50,6 +50,8 @@ pub struct Plan {
     pub disk_bytes: u64,
     /// The size at which the log is trimmed while the states are small and the disk has room.
     pub log_bytes: u64,
+    /// The least that a group can still write once its snapshot is due, if that is known.
+    pub snapshot_room_bytes: Option<u64>,
 }
 
 /// The resources of one node. Clones refer to the same budget. The default has no limits.
@@ -181,6 +183,10 @@ impl Budget {
     #[must_use]
     pub fn total(&self, resource: Resource) -> u64 {
         self.0.total(&read(&self.0.accounts), resource)
+    }
+
+    pub(crate) fn snapshot_room_bytes(&self) -> u64 {
+        self.0.plan.snapshot_room_bytes.unwrap_or(u64::MAX)
     }
 
     /// The amount of `resource` that all services use.

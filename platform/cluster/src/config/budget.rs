@@ -36,6 +36,10 @@ impl Node {
             settings.snapshot_every_bytes.unwrap_or(usual.snapshot_every_bytes) as u64;
         let usual_bytes = kept_bytes.saturating_add(fresh_bytes).saturating_mul(2);
         plan.log_bytes = self.limits.log_trim_above_bytes.unwrap_or(usual_bytes);
+
+        // A snapshot is due at half of the limit at the latest, but not before `fresh_bytes`.
+        let max_bytes = settings.max_log_bytes.unwrap_or(usual.max_log_bytes) as u64;
+        plan.snapshot_room_bytes = Some(max_bytes.saturating_sub(fresh_bytes.max(max_bytes / 2)));
         plan
     }
 
