@@ -56,6 +56,10 @@ class Length(NamedTuple):
         return max(MIN_SECONDS, share * self.seconds * scale())
 
 
+# Reads, and writes to a cache, cause no background work that a round would have to wait for.
+IN_MEMORY = Length(seconds=5)
+
+
 def for_writes(in_flight: int) -> Length:
     """The length of a round that writes values of 256 bytes to 50,000 keys."""
     # A snapshot's pause delays only the requests in flight. So few cannot reach the p99, and would take minutes to
