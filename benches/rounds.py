@@ -47,10 +47,11 @@ Builds = Mapping[str, Load]
 
 
 class Length(NamedTuple):
-    """A round lasts at least this long, and has at least this many operations."""
+    """A round lasts at least this long, and has enough operations for a snapshot of synod or of the peer."""
 
     seconds: float = 10
     operations: int = 0
+    peer_operations: int = 0
 
     def scaled_seconds(self, share: float = 1) -> float:
         return max(MIN_SECONDS, share * self.seconds * scale())
@@ -67,7 +68,7 @@ def for_writes(in_flight: int) -> Length:
     if in_flight < 10 and LONG_VARIABLE not in os.environ:
         return Length()
     # etcd and ZooKeeper write a snapshot every 100,000 writes, and synod after 64 MiB of log.
-    return Length(operations=250_000)
+    return Length(operations=250_000, peer_operations=110_000)
 
 
 def scale() -> float:
@@ -142,13 +143,15 @@ def run_round(load: Load, seconds: float, operations: float) -> Sample:
     return sample
 
 
-def measure(loads: Sequence[Load], length: Length) -> list[list[Sample]]:
+def measure(ours: Sequence[Load], theirs: Sequence[Load], length: Length) -> list[list[Sample]]:
     """For each load, the sample of each round. A warm-up comes first, whose rate determines the length of a round."""
-    least_s, operations = length.scaled_seconds(), length.operations * scale()
+    loads = [*ours, *theirs]
+    least_s = length.scaled_seconds()
     rates = [run(load, length.scaled_seconds(WARM_UP_SHARE)).rate for load in loads]
     samples: list[list[Sample]] = [[] for _ in loads]
     for number in range(results.MIN_ROUNDS):
         for index in in_turn(range(len(loads)), number):
+            operations = scale() * (length.operations if index < len(ours) else length.peer_operations)
             sample = run_round(loads[index], max(least_s, MARGIN * operations / rates[index]), operations)
             rates[index] = sample.rate
             samples[index].append(sample)
@@ -178,7 +181,7 @@ def comparison(work: str, peer: str, unit: str, ours: Mapping[str, list[Sample]]
 def compare(works: Mapping[str, Builds], peers: Mapping[str, Load], unit: str, length: Length, shape: str = "") -> None:
     """Measures all these in the same rounds, and publishes a row for each work and each peer."""
     own_loads = [load for loads in works.values() for load in loads.values()]
-    samples = iter(measure([*own_loads, *peers.values()], length))
+    samples = iter(measure(own_loads, list(peers.values()), length))
     ours = {work: {build: next(samples) for build in loads} for work, loads in works.items()}
     for peer, theirs in zip(peers, samples, strict=True):
         for work, own in ours.items():
