@@ -5,9 +5,15 @@
 //! Control traffic goes first, and each kind of input is limited per turn. Groups without input
 //! cost nothing. All records of a turn go to the disk together.
 //!
-//! Next: [`input`], the handling of each kind of input; [`crate::core::group`], the state per group;
-//! [`crate::core::links`], the peers; [`crate::core::effects`], the effects; [`crate::core::publish`], the published
-//! status; [`verdict`], the health of each group.
+//! Start at `Core::turn`. A write takes several turns:
+//!
+//! 1. `take_calls` in [`input`] admits it (`requests/user.rs`) and steps the engine (`host.rs`).
+//! 2. `flush` performs the [`effects`]: a record for `storage/sync.rs`, and messages for the peers.
+//! 3. `take_durable` and `take_messages` bring the acknowledgements, until the engine commits.
+//! 4. `deliver` passes the committed entries to `apply/replica.rs`.
+//!
+//! [`group`] has the state of each group, [`links`] the peers, [`publish`] the published status, and
+//! [`verdict`] the health.
 
 mod deferral;
 mod disk;

@@ -3,7 +3,8 @@
 //! A driver steps the host through a batch of inputs, ends the batch with [`Host::flush`], and
 //! reports disk progress with [`Host::durable`]. Effects go to [`Outlets`].
 //!
-//! Next: `core`, which drives hosts in a real node; `step_log`, which logs each step.
+//! In a real node, `core.rs` drives the hosts. Next: the engine, such as `node.rs` in
+//! `protocols/raft`, and then `core/effects.rs`, which implements [`Outlets`].
 
 mod cadence;
 pub(crate) mod step_log;

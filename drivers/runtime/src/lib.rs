@@ -6,9 +6,9 @@
 //! [`DutiesHandle`] exchanges inputs and outputs with the duties of a group that this node leads.
 //!
 //! ```text
-//!   handles ──▶ doors ─┐                        ┌──▶ journal ──▶ sync thread ──▶ the log
-//!   peers   ──▶ inbox ─┼─▶ core: hosts, engines ┼──▶ outboxes ──▶ peers
-//!   disk    ──▶ inbox ─┘     (one task)         └──▶ pool ──▶ apply threads ──▶ replies
+//!   handles ──▶ queues ─┐                        ┌──▶ journal ──▶ sync thread ──▶ write-ahead log
+//!   peers   ──▶ inbox  ─┼─▶ core: hosts, engines ┼──▶ outboxes ──▶ peers
+//!   disk    ──▶ inbox  ─┘     (one task)         └──▶ pool ──▶ apply threads ──▶ replies
 //! ```
 //!
 //! * The **core** (`core`, [`host`]) takes pending input, steps the engines, and
@@ -16,7 +16,8 @@
 //!   blocks.
 //! * The **sync thread** (`storage`) makes one batch of records, of all groups, durable while the core
 //!   gathers the next. Held effects are released when the batch is durable.
-//! * The **apply threads** (`apply`) own the state machines and send replies.
+//! * The **apply threads** (`apply`) own the state machines and send replies. The core applies
+//!   brief work itself.
 //! * **Blobs** (`blobs`) have their own connections and threads.
 //!
 //! `api` has the public types, and `startup` builds a node from them. `requests` leads from a handle

@@ -1,4 +1,7 @@
 //! The write path of the log: one sync per batch. Opening a log is in [`crate::opening`].
+//!
+//! Start at [`Log::sync`], which the runtime's sync thread calls. Next: `disk.rs` or `direct.rs`,
+//! which make the system calls.
 
 mod reclaim;
 

@@ -1,6 +1,7 @@
 //! The handle through which programs send requests to a group and read its published status.
 //!
-//! Next: [`Reply`], which receives answers; [`Node`](crate::Node), which creates handles.
+//! A [`Node`](crate::Node) creates handles. Next: `requests/queue.rs`, where a request waits for
+//! the core. Its outcome returns through a [`Reply`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,6 +1,7 @@
 //! Delivery of a request's outcome to its caller.
 //!
-//! Next: [`Handle`](crate::Handle), which takes requests.
+//! Next: the service, which either implements [`Reply`] or awaits a [`Oneshot`], as
+//! `Handle::write` does.
 
 use std::vec::Drain;
 

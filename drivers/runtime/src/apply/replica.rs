@@ -1,8 +1,9 @@
 //! The state machine of one group. It is fed by an ordered queue of commits, installs, reads and
 //! snapshots, so that consensus never waits for applying.
 //!
-//! Next: [`crate::apply::work`], the queue; [`crate::apply::pool`], the threads that run it;
-//! [`crate::apply::snapshots`], which writes snapshots.
+//! [`crate::apply::pool`] calls `serve` with the queue of [`crate::apply::work`]. Next: `core/replica`
+//! calls the service's [`StateMachine::apply`], and each outcome goes to its caller's [`Reply`].
+//! [`crate::apply::snapshots`] writes the snapshots.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

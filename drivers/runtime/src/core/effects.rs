@@ -3,6 +3,9 @@
 //!
 //! Effects of all groups are gathered during a turn, and the core dispatches them at its end. The
 //! code that is generic over the log is kept minimal, at the end of this file.
+//!
+//! Next: `storage/sync.rs` for a record, `core/link.rs` for a message, and `handle_event` in
+//! `requests/user.rs` for a commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;

@@ -1,6 +1,7 @@
 //! The core's end of the link to one peer: queues messages, and wakes the connection's writer.
 //!
-//! Next: [`crate::core::deferral`], which decides when it writes.
+//! [`crate::core::deferral`] decides when the writer is woken. Next: `transport/outbox.rs`, and
+//! `transport/session.rs`, which writes to the socket and fills the inbox at the other end.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

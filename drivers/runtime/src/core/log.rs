@@ -4,7 +4,7 @@
 //! [`Replay`] during recovery, [`GroupLog`] while running, and [`Decoder`] for its bytes. The rest
 //! of a node is shared. These methods are called per message, batch or turn, never per entry.
 //!
-//! Next: [`crate::requests::user`], the other half of a group; [`crate::core::effects`], which performs effects.
+//! The other half of a group is [`crate::requests::user`]. Next: `host.rs`, which steps the engine.
 
 use std::any::Any;
 use std::sync::Arc;

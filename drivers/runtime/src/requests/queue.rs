@@ -1,7 +1,7 @@
 //! The bounded request queue (`RequestQueue`) between a group's handles and the core, and the signal
 //! (`RequestSignal`) that lists the groups with requests.
 //!
-//! Next: [`crate::core`], which takes the requests.
+//! Next: `Core::turn` in `core.rs`, which takes the requests with `take_calls` in `user.rs`.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};

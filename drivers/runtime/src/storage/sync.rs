@@ -1,6 +1,8 @@
 //! The sync thread: while it makes one batch of records durable, the core gathers the next.
 //!
-//! Next: [`Journal`], the core's end of it.
+//! The core appends records to the [`Journal`], a buffer in memory. Next: [`Log::sync`] in
+//! `drivers/wal` writes them. [`SyncReport::Durable`] then returns through `startup/threads.rs` and
+//! the inbox to `Core::take_durable`, which releases the effects that waited for the disk.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,8 +1,8 @@
 //! The leader: it collects the effects of requests in batches, and holds back their responses.
 //!
-//! `flush` passes a batch to the log, and `complete` releases its responses. Next: the driver
-//! carries out [`Output::Propose`] or [`Output::Confirm`], and the result enters at
-//! `server/log.rs`.
+//! `flush` passes a batch to the log, and `complete` releases its responses. Next: `Node::drive` in
+//! `services/cache/server/src/durable/node.rs` carries out [`Output::Propose`] or
+//! [`Output::Confirm`], and the result enters at this crate's `server/log.rs`.
 
 mod admission;
 mod databases;
@@ -62,7 +62,7 @@ pub(crate) struct Context<'a> {
 /// Requests that ran one after the other. A batch without records needs only a confirmation.
 #[derive(Debug, Default)]
 struct Batch {
-    /// The journals before the first request.
+    /// The positions of the databases' undo journals before the first request.
     marks: Marks,
     records: Vec<u8>,
     /// Each with its link and the number of its request.

@@ -1,7 +1,7 @@
 //! The durable mode as the service `redis` of a node. [`synod_cache_durable`] makes the decisions.
 //!
-//! A command passes `connection.rs`, `session`, `pipeline` and `node`, and then enters that crate,
-//! whose guide follows it to the log and back.
+//! A command passes `connection.rs`, `session`, `pipeline` and `node`, and then enters that crate
+//! (`services/cache/durable`), whose guide follows it to the log and back.
 //!
 //! | module | job |
 //! |---|---|

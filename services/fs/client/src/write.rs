@@ -1,8 +1,8 @@
 //! Writing a file: cuts the bytes into pieces, and performs the steps of each piece's write.
 //!
-//! `PieceWrite` in `core/src/client/write.rs` chooses the steps. A piece gets a lease on its chunk
-//! from the master, is pushed to the memory of the lease's chain, and is then submitted to the
-//! primary.
+//! `PieceWrite` in `services/fs/core/src/client/write.rs` chooses the steps. A piece needs a lease on
+//! its chunk from the master. The lease names a chain of chunk servers, of which the first is the
+//! primary. The piece is pushed to the memory of the chain, and is then submitted to the primary.
 //!
 //! Next: `server/src/push.rs` for the bytes, and `server/src/rounds.rs` for the submission.
 

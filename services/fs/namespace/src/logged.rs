@@ -4,7 +4,7 @@
 //! Writing such a file takes one command, and a temporary file never reaches a chunk server. A
 //! logged chunk has no holders. Readers and repairs get it from any member of the cluster.
 //!
-//! Next: `server/src/packer.rs` moves the contents to chunk servers.
+//! Next: `server/src/packer.rs` moves the contents to chunk servers, after the write is answered.
 
 use alloc::vec::Vec;
 

@@ -2,7 +2,8 @@
 //!
 //! `s3s` parses requests and checks their signatures. The master decides on keys, conditions and
 //! listings, each in one command or query. This crate checks permissions, computes digests and moves
-//! the bytes. It keeps no state, so every node can serve every request.
+//! the bytes. It keeps no state, so every node can serve every request. It reaches the master and
+//! the chunk servers as a client of the file system, starting at its own node's HTTP port.
 //!
 //! | module | job |
 //! |---|---|

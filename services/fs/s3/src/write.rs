@@ -1,8 +1,9 @@
 //! Stores, copies and removes objects. Each change is one command, with its conditions.
 //!
-//! A put receives its contents in `receive.rs`, and then gives them their key in one command. Small
-//! contents travel in that command. Larger ones are written to a draft first, so no reader sees a
-//! part of an object.
+//! Start at `put`. It receives the contents, and then gives them their key in one command. Contents
+//! with a stated length of up to 64 KiB (`MAX_CONTENTS_BYTES`) travel in that command, if the master
+//! has room. Others are first written to a draft, a file without a name, so no reader sees a part of
+//! an object.
 //!
 //! Next: `receive.rs` for the contents, and `Client::perform` in `client/src/inodes.rs` for the
 //! command.

@@ -4,7 +4,8 @@
 //! ARCHITECTURE.md describes. Checks that depend on one node's memory or disk belong here, because
 //! applying an entry must give the same result on every node.
 //!
-//! Next: `apply` and `read` in `namespace/src/state.rs`.
+//! Next: the runtime's `Handle::write` takes a command to the log, which calls `apply` in
+//! `namespace/src/state.rs`. A query goes to `read` there. `connection.rs` sends the result back.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;

@@ -3,8 +3,8 @@
 //! A round writes a batch of pushed pieces. Every server of the chain syncs it, and then the
 //! primary commits it at the master. The writes are acknowledged only after that commit.
 //!
-//! Next: `Store::prepare` in `store.rs` for the disk, and `commit` in `namespace/src/leases.rs` for
-//! the master.
+//! Next: `Store::prepare` in `store.rs` for the disk. The commit is a command without the bytes: it
+//! passes `master.rs` and the replicated log, and ends at `commit` in `namespace/src/leases.rs`.
 
 use std::sync::Arc;
 

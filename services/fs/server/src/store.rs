@@ -1,8 +1,8 @@
 //! Opens the chunk directory, and guards its replicas with locks, the disk reserve and the proof of
 //! ownership. Every function that touches a file blocks.
 //!
-//! Next: `core/src/server/replicas.rs` opens the replica, and `chunks/src/replica.rs` has its
-//! format on disk.
+//! Next, in `services/fs`: `core/src/server/replicas.rs` opens the replica, `chunks/src/replica.rs`
+//! has its format on disk, and `server/src/directory.rs` writes and syncs the file.
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io;

@@ -1,7 +1,8 @@
 //! Runs a command on the leader's state, and records its effects in the open batch.
 //!
 //! A plain command passes `bounded`, `alone`, `run` and `on`. Next: [`Keyspace::execute_admitted`],
-//! which has the commands of Redis, and then `Leader::conclude` in `requests.rs`.
+//! which finds the command in `keyspace/src/run/dispatch.rs`, and then `Leader::conclude` in
+//! `requests.rs`.
 
 use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Blocked, Flags, Keyspace, Kind, Now, OOM_ERROR, Reply, Watch};

@@ -1,7 +1,9 @@
 //! The inputs from the log: committed entries, snapshots, and the reports on proposals and reads.
 //!
 //! Next: `state.rs` applies the effects. `Leader::complete` and `Gateway::answer` pass the responses
-//! on, until an [`Output::Answer`] ends each request.
+//! on, until an [`Output::Answer`] ends each request. A write's response has two ways to its gateway:
+//! in the entry, and from the leader. The first to arrive counts. `Node::drive` in
+//! `services/cache/server/src/durable/node.rs` passes the answer to the connection.
 
 use super::Server;
 use crate::clock::Clock;

@@ -4,7 +4,9 @@
 //! are woken with one signal between threads.
 //!
 //! Start at `submit` and `drive`. Next: `server.rs` of [`synod_cache_durable`], which decides. Its
-//! proposals enter the log here, and return through `replica.rs`.
+//! proposals enter the log here, by the runtime's `Handle::call_all`, and return through
+//! `replica.rs`. That wakes `run`, whose `drive` sends each answer to `Session::call` in
+//! `pipeline.rs`.
 
 mod absence;
 

@@ -1,6 +1,7 @@
 //! The way of a client's commands to the leader and back.
 //!
-//! Start at `run_pending`. Next: `Node::submit` in `node.rs`.
+//! Start at `run_pending`. Next: `Node::submit` in `node.rs`. On the way back, `deliver` appends the
+//! replies to the output, which `round` in `connection.rs` writes to the socket.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

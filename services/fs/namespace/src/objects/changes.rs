@@ -1,6 +1,7 @@
 //! Changes buckets, drafts and objects. Each change checks all that can fail before it touches anything.
 //!
-//! Next: `logged.rs` keeps small contents, and `folders.rs` gives the object its name.
+//! Next: `../logged.rs` keeps small contents, and `folders.rs` gives the object its name. The result
+//! of a put returns through `server/src/master.rs` to `Gateway::commit` in `s3/src/write.rs`.
 
 use alloc::vec;
 use alloc::vec::Vec;
