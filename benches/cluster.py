@@ -1,6 +1,7 @@
 """What the scripts beside this file share: a local cluster of synod, and how figures are printed."""
 
 import collections
+import contextlib
 import json
 import os
 import pathlib
@@ -8,6 +9,7 @@ import re
 import select
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -111,6 +113,26 @@ def machine(program, folder):
 def median(values):
     values = sorted(values)
     return values[len(values) // 2] if values else float("nan")
+
+
+def free_ports(count: int) -> list[int]:
+    with contextlib.ExitStack() as stack:
+        probes = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        return [probe.getsockname()[1] for probe in probes]
+
+
+def until(what: str, is_true) -> None:
+    deadline = time.monotonic() + 120
+    while not is_true():
+        if time.monotonic() > deadline:
+            sys.exit(f"FAILED: timed out waiting until {what}")
+        time.sleep(0.2)
+
+
+def require(condition: object, what: str) -> None:
+    if not condition:
+        raise SystemExit(f"failed: {what}")
+    print(f"ok: {what}", flush=True)
 
 
 def skip(why):

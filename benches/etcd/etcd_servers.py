@@ -3,7 +3,6 @@
 import json
 import re
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
@@ -29,16 +28,6 @@ def find_etcd(folder: Path | None) -> tuple[Path, str]:
     return Path(str(etcd)).parent, version
 
 
-def free_ports(count: int) -> list[int]:
-    sockets = [socket.socket() for _ in range(count)]
-    for each in sockets:
-        each.bind(("127.0.0.1", 0))
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
-
-
 def find_leader(programs: Path, endpoints: list[str]) -> str:
     """The endpoint of the leader of either system, once all nodes answer."""
     control = [str(programs / "etcdctl"), "--endpoints", ",".join(endpoints)]
@@ -59,7 +48,7 @@ class Etcd:
         self.programs = programs
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
-        ports = free_ports(6)
+        ports = local.free_ports(6)
         self.clients = [f"http://127.0.0.1:{port}" for port in ports[:3]]
         peers = [f"http://127.0.0.1:{port}" for port in ports[3:]]
         members = ",".join(f"n{n}={peer}" for n, peer in enumerate(peers))

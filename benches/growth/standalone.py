@@ -3,13 +3,12 @@
 import json
 import os
 import signal
-import socket
 import subprocess
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
-from cluster import ROOT
+from cluster import ROOT, free_ports
 from costs import (
     Costs,
     Subject,
@@ -25,11 +24,6 @@ from hosted import small_files
 from wire import Connection
 
 GOSSIP_MEMBERS = 8
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 def job(program: str, folder: Path, words: int, *flags: object) -> Costs:
@@ -121,7 +115,7 @@ def gossip(program: str, _folder: Path, size: int) -> Costs:
 
         def load() -> None:
             for _ in range(GOSSIP_MEMBERS):
-                join(free_port(), size // GOSSIP_MEMBERS)
+                join(free_ports(1)[0], size // GOSSIP_MEMBERS)
             for port in members:
                 wait_for_facts(port, "fact", size)
 
@@ -135,14 +129,14 @@ def gossip(program: str, _folder: Path, size: int) -> Costs:
         costs = Costs(spend(pids, load), max(map(anonymous_mib, pids())))
         costs.idle = idle(pids)
         costs.operations = spend(pids, publish)
-        port = free_port()
+        port = free_ports(1)[0]
         costs.new_member = spend(pids, lambda: join(port, 0), lambda: wait_for_facts(port, "fact", size))
         return costs
 
 
 def cast(program: str, folder: Path, size: int) -> Costs:
     files = small_files(folder / "files", size)
-    group = ("--group", f"239.255.77.71:{free_port()}")
+    group = ("--group", f"239.255.77.71:{free_ports(1)[0]}")
     receive: list[object] = [program, "cast", "receive", folder / "inbox", "--once", *group]
     send: list[object] = [program, "cast", "send", files, "--receivers", 1, *group]
 

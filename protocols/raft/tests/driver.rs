@@ -122,6 +122,11 @@ pub(crate) fn matches(term: u64, index: u64) -> Message {
     Message::AppendReply { term: Epoch(term), result }
 }
 
+pub(crate) fn conflict(term: u64, previous: u64, last: u64, hint: EntryId) -> Message {
+    let result = AppendResult::Conflict { previous: Index(previous), last: Index(last), hint };
+    Message::AppendReply { term: Epoch(term), result }
+}
+
 pub(crate) fn heartbeat(term: u64, commit: u64) -> Message {
     let (commit, matched) = (Index(commit), Index::ZERO);
     Message::Heartbeat { term: Epoch(term), commit, matched, round: Some(0) }

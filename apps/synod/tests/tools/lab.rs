@@ -9,12 +9,11 @@ use synod_io::process::{KillOnDrop, Signal};
 use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
 
+use crate::synod_in;
+
 /// Returns the exit code and all output.
 fn synod(arguments: &str) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let ran = command.args(arguments.split(' ')).current_dir(root).output().unwrap();
-    (ran.status.code(), String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap())
+    synod_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), arguments)
 }
 
 /// Runs the `synod lab` command in `text`, and returns the state that its page would show.
@@ -88,9 +87,7 @@ fn a_protocol_and_a_lab_test_are_narrated_without_changing_their_runs() {
 
 /// Runs `synod lab` in a folder. Returns the exit code and all output.
 fn lab_in(folder: &Path, arguments: &str) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    let ran = command.arg("lab").args(arguments.split(' ')).current_dir(folder).output().unwrap();
-    (ran.status.code(), String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap())
+    synod_in(folder, &format!("lab {arguments}"))
 }
 
 #[test]

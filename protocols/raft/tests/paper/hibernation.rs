@@ -6,6 +6,7 @@ use synod_consensus::{Epoch, Event, Request, Role};
 use synod_engine::{Input, LinkState, NodeId, Token};
 use synod_raft::{Message, Timer};
 
+use super::membership::is_committed;
 use crate::cluster::{Cluster, Envelope, Founded as _, RaftCluster as _};
 use crate::driver::{Node, append, config, entry, matches};
 
@@ -44,13 +45,6 @@ fn link(cluster: &mut Cluster, at: u64, peer: u64, state: LinkState) {
     cluster.input(at, Input::Link { peer: NodeId(peer), state });
 }
 
-fn is_committed(cluster: &Cluster, token: u64) -> bool {
-    cluster.nodes[&1].events.iter().any(|event| match event {
-        Event::Committed { own, .. } => own.iter().any(|(_, own)| *own == Token(token)),
-        _ => false,
-    })
-}
-
 #[test]
 fn an_idle_group_sends_nothing_and_keeps_its_leader() {
     let mut cluster = asleep();
@@ -81,7 +75,7 @@ fn a_proposal_wakes_the_group_and_it_rests_again() {
     let mut cluster = asleep();
     cluster.at(1, |node| node.propose(7, "x"));
     cluster.settle();
-    assert!(is_committed(&cluster, 7) && !rests(&cluster));
+    assert!(is_committed(&cluster.nodes[&1], 7) && !rests(&cluster));
     cluster.run(Duration::from_secs(1));
     assert!(rests(&cluster));
     assert_eq!(cluster.commits(), [2; 3]);

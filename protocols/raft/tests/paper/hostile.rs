@@ -7,7 +7,7 @@ use synod_engine::{Engine, Random};
 use synod_raft::{AppendResult, Message, ReadId, ReadResult, Timer};
 
 use crate::driver::{
-    Node, RaftNode as _, Whole as _, append, batches, entry, founders, matches, pre_vote,
+    Node, RaftNode as _, Whole as _, append, batches, conflict, entry, founders, matches, pre_vote,
     pre_vote_reply, snapshot, vote,
 };
 
@@ -28,12 +28,6 @@ fn one_of_each() -> [Node; 3] {
 fn install(term: u64, snapshot: Snapshot, voters: &[u64]) -> Message {
     let members = founders(voters.iter().copied());
     Message::Install { term: Epoch(term), snapshot, members }
-}
-
-fn conflict(term: u64, previous: u64, last: u64, hint: (u64, u64)) -> Message {
-    let (previous, last, hint) = (Index(previous), Index(last), entry(hint.0, hint.1));
-    let result = AppendResult::Conflict { previous, last, hint };
-    Message::AppendReply { term: Epoch(term), result }
 }
 
 fn assert_ignored(message: &Message, from: u64) {
@@ -92,7 +86,7 @@ fn a_term_that_no_election_could_have_reached_is_ignored() {
 fn the_last_index_there_is_counts_no_further() {
     let [_, _, leader] = one_of_each();
     for (previous, last) in [(END, END), (END, 0), (4, END), (3, END), (END - 1, END)] {
-        assert_ignored(&conflict(5, previous, last, (END, END)), 2);
+        assert_ignored(&conflict(5, previous, last, entry(END, END)), 2);
     }
     let mut after = leader.clone();
     after.receive(
@@ -120,7 +114,7 @@ fn a_snapshot_without_voters_or_of_an_impossible_term_is_ignored() {
 #[test]
 fn replies_of_non_members_are_ignored() {
     assert_ignored(&matches(5, 9), 4);
-    assert_ignored(&conflict(5, 3, 1, (1, 1)), 4);
+    assert_ignored(&conflict(5, 3, 1, entry(1, 1)), 4);
     assert_ignored(&Message::HeartbeatReply { term: Epoch(5), round: 1, promise_ms: 0 }, 4);
     let id = ReadId { life: 1, number: 1 };
     let result = ReadResult::Index(Index(4));
@@ -139,7 +133,7 @@ fn peer_messages_that_claim_to_come_from_the_node_itself_are_ignored() {
     assert_ignored(&append(5, entry(4, 5), &[5], 4), 1);
     assert_ignored(&append(6, entry(4, 5), &[6], 4), 1);
     assert_ignored(&install(6, snapshot(9, 6), &[1, 2, 3]), 1);
-    assert_ignored(&conflict(5, 3, 1, (1, 1)), 1);
+    assert_ignored(&conflict(5, 3, 1, entry(1, 1)), 1);
 }
 
 /// Whether this message from node 2 has any effect on a node of any role.
@@ -250,7 +244,7 @@ fn nonsense(random: &mut Random) -> Message {
             Message::Append { term, previous: last, entries, commit: index }
         }
         6 => Message::AppendReply { term, result: AppendResult::Matches(index) },
-        7 => conflict(term.0, index.0, number(random, 4), (last.index.0, last.epoch.0)),
+        7 => conflict(term.0, index.0, number(random, 4), entry(last.index.0, last.epoch.0)),
         12 => Message::Pull { term, last, shared: entry(number(random, 4), number(random, 5)) },
         13 => {
             let terms = vec![random.between(1, 7); random.between(1, 3) as usize];

@@ -4,22 +4,16 @@ use std::time::Duration;
 
 use synod_consensus::{Epoch, Index};
 use synod_engine::{Input, LinkState, NodeId};
-use synod_raft::{AppendResult, EntryId, Message, Record, Timer};
+use synod_raft::{EntryId, Message, Record, Timer};
 
 use crate::cluster::{Cluster, Founded as _, RaftCluster as _};
 use crate::driver::{
-    Node, RaftNode as _, Whole as _, append, batches, config, entry, heartbeat, matches,
+    Node, RaftNode as _, Whole as _, append, batches, config, conflict, entry, heartbeat, matches,
 };
 
 /// Node 1 of three in term 3, with a log of the terms 1 1 2.
 fn follower() -> Node {
     Node::with_log(1, 3, 3, &[1, 1, 2])
-}
-
-fn conflict(term: u64, previous: u64, last: u64, hint: EntryId) -> Message {
-    let (previous, last) = (Index(previous), Index(last));
-    let result = AppendResult::Conflict { previous, last, hint };
-    Message::AppendReply { term: Epoch(term), result }
 }
 
 /// The appends sent to `peer`: the previous entry, and the first and last new index.

@@ -8,7 +8,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use synod_fs_client::inode::{Kind, Make};
 use synod_fs_client::{Client, Options};
 
-use super::{healthy, path, start};
+use super::webhdfs::start_extended;
+use super::{healthy, path};
 use crate::cluster::{Cluster, until};
 use crate::verbs::{expect, expect_all, objects};
 
@@ -49,15 +50,9 @@ fn put(cluster: &Cluster, words: &str) -> [u64; 2] {
     ["files", "skipped"].map(|field| summary[field].as_u64().unwrap())
 }
 
-async fn start_extended() -> (Cluster, Client) {
-    let (cluster, client) = start(1, "").await;
-    until("the level is 3", async || client.is_extended().await.ok()?.then_some(())).await;
-    (cluster, client)
-}
-
 #[tokio::test]
 async fn a_tree_keeps_its_modes_times_and_links_and_no_link_is_followed() {
-    let (cluster, client) = start_extended().await;
+    let (cluster, client) = start_extended(1).await;
     make_tree(&cluster);
     expect_all(&cluster, &[("fs put -r in /in", 0, "in/socket is left out")]);
     check_copy(&cluster, 123_456_789);
@@ -109,7 +104,7 @@ async fn a_tree_keeps_its_modes_times_and_links_and_no_link_is_followed() {
 
 #[tokio::test]
 async fn a_killed_upload_is_resumed_by_the_same_command() {
-    let (cluster, client) = start_extended().await;
+    let (cluster, client) = start_extended(1).await;
     fs::create_dir(cluster.path("in")).unwrap();
     (0..3).for_each(|name| fs::write(cluster.path(&format!("in/{name}")), "text").unwrap());
     // This file is too large to be finished before the kill.

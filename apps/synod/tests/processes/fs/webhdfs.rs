@@ -50,7 +50,7 @@ fn check(cluster: &Cluster, rows: &[(&str, &str, &str, u16, &str)]) {
     }
 }
 
-async fn start_extended(nodes: usize) -> (Cluster, Client) {
+pub(super) async fn start_extended(nodes: usize) -> (Cluster, Client) {
     let (cluster, client) = start(nodes, "").await;
     until("the level has risen", async || client.is_extended().await.ok()?.then_some(())).await;
     (cluster, client)

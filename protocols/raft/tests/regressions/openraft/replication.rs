@@ -2,18 +2,14 @@
 
 use synod_consensus::{Change, Epoch, Index, Output};
 use synod_engine::{Input, LinkState, NodeId, Random};
-use synod_raft::{AppendResult, EntryId, Message, Timer};
+use synod_raft::{Message, Timer};
 use synod_stage::OldLog;
 
 use crate::cluster::{Cluster, Envelope, Founded as _, RaftCluster as _};
-use crate::driver::{Disk, Node, RaftNode as _, Whole as _, add, append, config, entry, matches};
+use crate::driver::{
+    Disk, Node, RaftNode as _, Whole as _, add, append, config, conflict, entry, matches,
+};
 use crate::regressions::endings;
-
-fn conflict(term: u64, previous: u64, last: u64, hint: EntryId) -> Message {
-    let (previous, last) = (Index(previous), Index(last));
-    let result = AppendResult::Conflict { previous, last, hint };
-    Message::AppendReply { term: Epoch(term), result }
-}
 
 /// The last index that a majority of five holds, computed naively.
 fn quorum_index(matched: &[u64; 5]) -> u64 {
