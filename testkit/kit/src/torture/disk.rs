@@ -116,7 +116,10 @@ impl Disk {
 
     /// Discards all that was not synced, and fails all further I/O.
     pub(crate) fn cut_power(&self) -> Result<(), String> {
-        std::fs::write(self.canary(), "not synced").map_err(|error| error.to_string())?;
+        // In the other mode, any sync of the running node would save the canary.
+        if self.loses_cached_writes.load(Ordering::Relaxed) {
+            std::fs::write(self.canary(), "not synced").map_err(|error| error.to_string())?;
+        }
         // With -I, no variable of the environment can switch assertions off.
         run(
             "python3",
@@ -126,11 +129,8 @@ impl Disk {
 
     /// Mounts the disk again after a cut, and checks that the cut has lost unsynced data.
     pub(crate) fn restore_power(&self) -> Result<(), String> {
-        // In the other mode, any sync of the running node may have saved the canary.
-        let must_be_lost = self.loses_cached_writes.load(Ordering::Relaxed);
         self.remount()?;
-        let has_survived =
-            must_be_lost && self.canary().metadata().is_ok_and(|file| file.len() > 0);
+        let has_survived = self.canary().metadata().is_ok_and(|file| file.len() > 0);
         // The canary is usually gone.
         std::fs::remove_file(self.canary()).ok();
         if has_survived { Err("a file that was not synced has survived".into()) } else { Ok(()) }
