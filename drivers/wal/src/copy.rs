@@ -22,8 +22,8 @@ use crate::segment::name;
 /// Bytes read from the oldest segment per sync, in whole batches. Raised to twice the sync's own
 /// size if that is more.
 const READ_BYTES: u64 = 4 << 20;
-/// The same for a sync that commits wait for. Direct writes leave nothing in the page cache, so
-/// these reads go to the disk.
+/// Replaces `READ_BYTES` in a sync that commits wait for. Direct writes leave nothing in the page
+/// cache, so these reads go to the disk.
 const BUSY_READ_BYTES: u64 = 256 << 10;
 /// Maximum bytes copied per sync. Raised to the sync's own size, or to one record, if that is more.
 const COPY_BYTES: usize = 1 << 20;
