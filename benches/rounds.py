@@ -19,7 +19,6 @@ import results
 
 SCALE_VARIABLE = "BENCH_SCALE"
 EARLIER_VARIABLE = "SYNOD_EARLIER"
-LONG_VARIABLE = "BENCH_LONG"
 CURRENT, EARLIER = "synod", "earlier"
 # The longest wait for the background work of the previous system.
 SETTLE_S = 30
@@ -61,14 +60,22 @@ class Length(NamedTuple):
 IN_MEMORY = Length(seconds=5)
 
 
-def for_writes(in_flight: int) -> Length:
-    """The length of a round that writes values of 256 bytes to 50,000 keys."""
-    # A snapshot's pause delays only the requests in flight. So few cannot reach the p99, and would take minutes to
-    # cause a snapshot. BENCH_LONG waits for that too.
-    if in_flight < 10 and LONG_VARIABLE not in os.environ:
-        return Length()
-    # etcd and ZooKeeper write a snapshot every 100,000 writes, and synod after 64 MiB of log.
-    return Length(operations=250_000, peer_operations=110_000)
+class Size(NamedTuple):
+    """The size of a benchmark that writes values of 256 bytes. The defaults are those of the systems."""
+
+    keys: int = 50_000
+    peer_snapshot_writes: int = 100_000
+    snapshot_bytes: int = 64 << 20
+    # Enough to fill these bytes of synod's log, with the keys and headers.
+    snapshot_writes: int = 250_000
+
+    def length(self) -> Length:
+        return Length(operations=self.snapshot_writes, peer_operations=self.peer_snapshot_writes * 11 // 10)
+
+
+# One or three writes in flight would take minutes to cause a snapshot. With a tenth of the keys and ten times as many
+# snapshots, each write bears its usual share of their cost.
+LIGHT = Size(*(number // 10 for number in Size()))
 
 
 def scale() -> float:

@@ -44,7 +44,7 @@ def find_leader(programs: Path, endpoints: list[str]) -> str:
 class Etcd:
     """Three nodes of etcd."""
 
-    def __init__(self, programs: Path, folder: Path) -> None:
+    def __init__(self, programs: Path, folder: Path, snapshot_writes: int = 100_000) -> None:
         self.programs = programs
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
@@ -63,6 +63,7 @@ class Etcd:
                 "initial-advertise-peer-urls": peers[n],
                 "initial-cluster": members,
                 "initial-cluster-state": "new",
+                "snapshot-count": snapshot_writes,
                 "log-level": "error",
             }
             command = [str(programs / "etcd"), *(f"--{key}={value}" for key, value in flags.items())]
