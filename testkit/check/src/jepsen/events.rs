@@ -116,7 +116,7 @@ fn of_map<'a>(
         Some(function) => function.to_owned(),
         // Elle's own examples leave it out.
         None if is_transaction(&value) => "txn".into(),
-        None => return Err(missing("f")),
+        None => return Err(missing("f").into()),
     };
     let index = map.field("index").and_then(|index| index.to_string().parse().ok());
     let client = processes.number(&process.to_string());

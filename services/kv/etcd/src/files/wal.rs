@@ -101,7 +101,7 @@ impl Log {
             input.read_exact(&mut frame).map_err(Error::io(path))?;
             match self.verified(&frame[..record_bytes as usize]) {
                 Some(record) => {
-                    self.take(&record, applied).map_err(|why| damaged(&why.to_string()))?
+                    self.take(&record, applied).map_err(|why| damaged(&why.to_string()))?;
                 }
                 // The member acknowledges no entry before its write is complete.
                 None if is_last && has_unwritten_sector(offset + 8, &frame) => break,
