@@ -4,27 +4,26 @@
 //! large and mostly dead, each sync therefore also copies some live records of the oldest segment
 //! to the end of the log. The records keep their positions. Once all are copied, the segment has no
 //! live records.
+//!
+//! A sync takes only the chunks of the segment that [`ReadAhead`] has already read. At most two
+//! chunks are in memory: one is being copied while the next is read.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
 use synod_engine::GroupId;
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::DiskFile;
 use crate::error::SyncError;
-use crate::format::{
-    BATCH_HEADER_BYTES, RawRecord, SECTOR_BYTES, SEGMENT_HEADER_BYTES, first_record,
-};
+use crate::format::{BATCH_HEADER_BYTES, RawRecord, SEGMENT_HEADER_BYTES, first_record};
 use crate::ledger::{Ledger, Readable};
-use crate::scrub::{BadBatch, ScrubState, is_lost, read_batch};
-use crate::segment::name;
+use crate::read_ahead::{Chunk, PendingChunk, ReadAhead, Request, Wait};
+use crate::scrub::{BadBatch, ScrubState, is_lost};
 
-/// Bytes read from the oldest segment per sync, in whole batches. Raised to twice the sync's own
-/// size if that is more.
+/// Bytes of the oldest segment that are read as one chunk, and searched per sync, in whole batches.
+/// Raised to twice the sync's own size if that is more.
 const READ_BYTES: u64 = 4 << 20;
-/// Replaces `READ_BYTES` in a sync that commits wait for. Direct writes leave nothing in the page
-/// cache, so these reads go to the disk.
-const BUSY_READ_BYTES: u64 = 256 << 10;
 /// Maximum bytes copied per sync. Raised to the sync's own size, or to one record, if that is more.
 const COPY_BYTES: usize = 1 << 20;
 
@@ -64,14 +63,31 @@ pub(crate) struct Older {
     pub(crate) end: u64,
 }
 
+/// The sync that takes a step of copying.
+#[derive(Clone, Copy)]
+pub(crate) struct Step<'a> {
+    pub(crate) read_ahead: &'a ReadAhead,
+    /// Bytes of the sync's own records. The limits of a step grow with them, so that copying keeps
+    /// up with heavy writing.
+    pub(crate) written: usize,
+    pub(crate) wait: Wait,
+}
+
+impl Step<'_> {
+    fn read_bytes(self) -> u64 {
+        READ_BYTES.max(2 * self.written as u64)
+    }
+}
+
 struct Source {
     segment: Older,
-    file: Box<dyn DiskFile>,
-    /// The offset of the next batch.
+    /// The offset of the next chunk.
     offset: u64,
-    /// The records of the batch that is being copied.
-    body: Vec<u8>,
-    /// The offset of the next record in `body`.
+    /// The read of the next chunk, once it has started.
+    next: Option<PendingChunk>,
+    /// The records of each batch that was read and is not copied yet.
+    bodies: VecDeque<Vec<u8>>,
+    /// The offset of the next record in the first of `bodies`.
     at: usize,
     readable: Readable,
     has_skipped: bool,
@@ -83,16 +99,25 @@ impl Copier {
         self.source.take_if(|source| source.segment.sequence == sequence);
     }
 
-    /// Collects up to `room` bytes of live records of `oldest` into [`copied`](Self::copied), for a
-    /// sync that itself writes `written` bytes.
+    /// Starts to read `oldest`, unless that has already happened.
+    pub(crate) fn prepare(&mut self, oldest: Older, step: Step<'_>) {
+        if self.salvaged == Some(oldest.sequence) {
+            return;
+        }
+
+        // One segment may take many syncs to copy. Each resumes where the previous one stopped.
+        self.source.take_if(|source| source.segment.sequence != oldest.sequence);
+        let source = self.source.get_or_insert_with(|| Source::new(oldest));
+        source.read_next(None, step, self.scrub.as_deref());
+    }
+
+    /// Collects up to `room` bytes of live records of `oldest` into [`copied`](Self::copied).
     pub(crate) fn gather(
         &mut self,
-        disk: &dyn Disk,
-        log: u64,
         oldest: Older,
         ledger: &Ledger,
         room: usize,
-        written: usize,
+        step: Step<'_>,
     ) -> Result<Gathered, SyncError> {
         self.copied.clear();
         self.copied.resize(BATCH_HEADER_BYTES, 0);
@@ -102,27 +127,16 @@ impl Copier {
         if self.salvaged == Some(oldest.sequence) {
             return Ok(self.gather_from_memory(oldest.sequence, ledger, room));
         }
+        self.prepare(oldest, step);
+        let source = self.source.as_mut().expect("`prepare` has set the source");
 
-        // One segment may take many syncs to copy. Each resumes where the previous one stopped.
-        let source = match &mut self.source {
-            Some(source) if source.segment.sequence == oldest.sequence => source,
-            source => match (Source::open(disk, oldest), &self.scrub) {
-                (Err(error), Some(scrub)) if is_lost(&error) => {
-                    scrub.report(oldest.sequence, 0, &error.into());
-                    self.salvaged = Some(oldest.sequence);
-                    return Ok(Gathered::Part);
-                }
-                (opened, _) => source.insert(opened.map_err(unreadable)?),
-            },
-        };
-
-        // The limits bound the delay of this sync. They grow with its size, so that copying keeps
-        // up with heavy writing.
-        let least_bytes = if written == 0 { READ_BYTES } else { BUSY_READ_BYTES };
-        let stop = source.offset + least_bytes.max(2 * written as u64);
-        let most = COPY_BYTES.max(written);
+        // The limits bound the delay of this sync.
+        let stop = source.offset + step.read_bytes();
+        let most = COPY_BYTES.max(step.written);
         loop {
-            while let Some(record) = first_record(&source.body[source.at..]) {
+            while let Some(record) =
+                source.bodies.front().and_then(|body| first_record(&body[source.at..]))
+            {
                 if ledger.is_live(record.group, record.position) {
                     // The first record may exceed `most`. Otherwise a large record would never be
                     // copied.
@@ -139,6 +153,11 @@ impl Copier {
                 source.at += record.size_bytes();
             }
 
+            source.at = 0;
+            if source.bodies.pop_front().is_some() {
+                continue;
+            }
+
             if source.offset >= source.segment.end {
                 let damaged = self.source.take().filter(|source| source.has_skipped);
                 self.salvaged = damaged.is_some().then_some(oldest.sequence);
@@ -149,7 +168,18 @@ impl Copier {
             if source.offset >= stop {
                 return Ok(Gathered::Part);
             }
-            source.next_batch(disk, log, self.scrub.as_deref())?;
+
+            match (source.next.as_ref().and_then(|next| next.take(step.wait)), &self.scrub) {
+                (None, _) => return Ok(Gathered::Part),
+                (Some(Ok(chunk)), scrub) => source.accept(chunk, step, scrub.as_deref())?,
+                (Some(Err(error)), Some(scrub)) if is_lost(&error) => {
+                    scrub.report(oldest.sequence, 0, &error.into());
+                    self.salvaged = Some(oldest.sequence);
+                    self.source = None;
+                    return Ok(Gathered::Part);
+                }
+                (Some(Err(error)), _) => return Err(unreadable(error)),
+            }
         }
     }
 
@@ -169,47 +199,64 @@ impl Copier {
 }
 
 impl Source {
-    fn open(disk: &dyn Disk, segment: Older) -> io::Result<Self> {
-        let file = disk.open(&name(segment.sequence))?;
-        Ok(Self {
+    fn new(segment: Older) -> Self {
+        Self {
             segment,
-            file,
             offset: SEGMENT_HEADER_BYTES,
-            body: Vec::new(),
+            next: None,
+            bodies: VecDeque::new(),
             at: 0,
             readable: Readable::default(),
             has_skipped: false,
-        })
+        }
     }
 
-    fn next_batch(
+    /// Starts the read of the next chunk, unless it is in flight or the segment has ended.
+    fn read_next(
         &mut self,
-        disk: &dyn Disk,
-        log: u64,
+        file: Option<Box<dyn DiskFile>>,
+        step: Step<'_>,
+        scrub: Option<&ScrubState>,
+    ) {
+        if self.next.is_some() || self.offset >= self.segment.end {
+            return;
+        }
+        let request = Request {
+            segment: self.segment,
+            file,
+            offset: self.offset,
+            size_bytes: step.read_bytes(),
+            skips_damage: scrub.is_some(),
+        };
+        self.next = step.read_ahead.start(request, step.wait);
+    }
+
+    /// Makes `chunk` the one that is being copied, and starts the read of the next.
+    fn accept(
+        &mut self,
+        chunk: Chunk,
+        step: Step<'_>,
         scrub: Option<&ScrubState>,
     ) -> Result<(), SyncError> {
-        self.at = 0;
-
-        // The copies get a new checksum, which would hide damage that is not detected here.
-        match (read_batch(&*self.file, log, self.segment, self.offset, &mut self.body), scrub) {
-            (Ok(extent), _) => self.offset += extent,
-            (Err(BadBatch::Unreadable(error)), None) => return Err(unreadable(error)),
-            (Err(BadBatch::Changed(why)), None) => return Err(self.damaged(disk, why)),
-            (Err(bad), Some(scrub)) => {
-                scrub.report(self.segment.sequence, self.offset, &bad);
+        assert!(self.bodies.is_empty(), "the previous chunk is copied");
+        match (chunk.bad, scrub) {
+            (None, _) => {}
+            (Some((_, BadBatch::Unreadable(error))), None) => return Err(unreadable(error)),
+            (Some((offset, BadBatch::Changed(why))), None) => {
+                let file = step.read_ahead.path(self.segment);
+                return Err(SyncError::Damaged { file, offset, why: why.to_owned() });
+            }
+            (Some((offset, bad)), Some(scrub)) => {
+                scrub.report(self.segment.sequence, offset, &bad);
                 self.has_skipped = true;
-                self.body.clear();
-
-                // The length of the batch may be lost, but every batch starts at a sector.
-                self.offset += SECTOR_BYTES;
             }
         }
-        Ok(())
-    }
 
-    fn damaged(&self, disk: &dyn Disk, why: &str) -> SyncError {
-        let file = disk.path().join(name(self.segment.sequence));
-        SyncError::Damaged { file, offset: self.offset, why: why.to_owned() }
+        self.bodies = chunk.bodies;
+        self.offset = chunk.end;
+        self.next = None;
+        self.read_next(Some(chunk.file), step, scrub);
+        Ok(())
     }
 }
 

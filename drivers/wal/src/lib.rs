@@ -29,6 +29,9 @@
 //! the log. If most of the log is live, only checkpoints help: [`Log::crowding_groups`] lists the
 //! groups that need one.
 //!
+//! A background thread reads the oldest segment. A sync copies the records that are ready, and waits
+//! for that thread only while the log cannot grow ([`Space::short`]).
+//!
 //! # Crash recovery
 //!
 //! Every batch carries a mark: the last batch that had been synced when it was written. If recovery
@@ -51,7 +54,7 @@
 //! used up too, and loses no data.
 //!
 //! Read on: [`Batch`], [`Log`], [`Reader`], `format` (the on-disk format), `recovery` (validation
-//! at startup), `copy` (copying forward), `scrub` (damage in an open log),
+//! at startup), `copy` and `read_ahead` (copying forward), `scrub` (damage in an open log),
 //! [`Survey`] (for fault injection), `supply` and `segment`
 //! (preparing files), `direct` (writes without the page cache), `pace` (background writes),
 //! `salvage` (what is intact in a damaged log).
@@ -73,6 +76,7 @@ mod opening;
 mod options;
 #[doc(hidden)]
 pub mod pace;
+mod read_ahead;
 mod reader;
 mod recovery;
 mod replay;

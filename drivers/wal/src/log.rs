@@ -23,6 +23,7 @@ use crate::horizon::HorizonWatch;
 use crate::ledger::Ledger;
 use crate::options::Options;
 use crate::pace::Activity;
+use crate::read_ahead::ReadAhead;
 use crate::reader::Reader;
 use crate::segment::{Segment, is_full};
 use crate::supply::Supply;
@@ -41,6 +42,7 @@ pub struct Log {
     pub(crate) supply: Supply,
     pub(crate) ledger: Arc<Mutex<Ledger>>,
     pub(crate) copier: Copier,
+    pub(crate) read_ahead: ReadAhead,
     /// The segments before the current one, oldest first.
     pub(crate) older: VecDeque<Older>,
     pub(crate) current: Segment,
@@ -311,9 +313,11 @@ impl Log {
         if let Ok(()) | Err(SyncError::Full(_)) = result {
             // The copies share the sync of the new records. They must be durable before `reclaim`
             // raises the floor above the originals.
-            self.copy_forward(size_bytes - batch.size_bytes())?;
+            let written = size_bytes - batch.size_bytes();
+            self.copy_forward(written)?;
             self.make_durable()?;
             self.reclaim()?;
+            self.prepare_copying(written);
         }
         result
     }

@@ -13,6 +13,7 @@ use crate::error::OpenError;
 use crate::horizon::{Horizon, HorizonWatch};
 use crate::log::Log;
 use crate::options::Options;
+use crate::read_ahead::ReadAhead;
 use crate::recovery::{Cut, Findings, examine};
 use crate::replay::Entry;
 use crate::segment::{Pool, Segment, Shared, UNFINISHED, name};
@@ -143,6 +144,8 @@ impl Log {
         let mut supply = Supply::new(pool, found.ready, next, preparation)
             .map_err(io("start the thread that makes segments in"))?;
         supply.replenish().map_err(io("make a segment in"))?;
+        let read_ahead = ReadAhead::new(Arc::clone(&disk), found.log, preparation)
+            .map_err(io("start the thread that reads segments in"))?;
 
         let SoundChain { end, number, previous, floor, replay, .. } = found.chain;
         let (entries, ledger) = replay.finish();
@@ -153,6 +156,7 @@ impl Log {
             supply,
             ledger: Arc::new(Mutex::new(ledger)),
             copier: Copier::default(),
+            read_ahead,
             older: found.older,
             current: found.current.into_current(),
             offset: end.offset,

@@ -14,10 +14,10 @@ use std::thread::{self, JoinHandle};
 use crate::pace::Activity;
 use crate::segment::{Pool, Segment, Shared, is_full};
 
-/// The thread on which segments are created.
+/// The threads on which segments are created, and read to copy their records forward.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Preparation {
-    /// On a thread of its own, while the log is written.
+    /// On background threads, while the log is written.
     Background,
     /// On the thread that syncs, so that all operations happen in a fixed order.
     Inline,

@@ -4,6 +4,7 @@ mod crashes;
 mod damage;
 mod faulty;
 mod files;
+mod read_ahead;
 mod reading;
 mod salvage;
 mod scrub;

@@ -5,6 +5,8 @@ use std::path::Path;
 use synod_engine::GroupId;
 use synod_wal::{Entry, Kind, Log, Options, Recovered};
 
+use crate::read_ahead::eventually;
+
 const GROUP: GroupId = GroupId(1);
 
 fn small() -> Options {
@@ -127,8 +129,13 @@ fn an_idle_group_does_not_pin_the_log() {
             log.sync(&mut batch).unwrap();
         }
     }
-    let files = std::fs::read_dir(dir.path()).unwrap().count();
-    assert!(files <= 9, "{files} files");
+
+    // The thread that reads the oldest segment may be behind.
+    eventually(|| {
+        batch.append(GROUP, Kind::Checkpoint { keeps: 0 }, b"state").unwrap();
+        log.sync(&mut batch).unwrap();
+        std::fs::read_dir(dir.path()).unwrap().count() <= 9
+    });
     drop(log);
     let (_, recovered) = open(dir.path());
     let of_idle = recovered.entries.iter().filter(|entry| entry.group == idle);

@@ -112,30 +112,6 @@ fn a_log_keeps_for_reuse_what_the_disk_can_spare_and_names_who_holds_the_rest() 
 }
 
 #[test]
-fn a_commit_waits_for_only_a_small_read_of_the_segment_that_is_copied_forward() {
-    let disk = FaultyDisk::new(1);
-    let options = Options {
-        segment_bytes: 1 << 20,
-        copy_above_bytes: 3 << 20,
-        max_log_bytes: 16 << 20,
-        ..options()
-    };
-    let (mut log, _) = Log::open_on(disk.shared(), options, Preparation::Inline).unwrap();
-    let mut batch = log.batch();
-    batch.append(GroupId(2), Kind::Fact, b"pins its segment").unwrap();
-    let mut most_read_bytes = 0;
-    for number in 0..2000 {
-        if number == 300 {
-            batch.append(GroupId(3), Kind::Fact, b"is far from its start").unwrap();
-        }
-        batch.append(GROUP, Kind::Checkpoint { keeps: 0 }, &[7; 2500]).unwrap();
-        log.sync(&mut batch).unwrap();
-        most_read_bytes = most_read_bytes.max(disk.take_read_bytes());
-    }
-    assert!((200 << 10..300 << 10).contains(&most_read_bytes), "{most_read_bytes}");
-}
-
-#[test]
 fn segments_made_on_a_thread_of_their_own_lose_nothing_either() {
     let disk = FaultyDisk::new(1);
     disk.set_capacity(6 * SEGMENT_BYTES + 100);

@@ -5,38 +5,54 @@ use std::io;
 use synod_io::sync::lock;
 
 use super::{FLOOR_BYTES, Log};
-use crate::copy::Gathered;
+use crate::copy::{Gathered, Older, Step};
 use crate::error::SyncError;
 use crate::format::{BATCH_HEADER_BYTES, first_record};
+use crate::read_ahead::Wait;
 
 impl Log {
-    /// Copies some live records of the oldest segment to the end, if the log is large and mostly
-    /// dead, or damaged.
-    pub(super) fn copy_forward(&mut self, written: usize) -> Result<(), SyncError> {
-        let Some(oldest) = self.older.front().copied() else { return Ok(()) };
+    /// The oldest segment, if it has live records and the log is large and mostly dead, or damaged.
+    fn segment_to_copy(&self) -> Option<Older> {
+        let oldest = *self.older.front()?;
 
         // Copying a mostly live log would write more bytes than it frees.
         let used = self.used_bytes();
         let frees_space = self.is_large(used) && self.ledger().live_bytes() <= used / 2;
         if !frees_space && self.damaged_segment().is_none() {
-            return Ok(());
+            return None;
         }
 
         // A segment without live records only waits for a durable floor above it.
-        if self.ledger().oldest_segment() != Some(oldest.sequence) {
-            return Ok(());
+        (self.ledger().oldest_segment() == Some(oldest.sequence)).then_some(oldest)
+    }
+
+    /// Starts the read that the next sync needs to copy records forward.
+    pub(super) fn prepare_copying(&mut self, written: usize) {
+        if let Some(oldest) = self.segment_to_copy() {
+            let step = Step { read_ahead: &self.read_ahead, written, wait: Wait::Never };
+            self.copier.prepare(oldest, step);
         }
+    }
+
+    /// Copies some live records of the oldest segment to the end, if that is due.
+    pub(super) fn copy_forward(&mut self, written: usize) -> Result<(), SyncError> {
+        let Some(oldest) = self.segment_to_copy() else { return Ok(()) };
 
         // Copies never wait for a new segment. Usually the next records start one, but an idle log
         // must do so itself.
         if written == 0 && self.copier.lacks_room && self.supply.ready_bytes() > 0 {
             self.roll()?;
         }
+
+        // A log that cannot grow must not get ahead of its reads. New records would take the room
+        // that the copies need, and no segment could ever be freed.
+        let wait = if self.supply.is_short() { Wait::UntilRead } else { Wait::Never };
+        let step = Step { read_ahead: &self.read_ahead, written, wait };
         let room = self.room();
         let mut copier = std::mem::take(&mut self.copier);
         let gathered = {
             let ledger = lock(&self.ledger);
-            copier.gather(&*self.disk, self.log, oldest, &ledger, room, written)?
+            copier.gather(oldest, &ledger, room, step)?
         };
 
         // A copy keeps its position. The ledger counts both copy and original until the old segment

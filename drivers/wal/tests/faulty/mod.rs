@@ -34,7 +34,6 @@ struct State {
     fuse: Option<u64>,
     /// The number of file syncs that succeed before one fails.
     syncs_before_failure: Option<u64>,
-    read_bytes: usize,
     generation: u64,
     random: Random,
 }
@@ -70,7 +69,6 @@ impl FaultyDisk {
             capacity_bytes: u64::MAX,
             fuse: None,
             syncs_before_failure: None,
-            read_bytes: 0,
             generation: 0,
             random: Random::new(seed),
         };
@@ -80,11 +78,6 @@ impl FaultyDisk {
     /// The disk as a `Disk` trait object.
     pub(crate) fn shared(&self) -> Arc<dyn Disk> {
         Arc::new(self.clone())
-    }
-
-    /// The bytes that were read since the last call.
-    pub(crate) fn take_read_bytes(&self) -> usize {
-        std::mem::take(&mut self.state().read_bytes)
     }
 
     /// An independent copy of the disk.
@@ -98,7 +91,6 @@ impl FaultyDisk {
             capacity_bytes: state.capacity_bytes,
             fuse: None,
             syncs_before_failure: None,
-            read_bytes: 0,
             generation: 0,
             random: state.random.clone(),
         };
@@ -348,8 +340,7 @@ impl DiskFile for FaultyFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let mut state = self.disk.operate()?;
-        state.read_bytes += buffer.len();
+        let state = self.disk.operate()?;
         let offset = offset as usize;
         let bytes = state.files[self.file].shown.get(offset..offset + buffer.len());
         buffer.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
