@@ -11,7 +11,7 @@ use crate::{AnnouncedPort, Page};
 
 /// A service's part in operating a cluster.
 ///
-/// The questions that concern every service have no default, so a new service has to answer them.
+/// The questions about data and health have no default, so a new service has to answer them.
 /// [`Neutral`] is the implementation for services whose whole state is in the replicated log.
 ///
 /// The associated functions need no running node. The methods run on a running node, possibly at
@@ -22,14 +22,19 @@ pub trait Lifecycle: Send + Sync + 'static {
     ///
     /// # Errors
     /// A message for the operator.
-    fn check(setup: &Setup<'_>) -> Result<(), String>;
+    fn check(_setup: &Setup<'_>) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Makes the data in the node's directory usable under a new cluster id, after `synod recover`
-    /// or `synod repair --cluster`. Must be safe to repeat.
+    /// or `synod repair --cluster`. Must be safe to repeat. A service that stores the id of the
+    /// cluster or of the node outside the log must implement it.
     ///
     /// # Errors
     /// A message for the operator.
-    fn adopt_identity(dir: &Path, cluster: ClusterId, node: NodeId) -> Result<(), String>;
+    fn adopt_identity(_dir: &Path, _cluster: ClusterId, _node: NodeId) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Describes how `synod backup` saves the service's data outside the log, and how `synod restore`
     /// writes it back. That copy takes the place of the replicated state, which begins empty after a
@@ -105,14 +110,6 @@ impl<'a> Setup<'a> {
 pub struct Neutral;
 
 impl Lifecycle for Neutral {
-    fn check(_: &Setup<'_>) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
-        Ok(())
-    }
-
     fn external_data() -> Option<ExternalData> {
         None
     }

@@ -453,7 +453,7 @@ impl Display for Consistency {
 impl FromStr for Kind {
     type Err = String;
 
-    fn from_str(name: &str) -> Result<Self, String> {
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
         Ok(named(name, &Self::ALL, "model")?)
     }
 }
@@ -461,7 +461,7 @@ impl FromStr for Kind {
 impl FromStr for Consistency {
     type Err = String;
 
-    fn from_str(name: &str) -> Result<Self, String> {
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
         Ok(named(name, &Self::ALL, "consistency")?)
     }
 }

@@ -118,7 +118,7 @@ impl Mark {
 impl FromStr for Mark {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let after = || {
             let length = duration::parse_nonzero(text).ok()?;
             u64::try_from(length.as_nanos()).ok().map(Self::After)

@@ -1,12 +1,11 @@
 //! The leader duties of the map: they run a [`Planner`], and propose its maps.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::convert::Infallible;
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_consensus::Epoch;
+use synod_consensus::{Epoch, StateMachine};
 use synod_engine::{Instant, NodeId};
 use synod_replica::{Duties, InteractiveDuties, Orders};
 
@@ -48,7 +47,7 @@ impl Duties<Map> for MapDuties {
         Self { planner: Planner::new(PlannerConfig::default(), orders.now()), proposed_at: None }
     }
 
-    fn applied(&mut self, _: &Result<(), String>, _: &mut Orders<()>) {
+    fn applied(&mut self, _: &<Map as StateMachine>::Response, _: &mut Orders<()>) {
         self.proposed_at = None;
     }
 

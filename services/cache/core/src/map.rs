@@ -260,7 +260,7 @@ impl StateMachine for Map {
     type Answer = Self;
     type Frozen = Self;
 
-    fn apply(&mut self, _: Index, command: &[u8]) -> Result<(), String> {
+    fn apply(&mut self, _: Index, command: &[u8]) -> Self::Response {
         let Command::Replace(next) =
             synod_codec::decode(command).map_err(|error| error.to_string())?;
         if next.version != self.version + 1 {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::NodeId;
 use synod_http::backup::external::ExternalData;
 use synod_http::{AnnouncedPort, Lifecycle, Page, Setup};
 use synod_io::sync::lock;
@@ -63,11 +63,6 @@ impl Lifecycle for JobsLifecycle {
             );
         }
         Config::read(setup.dir).map(drop)
-    }
-
-    /// A worker keeps nothing over a restart.
-    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
-        Ok(())
     }
 
     /// Map output can be made again, and all other files of a job are in the file system.

@@ -1,12 +1,11 @@
 //! Starts the queues' replicated clock once every member can apply its commands.
 
-use std::path::Path;
 use std::time::Duration;
 
 use synod_consensus::Role;
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::NodeId;
+use synod_http::Lifecycle;
 use synod_http::backup::external::ExternalData;
-use synod_http::{Lifecycle, Setup};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, FeatureLevel, Health};
 use synod_queue_core::{Command, Queues};
 use synod_runtime::{Handle, Oneshot};
@@ -24,14 +23,6 @@ impl Lifecycle for ClockStarter {
             let start = self.0.write(Command::StartClock.encode());
             drop(tokio::time::timeout(Duration::from_secs(1), start).await);
         }
-    }
-
-    fn check(_: &Setup<'_>) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
-        Ok(())
     }
 
     fn external_data() -> Option<ExternalData> {

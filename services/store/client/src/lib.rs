@@ -185,9 +185,7 @@ impl Client {
         name: &str,
     ) -> Result<(), Error> {
         self.until(|view| view.ring.epoch > 0).await?;
-        let body = body.to_string();
-        let created = self.try_nodes(false, |node| node.json(path, Some(body.clone().into())));
-        created.await.and_then(|created: Result<(), String>| created.map_err(Error::Invalid))?;
+        self.change_ring(path, body).await?;
         // The keyspace exists even if no node confirms it in time.
         self.until(|view| view.ring.keyspace(name).is_some()).await.ok();
         Ok(())
@@ -195,12 +193,16 @@ impl Client {
 
     /// Drops a keyspace with all its keys. That takes a majority of the nodes, and feature level 1.
     pub async fn drop_keyspace(&self, name: &str) -> Result<(), Error> {
-        let body = serde_json::json!({ "name": name }).to_string();
-        let dropped = self.try_nodes(false, |node| node.json(DROP_PATH, Some(body.clone().into())));
-        dropped.await.and_then(|dropped: Result<(), String>| dropped.map_err(Error::Invalid))?;
+        self.change_ring(DROP_PATH, &serde_json::json!({ "name": name })).await?;
         // The keyspace is gone even if no node confirms it in time.
         self.until(|view| view.ring.keyspace(name).is_none()).await.ok();
         Ok(())
+    }
+
+    async fn change_ring(&self, path: &str, body: &serde_json::Value) -> Result<(), Error> {
+        let body = body.to_string();
+        let changed = self.try_nodes(false, |node| node.json(path, Some(body.clone().into())));
+        changed.await.and_then(|changed: Result<(), String>| changed.map_err(Error::Invalid))
     }
 
     /// Waits until a node's view satisfies `condition`, for example [settled](View::is_settled).

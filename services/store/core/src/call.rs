@@ -159,7 +159,7 @@ impl Level {
 impl FromStr for Level {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         match (&*text.trim().to_ascii_lowercase(), text.trim().parse()) {
             ("one", _) => Ok(Self::ONE),
             ("quorum", _) => Ok(Self::Quorum),

@@ -1,12 +1,11 @@
 //! The leader duties of the log of rings.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::convert::Infallible;
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_consensus::Epoch;
+use synod_consensus::{Epoch, StateMachine};
 use synod_engine::Instant;
 use synod_replica::{Duties, InteractiveDuties, Orders};
 
@@ -39,7 +38,7 @@ impl Duties<Ring> for RingProposer {
         Self { proposed_at: None }
     }
 
-    fn applied(&mut self, _: &Result<(), String>, _: &mut Orders<()>) {
+    fn applied(&mut self, _: &<Ring as StateMachine>::Response, _: &mut Orders<()>) {
         self.proposed_at = None;
     }
 

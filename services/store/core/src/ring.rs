@@ -251,7 +251,7 @@ impl StateMachine for Ring {
     type Answer = Self;
     type Frozen = Self;
 
-    fn apply(&mut self, _: Index, command: &[u8]) -> Result<(), String> {
+    fn apply(&mut self, _: Index, command: &[u8]) -> Self::Response {
         self.change(synod_codec::decode(command).map_err(|error| error.to_string())?)
     }
 

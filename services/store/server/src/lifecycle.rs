@@ -6,13 +6,12 @@ mod problems;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use synod_consensus::Role;
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::NodeId;
 use synod_http::backup::external::ExternalData;
-use synod_http::{Lifecycle, Page, Setup};
+use synod_http::{Lifecycle, Page};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
 use synod_runtime::Outcome;
 use synod_store_core::{NodeView, View};
@@ -86,19 +85,9 @@ fn troubles<'a>(nodes: impl IntoIterator<Item = &'a NodeView>) -> String {
     nodes.into_iter().filter_map(describe).collect::<Vec<_>>().join("; ")
 }
 
+/// Rows name their store by its ring, not by the cluster id. After `recover` the next ring drops
+/// the other nodes, and they hand their rows over when they join again.
 impl Lifecycle for StoreLifecycle {
-    /// The store has no settings, and a node without HTTP still holds copies. Unusable rows do not
-    /// stop a node; `health` reports them.
-    fn check(_: &Setup<'_>) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Rows name their store by its ring, not by the cluster id. After `recover` the next ring
-    /// drops the other nodes, and they hand their rows over when they join again.
-    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
-        Ok(())
-    }
-
     fn external_data() -> Option<ExternalData> {
         Some(crate::backup::EXTERNAL_DATA)
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use synod_engine::Sound;
+use synod_error::{Context, ErrorMessage};
 use synod_io::file::write_durably;
 use synod_io::random;
 use synod_tasks_client::link::{Down, Piece, Up};
@@ -259,7 +260,7 @@ impl Driver {
                 let piece = spawn_blocking(move || logs::read(&machine.home, read));
                 self.answer(number, async {
                     let piece = piece.await.unwrap_or_else(|error| Err(error.into()));
-                    piece.map_err(|error| format!("the log cannot be read: {error}"))
+                    piece.context("the log cannot be read")
                 });
             }
             LinkEvent::Message(_, Down::Measure(number)) => {
@@ -267,9 +268,7 @@ impl Driver {
                 let uses =
                     spawn_blocking(move || usage::measure(&monitors).to_string().into_bytes());
                 self.answer(number, async {
-                    uses.await
-                        .map(|bytes| Piece { next: 0, bytes })
-                        .map_err(|error| error.to_string())
+                    uses.await.map(|bytes| Piece { next: 0, bytes }).map_err(ErrorMessage::new)
                 });
             }
             LinkEvent::Message(_, Down::Exec(number, container, ticket)) => {
@@ -277,7 +276,7 @@ impl Driver {
                 self.answer(number, async move {
                     let masters = KnownMasters::load(&machine.placement).masters;
                     let joined = exec::join(&machine.home, container, ticket, masters).await;
-                    joined.map(|()| Piece::default()).map_err(|error| error.to_string())
+                    joined.map(|()| Piece::default()).map_err(ErrorMessage::new)
                 });
             }
             LinkEvent::Message(number, Down::Routes(bare)) => {
@@ -299,13 +298,13 @@ impl Driver {
     fn answer(
         &self,
         number: u64,
-        answer: impl Future<Output = Result<Piece, String>> + Send + 'static,
+        answer: impl Future<Output = Result<Piece, ErrorMessage>> + Send + 'static,
     ) {
         let Some((_, sender)) = self.link.clone() else { return };
         // The master's request times out if the link is full or has ended.
-        synod_io::task::spawn(
-            async move { drop(sender.try_send(Up::Piece(number, answer.await))) },
-        );
+        synod_io::task::spawn(async move {
+            sender.try_send(Up::Piece(number, answer.await.map_err(String::from))).ok();
+        });
     }
 
     fn follow_routes(&mut self, link: u64, table: Arc<Table>) {

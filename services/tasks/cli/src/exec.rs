@@ -3,6 +3,7 @@
 use std::io::{self, Read, Write};
 
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_error::ErrorMessage;
 use synod_net::Framed;
 use synod_tasks_client::exec::{
     CHUNK_BYTES, FromProgram, PROTOCOL, ToProgram, receive, send, upgraded,
@@ -62,14 +63,14 @@ async fn copy_input(
 
 async fn copy_output(
     reader: &mut Framed<impl AsyncRead + Unpin>,
-) -> io::Result<std::result::Result<u8, String>> {
+) -> io::Result<std::result::Result<u8, ErrorMessage>> {
     loop {
         match receive(reader).await? {
             FromProgram::Stdout(bytes) => {
                 io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush())?;
             }
             FromProgram::Stderr(bytes) => io::stderr().write_all(&bytes)?,
-            FromProgram::End(end) => return Ok(end),
+            FromProgram::End(end) => return Ok(end.map_err(ErrorMessage::from)),
         }
     }
 }

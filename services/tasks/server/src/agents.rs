@@ -12,6 +12,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, UPGRADE};
 use axum::response::{IntoResponse, Response};
+use synod_error::ErrorMessage;
 use synod_http::{Caller, refuse, serve_upgraded};
 use synod_io::random;
 use synod_io::sync::lock;
@@ -36,7 +37,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_READS: usize = 8;
 const READ_TIMEOUT: Duration = Duration::from_secs(4);
 
-type Reply = oneshot::Sender<Result<Piece, String>>;
+type Reply = oneshot::Sender<Result<Piece, ErrorMessage>>;
 
 /// A request that an agent answers with a [`Piece`]. Only agents of feature level 5 know more than `Read`.
 #[derive(Clone, Copy)]
@@ -82,7 +83,7 @@ impl Readers {
         &self,
         link: Link,
         read: AgentRequest,
-    ) -> Option<Result<Piece, String>> {
+    ) -> Option<Result<Piece, ErrorMessage>> {
         let (sender, (reply, answer)) = (lock(&self.0).get(&link.0)?.clone(), oneshot::channel());
         let asking = async {
             sender.send((read, reply)).await.ok()?;
@@ -144,7 +145,7 @@ impl PendingReads {
         Some((number, read))
     }
 
-    fn answer(&self, number: u64, piece: Result<Piece, String>) {
+    fn answer(&self, number: u64, piece: Result<Piece, ErrorMessage>) {
         if let Some(reply) = lock(&self.replies).remove(&number) {
             // The requester may have timed out.
             reply.send(piece).ok();
@@ -214,7 +215,7 @@ async fn receive_frames(
                 }
                 front.send(Input::Agent(link, message)).await;
             }
-            Up::Piece(number, piece) => pending.answer(number, piece),
+            Up::Piece(number, piece) => pending.answer(number, piece.map_err(ErrorMessage::from)),
             Up::Ports(states) => front.forwarding.record(link, states),
         }
     }

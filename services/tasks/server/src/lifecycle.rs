@@ -1,10 +1,10 @@
 //! The cluster manager's part in operating a cluster.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::NodeId;
 use synod_http::backup::external::ExternalData;
 use synod_http::{Lifecycle, Page, Setup};
 use synod_io::task::spawn_blocking;
@@ -65,6 +65,8 @@ impl TasksLifecycle {
     }
 }
 
+/// Agents know their cluster by an id in the registry, which `recover` keeps. The master drops the
+/// agents of the lost nodes, because those nodes are no longer members.
 impl Lifecycle for TasksLifecycle {
     fn check(setup: &Setup<'_>) -> Result<(), String> {
         if setup.lacks_http {
@@ -73,12 +75,6 @@ impl Lifecycle for TasksLifecycle {
             );
         }
         Config::read(setup.dir).map(drop)
-    }
-
-    /// Agents know their cluster by an id in the registry, which `recover` keeps. The master drops
-    /// the agents of the lost nodes, because those nodes are no longer members.
-    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
-        Ok(())
     }
 
     /// Sandboxes are scratch space. Volumes belong to their apps, which must save them.

@@ -1,7 +1,6 @@
 //! The service on the node's HTTP server: its status, import and export, and its health.
 
 use std::convert::Infallible;
-use std::path::Path;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
@@ -13,10 +12,10 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use serde_json::{Map, Value, json};
 use synod_auth_core::Kind;
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::NodeId;
 use synod_http::backup::external::ExternalData;
 use synod_http::{
-    AnnouncedPort, Caller, Hosted, Lifecycle, Needs, Page, ReadinessProbe, Service, Setup, refuse,
+    AnnouncedPort, Caller, Hosted, Lifecycle, Needs, Page, ReadinessProbe, Service, refuse,
 };
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
@@ -191,16 +190,8 @@ async fn export(State(facts): State<Arc<Facts>>) -> Response {
 /// All data is in the log, so only the health is the service's own.
 struct Operations(Arc<Facts>);
 
+/// After `recover` the state notices the new identity at the next handshake.
 impl Lifecycle for Operations {
-    fn check(_: &Setup<'_>) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// The state notices the new identity at the next handshake.
-    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
-        Ok(())
-    }
-
     fn external_data() -> Option<ExternalData> {
         None
     }

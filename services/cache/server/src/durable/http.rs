@@ -1,7 +1,6 @@
 //! The service on the node's HTTP server: its status, its readiness and its health.
 
 use std::fmt;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +13,9 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use serde_json::{Map, Value, json};
 use synod_consensus::{MemberRole, Role};
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::NodeId;
 use synod_http::backup::external::ExternalData;
-use synod_http::{AnnouncedPort, Hosted, Lifecycle, Needs, Page, ReadinessProbe, Service, Setup};
+use synod_http::{AnnouncedPort, Hosted, Lifecycle, Needs, Page, ReadinessProbe, Service};
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_runtime::{MemoryQuota, NodeControl, NodeStatus};
@@ -160,14 +159,6 @@ async fn status(State(node): State<Arc<Node>>) -> impl IntoResponse {
 
 /// All data is in the log, so only the health is the service's own.
 impl Lifecycle for Routes {
-    fn check(_: &Setup<'_>) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
-        Ok(())
-    }
-
     fn external_data() -> Option<ExternalData> {
         None
     }

@@ -3,14 +3,13 @@
 mod departure;
 mod problems;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use synod_cache_core::Map;
 use synod_consensus::Role;
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::NodeId;
 use synod_http::backup::external::ExternalData;
-use synod_http::{Lifecycle, Page, Setup};
+use synod_http::{Lifecycle, Page};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
 use synod_runtime::Outcome;
 
@@ -21,17 +20,8 @@ use crate::clock;
 /// The [`Lifecycle`] of the cache.
 pub struct CacheLifecycle(pub(super) Arc<Control>);
 
+/// After `recover` the leader finds that most hosts have left, and starts new shards.
 impl Lifecycle for CacheLifecycle {
-    /// The declaration checks the settings, and the saved copies are never required.
-    fn check(_: &Setup<'_>) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// After `recover` the leader finds that most hosts have left, and starts new shards.
-    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
-        Ok(())
-    }
-
     /// Backups leave the cache out, with its map.
     fn external_data() -> Option<ExternalData> {
         None

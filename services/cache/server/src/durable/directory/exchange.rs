@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
+use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use synod_net::{Claim, Port};
 use synod_runtime::{Call, Operation, PeerVersion};
@@ -105,12 +106,15 @@ pub(in crate::durable) fn has_older_peer(node: &Node) -> bool {
 }
 
 /// Makes the leader hand over, and waits for that. An error is the reply for the client.
-pub(in crate::durable) async fn fail_over(node: &Arc<Node>, leader: NodeId) -> Result<(), String> {
+pub(in crate::durable) async fn fail_over(
+    node: &Arc<Node>,
+    leader: NodeId,
+) -> Result<(), ErrorMessage> {
     if leader == node.id {
-        return hand_over(node).await.map_err(String::from);
+        return Ok(hand_over(node).await?);
     }
     let response = ask(node, leader, &mut None, true, HANDOVER_TIMEOUT + EXCHANGE_TIMEOUT).await;
-    response.unwrap_or(Err(UNCONFIRMED.into()))
+    response.unwrap_or(Err(String::from(UNCONFIRMED))).map_err(ErrorMessage::from)
 }
 
 async fn hand_over(node: &Arc<Node>) -> Result<(), &'static str> {
