@@ -28,6 +28,7 @@ mod accept;
 pub mod address;
 mod connector;
 mod credential;
+mod denial;
 mod deprecated;
 mod files;
 mod policy;
@@ -40,6 +41,7 @@ use absent as secure;
 pub use accept::{Refused, accept, send_and_close};
 pub use connector::{Connector, refusal_behind};
 pub use credential::Credential;
+pub use denial::{DENIED, Denial};
 #[allow(deprecated)]
 pub use deprecated::farewell;
 pub use files::{Certificate, Files, Mode, Pem};
@@ -52,6 +54,3 @@ pub use stream::{Blocking, Stream};
 
 /// The common name in the certificate of every node.
 pub const NODE: &str = "node";
-
-/// The prefix of every error message about failed authentication or a missing permission.
-pub const DENIED: &str = "permission denied";

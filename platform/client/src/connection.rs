@@ -10,11 +10,10 @@ use synod_api::wire::{
     FromServer, Garbled, Goodbye, Hello, Limits, OLDEST_PROTOCOL, PROTOCOL, Welcome, admin,
 };
 use synod_engine::ClusterId;
-use synod_tls::{Connector, Stream};
+use synod_tls::{Connector, Denial, Stream};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
-use crate::denial::Denial;
 use crate::options::Options;
 
 const READ_BYTES: usize = 64 << 10;

@@ -5,10 +5,10 @@ use std::fmt;
 use synod_api::message::Rejected;
 use synod_api::mvcc;
 use synod_consensus::Refusal;
+use synod_tls::Denial;
 
 use crate::connection::OpenError;
 use crate::crashes::NOT_REPEATED;
-use crate::denial::Denial;
 
 /// A write that was not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

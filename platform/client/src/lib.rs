@@ -63,7 +63,6 @@ mod clerk;
 mod connection;
 mod crashes;
 mod delete;
-mod denial;
 mod deprecated;
 mod driver;
 mod error;

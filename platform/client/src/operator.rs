@@ -9,10 +9,10 @@ use synod_api::wire::{
     FromServer, NodeReport, Operation, Outcome, Reply, write_operation, write_stale, write_status,
 };
 use synod_consensus::Refusal;
+use synod_tls::Denial;
 use tokio::time::timeout;
 
 use crate::connection::{Connection, OpenError};
-use crate::denial::Denial;
 use crate::error::{ReadError, Reason};
 use crate::options::Options;
 use crate::search::{Search, SearchTarget};

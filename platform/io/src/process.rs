@@ -93,13 +93,25 @@ pub fn is_executable(program: &OsStr) -> bool {
     candidates.any(|file| file.is_file() && access(&file, Access::EXEC_OK).is_ok())
 }
 
+const EXITED: &str = "exit code ";
+const KILLED: &str = "killed by signal ";
+
 /// Describes how a process ended: `exit code 3` or `killed by signal 9`.
 #[must_use]
 pub fn describe_exit(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
-        (Some(code), _) => format!("exit code {code}"),
-        (None, Some(signal)) => format!("killed by signal {signal}"),
+        (Some(code), _) => format!("{EXITED}{code}"),
+        (None, Some(signal)) => format!("{KILLED}{signal}"),
         (None, None) => status.to_string(),
+    }
+}
+
+/// Decodes a text of [`describe_exit`] into the exit code that a shell would report.
+#[must_use]
+pub fn parse_exit(description: &str) -> Option<u8> {
+    match description.strip_prefix(KILLED) {
+        Some(signal) => signal.parse::<u8>().ok()?.checked_add(128),
+        None => description.strip_prefix(EXITED)?.parse().ok(),
     }
 }
 
@@ -111,6 +123,8 @@ mod tests {
     fn exits_are_described_by_code_or_signal() {
         assert_eq!(describe_exit(ExitStatus::from_raw(3 << 8)), "exit code 3");
         assert_eq!(describe_exit(ExitStatus::from_raw(9)), "killed by signal 9");
+        let decoded = [3 << 8, 9].map(|raw| parse_exit(&describe_exit(ExitStatus::from_raw(raw))));
+        assert_eq!(decoded, [Some(3), Some(137)]);
     }
 
     #[test]

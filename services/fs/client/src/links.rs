@@ -21,7 +21,7 @@ use synod_fs_namespace::disks::is_disk;
 use synod_fs_namespace::{Answer, Path, Query, Server};
 use synod_io::sync::lock;
 use synod_net::http::{self, Timeouts};
-use synod_tls::{Connector, DENIED};
+use synod_tls::{Connector, Denial};
 use tokio::time::{Instant, sleep};
 
 use crate::local::{self, ServerId};
@@ -116,8 +116,9 @@ impl Links {
             let failure = match self.ask(&address, request, deadline, &mut hung_up).await {
                 Ok(answer) => return Ok(answer),
                 Err(Declined::NotLeader(leader)) => Failure::NotLeader(leader),
-                // The protocol has no variant for a denial by the master, only this prefix.
-                Err(Declined::Refused(why)) if why.starts_with(DENIED) => Failure::Denied(why),
+                Err(Declined::Refused(why)) if Denial::decode(&why).is_some() => {
+                    Failure::Denied(why)
+                }
                 Err(Declined::Refused(why)) => Failure::Refused(why),
                 Err(Declined::Unknown) => Failure::Unknown,
             };

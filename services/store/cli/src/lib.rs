@@ -89,7 +89,7 @@ fn failure(store: &Client, error: Error) -> Failure {
     match error {
         Error::Unavailable(why) if !store.is_connected() => Failure::unreachable(why),
         Error::Unavailable(_) => Failure::new(Exit::NotDone, error),
-        Error::Invalid(ref why) if why.contains(synod_tls::DENIED) => {
+        Error::Invalid(_) if synod_store_client::is_denial(&error) => {
             Failure::new(Exit::NotDone, error)
         }
         Error::Invalid(_) => Failure::usage(error),

@@ -40,6 +40,7 @@ pub use synod_store_core::{
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 pub use expiry::parse_ttl;
+pub use node::is_denial;
 use node::{DROP_PATH, Node};
 
 /// Pause after all nodes have failed once.

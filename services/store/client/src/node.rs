@@ -11,7 +11,7 @@ use synod_io::sync::lock;
 use synod_net::Outcome;
 use synod_net::http::{self, Request, Response, StatusCode, Timeouts, header};
 use synod_store_core::{Answer, Call, Error, Expiry, TimedAnswer, TimedCall};
-use synod_tls::Connector;
+use synod_tls::{Connector, Denial};
 use tokio::sync::{Semaphore, oneshot};
 
 pub(crate) const DROP_PATH: &str = "/store/keyspaces/drop";
@@ -217,5 +217,28 @@ fn convert(error: &synod_net::Error) -> Error {
         Outcome::NotSent | Outcome::Unavailable | Outcome::Denied => Error::Unavailable(why),
         Outcome::Refused => Error::Invalid(why),
         Outcome::Unknown => Error::Unknown(why),
+    }
+}
+
+/// Whether a node denied the call. The released [`Error`] has no variant for that.
+#[must_use]
+pub fn is_denial(error: &Error) -> bool {
+    let Error::Invalid(why) = error else { return false };
+
+    // If the whole request was denied, `convert` has put the node's address before the reason.
+    let after_address = || Denial::decode(why.split_once(": ")?.1);
+    Denial::decode(why).or_else(after_address).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_denial_is_recognized_for_a_call_and_for_a_request_but_not_in_a_name() {
+        let reason = "permission denied: ann may not read";
+        assert!(is_denial(&Error::Invalid(reason.into())));
+        assert!(is_denial(&convert(&synod_net::Error::new(Outcome::Refused, "a:7301", reason))));
+        assert!(!is_denial(&Error::Invalid("there is no keyspace permission denied".into())));
     }
 }

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::MAX_SIBLINGS;
 use crate::config::MAX_ROW_BYTES;
 
+const DISK_LOW: &str = "has a disk that is nearly full";
+
 /// The reason why a call failed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Error {
@@ -42,6 +44,15 @@ pub enum Refusal {
     Crowded,
 }
 
+impl Error {
+    /// Whether a node refused with [`Refusal::DiskLow`]. The released format carries the refusals
+    /// of the replicas only as text.
+    #[must_use]
+    pub fn is_disk_low(&self) -> bool {
+        matches!(self, Self::Unavailable(why) | Self::Unknown(why) if why.contains(DISK_LOW))
+    }
+}
+
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -63,7 +74,7 @@ impl fmt::Display for Refusal {
             Self::OtherLife => "has lost its rows, which are being rebuilt",
             Self::NotReady => "is not ready yet",
             Self::Busy => "is overloaded",
-            Self::DiskLow => "has a disk that is nearly full",
+            Self::DiskLow => DISK_LOW,
             Self::DiskFailed => "has a disk that stands still or cannot be used: see its log",
             Self::Crowded => {
                 return write!(

@@ -14,10 +14,9 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use synod_error::{ErrorMessage, bail, message};
 use synod_http::backup::external::{ExternalData, Sink, Source, Step, Transfer};
 use synod_runtime::Frozen;
-use synod_store_client::{Client, Error, Expiry, Keyspace, Operation, TimedAnswer};
+use synod_store_client::{Client, Error, Expiry, Keyspace, Operation, TimedAnswer, is_denial};
 use synod_store_core::Ring;
 use synod_store_core::export::{self, Share};
-use synod_tls::DENIED;
 
 use crate::survivors::Survivors;
 use crate::tables::Tables;
@@ -187,7 +186,9 @@ impl Rows {
                 }
                 Err(Error::Unavailable(why)) => sink.missing(&name, &why)?,
                 // The keyspace was dropped during the scan.
-                Err(Error::Invalid(why)) if !why.contains(DENIED) => sink.missing(&name, &why)?,
+                Err(ref error @ Error::Invalid(ref why)) if !is_denial(error) => {
+                    sink.missing(&name, why)?
+                }
                 Err(error) => bail!("{name}: {error}"),
             }
             page.save(sink)?;
@@ -199,8 +200,8 @@ impl Rows {
     async fn write_pages(&self, source: Source<'_>) -> Result<(), ErrorMessage> {
         let Source { chunks, refused, .. } = source;
         let check = |what: &str, done| match done {
-            Err(Error::Invalid(why)) if !why.contains(DENIED) => {
-                refused(what, &why);
+            Err(ref error @ Error::Invalid(ref why)) if !is_denial(error) => {
+                refused(what, why);
                 Ok(())
             }
             done => done.map_err(|error| message!("{what:?}: {error}")),

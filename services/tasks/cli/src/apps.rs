@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
 use synod_cli::output::{bytes_as_json, escape_for_terminal, is_lost, print_json, write_raw};
+use synod_io::process::parse_exit;
 use synod_tasks_client::http::Ask;
 use tokio::time::{Instant, sleep};
 
@@ -174,22 +175,15 @@ pub(crate) async fn wait(
     let [id, state, message] = ["id", "state", "message"].map(|field| text(&task[field]));
     let state = if state == "failed" { state } else { format!("is {state}") };
     let failure = Failure::new(Exit::No, format!("{id} {state}: {message}"));
-    if let Some(code) = exit_code(&message).filter(|_| passes_code) {
+
+    // As in Mesos, a task's status has no field for the exit code, only the executor's message.
+    if let Some(code) = parse_exit(&message).filter(|code| passes_code && *code != 0) {
         failure.in_json(json).report();
         is_lost();
         std::process::exit(code.into());
     }
     // The list of tasks is the last line of JSON, and already has the reason.
     if json { Ok(Exit::No) } else { Err(failure) }
-}
-
-/// The exit code that a shell would give a task. As in Mesos, a task's status has no field for it:
-/// the executor's message, written by `describe_exit`, is its only record.
-fn exit_code(message: &str) -> Option<u8> {
-    match message.strip_prefix("killed by signal ") {
-        Some(signal) => signal.parse::<u8>().ok()?.checked_add(128),
-        None => message.strip_prefix("exit code ")?.parse().ok().filter(|code| *code != 0),
-    }
 }
 
 /// Prints the output of an app or a task. Fails if none of it could be read.

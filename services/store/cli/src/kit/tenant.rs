@@ -3,7 +3,6 @@
 use futures_util::future::try_join_all;
 use synod_kit::torture::tenant::{self, Endpoint, Failed, Key, Reply, Resource, Tenant};
 use synod_store_client::{Client, Error};
-use synod_store_core::Refusal;
 
 pub(super) static TENANT: Tenant = Tenant {
     greeds: &[Resource::Disk, Resource::Responses, Resource::Connections, Resource::Link],
@@ -25,11 +24,10 @@ impl tenant::Client for Store {
     fn put<'a>(&'a mut self, key: Key, value: &'a str) -> Reply<'a> {
         Box::pin(async move {
             match self.0.put(key.to_string(), value.to_owned()).await {
-                // The protocol has no code for a full disk. Only the report depends on this text.
-                Err(Error::Unavailable(why) | Error::Unknown(why))
-                    if why.contains(&Refusal::DiskLow.to_string()) =>
+                Err(ref error @ (Error::Unavailable(ref why) | Error::Unknown(ref why)))
+                    if error.is_disk_low() =>
                 {
-                    Err(Failed::Full(why))
+                    Err(Failed::Full(why.clone()))
                 }
                 result => Ok(result.map(drop)?),
             }
