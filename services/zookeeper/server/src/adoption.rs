@@ -12,7 +12,7 @@ use synod_io::task::spawn_blocking;
 use synod_lifecycle::Problem;
 use synod_zookeeper_core::{Applied, Command, Error, Import, Origin, State};
 use synod_zookeeper_files::Directory;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::host::{Facts, Host};
 use crate::replica::Shared;
@@ -20,6 +20,8 @@ use crate::settings::Settings;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// Time without a majority after which an upload is reported as failed, and begins again.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The memory of a tree, for each byte of its upload.
 const TREE_FACTOR: usize = 2;
 
@@ -74,7 +76,8 @@ pub(crate) fn has_old_data(settings: &Settings) -> bool {
     matches!(directory(settings), Some(Ok(directory)) if !directory.is_empty())
 }
 
-/// Returns once the first data of the cluster is settled.
+/// Returns once the first data of the cluster is settled. A failure is logged and shown in the
+/// node's health, and the step is tried again, because only an operator can remove its cause.
 pub(crate) async fn run(host: &Host) {
     let mut own = None;
     while host.settings.data_dir.is_some() {
@@ -146,19 +149,29 @@ async fn offer(host: &Host, own: &mut Option<State>) -> Result<(), ErrorMessage>
     }
 }
 
+/// Repeats a step while no majority takes it.
+async fn repeat<F>(timeout: Duration, attempt: impl Fn() -> F) -> Result<(), ErrorMessage>
+where
+    F: Future<Output = Result<(), NotImported>>,
+{
+    let begin = Instant::now();
+    loop {
+        match attempt().await {
+            Err(NotImported::Unavailable) if begin.elapsed() < timeout => {}
+            result => return result.map_err(ErrorMessage::new),
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
 async fn upload(host: &Host, own: &mut Option<State>) -> Result<(), ErrorMessage> {
     let state = load(host, own).await?;
     let upload = synod_io::random::u64();
-    let repeat = async |step: Import<'_>| loop {
-        match propose(&host.shared, step).await {
-            Err(NotImported::Unavailable) => sleep(CHECK_INTERVAL).await,
-            result => return result.map_err(ErrorMessage::new),
-        }
-    };
     for (number, piece) in (0..).zip(state.pieces()) {
-        repeat(Import::Piece { upload, number, bytes: &piece }).await?;
+        let step = Import::Piece { upload, number, bytes: &piece };
+        repeat(STEP_TIMEOUT, || propose(&host.shared, step)).await?;
     }
-    repeat(Import::Finish { upload }).await?;
+    repeat(STEP_TIMEOUT, || propose(&host.shared, Import::Finish { upload })).await?;
     let (nodes, zxid) = (state.tree.node_count(), format!("0x{:x}", state.zxid));
     tracing::info!(
         nodes,
@@ -190,4 +203,21 @@ pub(crate) fn problem(facts: &Facts, origin: &Origin) -> Option<Problem> {
         ),
         Origin::Settled(_) => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_step_ends_at_its_timeout_or_at_a_refusal() {
+        let late = repeat(2 * CHECK_INTERVAL, || ready(Err(NotImported::Unavailable))).await;
+        assert_eq!(late, Err(ErrorMessage::new(NotImported::Unavailable)));
+
+        let refusal = || NotImported::Refused(Error::NotEmpty);
+        let refused = repeat(Duration::MAX, || ready(Err(refusal()))).await;
+        assert_eq!(refused, Err(ErrorMessage::new(refusal())));
+    }
 }

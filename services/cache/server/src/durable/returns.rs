@@ -10,13 +10,15 @@ use synod_cache_client::reply;
 use synod_cache_durable::{Answer, Commands, Request, Work, parse_database};
 use synod_cache_keyspace::Protocol;
 use synod_cache_keyspace::command::{Command, Id};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::node::Node;
 use crate::access::is_word;
 
 /// Pause before the next attempt, if there was no leader or no room.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// Time for the returns of one connection. Giving up loses the items, so it outlasts most outages.
+const RETURN_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The inverse of one pop.
 pub(super) struct Return {
@@ -98,6 +100,7 @@ pub(super) fn of_pipeline(
 impl Node {
     /// Runs the inverses, the last first, in the name of a connection that has ended.
     pub(super) async fn put_back(self: Arc<Self>, connection: u64, returns: Vec<Return>) {
+        let deadline = Instant::now() + RETURN_TIMEOUT;
         for Return { database, command, .. } in returns.into_iter().rev() {
             let request = Request {
                 connection,
@@ -110,34 +113,71 @@ impl Node {
                 room: None,
                 is_monitored: false,
             };
-            if let Err(why) = self.run_once(request).await {
+            if let Err(why) = run_once(deadline, || self.try_write(request.clone())).await {
                 tracing::warn!("redis: items that reached no client may be lost: {why}");
             }
         }
     }
 
-    /// Repeats a write only while it has certainly not run. Giving up would lose the items, so only
-    /// a permanent error or the stop of the node ends the attempts.
-    async fn run_once(self: &Arc<Self>, request: Request) -> Result<(), &'static str> {
-        loop {
-            let (_, answer) = self.submit(request.clone()).ok_or("the node is stopping")?;
-            match answer.await {
-                Ok(Answer::Done(response, _)) => match reply::error(&response.replies) {
-                    None => return Ok(()),
-                    Some(error) if error.starts_with(b"OOM") || error.starts_with(b"MISCONF") => {}
-                    Some(_) => return Err("their key has another type now"),
-                },
-                Ok(Answer::NotRun) => {}
-                Ok(Answer::Unknown) | Err(_) => return Err("the leader has not answered"),
+    async fn try_write(self: &Arc<Self>, request: Request) -> Result<(), WriteError> {
+        let (_, answer) = self.submit(request).ok_or(WriteError::Final("the node is stopping"))?;
+        match answer.await {
+            Ok(Answer::Done(response, _)) => {
+                let Some(error) = reply::error(&response.replies) else { return Ok(()) };
+
+                // The first word is the error's code.
+                Err(match error.split(|byte| *byte == b' ').next() {
+                    Some(b"OOM" | b"MISCONF") => WriteError::NotRun("the leader has no room"),
+                    _ => WriteError::Final("their key has another type now"),
+                })
             }
-            sleep(RETRY_PAUSE).await;
+            Ok(Answer::NotRun) => Err(WriteError::NotRun("no leader has accepted them")),
+            Ok(Answer::Unknown) | Err(_) => Err(WriteError::Final("the leader has not answered")),
+        }
+    }
+}
+
+/// The failure of one attempt to write, with the reason for the log.
+enum WriteError {
+    /// The write has certainly not run, and may succeed later.
+    NotRun(&'static str),
+    /// The write may have run, or would fail again.
+    Final(&'static str),
+}
+
+/// Repeats a write while it has certainly not run. Makes one attempt even after the deadline.
+async fn run_once<F>(deadline: Instant, attempt: impl Fn() -> F) -> Result<(), &'static str>
+where
+    F: Future<Output = Result<(), WriteError>>,
+{
+    loop {
+        match attempt().await {
+            Ok(()) => return Ok(()),
+            Err(WriteError::NotRun(_)) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
+            Err(WriteError::NotRun(why) | WriteError::Final(why)) => return Err(why),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_write_is_repeated_until_the_deadline_or_a_final_error() {
+        for (timeout, expected) in [(Duration::ZERO, "no room"), (RETURN_TIMEOUT, "wrong type")] {
+            let is_first = Cell::new(true);
+            let attempt = || {
+                std::future::ready(Err(match is_first.replace(false) {
+                    true => WriteError::NotRun("no room"),
+                    false => WriteError::Final("wrong type"),
+                }))
+            };
+            assert_eq!(run_once(Instant::now() + timeout, attempt).await, Err(expected));
+        }
+    }
 
     #[test]
     fn each_pop_of_a_pipeline_has_its_inverse() {

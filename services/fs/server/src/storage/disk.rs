@@ -164,7 +164,7 @@ impl Disk {
         };
         let bound = listener.map(&mut open_port).transpose()?;
         let store = self.open_store().await?;
-        let (cluster, own_ip) = self.reach_cluster().await;
+        let (cluster, own_ip) = self.reach_cluster().await?;
         let bound = if let Some(bound) = bound {
             bound
         } else {

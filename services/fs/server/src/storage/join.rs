@@ -18,15 +18,16 @@ use synod_engine::{ClusterId, NodeId};
 use synod_error::{ErrorMessage, message};
 use synod_fs_chunks::{Handle, RequestId};
 use synod_fs_client::wire::{Request, TIMEOUT, greet, within};
-use synod_fs_client::{Client, Options};
+use synod_fs_client::{Client, Error as ClientError, Options};
 use synod_fs_namespace::disks::{DiskCommand, is_disk};
 use synod_fs_namespace::{Answer, Command, Done, Error, Query, Response, Server};
 use synod_io::random;
 use synod_io::task::spawn_blocking;
+use synod_tls::Denial;
 use tokio::time::sleep;
 
 use super::disk::Disk;
-use super::require_writable;
+use super::{StorageOptions, require_writable};
 use crate::Store;
 use crate::owner::Owner;
 
@@ -43,6 +44,42 @@ async fn blocking<T: Send + 'static>(
     result.map_err(ErrorMessage::new)
 }
 
+/// The failure of one attempt to reach the cluster.
+enum JoinError {
+    /// The cluster does not accept this node's credentials. A retry would be denied too.
+    Rejected(String),
+    /// The cluster may answer later.
+    NotYet(String),
+}
+
+fn is_rejection(reason: &str) -> bool {
+    matches!(Denial::decode(reason), Some(Denial::Rejected(_)))
+}
+
+/// Greets the members in turn. Returns the cluster, and the local address that reaches it.
+async fn greet_any(options: &StorageOptions) -> Result<(ClusterId, IpAddr), JoinError> {
+    let mut reasons = Vec::new();
+    let mut is_rejected_by_all = !options.members.is_empty();
+    for address in &options.members {
+        let why = match within(GREETING_TIMEOUT, greet(address)).await {
+            Ok((hello, own_ip)) => {
+                let cluster = ClusterId(hello.cluster);
+                if options.cluster.is_none_or(|expected| expected == cluster) {
+                    return Ok((cluster, own_ip));
+                }
+                "it belongs to another cluster".into()
+            }
+            Err(error) => error.to_string(),
+        };
+
+        // One member's rejection is not final: the address may be that of another cluster.
+        is_rejected_by_all &= is_rejection(&why);
+        reasons.push(format!("{address}: {why}"));
+    }
+    let why = reasons.join("; ");
+    Err(if is_rejected_by_all { JoinError::Rejected(why) } else { JoinError::NotYet(why) })
+}
+
 impl Disk {
     /// Locks and lists the directory, and changes nothing in it.
     pub(super) async fn open_store(&self) -> Result<Arc<Store>, ErrorMessage> {
@@ -51,26 +88,25 @@ impl Disk {
         blocking(open).await.map(Arc::new)
     }
 
-    /// Waits for a member's greeting. Returns its cluster, and the local address that reaches it.
-    pub(super) async fn reach_cluster(&self) -> (ClusterId, IpAddr) {
+    /// Waits for a member's greeting, since a disk may start long before its cluster. Returns the
+    /// cluster, and the local address that reaches it.
+    pub(super) async fn reach_cluster(&self) -> Result<(ClusterId, IpAddr), ErrorMessage> {
         loop {
-            let mut reasons = Vec::new();
-            for address in &self.options.members {
-                let why = match within(GREETING_TIMEOUT, greet(address)).await {
-                    Ok((hello, own_ip)) => {
-                        let cluster = ClusterId(hello.cluster);
-                        if self.options.cluster.is_none_or(|expected| expected == cluster) {
-                            return (cluster, own_ip);
-                        }
-                        "it belongs to another cluster".into()
-                    }
-                    Err(error) => error.to_string(),
-                };
-                reasons.push(format!("{address}: {why}"));
+            match greet_any(&self.options).await {
+                Ok(reached) => return Ok(reached),
+                Err(error) => self.wait_after(error).await?,
             }
-            self.set_obstacle(format!("waiting for the cluster: {}", reasons.join("; ")));
-            sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// Pauses before the next attempt, or fails if it cannot succeed. `/readyz` shows the reason.
+    async fn wait_after(&self, error: JoinError) -> Result<(), ErrorMessage> {
+        match error {
+            JoinError::Rejected(why) => return Err(why.into()),
+            JoinError::NotYet(why) => self.set_obstacle(format!("waiting for the cluster: {why}")),
+        }
+        sleep(RETRY_PAUSE).await;
+        Ok(())
     }
 
     /// Makes the directory a disk of `cluster`. Returns its id, and the addresses of members.
@@ -151,7 +187,7 @@ impl Disk {
     async fn allocate_id(&self, client: &Client) -> Result<NodeId, ErrorMessage> {
         let id = RequestId { session: random::u64(), number: 1 };
         let request = Request::Command(Command::Disk(id, DiskCommand::Add));
-        match self.ask::<Response>(client, &request).await {
+        match self.ask::<Response>(client, &request).await? {
             Ok(Done::Disk(id)) => Ok(id),
             Err(Error::Full) => Err("the cluster has the most disks possible".into()),
             Ok(_) | Err(_) => Err(UNEXPECTED.into()),
@@ -159,19 +195,59 @@ impl Disk {
     }
 
     async fn query(&self, client: &Client, query: Query) -> Result<Answer, ErrorMessage> {
-        let answer: Result<Answer, Error> = self.ask(client, &Request::Query(query)).await;
+        let answer: Result<Answer, Error> = self.ask(client, &Request::Query(query)).await?;
         answer.map_err(ErrorMessage::new)
     }
 
-    /// Sends a request until the master answers, or the node stops. A disk may start long before its
-    /// cluster, and an operator can lift even a denial meanwhile. `/readyz` shows the last error.
-    async fn ask<T: DeserializeOwned>(&self, client: &Client, request: &Request) -> T {
+    /// Sends a request until the master answers or rejects this node, or the node stops.
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        client: &Client,
+        request: &Request,
+    ) -> Result<T, ErrorMessage> {
         loop {
-            match client.links().master(request, TIMEOUT).await {
-                Ok(answer) => return answer,
-                Err(error) => self.set_obstacle(format!("waiting for the cluster: {error}")),
-            }
-            sleep(RETRY_PAUSE).await;
+            let error = match client.links().master(request, TIMEOUT).await {
+                Ok(answer) => return Ok(answer),
+                Err(ClientError::Denied(why)) if is_rejection(&why) => JoinError::Rejected(why),
+                Err(error) => JoinError::NotYet(error.to_string()),
+            };
+            self.wait_after(error).await?;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// Starts a member that answers one request with this error. Returns its address.
+    fn member(status: &'static str, reason: &'static str) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let head = BufReader::new(&stream).lines().map(Result::unwrap);
+            head.take_while(|line| !line.is_empty()).for_each(drop);
+            let body = format!(r#"{{"error":"{reason}"}}"#);
+            write!(stream, "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+                .unwrap();
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn a_disk_gives_up_only_if_every_member_rejects_it() {
+        let rejecting = || member("401 Unauthorized", "permission denied: no certificate");
+        let starting = member("503 Service Unavailable", "permission denied for now: no users");
+
+        let members = vec![rejecting(), starting];
+        let mut options = StorageOptions { members, ..StorageOptions::default() };
+        assert!(matches!(greet_any(&options).await, Err(JoinError::NotYet(_))));
+
+        options.members = vec![rejecting(), rejecting()];
+        assert!(matches!(greet_any(&options).await, Err(JoinError::Rejected(_))));
     }
 }
