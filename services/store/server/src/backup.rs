@@ -187,7 +187,7 @@ impl Rows {
                 Err(Error::Unavailable(why)) => sink.missing(&name, &why)?,
                 // The keyspace was dropped during the scan.
                 Err(ref error @ Error::Invalid(ref why)) if !is_denial(error) => {
-                    sink.missing(&name, why)?
+                    sink.missing(&name, why)?;
                 }
                 Err(error) => bail!("{name}: {error}"),
             }
