@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind};
 use std::iter::successors;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -200,7 +201,7 @@ impl Connector {
     /// A network error, or [`ErrorKind::PermissionDenied`] if either side does not accept the
     /// other, which may only be reported by the first read.
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
-        self.open(address, false).await
+        self.open_boxed(address, false).await
     }
 
     /// Like [`connect`](Self::connect), and announces HTTP/2 in the TLS handshake, as gRPC requires.
@@ -208,7 +209,17 @@ impl Connector {
     /// # Errors
     /// As [`connect`](Self::connect).
     pub async fn connect_http2(&self, address: &str) -> io::Result<Stream> {
-        self.open(address, true).await
+        self.open_boxed(address, true).await
+    }
+
+    /// Boxes the future, so that it is compiled here and not in each crate that connects.
+    #[inline(never)]
+    fn open_boxed<'a>(
+        &'a self,
+        address: &'a str,
+        offers_http2: bool,
+    ) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>> {
+        Box::pin(self.open(address, offers_http2))
     }
 
     async fn open(&self, address: &str, offers_http2: bool) -> io::Result<Stream> {

@@ -13,6 +13,7 @@ use synod_engine::Random;
 use tokio::task::JoinSet;
 
 use super::service::Service;
+use super::subject::Pending;
 use super::target::Target;
 use super::verdict::Verdict;
 
@@ -208,6 +209,20 @@ pub async fn inject_into_nodes(
     target: &Target,
     random: &mut Random,
 ) -> Result<(), Verdict> {
+    boxed_fault(kind, target, random).await
+}
+
+/// Boxes the future, so that it is compiled here and not in the crate of each service.
+#[inline(never)]
+fn boxed_fault<'a>(
+    kind: Kind,
+    target: &'a Target,
+    random: &'a mut Random,
+) -> Pending<'a, Result<(), Verdict>> {
+    Box::pin(run_fault(kind, target, random))
+}
+
+async fn run_fault(kind: Kind, target: &Target, random: &mut Random) -> Result<(), Verdict> {
     match kind {
         Kind::Kill => processes::kill(target, random).await?,
         Kind::Stop => processes::stop(target, random).await,
