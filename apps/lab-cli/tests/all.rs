@@ -177,7 +177,7 @@ fn an_export_builds_the_site_in_the_clone_and_leaves_out_the_answers() {
 /// The crates of a build, each as its name and its features.
 fn crates(selection: &str) -> BTreeSet<(String, String)> {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args("tree --offline --edges normal,build --prefix none --format {p}|{f}|".split(' '));
+    cargo.args("tree --offline --prefix none --format {p}|{f}|".split(' '));
     cargo.env("CARGO_RESOLVER_FEATURE_UNIFICATION", "selected");
     let (code, tree, errors) = run(cargo.args(selection.split(' ')));
     assert_eq!(code, 0, "{errors}");
@@ -185,19 +185,33 @@ fn crates(selection: &str) -> BTreeSet<(String, String)> {
     tree.lines().map(|line| (cell(line, ' ', 0), cell(line, '|', 1))).collect()
 }
 
+/// The crates that `build` compiles with other features than the tests do.
+fn apart_from_tests(build: &BTreeSet<(String, String)>) -> Vec<String> {
+    let tests = crates("--edges normal,build,dev --workspace");
+    build.difference(&tests).map(|(name, _)| name.clone()).collect()
+}
+
 #[test]
-fn cargo_lab_builds_no_server_and_shares_its_crates_with_cargo_up() {
-    let lab = crates("--package synod-lab-cli");
-    let up = crates("--package synod --no-default-features --features services");
+fn cargo_up_shares_its_crates_with_the_tests() {
+    let up = "--edges normal,build --package synod --no-default-features --features services";
+    for name in apart_from_tests(&crates(up)) {
+        // The tests build the commands with their entries in the test tools.
+        let has_commands = name == "synod" || name.starts_with("synod-") && name.ends_with("-cli");
+        assert!(has_commands, "{name} has other features in `cargo up` than in the tests");
+    }
+}
+
+#[test]
+fn cargo_lab_builds_no_server_and_shares_its_crates_with_the_tests() {
+    let lab = crates("--edges normal,build --package synod-lab-cli");
     for (name, _) in &lab {
         assert!(!["synod-cli", "synod-runtime", "rustls"].contains(&name.as_str()), "{name}");
     }
 
-    // With the features of `cargo up`, these would bring TLS and HTTP/2 along, or nothing to share.
-    let apart = ["base64", "futures-", "hyper", "num-traits", "slab", "synod-tls", "tracing"];
-    for (name, features) in lab.difference(&up) {
-        let is_in_up = up.iter().any(|(other, _)| other == name);
+    // With the features of the tests, these would bring TLS and HTTP/2 along, or nothing to share.
+    let apart = ["base64", "futures-", "hyper", "slab", "synod-tls", "tracing"];
+    for name in apart_from_tests(&lab) {
         let is_apart = apart.iter().any(|prefix| name.starts_with(prefix));
-        assert!(!is_in_up || is_apart, "{name} has other features in `cargo up` than {features}");
+        assert!(is_apart, "{name} has other features in `cargo lab` than in the tests");
     }
 }
