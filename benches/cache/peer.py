@@ -132,16 +132,6 @@ def check_replies(port: int) -> None:
                         raise SystemExit(f"wrong reply at port {port} to {request.format(number)}")
 
 
-def alternate(ports: Sequence[int], test: str, pipeline: int, count: int, seconds: int) -> list[list[float]]:
-    """For each port, the rate in each of `count` rounds."""
-    flags = ["-t", test, "-P", pipeline, "-d", VALUE_BYTES, "-r", KEYS, "-c", CLIENTS, "--duration", seconds]
-    rates: dict[int, list[float]] = {port: [] for port in ports}
-    for number in range(count):
-        for port in ports[:: -1 if number % 2 else 1]:
-            rates[port].append(rate(port, *flags))
-    return list(rates.values())
-
-
 def ratio(ours: Sequence[float], theirs: Sequence[float]) -> str:
     ratios = [own / other for own, other in zip(ours, theirs, strict=True)]
     return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
