@@ -4,19 +4,15 @@
 //! The bytes never change. To change [`Message`] or [`Record`], give the peer protocol or the log a
 //! new version, keep the old type for conversion in both directions, and freeze the new bytes here.
 
-#![allow(clippy::unwrap_used, reason = "what cannot be read has changed")]
-
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_consensus::{
-    BadChange, Batch, Contact, Index, Member, MemberRole, Membership, Payload, Refusal, Snapshot,
-};
-use synod_engine::{Blob, Incarnation, NodeId};
+use synod_consensus::{BadChange, Batch, Index, Payload, Refusal, Snapshot};
+use synod_engine::{Blob, NodeId};
 use synod_log::ReadId;
 use synod_paxos::Ballot;
 use synod_paxos::multi::{Checkpoint, Message, ReadResult, Record};
-use synod_stage::assert_frozen;
+use synod_stage::{assert_frozen, frozen_members as members};
 
 const BALLOT: Ballot = Ballot { round: 300, proposer: NodeId(65_535) };
 const BEFORE: Ballot = Ballot { round: 299, proposer: NodeId(2) };
@@ -25,28 +21,6 @@ const CHOSEN: Index = Index(69_000);
 fn snapshot() -> Snapshot {
     let blob = Blob { id: 0xfeed_beef, size_bytes: 84_000_000, checksum: 0x0123_4567_89ab_cdef };
     Snapshot { index: Index(60_000), epoch: BEFORE.epoch(), blob }
-}
-
-fn members() -> Arc<Membership> {
-    let roles = [
-        MemberRole::Learner,
-        MemberRole::Voter,
-        MemberRole::Incoming,
-        MemberRole::Outgoing,
-        MemberRole::Demoted,
-    ];
-    let contact = Contact {
-        incarnation: Incarnation(u64::MAX),
-        address: "10.0.0.4:7201".into(),
-        client_address: "10.0.0.4:7101".into(),
-    };
-    let members = (1..).zip(roles).map(|(node, seat)| Member {
-        node: NodeId(node),
-        seat,
-        priority: node as u8 - 1,
-        contact: (node % 2 == 0).then(|| contact.clone()),
-    });
-    Arc::new(Membership::new(members).unwrap())
 }
 
 /// Values from instance `first` on.

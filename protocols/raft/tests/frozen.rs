@@ -10,14 +10,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_consensus::{
-    BadChange, Batch, Contact, Epoch, Index, Member, MemberRole, Membership, Payload, Refusal,
-    Snapshot,
+    BadChange, Batch, Epoch, Index, Member, MemberRole, Membership, Payload, Refusal, Snapshot,
 };
-use synod_engine::{Blob, Incarnation, NodeId};
+use synod_engine::{Blob, NodeId};
 use synod_raft::{
     AppendResult, Checkpoint, EntryId, HardState, Message, ReadId, ReadResult, Record,
 };
-use synod_stage::assert_frozen;
+use synod_stage::{assert_frozen, frozen_members as members};
 
 const TERM: Epoch = Epoch(300);
 const LAST: EntryId = EntryId { epoch: Epoch(299), index: Index(70_000) };
@@ -26,28 +25,6 @@ const SNAPSHOT: Snapshot = Snapshot {
     epoch: Epoch(298),
     blob: Blob { id: 0xfeed_beef, size_bytes: 84_000_000, checksum: 0x0123_4567_89ab_cdef },
 };
-
-fn members() -> Arc<Membership> {
-    let roles = [
-        MemberRole::Learner,
-        MemberRole::Voter,
-        MemberRole::Incoming,
-        MemberRole::Outgoing,
-        MemberRole::Demoted,
-    ];
-    let contact = Contact {
-        incarnation: Incarnation(u64::MAX),
-        address: "10.0.0.4:7201".into(),
-        client_address: "10.0.0.4:7101".into(),
-    };
-    let members = (1..).zip(roles).map(|(node, seat)| Member {
-        node: NodeId(node),
-        seat,
-        priority: node as u8 - 1,
-        contact: (node % 2 == 0).then(|| contact.clone()),
-    });
-    Arc::new(Membership::new(members).unwrap())
-}
 
 fn batch() -> Batch {
     let command = |bytes: &'static [u8]| Payload::Command(Bytes::from_static(bytes));

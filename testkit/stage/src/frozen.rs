@@ -1,10 +1,13 @@
 //! Checks that wire and storage encodings stay identical to those of a released version.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use synod_codec::hex;
+use synod_consensus::{Contact, Member, MemberRole, Membership};
+use synod_engine::{Incarnation, NodeId};
 
 /// Checks each value against its line of hexadecimal digits in `frozen`, by encoding and by
 /// decoding.
@@ -30,4 +33,28 @@ fn encoded<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
     synod_codec::encode(value, &mut bytes);
     bytes
+}
+
+/// The membership in the frozen messages and records of all logs. It must never change.
+#[must_use]
+pub fn frozen_members() -> Arc<Membership> {
+    let roles = [
+        MemberRole::Learner,
+        MemberRole::Voter,
+        MemberRole::Incoming,
+        MemberRole::Outgoing,
+        MemberRole::Demoted,
+    ];
+    let contact = Contact {
+        incarnation: Incarnation(u64::MAX),
+        address: "10.0.0.4:7201".into(),
+        client_address: "10.0.0.4:7101".into(),
+    };
+    let members = (1..).zip(roles).map(|(node, seat)| Member {
+        node: NodeId(node),
+        seat,
+        priority: node as u8 - 1,
+        contact: (node % 2 == 0).then(|| contact.clone()),
+    });
+    Arc::new(Membership::new(members).expect("the members are valid"))
 }

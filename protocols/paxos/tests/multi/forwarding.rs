@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use synod_consensus::{Event, Index, Payload, Refusal, Request, Role};
+use synod_consensus::{Index, Refusal, Request, Role};
 use synod_engine::{Input, LinkState, NodeId, Sound, Token, Without};
 use synod_paxos::multi::{Config, Message, RULES, Rules, Timer};
+use synod_stage::outcomes::{effects, endings};
 
 use crate::multi::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
 use crate::multi::driver::{Node, ballot, founders, heartbeat, snapshot, values};
@@ -28,32 +29,6 @@ fn alone(id: u64) -> Node {
     node
 }
 
-/// All outcomes that a node reported for this request.
-fn endings<R: Rules>(node: &Node<R>, token: u64) -> Vec<String> {
-    let token = Token(token);
-    let ending = |event: &Event| match event {
-        Event::Committed { own, .. } => {
-            let index = own.iter().find(|(_, own)| *own == token).map(|(index, _)| *index);
-            index.map(|index| format!("chosen at {index}"))
-        }
-        Event::Refused { token: ended, refusal } if *ended == token => Some(format!("{refusal}")),
-        Event::Unknown { token: ended } if *ended == token => Some("unknown".into()),
-        _ => None,
-    };
-    node.events.iter().filter_map(ending).collect()
-}
-
-/// The number of times that a node reported this command as chosen.
-fn effects<R: Rules>(node: &Node<R>, command: &str) -> usize {
-    let is_it =
-        |payload: &&Payload| matches!(payload, Payload::Command(envelope) if envelope == command);
-    let of = |event: &Event| match event {
-        Event::Committed { batch, .. } => batch.payloads().iter().filter(is_it).count(),
-        _ => 0,
-    };
-    node.events.iter().map(of).sum()
-}
-
 fn forward(round: u64, proposer: u64, lane: u64, first: u64) -> Message {
     let commands = vec!["x".into()];
     Message::Forward { ballot: ballot(round, proposer), lane, first, commands }
@@ -65,8 +40,8 @@ fn a_followers_proposal_is_forwarded_and_reported_chosen_locally() {
     cluster.at(2, |node| node.propose(7, "x"));
     cluster.at(3, |node| node.propose(8, "y"));
     cluster.settle();
-    assert_eq!(endings(&cluster.nodes[&2], 7), ["chosen at 1"]);
-    assert_eq!(endings(&cluster.nodes[&3], 8), ["chosen at 2"]);
+    assert_eq!(endings(&cluster.nodes[&2], 7), ["committed at 1"]);
+    assert_eq!(endings(&cluster.nodes[&3], 8), ["committed at 2"]);
     assert_eq!(endings(&cluster.nodes[&1], 7), [""; 0], "the leader's user asked for nothing");
     cluster.assert_sound();
 }
@@ -96,7 +71,7 @@ fn oversized_proposals_are_refused_locally_or_by_the_leader() {
     let too_large = |max_bytes| Refusal::TooLarge { max_bytes }.to_string();
     assert_eq!(endings(&cluster.nodes[&2], 1), [too_large(10)]);
     assert_eq!(endings(&cluster.nodes[&2], 2), [too_large(5)]);
-    assert_eq!(endings(&cluster.nodes[&2], 3), ["chosen at 1"]);
+    assert_eq!(endings(&cluster.nodes[&2], 3), ["committed at 1"]);
 }
 
 #[test]
@@ -114,7 +89,7 @@ fn a_busy_leader_refuses_each_forwarded_proposal() {
     cluster.settle();
     let ended = [1, 2, 3, 4].map(|token| endings(&cluster.nodes[&2], token).concat());
     let busy = Refusal::Busy.to_string();
-    assert_eq!(ended, ["chosen at 1", "chosen at 2", &busy, &busy]);
+    assert_eq!(ended, ["committed at 1", "committed at 2", &busy, &busy]);
 }
 
 #[test]
@@ -140,7 +115,7 @@ fn doubled(rules: Without) -> usize {
     cluster.settle();
     cluster.network.extend(copies);
     cluster.settle();
-    assert_eq!(endings(&cluster.nodes[&2], 7), ["chosen at 1"]);
+    assert_eq!(endings(&cluster.nodes[&2], 7), ["committed at 1"]);
     effects(&cluster.nodes[&1], "x")
 }
 
@@ -226,7 +201,7 @@ fn an_answer_times_out_by_time_and_not_by_message_count() {
     node.receive(1, forwarded(lane, 31));
     let batch = values(31, ballot(1, 1), &["x"]);
     node.receive(1, Message::Accept { batch, chosen: Index(31) });
-    assert_eq!(endings(&node, 7), ["chosen at 31"]);
+    assert_eq!(endings(&node, 7), ["committed at 31"]);
     node.fire(Timer::Forward);
     assert!(!node.timers.contains_key(&Timer::Forward), "nothing waits");
     let times = (1..=100).find(|_| {
@@ -323,7 +298,7 @@ fn proposals_forwarded_together_are_answered_together() {
     });
     assert_eq!(sent, [(0, 3), (0, 3)]);
     let ended = [1, 2, 3].map(|token| endings(&cluster.nodes[&2], token).concat());
-    assert_eq!(ended, ["chosen at 1", "chosen at 2", "chosen at 3"]);
+    assert_eq!(ended, ["committed at 1", "committed at 2", "committed at 3"]);
 }
 
 #[test]

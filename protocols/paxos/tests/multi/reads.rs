@@ -1,37 +1,14 @@
 //! Reads at a leader, from its local user and from followers. The leader first confirms its
 //! leadership, and must know the values that earlier leaders got chosen.
 
-use synod_consensus::{Event, Index, Refusal};
+use synod_consensus::{Index, Refusal};
 use synod_engine::{NodeId, Sound, Token, Without};
 use synod_log::ReadId;
 use synod_paxos::multi::{Message, RULES, ReadResult, Rules, Timer};
+use synod_stage::outcomes::{ready, refused};
 
 use crate::multi::cluster::{Cluster, Founded as _, PaxosCluster as _};
 use crate::multi::driver::{Node, ballot, heartbeat};
-
-/// Removes and returns the reads that are ready, as index and tokens.
-pub(crate) fn ready<R: Rules>(node: &mut Node<R>) -> Vec<(u64, Vec<u64>)> {
-    let is_ready = |event: &mut Event| matches!(event, Event::ReadReady { .. });
-    let events = node.events.extract_if(.., is_ready);
-    let ready = |event| match event {
-        Event::ReadReady { index, tokens } => {
-            Some((index.0, tokens.into_iter().map(|token| token.0).collect()))
-        }
-        _ => None,
-    };
-    events.filter_map(ready).collect()
-}
-
-/// Removes and returns the refused requests.
-pub(crate) fn refused<R: Rules>(node: &mut Node<R>) -> Vec<(Token, Refusal)> {
-    let is_refused = |event: &mut Event| matches!(event, Event::Refused { .. });
-    let events = node.events.extract_if(.., is_refused);
-    let refused = |event| match event {
-        Event::Refused { token, refusal } => Some((token, refusal)),
-        _ => None,
-    };
-    events.filter_map(refused).collect()
-}
 
 /// Node 1, which leads three in its first ballot; one value is chosen.
 fn leader<R: Rules>(rules: R, max_pending_reads: usize) -> Node<R> {

@@ -6,12 +6,14 @@
 use std::time::Duration;
 
 use synod_consensus::{Epoch, Event, Index, Refusal};
-use synod_engine::{Input, LinkState, NodeId, Random, Token};
-use synod_raft::{Message, ReadId, ReadResult, Timer};
+use synod_engine::{Input, NodeId, Sound, Token};
+use synod_raft::{Message, Raft, ReadId, ReadResult, Timer};
+use synod_stage::ReadScenarios;
 
 use crate::cluster::{Cluster, Founded as _, RaftCluster as _};
 use crate::driver::{
-    Node, RaftNode as _, Whole as _, add, append, config, entry, heartbeat, matches, vote_reply,
+    Node, RaftNode as _, Whole as _, add, append, config, entry, founders, heartbeat, matches,
+    snapshot, vote_reply,
 };
 use crate::paper::reads::{confirmed, leader, ready, refused};
 
@@ -25,21 +27,29 @@ fn follower() -> Node {
     node
 }
 
-/// The ids of the read-index requests sent to `peer`.
-fn questions(node: &mut Node, peer: u64) -> Vec<ReadId> {
-    let id = |message| match message {
-        Message::ReadIndex { id, .. } => Some(id),
+fn read_id(message: &Message) -> Option<ReadId> {
+    match message {
+        Message::ReadIndex { id, .. } => Some(*id),
         _ => None,
-    };
-    node.sent_to(peer).into_iter().filter_map(id).collect()
+    }
 }
 
-/// The id of the only read-index request sent to node 2.
-fn question(node: &mut Node) -> ReadId {
-    let questions = questions(node, 2);
-    assert_eq!(questions.len(), 1);
-    questions[0]
+fn scenarios() -> ReadScenarios<Raft<Sound>> {
+    let members = founders(1..=3);
+    ReadScenarios {
+        follower,
+        leader: 2,
+        read_timer: Timer::Read,
+        election_timer: Timer::Election,
+        read_id,
+        reply: answer,
+        heartbeat: heartbeat(2, 0),
+        install: Message::Install { term: Epoch(2), snapshot: snapshot(9, 2), members },
+        later_epoch: vote_reply(3, false),
+    }
 }
+
+synod_stage::follower_read_tests!(scenarios());
 
 fn answer(id: ReadId, result: ReadResult) -> Message {
     Message::ReadIndexReply { term: Epoch(2), id, result }
@@ -60,28 +70,6 @@ fn answers(node: &mut Node, peer: u64) -> Vec<(u64, ReadResult)> {
         _ => None,
     };
     node.sent_to(peer).into_iter().filter_map(answer).collect()
-}
-
-fn not_leader(leader: Option<u64>) -> Refusal {
-    Refusal::NotLeader { leader: leader.map(NodeId) }
-}
-
-#[test]
-fn a_follower_asks_once_per_flush_for_any_number_of_reads() {
-    let mut node = follower();
-    for token in 0..100 {
-        let request = synod_consensus::Request::Read;
-        node.input(Input::Request { token: Token(token), request });
-    }
-    assert_eq!(node.sent.len(), 0, "not before the flush");
-    node.input(Input::Flush);
-    let due = node.timers[&Timer::Read];
-    let id = question(&mut node);
-    node.receive(2, answer(id, at(1)));
-    assert_eq!(ready(&mut node), [(1, (0..100).collect())]);
-    node.wait(Duration::from_millis(10));
-    node.read(100);
-    assert_eq!(node.timers[&Timer::Read], due, "a new request does not extend the timeout");
 }
 
 /// Steps 1 to 3 at the leader: the commit index, current and confirmed in a round that began after
@@ -118,7 +106,7 @@ fn a_new_leader_answers_no_read_request_before_it_committed_in_its_term() {
 fn a_read_is_ready_once_the_follower_delivered_up_to_its_index() {
     let mut node = follower();
     node.read(7);
-    let id = question(&mut node);
+    let id = scenarios().question(&mut node);
     node.receive(2, answer(id, at(3)));
     assert_eq!(ready(&mut node), []);
     node.receive(2, append(2, entry(1, 1), &[2, 2], 2));
@@ -129,19 +117,6 @@ fn a_read_is_ready_once_the_follower_delivered_up_to_its_index() {
     assert!(
         committed < position(|event| matches!(event, Event::ReadReady { index: Index(3), .. }))
     );
-}
-
-#[test]
-fn a_read_is_ready_once_a_snapshot_reached_its_index() {
-    let mut node = follower();
-    node.read(7);
-    let id = question(&mut node);
-    node.receive(2, answer(id, at(9)));
-    let members = crate::driver::founders(1..=3);
-    let snapshot = crate::driver::snapshot(9, 2);
-    node.receive(2, Message::Install { term: Epoch(2), snapshot, members });
-    assert!(matches!(node.events[..], [Event::Members(_), Event::Install(_), _]));
-    assert_eq!(ready(&mut node), [(9, vec![7])]);
 }
 
 #[test]
@@ -159,152 +134,14 @@ fn a_learner_serves_reads() {
     cluster.assert_sound();
 }
 
-/// raft PR #397 and etcd #21399: the answer to a request does not apply to later reads, however
-/// often the request is resent.
-#[test]
-fn raft_397_a_repeated_request_covers_no_later_read() {
-    let mut node = follower();
-    node.read(7);
-    let first = question(&mut node);
-    node.fire(Timer::Read);
-    assert_eq!(questions(&mut node, 2), [], "not before a heartbeat's time");
-    node.fire(Timer::Read);
-    assert_eq!(question(&mut node), first, "by its name: an answer may take longer than that");
-    node.read(8);
-    let second = question(&mut node);
-    assert!(first.number < second.number);
-    node.receive(2, answer(first, at(1)));
-    node.receive(2, answer(first, at(1)));
-    assert_eq!(ready(&mut node), [(1, vec![7])]);
-    node.receive(2, answer(second, at(1)));
-    assert_eq!(ready(&mut node), [(1, vec![8])]);
-    node.fire(Timer::Read);
-    assert!(!node.timers.contains_key(&Timer::Read), "nothing waits");
-}
-
-#[test]
-fn an_answer_covers_only_its_request_and_earlier_ones() {
-    let mut node = follower();
-    node.read(7);
-    let first = question(&mut node);
-    node.read(8);
-    let second = question(&mut node);
-    node.receive(2, answer(first, at(1)));
-    assert_eq!(ready(&mut node), [(1, vec![7])]);
-    node.read(9);
-    node.receive(2, answer(second, at(1)));
-    node.receive(2, answer(second, at(1)));
-    assert_eq!(ready(&mut node), [(1, vec![8])], "and a doubled answer for none");
-    let third = question(&mut node);
-    node.read(10);
-    let fourth = question(&mut node);
-    node.receive(2, answer(fourth, at(1)));
-    assert_eq!(ready(&mut node), [(1, vec![9, 10])]);
-    node.receive(2, answer(third, at(0)));
-    assert_eq!(ready(&mut node), []);
-}
-
-#[test]
-fn an_answer_to_an_earlier_incarnation_is_ignored() {
-    let mut node = follower();
-    node.read(7);
-    let id = question(&mut node);
-    node.reboot();
-    node.receive(2, heartbeat(2, 0));
-    node.read(8);
-    let after = question(&mut node);
-    assert_eq!(after.number, id.number, "only the incarnation differs");
-    node.receive(2, answer(id, at(0)));
-    assert_eq!(ready(&mut node), []);
-    node.receive(2, answer(after, at(0)));
-    assert_eq!(ready(&mut node), [(0, vec![8])]);
-}
-
 #[test]
 fn only_the_leader_of_the_term_answers() {
     let mut node = follower();
     node.read(7);
-    let id = question(&mut node);
+    let id = scenarios().question(&mut node);
     node.receive(3, answer(id, at(1)));
     node.receive(2, Message::ReadIndexReply { term: Epoch(1), id, result: at(1) });
     assert_eq!(ready(&mut node), []);
-}
-
-#[test]
-fn reads_end_when_the_leader_or_the_term_changes_or_the_link_closes() {
-    let asking = || {
-        let mut node = follower();
-        node.read(7);
-        let id = question(&mut node);
-        node.receive(2, answer(id, at(9)));
-        node.read(8);
-        node.input(Input::Request { token: Token(9), request: synod_consensus::Request::Read });
-        node
-    };
-    let all = |leader| [7, 8, 9].map(|token| (Token(token), not_leader(leader)));
-    let mut node = asking();
-    node.receive(3, vote_reply(3, false));
-    assert_eq!(refused(&mut node), all(None), "a later term");
-    let mut node = asking();
-    node.input(Input::Link { peer: NodeId(2), state: LinkState::Closed });
-    assert_eq!(refused(&mut node), all(None), "the link closed");
-    let mut node = asking();
-    node.fire(Timer::Election);
-    assert_eq!(refused(&mut node), all(None), "no leader is heard");
-    assert!(!node.timers.contains_key(&Timer::Read));
-    node.read(10);
-    assert_eq!(refused(&mut node), [(Token(10), not_leader(None))], "a candidate knows none");
-    let mut node = asking();
-    node.input(Input::Link { peer: NodeId(3), state: LinkState::Closed });
-    assert_eq!(refused(&mut node), [], "the link to another");
-}
-
-#[test]
-fn reads_end_when_the_leader_answers_not_leader_or_busy() {
-    for (result, refusal) in
-        [(ReadResult::NotLeader, not_leader(None)), (ReadResult::Busy, Refusal::Busy)]
-    {
-        let mut node = follower();
-        node.read(7);
-        let first = question(&mut node);
-        node.read(8);
-        let second = question(&mut node);
-        node.receive(2, answer(first, result));
-        node.receive(2, answer(first, result));
-        assert_eq!(refused(&mut node), [(Token(7), refusal)]);
-        node.receive(2, answer(second, at(1)));
-        assert_eq!(ready(&mut node), [(1, vec![8])]);
-    }
-}
-
-/// A learner has no election timeout that would reveal that its leader is gone.
-#[test]
-fn reads_end_when_no_answer_comes_for_an_election_timeout() {
-    let mut node = follower();
-    node.read(7);
-    let timeouts = (1..=100).find(|_| {
-        node.timers.remove(&Timer::Election);
-        node.fire(Timer::Read);
-        !node.events.is_empty()
-    });
-    let heartbeats = config(1, 3).timing.election_timeout_max_ms / config(1, 3).timing.heartbeat_ms;
-    assert!((heartbeats..heartbeats + 3).contains(&timeouts.unwrap()), "{timeouts:?}");
-    assert_eq!(refused(&mut node), [(Token(7), not_leader(Some(2)))]);
-    assert!(!node.timers.contains_key(&Timer::Read));
-}
-
-#[test]
-fn a_cancelled_read_is_refused_once_and_never_ready() {
-    let mut node = follower();
-    node.read(7);
-    node.read(8);
-    for _ in 0..2 {
-        node.input(Input::Cancel(Token(7)));
-    }
-    assert_eq!(refused(&mut node), [(Token(7), Refusal::Cancelled)]);
-    let id = *questions(&mut node, 2).last().unwrap();
-    node.receive(2, answer(id, at(1)));
-    assert_eq!(ready(&mut node), [(1, vec![8])]);
 }
 
 #[test]
@@ -365,7 +202,7 @@ fn etcd_21375_a_read_request_during_a_leader_change_yields_no_old_index() {
     assert_eq!(ready(&mut cluster.node(3).clone()), []);
     cluster.settle();
     assert_eq!(ready(&mut cluster.node(3).clone()), [(3, vec![8])]);
-    assert_eq!(refused(cluster.node(3)), [(Token(7), not_leader(None))]);
+    assert_eq!(refused(cluster.node(3)), [(Token(7), Refusal::NotLeader { leader: None })]);
     cluster.assert_sound();
 }
 
@@ -402,51 +239,7 @@ fn etcd_20418_a_read_request_from_before_a_pause_yields_no_old_index() {
     cluster.assert_sound();
 }
 
-/// Every read at every node ends once, and none is stale, despite lost, duplicated and late
-/// messages. The leader's answers arrive in any order.
 #[test]
 fn reads_of_followers_are_fresh_under_any_order_of_messages() {
-    let mut answered = 0;
-    for seed in 0..200 {
-        let mut random = Random::new(seed);
-        let mut cluster = Cluster::start(3);
-        cluster.elect(1);
-        let mut floor = Vec::new();
-        for token in 0..40 {
-            match random.below(4) {
-                0 => cluster.at(1, |node| node.propose(1000 + token, "x")),
-                1 => cluster.at(random.between(2, 3), |node| node.fire(Timer::Read)),
-                _ => {
-                    let node = random.between(1, 3);
-                    floor.push((token, cluster.commits().into_iter().max().unwrap()));
-                    cluster.at(node, |node| node.read(token));
-                }
-            }
-            for _ in 0..random.below(12) {
-                if cluster.network.is_empty() {
-                    break;
-                }
-                let position = random.below(cluster.network.len() as u64) as usize;
-                if random.chance(200_000) {
-                    let again = cluster.network[position].clone();
-                    cluster.network.push(again);
-                }
-                cluster.deliver(position);
-            }
-        }
-        cluster.run(Duration::from_secs(2));
-        for id in 1..=3 {
-            for (index, tokens) in ready(cluster.node(id)) {
-                for token in tokens {
-                    let position = floor.iter().position(|(asked, _)| *asked == token);
-                    let (_, at_least) = floor.swap_remove(position.expect("it ends once"));
-                    assert!(index >= at_least, "seed {seed}: {token} at {index} of {at_least}");
-                    answered += 1;
-                }
-            }
-        }
-        cluster.assert_sound();
-        assert_eq!(floor, [], "seed {seed}: with a leader that stays, every read is answered");
-    }
-    assert!(answered > 1000);
+    assert!(scenarios().assert_fresh_under_any_order(200, Cluster::start) > 1000);
 }

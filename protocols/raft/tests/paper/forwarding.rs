@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use synod_consensus::{Epoch, Event, Index, Payload, Refusal, Role};
+use synod_consensus::{Epoch, Index, Refusal, Role};
 use synod_engine::{Input, LinkState, NodeId, Token, Without};
 use synod_raft::{Message, Rules, Timer};
+use synod_stage::outcomes::{effects, endings};
 
 use crate::cluster::{Cluster, Envelope, RaftCluster as _};
 use crate::driver::{
@@ -21,32 +22,6 @@ fn group<R: Rules>(rules: R) -> Cluster<R> {
     });
     cluster.elect(1);
     cluster
-}
-
-/// All outcomes that a node reported for this request.
-fn endings<R: Rules>(node: &Node<R>, token: u64) -> Vec<String> {
-    let token = Token(token);
-    let ending = |event: &Event| match event {
-        Event::Committed { own, .. } => {
-            let index = own.iter().find(|(_, own)| *own == token).map(|(index, _)| *index);
-            index.map(|index| format!("committed at {index}"))
-        }
-        Event::Refused { token: ended, refusal } if *ended == token => Some(format!("{refusal}")),
-        Event::Unknown { token: ended } if *ended == token => Some("unknown".into()),
-        _ => None,
-    };
-    node.events.iter().filter_map(ending).collect()
-}
-
-/// The number of times that a node reported this command as committed.
-fn effects<R: Rules>(node: &Node<R>, command: &str) -> usize {
-    let is_wanted =
-        |payload: &&Payload| matches!(payload, Payload::Command(bytes) if bytes == command);
-    let of = |event: &Event| match event {
-        Event::Committed { batch, .. } => batch.payloads().iter().filter(is_wanted).count(),
-        _ => 0,
-    };
-    node.events.iter().map(of).sum()
 }
 
 #[test]
