@@ -9,10 +9,10 @@ import socket
 import statistics
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 import rounds
+from cluster import free_ports, until
 
 CLIENTS = 50
 KEYS = 100_000
@@ -38,20 +38,6 @@ def version() -> str:
 def ask(port: int, *command: str) -> str:
     ran = subprocess.run([tool("valkey-cli"), "-p", str(port), *command], capture_output=True, text=True, timeout=60, check=False)
     return ran.stdout
-
-
-def until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 120
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"timeout: {what}")
-        time.sleep(0.2)
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        probes = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [probe.getsockname()[1] for probe in probes]
 
 
 @contextlib.contextmanager
