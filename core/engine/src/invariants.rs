@@ -99,6 +99,16 @@ impl fmt::Display for Violation {
 
 impl core::error::Error for Violation {}
 
+/// Returns a violation of `invariant` unless `holds`. It is no part of the stable interface.
+#[doc(hidden)]
+pub fn ensure(
+    holds: bool,
+    invariant: &'static str,
+    detail: impl FnOnce() -> String,
+) -> Result<(), Violation> {
+    if holds { Ok(()) } else { Err(Violation { invariant, detail: detail() }) }
+}
+
 /// Counters of coverage points. A batch of runs that never reached a point has not tested it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sometimes(BTreeMap<&'static str, u64>);

@@ -92,7 +92,7 @@ pub use engine::{Class, Corrupt, Engine, Message, NoRecord, Record};
 pub use held::{HeldQueue, Position};
 pub use id::{ClusterId, GroupId, Incarnation, NodeId, TaskId, Token};
 pub use input::{Input, LinkState};
-pub use invariants::{Invariants, Sometimes, Stepped, Violation};
+pub use invariants::{Invariants, Sometimes, Stepped, Violation, ensure};
 #[doc(hidden)]
 pub use narrative::Narrate as Tells;
 pub use narrative::{Narrate, Narrative, Scene, Span, all};

@@ -3,10 +3,9 @@
 
 use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::string::String;
 
 use synod_consensus::Epoch;
-use synod_engine::{NodeId, Violation};
+use synod_engine::{NodeId, Violation, ensure};
 
 use crate::{Event, Leadership};
 
@@ -42,14 +41,6 @@ impl LeadershipCheck {
         }
         Ok(())
     }
-}
-
-pub(crate) fn ensure(
-    holds: bool,
-    invariant: &'static str,
-    detail: impl FnOnce() -> String,
-) -> Result<(), Violation> {
-    if holds { Ok(()) } else { Err(Violation { invariant, detail: detail() }) }
 }
 
 #[cfg(test)]

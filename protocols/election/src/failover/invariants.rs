@@ -6,10 +6,10 @@ use alloc::format;
 use alloc::sync::Arc;
 
 use synod_consensus::Epoch;
-use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, To, Violation};
+use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, To, Violation, ensure};
 
 use super::{Cause, Config, Event, Failover, Message, Role, Rules, Shard, View};
-use crate::promises::{LeadershipCheck, ensure};
+use crate::promises::LeadershipCheck;
 use crate::{Candidates, Event as ElectionEvent};
 
 /// The six invariants of the guide.

@@ -9,7 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 
-use synod_engine::{Invariants, NodeId, Sometimes, Stepped, Violation};
+use synod_engine::{Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
 use synod_quorum::Quorum;
 
 use super::node::Fle;
@@ -17,7 +17,6 @@ use super::role::Role;
 use super::role::looking::Looking;
 use super::role::settled::{Found, Settled};
 use super::{Round, Rules, State, Vote};
-use crate::promises::ensure;
 
 /// The four invariants of the guide.
 #[derive(Clone, Hash, Debug, Default)]

@@ -4,11 +4,11 @@
 use alloc::collections::BTreeMap;
 use alloc::format;
 
-use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Violation};
+use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
 
 use super::{Maximum, Rules, View};
 use crate::Event;
-use crate::promises::{LeadershipCheck, ensure};
+use crate::promises::LeadershipCheck;
 
 /// The three invariants of the guide.
 #[derive(Clone, Hash, Debug, Default)]

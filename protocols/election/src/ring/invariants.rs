@@ -5,10 +5,10 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 
 use synod_consensus::Epoch;
-use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Violation};
+use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
 
 use super::{Message, Ring, Role, Rules, Token, View};
-use crate::promises::{LeadershipCheck, ensure};
+use crate::promises::LeadershipCheck;
 
 /// The three invariants of the guide.
 #[derive(Clone, Hash, Debug, Default)]

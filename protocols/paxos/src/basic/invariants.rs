@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 
-use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Violation};
+use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
 use synod_quorum::Voters;
 
 use crate::basic::node::Paxos;
@@ -224,14 +224,6 @@ impl<R: Rules> Invariants<Paxos<R>> for Safety {
         }
         Ok(())
     }
-}
-
-fn ensure(
-    holds: bool,
-    invariant: &'static str,
-    detail: impl FnOnce() -> String,
-) -> Result<(), Violation> {
-    if holds { Ok(()) } else { Err(Violation { invariant, detail: detail() }) }
 }
 
 fn shown(ballot: Option<Ballot>) -> String {

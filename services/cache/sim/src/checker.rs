@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use synod_cache_core::{ShardId, Signal};
 use synod_election::failover::hosted::{Assignment, Loss};
-use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, To, Violation};
+use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, To, Violation, ensure};
 
 use crate::machine::Machine;
 use crate::message::{Event, Message};
@@ -23,14 +23,6 @@ pub(crate) struct Checker {
     copies: BTreeSet<(NodeId, ShardId)>,
     /// Whether some primary has announced that data was lost. The clients read it.
     pub(crate) has_announced_loss: Rc<Cell<bool>>,
-}
-
-pub(crate) fn ensure(
-    holds: bool,
-    invariant: &'static str,
-    detail: impl FnOnce() -> String,
-) -> Result<(), Violation> {
-    if holds { Ok(()) } else { Err(Violation { invariant, detail: detail() }) }
 }
 
 impl Checker {

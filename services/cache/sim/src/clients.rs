@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_engine::{NodeId, Violation};
+use synod_engine::{NodeId, Violation, ensure};
 use synod_sim::{ClientId, Workload};
 
-use crate::checker::ensure;
 use crate::keys::{KEYS, LOCK_MS, is_lock};
 use crate::machine::{Front, Machine};
 use crate::message::{Answer, Command};

@@ -2,9 +2,8 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::String;
 
-use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Violation};
+use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
 
 use crate::rules::Rules;
 use crate::{Attempt, End, Fact, Message, Node, Order, Phase, Task};
@@ -74,12 +73,4 @@ impl<R: Rules> Invariants<Node<R>> for Safety {
             _ => Ok(()),
         }
     }
-}
-
-fn ensure(
-    holds: bool,
-    invariant: &'static str,
-    detail: impl FnOnce() -> String,
-) -> Result<(), Violation> {
-    if holds { Ok(()) } else { Err(Violation { invariant, detail: detail() }) }
 }

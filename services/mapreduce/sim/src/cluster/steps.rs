@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_engine::{Violation, Without};
+use synod_engine::{Violation, Without, ensure};
 use synod_mapreduce_core::cluster::{Assignment, Fetch, JobId, Jobs, Step, Submission, WorkerId};
 use synod_mapreduce_core::{Attempt, Counters, Failure, Output, Phase, Work};
 
@@ -22,14 +22,6 @@ pub(super) struct Files {
     /// The worker to which each attempt was given.
     owners: BTreeMap<(JobId, Attempt), WorkerId>,
     pub(super) mapped: BTreeSet<(JobId, u32)>,
-}
-
-fn ensure(
-    holds: bool,
-    invariant: &'static str,
-    detail: impl FnOnce() -> String,
-) -> Result<(), Violation> {
-    if holds { Ok(()) } else { Err(Violation { invariant, detail: detail() }) }
 }
 
 impl Files {
