@@ -12,6 +12,7 @@ use crate::raw_peer::{
 };
 use bytes::BytesMut;
 use synod_codec::frame::{self, Frame};
+use synod_codec::hex;
 use synod_engine::Incarnation;
 use synod_runtime::{NodeConfig, PeerVersion, StartError};
 
@@ -27,10 +28,6 @@ const REFUSED_2: &str = "1a000000633a35df652afbf101030000000073796e6f642f7032020
 fn bytes(hex: &str) -> Vec<u8> {
     let digits = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
     (0..hex.len()).step_by(2).map(digits).collect()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The bytes of the next frame of a peer.

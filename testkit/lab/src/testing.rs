@@ -1,8 +1,8 @@
-//! Set-up that the tests of the lab's systems share. It is no part of the stable interface.
+//! Set-up that the tests of simulated systems share. It is no part of the stable interface.
 
 use serde_json::Value;
 use synod_engine::Without;
-use synod_sim::{Mix, Plan, Run};
+use synod_sim::{Chance, Decisions, Mix, Plan, Run};
 
 use crate::lab::Lab;
 use crate::spec::Spec;
@@ -38,4 +38,25 @@ pub fn assert_narrates(run: fn(Plan, Without) -> Run, mix: &Mix, phrase: &str) {
 
     let story = narrative.take().join("\n");
     assert!(story.contains(phrase), "{story}");
+}
+
+/// Asserts that a seed and its recorded draws give the same trace again, and that a run without
+/// draws is sound. Shrinking tries such runs, which have the shortest delays and no random faults.
+pub fn assert_replays(run: fn(Plan) -> Run, plan: fn(u64) -> Plan) {
+    for seed in 0..20 {
+        let plan = Plan { trace: true, ..plan(seed) };
+        let drawn = run(plan.clone());
+        let recorded = run(Plan { chance: Chance::Recorded, ..plan.clone() });
+        let decisions = recorded.decisions.clone().expect("the draws are recorded");
+        let replayed = run(Plan { seed: u64::MAX, ..plan }.replaying(decisions));
+        for again in [recorded, replayed] {
+            assert!(again.report == drawn.report && again.trace == drawn.trace, "seed {seed}");
+        }
+    }
+
+    for seed in 0..10 {
+        let plan = Plan { give_up_after: 1_000_000, ..plan(seed) };
+        let report = run(plan.replaying(Decisions { seed, ..Decisions::default() })).report;
+        assert!(report.verdict.is_sound(), "{report}");
+    }
 }

@@ -7,6 +7,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use synod_io::process::KillOnDrop;
 use tempfile::TempDir;
 
 use crate::cluster::{Ran, run, synod, three_ports, until};
@@ -382,7 +383,7 @@ fn the_demonstration_shows_one_order_in_all_columns() {
 /// A demonstration that reads a file and writes to one.
 struct Demo {
     dir: TempDir,
-    child: Child,
+    child: KillOnDrop,
 }
 
 impl Demo {
@@ -394,7 +395,7 @@ impl Demo {
         command.stdin(File::open(dir.path().join("in")).unwrap());
         let out = File::create(dir.path().join("out")).unwrap();
         command.stderr(out.try_clone().unwrap()).stdout(out);
-        Self { child: command.spawn().unwrap(), dir }
+        Self { child: KillOnDrop(command.spawn().unwrap()), dir }
     }
 
     fn shown(&self) -> String {
@@ -404,13 +405,6 @@ impl Demo {
     async fn ends_well(&mut self) {
         let status = until("it ends", async || self.child.try_wait().unwrap()).await;
         assert_eq!(status.code(), Some(0), "{}", self.shown());
-    }
-}
-
-impl Drop for Demo {
-    fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
     }
 }
 

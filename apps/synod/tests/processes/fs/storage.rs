@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::process::{Child, Command};
+use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 use synod_fs_client::disks::DiskState;
 use synod_fs_client::{Client, Layout, NodeId, Options};
+use synod_io::process::KillOnDrop;
 
 use super::{ALL, configure, healthy, noise, path, put, read};
 use crate::cluster::{Cluster, run, until};
 use crate::serving::get;
 
 /// A running storage node, which is killed when it is dropped.
-pub(crate) struct StorageNode(pub(crate) Child);
+pub(crate) struct StorageNode(pub(crate) KillOnDrop);
 
 impl StorageNode {
     /// Starts `synod fs serve` for these directories, which are created if necessary.
@@ -30,18 +31,11 @@ impl StorageNode {
     }
 
     pub(crate) fn spawn(mut command: Command) -> Self {
-        Self(command.spawn().unwrap())
+        Self(KillOnDrop(command.spawn().unwrap()))
     }
 
     async fn exit_code(&mut self) -> Option<i32> {
         until("the storage node ends", async || self.0.try_wait().unwrap()).await.code()
-    }
-}
-
-impl Drop for StorageNode {
-    fn drop(&mut self) {
-        self.0.kill().ok();
-        self.0.wait().ok();
     }
 }
 

@@ -1,11 +1,11 @@
-//! Signals for the processes under test.
+//! Signals for the processes under test. The process tests in `apps/synod` link to this file.
 
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::sandbox::TIMEOUT;
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends a signal. After SIGSTOP, waits until the process has stopped or exited.
 pub(crate) fn send(pid: Pid, signal: Signal) -> rustix::io::Result<()> {

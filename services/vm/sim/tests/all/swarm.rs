@@ -1,7 +1,7 @@
 //! Many seeds: clients notice no fault, and each removed rule is found.
 
 use synod_engine::Without;
-use synod_sim::{Chance, Decisions, Kind, Mix, Plan, Run, Swarm, Verdict};
+use synod_sim::{Kind, Mix, Plan, Run, Swarm, Verdict};
 use synod_vm_sim::{MIXES, POINTS, RULES, TRANSPORTS, run};
 
 /// The plan of a seed as in `synod swarm`, which takes mixes and transports in turn.
@@ -16,27 +16,8 @@ fn run_sound(plan: Plan) -> Run {
 }
 
 #[test]
-fn a_seed_or_its_recorded_draws_give_the_same_trace_again() {
-    for seed in 0..20 {
-        let plan = Plan { trace: true, ..plan(seed) };
-        let drawn = run_sound(plan.clone());
-        let recorded = run_sound(Plan { chance: Chance::Recorded, ..plan.clone() });
-        let decisions = recorded.decisions.clone().unwrap();
-        let replayed = run_sound(Plan { seed: u64::MAX, ..plan }.replaying(decisions));
-        for again in [recorded, replayed] {
-            assert!(again.report == drawn.report && again.trace == drawn.trace, "seed {seed}");
-        }
-    }
-}
-
-/// Shrinking tries such runs: a log without draws gives the shortest delays and no random faults.
-#[test]
-fn a_run_without_draws_ends_and_is_sound() {
-    for seed in 0..10 {
-        let plan = Plan { give_up_after: 1_000_000, ..plan(seed) };
-        let report = run_sound(plan.replaying(Decisions { seed, ..Decisions::default() })).report;
-        assert!(report.verdict.is_sound(), "{report}");
-    }
+fn recorded_draws_give_the_same_trace_and_a_run_without_draws_is_sound() {
+    synod_lab::testing::assert_replays(run_sound, plan);
 }
 
 #[test]
