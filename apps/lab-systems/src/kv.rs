@@ -12,7 +12,7 @@ mod server;
 use serde_json::{Value, json};
 use synod_consensus::Scripted;
 use synod_engine::{NodeId, Token, Unchecked, Violation, Without};
-use synod_error::ErrorMessage;
+use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Goal, Setup, SimOf, Spec, System, Textbook, running, value};
 use synod_lab_protocols::{RAFT_FIELDS, RAFT_MESSAGES, raft_text};
 use synod_sim::{Entry, Sim, Transport};
@@ -127,24 +127,25 @@ impl System for Service {
         overview
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         let text = |word| value(word).map(str::to_owned);
         let (word, key, operation) = match (name, words) {
             ("put", [word, key, new]) => (word, key, Operation::Put(text(new)?)),
             ("append", [word, key, end]) => (word, key, Operation::Append(text(end)?)),
             ("get", [word, key]) => (word, key, Operation::Get),
-            ("get", _) => return Err("get takes a client and a key".into()),
-            _ => return Err(format!("{name} takes a client, a key and a value")),
+            ("get", _) => bail!("get takes a client and a key"),
+            _ => bail!("{name} takes a client, a key and a value"),
         };
         let (node, key) = (running(sim, word)?, text(key)?);
         let Some(Node::Client(client)) = sim.engine(node) else {
-            return Err("only a client makes requests; choose client 1 or client 2".into());
+            bail!("only a client makes requests; choose client 1 or client 2");
         };
         if client.is_busy() || sim.is_paused(node) {
-            return Err("this client is paused, or still waits for its last request".into());
+            bail!("this client is paused, or still waits for its last request");
         }
         if self.history.len() == MAX_REQUESTS {
-            return Err(format!("a run has at most {MAX_REQUESTS} requests"));
+            bail!("a run has at most {MAX_REQUESTS} requests");
         }
 
         // The history numbers the requests, so that a restarted client uses no number twice.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Goal, Setting, Setup, SimOf, Spec, System};
 use synod_paxos::Ballot;
 use synod_paxos::basic::{
@@ -188,14 +189,15 @@ impl System for BasicPaxos {
         Vec::from_iter(late.map(|(node, _)| ALL_LEARN.unmet(format!("{node} has not learned it"))))
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         if name != "propose" {
             return Err(unknown(name));
         }
         let (node, value) = node_and_text::<Self>(sim, words)?;
         if node.0 > PROPOSERS {
             let role = if self.acceptors.contains(node) { "an acceptor" } else { "a learner" };
-            return Err(format!("{node} is {role}; propose at n1 or n2"));
+            bail!("{node} is {role}; propose at n1 or n2");
         }
         let known = sim.engine(node).and_then(|engine| engine.view().chosen);
         let answer = known.map(|chosen| format!(", and was told that {chosen} is already chosen"));

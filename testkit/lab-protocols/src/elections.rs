@@ -89,6 +89,6 @@ fn act<S: System<Engine: Elects<Request = Request>>>(
             Ok(format!("An operator asked {node} for an election."))
         }
         "recount" => traffic.recount(words),
-        _ => Err(unknown(name).into()),
+        _ => Err(unknown(name)),
     }
 }

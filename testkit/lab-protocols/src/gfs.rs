@@ -124,7 +124,7 @@ fn operation(name: &str, words: &[&str]) -> Result<Operation, ErrorMessage> {
         ("append", _) => bail!("append takes a client and a value"),
         ("snapshot", _) => bail!("snapshot takes a client and two paths"),
         ("create", _) => bail!("create takes a client and a path"),
-        _ => return Err(unknown(name).into()),
+        _ => return Err(unknown(name)),
     })
 }
 
@@ -206,18 +206,19 @@ impl System for Gfs {
         view
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         let (word, words) = words.split_first().ok_or(format!("{name} takes a client"))?;
         let node = running(sim, word)?;
         let operation = operation(name, words)?;
         let Some(Node::Client(client)) = sim.engine(node) else {
-            return Err("only a client makes requests; choose client 1 or client 2".into());
+            bail!("only a client makes requests; choose client 1 or client 2");
         };
         if client.is_busy() || sim.is_paused(node) {
-            return Err("this client is paused, or still waits for its last request".into());
+            bail!("this client is paused, or still waits for its last request");
         }
         if self.requests == MAX_REQUESTS {
-            return Err(format!("a run has at most {MAX_REQUESTS} requests"));
+            bail!("a run has at most {MAX_REQUESTS} requests");
         }
 
         self.requests += 1;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_error::ErrorMessage;
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System};
 use synod_multicast::{
     Bounded, Config, Event, MEANINGS, Message, Multicast, Order, RULES, Request,
@@ -129,7 +130,8 @@ impl System for Group {
         self.deliveries.violations.iter().cloned().chain(self.deliveries.disagreement()).collect()
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         if name != "send" {
             return Err(unknown(name));
         }

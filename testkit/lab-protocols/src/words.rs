@@ -1,7 +1,7 @@
 //! The arguments of actions.
 
 use synod_engine::NodeId;
-use synod_error::{ErrorMessage, bail};
+use synod_error::{ErrorMessage, bail, message};
 use synod_lab::{SimOf, System, running, value};
 
 /// Parses the arguments of an action that names only a running node.
@@ -22,6 +22,6 @@ pub(crate) fn node_and_text<S: System>(
 }
 
 /// The error for an action that a system does not have.
-pub(crate) fn unknown(action: &str) -> String {
-    format!("this system has no action {action:?}")
+pub(crate) fn unknown(action: &str) -> ErrorMessage {
+    message!("this system has no action {action:?}")
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use synod_engine::{NodeId, Violation};
+use synod_error::ErrorMessage;
 use synod_sim::{Entry, PendingTask, timer_name};
 
 use self::controls::Controls;
@@ -48,7 +49,7 @@ impl<S: System> Adapter<S> {
         adapter
     }
 
-    pub(crate) fn open(setup: &Setup) -> Result<Box<dyn Cluster>, String>
+    pub(crate) fn open(setup: &Setup) -> Result<Box<dyn Cluster>, ErrorMessage>
     where
         S: 'static,
     {

@@ -170,16 +170,17 @@ impl<L: Scripted, R: RuleSource<L::Rules>> System for LogSystem<L, R> {
         }
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         if (name, words) == ("timeout", &[]) {
-            return Ok(time_out_followers(sim)?);
+            return time_out_followers(sim);
         }
         let (node, action) = LogAction::parse(name, words)?;
         if !matches!(action, LogAction::Join) {
             running(sim, &node.to_string())?;
         }
         match action {
-            LogAction::Join => Ok(self.join(sim, node)?),
+            LogAction::Join => self.join(sim, node),
             LogAction::Ask(requests) => Ok(self.ask(sim, node, requests)),
             LogAction::Cancel(token) => {
                 sim.with_app(node, |_, context| context.submit(Input::Cancel(token)));
@@ -187,7 +188,7 @@ impl<L: Scripted, R: RuleSource<L::Rules>> System for LogSystem<L, R> {
             }
             LogAction::Snapshot => match sim.with_app(node, User::finish_snapshot) {
                 Some(true) => Ok(format!("{node} finished its snapshot.")),
-                _ => Err(format!("{node} has not asked for a snapshot")),
+                _ => bail!("{node} has not asked for a snapshot"),
             },
             LogAction::Given { epoch, log } => {
                 let ids = sim.nodes().to_vec();

@@ -57,7 +57,7 @@ impl Spec {
     /// The entry of the system `S`, without settings, rules, actions and scenarios.
     #[must_use]
     pub const fn of<S: System + 'static>(name: &'static str) -> Self {
-        Self::opened_by(name, Adapter::<S>::open)
+        Self::opened_by(name, |setup| Ok(Adapter::<S>::open(setup)?))
     }
 
     /// Like [`of`](Self::of), for a cluster that this function builds.

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use synod_engine::{Engine, Invariants, Narrative, NodeId, Scene, Violation};
+use synod_error::{ErrorMessage, bail};
 use synod_sim::{App, Entry, Sim, Workload};
 
 use crate::spec::Setup;
@@ -74,7 +75,15 @@ pub trait System: Sized {
     /// # Errors
     /// A message for the user. Nothing may have changed.
     fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
-        Err(format!("there is no command {name:?}"))
+        Ok(self.execute(sim, &[&[name], words].concat())?)
+    }
+
+    /// Like [`act`](Self::act), whose default calls it. `command` is the name, then its arguments.
+    ///
+    /// # Errors
+    /// A message for the user. Nothing may have changed.
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        bail!("there is no command {:?}", command[0])
     }
 
     /// Changes a [live](crate::Setting::live) setting. The value is within the setting's range.

@@ -276,10 +276,11 @@ impl System for FileSystem {
         json!({ "last": self.world.stage().client.borrow().recent().pop() })
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
-        let [word] = words else { return Err(format!("`{name}` takes one argument")) };
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
+        let [word] = words else { bail!("`{name}` takes one argument") };
         if let "write" | "read" = name {
-            return Ok(self.request(sim, name == "write", word)?);
+            return self.request(sim, name == "write", word);
         }
         let server = running(sim, word)?;
         let backup = self.backups.get(&server).ok_or(format!("{server} is not a chunk server"))?;

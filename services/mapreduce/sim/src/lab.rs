@@ -287,22 +287,23 @@ impl System for MapReduce {
         })
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         let worker = match (name, words) {
-            ("input", _) => return Ok(self.set_input(words)?),
+            ("input", _) => return self.set_input(words),
             ("cancel", []) => {
                 if sim.engine(COORDINATOR).is_none() || tasks(sim).end().is_some() {
-                    return Err("the coordinator is down, or the job has ended".into());
+                    bail!("the coordinator is down, or the job has ended");
                 }
                 sim.request(COORDINATOR, Token(0), Request::Cancel);
                 return Ok("The user asked to cancel the job.".into());
             }
-            ("cancel", _) => return Err("`cancel` takes no argument".into()),
+            ("cancel", _) => bail!("`cancel` takes no argument"),
             (_, [word]) => running(sim, word)?,
-            _ => return Err(format!("`{name}` takes one worker")),
+            _ => bail!("`{name}` takes one worker"),
         };
         if worker == COORDINATOR {
-            return Err("the coordinator runs no tasks; choose a worker".into());
+            bail!("the coordinator runs no tasks; choose a worker");
         }
         let mut job = self.job.borrow_mut();
         let script = job.script.as_mut().expect("the lab's job is scripted");

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_engine::{Engine, NodeId, Unchecked, Without};
-use synod_error::ErrorMessage;
+use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, Textbook, running};
 use synod_sim::{ClientId, Entry, Sim, Transport};
 use synod_store_core::{
@@ -171,11 +171,12 @@ impl System for Quorums {
         json!({ "n": self.n, "w": self.w, "r": self.r, "last": requests.last(), "requests": requests })
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
-        let [word] = words else { return Err(format!("`{name}` takes one node")) };
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
+        let [word] = words else { bail!("`{name}` takes one node") };
         let (node, Self { n, w, r, .. }) = (running(sim, word)?, &*self);
         if w.max(r) > n {
-            return Err(format!("W and R can be at most N, which is {n}"));
+            bail!("W and R can be at most N, which is {n}");
         }
         let (kind, what) = match name {
             "read" => (Kind::Read, "read x"),

@@ -394,24 +394,25 @@ impl System for Manager {
         })
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         let (word, size) = match (name, words) {
-            ("apply", _) => return Ok(self.apply(sim, words)?),
-            ("standby", []) => return Ok(self.start_standby()?),
-            ("failover", []) => return Ok(self.kill_scheduler(sim)?),
-            ("standby" | "failover", _) => return Err(format!("`{name}` takes no argument")),
+            ("apply", _) => return self.apply(sim, words),
+            ("standby", []) => return self.start_standby(),
+            ("failover", []) => return self.kill_scheduler(sim),
+            ("standby" | "failover", _) => bail!("`{name}` takes no argument"),
             ("launch", [word, size]) => (word, Some(synod_lab::number(size)?)),
-            ("launch", _) => return Err("`launch` takes an agent and a number of CPUs".into()),
+            ("launch", _) => bail!("`launch` takes an agent and a number of CPUs"),
             (_, [word]) => (word, None),
-            _ => return Err(format!("`{name}` takes one agent")),
+            _ => bail!("`{name}` takes one agent"),
         };
         let node = synod_lab::node(word)?;
         let machines = self.world.borrow().machines.len();
         let machine = (0..machines).find(|machine| Machine::node(*machine) == node);
         let machine = machine.ok_or(format!("{node} is not an agent"))?;
         match name {
-            "launch" | "decline" => Ok(self.answer(sim, node, size)?),
-            _ => Ok(self.end_task(sim, machine, name == "kill")?),
+            "launch" | "decline" => self.answer(sim, node, size),
+            _ => self.end_task(sim, machine, name == "kill"),
         }
     }
 

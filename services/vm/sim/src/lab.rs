@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_engine::{Engine, NodeId, Token, Without};
-use synod_error::ErrorMessage;
+use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, Textbook};
 use synod_sim::{Entry, Sim, Transport};
 use synod_vm_core::{Checks, Config, Event, Inbound, Message, Outbound, Request, Standing, Vm};
@@ -238,23 +238,24 @@ impl System for Pair {
         })
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         if !words.is_empty() {
-            return Err(format!("`{name}` takes no argument"));
+            bail!("`{name}` takes no argument");
         }
         if name == "relay" {
-            return Ok(self.start_relay(sim)?);
+            return self.start_relay(sim);
         }
         let relay = self.environment.borrow().relay();
         if sim.engine(relay).is_none_or(|engine| engine.view().standing != Standing::Relay) {
-            return Err("the relay has ended, but the guest continues; start a new relay".into());
+            bail!("the relay has ended, but the guest continues; start a new relay");
         }
         if name == "move" {
             sim.request(relay, Token(0), Request::Move);
             return Ok("The user asked the relay to move the guest.".into());
         }
         if self.is_waiting() {
-            return Err("the client still waits for the answer to its last request".into());
+            bail!("the client still waits for the answer to its last request");
         }
         self.requests += 1;
         sim.with_app(relay, |machine, context| machine.send_request(context, 0));

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use synod_engine::{NodeId, Unchecked};
 use synod_engines::Raft;
 use synod_engines::settings::LogSettings;
+use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Setup, SimOf, Spec, System, Textbook};
 use synod_sim::{App, ClientId, Sim, Transport, Workload};
 use synod_zookeeper_core::{Create, Error, Request, Response};
@@ -230,12 +231,8 @@ impl System for Locks {
         }))
     }
 
-    fn act(
-        &mut self,
-        sim: &mut SimOf<Self>,
-        action: &str,
-        words: &[&str],
-    ) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (action, words) = (command[0], &command[1..]);
         let client = sim.workload_mut().all.iter_mut().find(|client| words == [client.name]);
         let client = client.ok_or("name one client: a or b")?;
         let (step, done) = match (action, client.belief) {
@@ -248,7 +245,7 @@ impl System for Locks {
                 client.is_paused = action == "freeze";
                 (None, if action == "freeze" { "is paused" } else { "goes on" })
             }
-            (_, belief) => return Err(format!("client {} is {belief}", client.name)),
+            (_, belief) => bail!("client {} is {belief}", client.name),
         };
         client.planned.extend(step);
         Ok(format!("Client {} {done}.", client.name))

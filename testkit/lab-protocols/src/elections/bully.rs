@@ -4,6 +4,7 @@ use serde_json::Value;
 use synod_election::Elects;
 use synod_election::bully::{Bully, Config, MEANINGS, RULES, Safety};
 use synod_engine::{NodeId, Violation, Without};
+use synod_error::ErrorMessage;
 use synod_lab::{Setting, Setup, SimOf, Spec, System};
 use synod_sim::{Entry, Sim, Transport};
 
@@ -76,8 +77,9 @@ impl System for BullyElection {
         super::disagreement(&leaders.collect::<Vec<_>>())
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
-        Ok(super::act::<Self>(sim, &mut self.traffic, name, words)?)
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
+        super::act::<Self>(sim, &mut self.traffic, name, words)
     }
 
     fn observe(&mut self, entry: &Entry<Self::Engine>) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_engine::{NodeId, Violation, Without};
+use synod_error::ErrorMessage;
 use synod_lab::log::LogSystem;
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System};
 use synod_raft::{Message, Raft, Timer};
@@ -104,16 +105,16 @@ impl System for Priorities {
         self.log.unmet_goals(sim)
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
-        match (name, words) {
-            ("recount", _) => Ok(self.traffic.recount(words)?),
-            ("priority", [node, priority]) => {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        match command {
+            ["recount", words @ ..] => self.traffic.recount(words),
+            ["priority", node, priority] => {
                 let leader =
                     self.leaders(sim).pop().ok_or("only a leader can change priorities")?;
-                self.log.act(sim, "change", &[&leader.to_string(), "priority", node, priority])
+                self.log.execute(sim, &["change", &leader.to_string(), "priority", node, priority])
             }
-            ("priority", _) => Err("this action takes a node and a number".into()),
-            _ => self.log.act(sim, name, words),
+            ["priority", ..] => Err("this action takes a node and a number".into()),
+            _ => self.log.execute(sim, command),
         }
     }
 

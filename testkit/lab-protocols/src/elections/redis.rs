@@ -217,17 +217,18 @@ impl System for Redis {
         Vec::from_iter(unmet)
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         let (request, manner) = match name {
-            "write" => return Ok(self.write(sim, only_node::<Self>(sim, words)?)?),
-            "recount" => return Ok(self.traffic.recount(words)?),
+            "write" => return self.write(sim, only_node::<Self>(sim, words)?),
+            "recount" => return self.traffic.recount(words),
             "takeover" => (Request::TakeOver, "once it has all writes"),
             "force" => (Request::Force, "at once"),
             _ => return Err(unknown(name)),
         };
         let node = only_node::<Self>(sim, words)?;
         if sim.engine(node).is_some_and(|engine| engine.view().reign.leader == node) {
-            return Err(format!("{node} is a primary already; choose a replica"));
+            bail!("{node} is a primary already; choose a replica");
         }
         sim.request(node, Token(0), request);
         Ok(format!("An operator told {node} to replace its primary {manner}."))

@@ -4,6 +4,7 @@ use serde_json::Value;
 use synod_election::Elects;
 use synod_election::ring::{Config, MEANINGS, Message, RULES, Ring, Safety, Token, Variant};
 use synod_engine::{NodeId, Violation, Without};
+use synod_error::ErrorMessage;
 use synod_lab::{Setting, Setup, SimOf, Spec, System};
 use synod_sim::{Entry, Sim, Transport};
 
@@ -89,8 +90,9 @@ impl System for RingElection {
         super::disagreement(&leaders.collect::<Vec<_>>())
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
-        Ok(super::act::<Self>(sim, &mut self.traffic, name, words)?)
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
+        super::act::<Self>(sim, &mut self.traffic, name, words)
     }
 
     fn observe(&mut self, entry: &Entry<Self::Engine>) {

@@ -10,6 +10,7 @@ use synod_election::fle::{
     Config, Fle, MEANINGS, Notification, RULES, Request, Safety, State, Zxid,
 };
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_error::ErrorMessage;
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System};
 use synod_quorum::{Quorum, Voters};
 use synod_sim::{Entry, Sim, Transport};
@@ -162,7 +163,8 @@ impl System for ZooKeeper {
         super::disagreement(&leaders.collect::<Vec<_>>())
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         match name {
             "look" => {
                 let node = only_node::<Self>(sim, words)?;
@@ -177,7 +179,7 @@ impl System for ZooKeeper {
                 }
                 Ok(format!("The history of {node} grew to zxid {}.", self.zxid(node)))
             }
-            "recount" => Ok(self.traffic.recount(words)?),
+            "recount" => self.traffic.recount(words),
             _ => Err(unknown(name)),
         }
     }

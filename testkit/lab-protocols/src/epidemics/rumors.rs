@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_error::ErrorMessage;
 use synod_gossip::{
     Config, Direction, Event, Gossip, Judgement, MEANINGS, Message, RULES, Request, RumorId,
     Sanity, Stop,
@@ -116,7 +117,8 @@ impl System for Rumors {
         Vec::from_iter(missed.map(|(node, _)| ALL_HEAR.unmet(format!("{node} has not heard it"))))
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         if name != "rumor" {
             return Err(unknown(name));
         }

@@ -9,6 +9,7 @@ use synod_detector::{
     Config, Event, Health, Kind, MEANINGS, Message, RULES, Request, Sanity, Swim,
 };
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_error::ErrorMessage;
 use synod_lab::{Action, Goal, Setup, SimOf, Spec, System};
 use synod_sim::{Entry, Sim};
 
@@ -141,14 +142,15 @@ impl System for Membership {
         wronged.into_iter().chain(unnoticed).collect()
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         match name {
             "leave" => {
                 let node = only_node::<Self>(sim, words)?;
                 sim.request(node, Token(0), Request::Leave);
                 Ok(format!("An operator told {node} to leave."))
             }
-            "recount" => Ok(self.traffic.recount(words)?),
+            "recount" => self.traffic.recount(words),
             _ => Err(unknown(name)),
         }
     }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use synod_consensus::{Options, ReplicatedLog, Scripted};
 use synod_engine::{Narrative, NodeId, Scene, Violation, Without};
-use synod_error::ErrorMessage;
+use synod_error::{ErrorMessage, bail};
 use synod_lab::log::{LogSystem, User};
 use synod_lab::{Setup, SimOf, System, running};
 use synod_sim::{Entry, Transport};
@@ -88,16 +88,16 @@ impl<L: Scripted<Rules = Without>, D: Dialect<L>> System for Taught<L, D> {
         self.log.fact(sim, node, name)
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
-        if let ("snapshot", [word]) = (name, words)
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        if let ["snapshot", word] = command
             && let Some(status) = sim.engine(running(sim, word)?).map(ReplicatedLog::status)
             && status.applied == status.snapshot
         {
-            return Err(format!("{word} has applied no entry since its last snapshot"));
+            bail!("{word} has applied no entry since its last snapshot");
         }
 
-        let sentence = self.log.act(sim, name, words)?;
-        if name == "given" {
+        let sentence = self.log.execute(sim, command)?;
+        if command[0] == "given" {
             sim.engines().for_each(|(_, log)| self.dialect.adopt(log));
         }
         Ok(sentence)

@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 
 use serde_json::{Value, json};
 use synod_engine::{Engine, Input, Invariants, NodeId, TaskId, Token, Without};
+use synod_error::ErrorMessage;
 use synod_explore::{Ask, End, Exploration, Explored, Folds, Network, Scope, Trail};
 use synod_lab::{Adapter, Cluster, Setting, Setup, SimOf, Spec, System, running};
 use synod_sim::{App, AppContext, Caller, Sim, Transport};
@@ -65,7 +66,7 @@ impl Model {
             picture: if is_log { "log" } else { "nodes" },
             settings: SETTINGS,
             rules: self.rules,
-            ..Spec::opened_by(self.name, open)
+            ..Spec::opened_by(self.name, |setup| Ok(open(setup)?))
         }
     }
 
@@ -98,7 +99,7 @@ impl Model {
     }
 }
 
-fn open(setup: &Setup) -> Result<Box<dyn Cluster>, String> {
+fn open(setup: &Setup) -> Result<Box<dyn Cluster>, ErrorMessage> {
     let model = Model::named(setup.spec().name).ok_or("there is no such model")?;
     let (nodes, network) = (setup.number("nodes") as u8, setup.choice("network").parse()?);
     let size = Size { nodes, network, requests: REQUESTS, ..model.sizes[0] };
@@ -142,7 +143,8 @@ impl<E: Engine, I: Invariants<E>> System for Replay<E, I> {
         sim.share_random(0);
     }
 
-    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+        let (name, words) = (command[0], &command[1..]);
         let (first, rest) = words.split_first().ok_or_else(|| format!("{name} takes a node"))?;
         let node = running(sim, first)?;
         let wanted = [&[name, "*"], rest].concat().join(" ");
