@@ -12,6 +12,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::note;
 use synod_cli::target::Target;
+use synod_error::ErrorMessage;
 use synod_http::backup::external::Transfer;
 use synod_http::backup::format::{Decoder, Manifest, NodeSettings};
 
@@ -151,7 +152,7 @@ pub(crate) async fn save(
         }
         transfers.push(transfer);
         let copied = transfers.last().expect("one was just added").save(&mut sink).await;
-        sink.end(copied)?;
+        sink.end(copied.map_err(ErrorMessage::from))?;
     }
     draft.end(out).map_err(|error| unwritten(plan.path, &error))
 }

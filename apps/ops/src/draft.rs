@@ -6,6 +6,7 @@ use std::path::Path;
 use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::Failure;
 use synod_cli::note;
+use synod_error::ErrorMessage;
 use synod_http::backup::external::Sink;
 use synod_http::backup::format::{Encoder, Manifest, Missing};
 
@@ -139,9 +140,9 @@ pub(crate) struct CopySink<'a> {
 
 impl CopySink<'_> {
     /// Ends the copy, given the service's result.
-    pub(crate) fn end(mut self, mut copied: Result<(), String>) -> Result<(), Failure> {
+    pub(crate) fn end(mut self, mut copied: Result<(), ErrorMessage>) -> Result<(), Failure> {
         if self.plan.skips_failed_services && self.failure.is_none() {
-            copied = copied.or_else(|why| self.missing(REST, &why));
+            copied = copied.or_else(|why| Ok(self.missing(REST, &why.to_string())?));
         }
         if let Some(error) = &self.failure {
             return Err(unwritten(self.plan.path, error));

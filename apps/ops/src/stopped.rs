@@ -70,7 +70,7 @@ pub(crate) async fn save(plan: Plan<'_>, node: &Path, out: &mut Destination) -> 
             (None, _) => Err("the service can be copied only while it runs".into()),
             (_, Err(why)) => Err(why),
         };
-        sink.end(copied)?;
+        sink.end(copied.map_err(ErrorMessage::from))?;
     }
     draft.end(out).map_err(failed)
 }

@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use synod_engine::{ClusterId, NodeId};
+use synod_error::ErrorMessage;
 use synod_http::backup::external::ExternalData;
 use synod_http::{Lifecycle, Setup};
 
 /// The associated functions of a [`Lifecycle`], as values.
 #[derive(Clone, Copy, Debug)]
 pub struct Offline {
-    pub(crate) check: fn(&Setup<'_>) -> Result<(), String>,
+    pub(crate) check: fn(&Setup<'_>) -> Result<(), ErrorMessage>,
     /// See [`Lifecycle::adopt_identity`].
     pub adopt_identity: fn(&Path, ClusterId, NodeId) -> Result<(), String>,
     /// See [`Lifecycle::external_data`].
@@ -20,6 +21,10 @@ impl Offline {
     /// The functions of `L`.
     #[must_use]
     pub const fn of<L: Lifecycle>() -> Self {
-        Self { check: L::check, adopt_identity: L::adopt_identity, external_data: L::external_data }
+        Self {
+            check: |setup| Ok(L::check(setup)?),
+            adopt_identity: L::adopt_identity,
+            external_data: L::external_data,
+        }
     }
 }

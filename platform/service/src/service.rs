@@ -98,6 +98,6 @@ impl Service {
         let mut setup = Setup::new(&file.dir, file.cluster(), file.id());
         setup.lacks_http = file.me().http.is_none() && !file.joins_all_services();
         (self.check_settings)(file)?;
-        (self.offline.check)(&setup)
+        Ok((self.offline.check)(&setup)?)
     }
 }

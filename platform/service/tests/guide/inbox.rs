@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use synod_cluster::listening::listen;
+use synod_error::{ErrorMessage, bail};
 use synod_queue::{Command, Push, Queue, Watch};
 use synod_runtime::{AnySeed, Handle, Oneshot, Resolver};
 use synod_service::{Base, Front, Node, OwnPort, Profile, Service, TableType};
@@ -34,14 +35,14 @@ const PROFILE: Profile = Profile {
 };
 
 pub(crate) static DECLARATION: Service = Service {
-    check_settings,
+    check_settings: |file| Ok(check_settings(file)?),
     startup_text: Some(|up| format!("Inbox: {}", up.addresses(&PROFILE, "tcp").join(" "))),
-    ..Service::new::<Queue>(PROFILE, 100, seed)
+    ..Service::new::<Queue>(PROFILE, 100, |base, service| Ok(seed(base, service)?))
 };
 
-fn check_settings(file: &Node) -> Result<(), String> {
+fn check_settings(file: &Node) -> Result<(), ErrorMessage> {
     if file.tls.is_some() && file.services.has(PROFILE.name) {
-        return Err("the inbox has no login, so a node with [tls] cannot serve it".into());
+        bail!("the inbox has no login, so a node with [tls] cannot serve it");
     }
     match file.settings::<Settings>(PROFILE.name)?.max_task_bytes {
         Some(0) => Err("[inbox] max_task_bytes must be above 0".into()),
@@ -49,7 +50,7 @@ fn check_settings(file: &Node) -> Result<(), String> {
     }
 }
 
-fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let group = service.group;
     base.front(move |node, file| {
         // A node that joins without naming services hosts all of them, but opens no port for this one.

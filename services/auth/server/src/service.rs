@@ -2,6 +2,7 @@
 
 use synod_auth_core::{AUTH, Listing, Rights};
 use synod_consensus::StateMachine;
+use synod_error::ErrorMessage;
 use synod_runtime::{AnySeed, Oneshot};
 use synod_service::backup::StateBackup;
 use synod_service::{Base, Front, Profile, Service};
@@ -18,10 +19,10 @@ pub static DECLARATION: Service = Service {
         },
         ..StateBackup::unchanged::<Published>()
     },
-    ..Service::new::<Published>(Profile::new(AUTH), 7, seed)
+    ..Service::new::<Published>(Profile::new(AUTH), 7, |base, service| Ok(seed(base, service)?))
 };
 
-fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let empty = Published::default();
     let rights = empty.shown();
     let enforced = empty.enforced();

@@ -185,11 +185,11 @@ pub(crate) fn check_in_script(
     rights: &[u8],
     command: &Command,
     args: &[&[u8]],
-) -> Result<(), String> {
+) -> Result<(), ErrorMessage> {
     let permissions: Vec<Permission> = synod_codec::decode(rights).unwrap_or_default();
     let has = |need: Need<'_>| permissions.iter().any(|permission| permission.covers(need));
     missing(crate::durable::NAME, has, command, args)
-        .map_or(Ok(()), |need| Err(format!("NOPERM the user lacks {need}")))
+        .map_or(Ok(()), |need| Err(message!("NOPERM the user lacks {need}")))
 }
 
 fn missing<'a>(

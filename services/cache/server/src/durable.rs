@@ -86,7 +86,7 @@ pub static DURABLE: Service = Service {
     backup: StateBackup { facts, ..StateBackup::unchanged::<Replica>() },
     startup_text: Some(startup_text),
     hints: &["{synod} cache set greeting hello --durable{cluster}"],
-    ..Service::new::<Replica>(PROFILE, 15, seed)
+    ..Service::new::<Replica>(PROFILE, 15, |base, service| Ok(seed(base, service)?))
 };
 
 /// The address for clients in a node's file, if that names the service and a fixed port.
@@ -95,7 +95,7 @@ pub(crate) fn address(file: &File) -> Option<String> {
     Some(ports.into_iter().next()?.announced).filter(|address| !address.ends_with(":0"))
 }
 
-fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let settings = base.file.map(Settings::of).transpose()?.unwrap_or_default();
     let node = Node::new(base.node.node, base.node.cluster.0, settings);
     let seed = base.seed::<Replica, Waiter, ()>(service, Replica::new(node.clone()));

@@ -2,6 +2,7 @@
 
 use synod_cache_core::{LINK_MARK, Map, MapDuties};
 use synod_engine::GroupId;
+use synod_error::ErrorMessage;
 use synod_net::{Claim, Port};
 use synod_runtime::{AnySeed, Oneshot};
 use synod_service::{
@@ -44,10 +45,10 @@ pub static DECLARATION: Service = Service {
     brings: Some(crate::durable::NAME),
     startup_text: Some(startup_text),
     hints: &["{synod} cache status{cluster}"],
-    ..Service::new::<Map>(PROFILE, GROUPS.map.0, seed)
+    ..Service::new::<Map>(PROFILE, GROUPS.map.0, |base, service| Ok(seed(base, service)?))
 };
 
-fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let table = base.file.map(|file| file.settings(PROFILE.name)).transpose()?;
     let settings = Settings::checked(&table.unwrap_or_default())?;
     base.file.map(|file| settings.passwords(file)).transpose()?;

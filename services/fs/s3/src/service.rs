@@ -1,6 +1,7 @@
 //! The S3 API in a node. It has no group of its own: it serves the file system.
 
 use synod_cli::program::shell_quote;
+use synod_error::ErrorMessage;
 use synod_runtime::AnySeed;
 use synod_service::{Attachment, Base, Front, OwnPort, Profile, Service, Startup, TableType};
 
@@ -20,10 +21,10 @@ pub(crate) static PROFILE: Profile = Profile {
 pub static DECLARATION: Service = Service {
     check_settings: |file| Ok(Settings::of(file).map(drop)?),
     startup_text: Some(startup_text),
-    ..Service::front_end(PROFILE, 16, seed)
+    ..Service::front_end(PROFILE, 16, |base, service| Ok(seed(base, service)?))
 };
 
-fn seed(base: &mut Base<'_>, _: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, _: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     base.front(|node, file| {
         // A node that joins hosts every service, but needs no port for one that its file does not mention.
         if !file.services.has(PROFILE.name) && Settings::of(file)?.access_key.is_none() {

@@ -1,6 +1,7 @@
 //! The file system in a node: a copy of the master, a chunk server, and WebHDFS.
 
 use synod_engine::Sound;
+use synod_error::ErrorMessage;
 use synod_fs_namespace::{Maintenance, Namespace};
 use synod_http::{Hosted, Needs};
 use synod_runtime::{AnySeed, Oneshot};
@@ -16,10 +17,10 @@ pub static DECLARATION: Service = Service {
         "echo hello | {synod} fs put - /hello.txt{cluster}",
         "{synod} fs cat /hello.txt{cluster}",
     ],
-    ..Service::new::<Namespace>(Profile::new("fs"), 3, seed)
+    ..Service::new::<Namespace>(Profile::new("fs"), 3, |base, service| Ok(seed(base, service)?))
 };
 
-fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let (cluster, id, group) = (base.node.cluster, base.node.node, service.group);
     let config = Config::read(&base.node.dir)?;
     let store = Store::open(&config, cluster, id)?.with_reserve(&config, base.reserve.clone());

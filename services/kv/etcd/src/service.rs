@@ -2,6 +2,7 @@
 
 use synod_cluster::config::{AUTH, Member, Node, STORE};
 use synod_engine::NodeId;
+use synod_error::ErrorMessage;
 use synod_net::{Claim, Port};
 use synod_runtime::AnySeed;
 use synod_service::{Attachment, Base, Front, Profile, Service, Startup};
@@ -40,10 +41,10 @@ pub static DECLARATION: Service = Service {
     shares_client_port: true,
     startup_text: Some(startup_text),
     tries: &[("v3/kv/range", r#"{"key": "Z3JlZXRpbmc="}"#)],
-    ..Service::front_end(PROFILE, 10, seed)
+    ..Service::front_end(PROFILE, 10, |base, service| Ok(seed(base, service)?))
 };
 
-fn seed(base: &mut Base<'_>, _: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, _: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let backup_sources = base.backup_sources;
     base.front(move |node, file| {
         let max_connections = file.limits.configured_max_connections();

@@ -2,6 +2,7 @@
 
 use synod_cluster::config::STORE;
 use synod_consensus::RestoreError;
+use synod_error::ErrorMessage;
 use synod_kv_core::Store;
 use synod_lifecycle::{ClusterState, FeatureLevel};
 use synod_runtime::{AnySeed, Frozen};
@@ -14,10 +15,10 @@ use crate::{ReplyTo, SessionClock, Watched};
 pub static DECLARATION: Service = Service {
     backup: StateBackup { load: restore, facts, hint: None },
     hints: &["{synod} kv put greeting hello{cluster}", "{synod} kv get greeting{cluster}"],
-    ..Service::new::<Watched>(Profile::new(STORE), 0, seed)
+    ..Service::new::<Watched>(Profile::new(STORE), 0, |base, service| Ok(seed(base, service)?))
 };
 
-fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let store = base.members_state.take().and_then(|state| state.downcast().ok());
     let store = store.ok_or("the key-value store is hosted twice")?;
     Ok(vec![base.seed::<Watched, ReplyTo, SessionClock>(service, *store)])

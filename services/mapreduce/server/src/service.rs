@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use synod_engine::NodeId;
+use synod_error::ErrorMessage;
 use synod_http::{AnnouncedPort, Hosted};
 use synod_io::sync::lock;
 use synod_mapreduce_core::cluster::{Duty, Jobs};
@@ -35,10 +36,14 @@ pub static DECLARATION: Service = Service {
         hint: None,
     },
     hints: &["echo to be or not to be | {synod} job count --run-on cluster{cluster}"],
-    ..Service::new::<Jobs>(Profile { requires: Some("fs"), ..Profile::new(SERVICE) }, 8, seed)
+    ..Service::new::<Jobs>(
+        Profile { requires: Some("fs"), ..Profile::new(SERVICE) },
+        8,
+        |base, service| Ok(seed(base, service)?),
+    )
 };
 
-fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let (id, dir, group) = (base.node.node, base.node.dir.join("jobs"), service.group);
     let (config, reserve) = (Config::read(&base.node.dir)?, base.reserve.clone());
     let node_dir = base.node.dir.clone();

@@ -203,7 +203,7 @@ impl Client {
     async fn change_ring(&self, path: &str, body: &serde_json::Value) -> Result<(), Error> {
         let body = body.to_string();
         let changed = self.try_nodes(false, |node| node.json(path, Some(body.clone().into())));
-        changed.await.and_then(|changed: Result<(), String>| changed.map_err(Error::Invalid))
+        Result::map_err(changed.await?, Error::Invalid)
     }
 
     /// Waits until a node's view satisfies `condition`, for example [settled](View::is_settled).

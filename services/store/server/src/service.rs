@@ -1,6 +1,7 @@
 //! The tunable store: a log of rings, and beside it the engine that has the rows.
 
 use synod_engine::GroupId;
+use synod_error::ErrorMessage;
 use synod_runtime::{AnySeed, Oneshot};
 use synod_service::{Base, Front, Offline, Profile, Service};
 use synod_store_core::{Ring, RingProposer};
@@ -16,10 +17,10 @@ pub static DECLARATION: Service = Service {
     offline: Offline::of::<StoreLifecycle>(),
     save_stopped: Some(crate::backup::save_stopped),
     hints: &["{synod} store put cart milk{cluster}", "{synod} store get cart{cluster}"],
-    ..Service::new::<Ring>(Profile::new("store"), 2, seed)
+    ..Service::new::<Ring>(Profile::new("store"), 2, |base, service| Ok(seed(base, service)?))
 };
 
-fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let mut rings = base.seed::<Ring, Oneshot<Ring>, RingProposer>(service, Ring::default());
     let (engine, store) = crate::seed(base.node, service.group, ENGINE);
     let store = store.awaiting_cluster_state().with_proposer(&mut rings);

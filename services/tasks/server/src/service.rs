@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_engine::{NodeId, Sound};
+use synod_error::ErrorMessage;
 use synod_http::Hosted;
 use synod_io::task::{next_tick, spawn_blocking};
 use synod_runtime::{AnySeed, DiskReserve, Handle, Oneshot};
@@ -26,7 +27,7 @@ pub static DECLARATION: Service = Service {
     offline: Offline::of::<TasksLifecycle>(),
     backup: BACKUP,
     hints: &["{synod} tasks run --name hello --wait{cluster} -- echo hello"],
-    ..Service::new::<Replicated>(Profile::new("tasks"), 6, seed)
+    ..Service::new::<Replicated>(Profile::new("tasks"), 6, |base, service| Ok(seed(base, service)?))
 };
 
 const BACKUP: StateBackup = StateBackup {
@@ -42,7 +43,7 @@ const BACKUP: StateBackup = StateBackup {
     hint: Some("Apps are stopped: `{synod} tasks scale NAME N` starts one"),
 };
 
-fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let (id, dir, group) = (base.node.node, base.node.dir.clone(), service.group);
     let config = Config::read(&dir)?;
     let pieces = Arc::new(PieceFolder::open(&dir, base.reserve.clone()));

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use serde_json::json;
+use synod_error::ErrorMessage;
 use synod_runtime::{AnySeed, Frozen, Lock};
 use synod_service::backup::{Facts, StateBackup};
 use synod_service::{Attachment, Base, Front, OwnPort, Profile, Service, Startup, TableType};
@@ -35,10 +36,10 @@ pub static DECLARATION: Service = Service {
     backup: StateBackup { facts, ..StateBackup::unchanged::<Replica>() },
     startup_text: Some(startup_text),
     hints: &["{synod} zookeeper tree /{cluster}"],
-    ..Service::new::<Replica>(PROFILE, 14, seed)
+    ..Service::new::<Replica>(PROFILE, 14, |base, service| Ok(seed(base, service)?))
 };
 
-fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let settings = base.file.map(Settings::of).transpose()?.unwrap_or_default();
     let shared = Shared::new(settings.config(base.node.cluster.0));
     shared.lock().server.set_listing(settings.listing());

@@ -36,6 +36,7 @@ use super::directory::Directory;
 use super::links::{self, Outbox};
 use super::replica::{Replica, Waiter};
 use super::settings::Settings;
+use crate::access::check_in_script;
 use crate::budget::Charge;
 use crate::front::Front;
 
@@ -148,7 +149,7 @@ impl Node {
         let mut config = Config::new(id, random::u64());
         config.cluster = cluster;
         config.hash_seed = [(); 4].map(|()| random::u64());
-        config.check = crate::access::check_in_script;
+        config.check = |rights, command, args| Ok(check_in_script(rights, command, args)?);
         config.max_reply_bytes = crate::limits::Limits::default().reply_bytes;
         let server = Server::new(config);
         let inner = Inner {
