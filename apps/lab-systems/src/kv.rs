@@ -127,8 +127,12 @@ impl System for Service {
         overview
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         let text = |word| value(word).map(str::to_owned);
         let (word, key, operation) = match (name, words) {
             ("put", [word, key, new]) => (word, key, Operation::Put(text(new)?)),

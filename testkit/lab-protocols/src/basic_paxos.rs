@@ -189,8 +189,12 @@ impl System for BasicPaxos {
         Vec::from_iter(late.map(|(node, _)| ALL_LEARN.unmet(format!("{node} has not learned it"))))
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         if name != "propose" {
             return Err(unknown(name));
         }

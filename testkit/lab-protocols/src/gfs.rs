@@ -206,8 +206,12 @@ impl System for Gfs {
         view
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         let (word, words) = words.split_first().ok_or(format!("{name} takes a client"))?;
         let node = running(sim, word)?;
         let operation = operation(name, words)?;

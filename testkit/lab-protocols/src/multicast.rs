@@ -130,8 +130,12 @@ impl System for Group {
         self.deliveries.violations.iter().cloned().chain(self.deliveries.disagreement()).collect()
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         if name != "send" {
             return Err(unknown(name));
         }

@@ -170,8 +170,12 @@ impl<L: Scripted, R: RuleSource<L::Rules>> System for LogSystem<L, R> {
         }
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         if (name, words) == ("timeout", &[]) {
             return time_out_followers(sim);
         }

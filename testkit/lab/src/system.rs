@@ -75,15 +75,20 @@ pub trait System: Sized {
     /// # Errors
     /// A message for the user. Nothing may have changed.
     fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
-        Ok(self.execute(sim, &[&[name], words].concat())?)
+        Ok(self.execute(sim, name, words)?)
     }
 
-    /// Like [`act`](Self::act), whose default calls it. `command` is the name, then its arguments.
+    /// Like [`act`](Self::act), whose default calls it, but with the shared type of errors.
     ///
     /// # Errors
     /// A message for the user. Nothing may have changed.
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        bail!("there is no command {:?}", command[0])
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
+        bail!("there is no command {name:?}")
     }
 
     /// Changes a [live](crate::Setting::live) setting. The value is within the setting's range.

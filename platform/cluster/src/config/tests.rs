@@ -25,7 +25,7 @@ fn node() -> Node {
     }
 }
 
-fn read(text: &str) -> crate::Result<Node> {
+fn read(text: &str) -> Result<Node> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.toml");
     std::fs::write(&path, text).unwrap();

@@ -276,8 +276,12 @@ impl System for FileSystem {
         json!({ "last": self.world.stage().client.borrow().recent().pop() })
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         let [word] = words else { bail!("`{name}` takes one argument") };
         if let "write" | "read" = name {
             return self.request(sim, name == "write", word);

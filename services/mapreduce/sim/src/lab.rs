@@ -287,8 +287,12 @@ impl System for MapReduce {
         })
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         let worker = match (name, words) {
             ("input", _) => return self.set_input(words),
             ("cancel", []) => {

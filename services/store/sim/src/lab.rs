@@ -171,8 +171,12 @@ impl System for Quorums {
         json!({ "n": self.n, "w": self.w, "r": self.r, "last": requests.last(), "requests": requests })
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         let [word] = words else { bail!("`{name}` takes one node") };
         let (node, Self { n, w, r, .. }) = (running(sim, word)?, &*self);
         if w.max(r) > n {

@@ -394,8 +394,12 @@ impl System for Manager {
         })
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         let (word, size) = match (name, words) {
             ("apply", _) => return self.apply(sim, words),
             ("standby", []) => return self.start_standby(),

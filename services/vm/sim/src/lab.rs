@@ -238,8 +238,12 @@ impl System for Pair {
         })
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         if !words.is_empty() {
             bail!("`{name}` takes no argument");
         }

@@ -231,8 +231,12 @@ impl System for Locks {
         }))
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (action, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        action: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         let client = sim.workload_mut().all.iter_mut().find(|client| words == [client.name]);
         let client = client.ok_or("name one client: a or b")?;
         let (step, done) = match (action, client.belief) {

@@ -103,7 +103,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         if let Err(why) = build(&Program { executable: "sync".into(), dir: dir.into() }) {
-            return synod_skip::skipped(&why);
+            return synod_skip::skipped(&why.to_string());
         }
         let sync = || {
             Command::new("env").args(&wrapper(dir, 1)[1..]).arg("sync").arg(dir).spawn().unwrap()

@@ -105,16 +105,21 @@ impl System for Priorities {
         self.log.unmet_goals(sim)
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         match command {
             ["recount", words @ ..] => self.traffic.recount(words),
             ["priority", node, priority] => {
                 let leader =
                     self.leaders(sim).pop().ok_or("only a leader can change priorities")?;
-                self.log.execute(sim, &["change", &leader.to_string(), "priority", node, priority])
+                self.log.execute(sim, "change", &[&leader.to_string(), "priority", node, priority])
             }
             ["priority", ..] => Err("this action takes a node and a number".into()),
-            _ => self.log.execute(sim, command),
+            _ => self.log.execute(sim, name, words),
         }
     }
 

@@ -217,8 +217,12 @@ impl System for Redis {
         Vec::from_iter(unmet)
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         let (request, manner) = match name {
             "write" => return self.write(sim, only_node::<Self>(sim, words)?),
             "recount" => return self.traffic.recount(words),

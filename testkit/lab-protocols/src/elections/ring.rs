@@ -90,8 +90,12 @@ impl System for RingElection {
         super::disagreement(&leaders.collect::<Vec<_>>())
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         super::act::<Self>(sim, &mut self.traffic, name, words)
     }
 

@@ -163,8 +163,12 @@ impl System for ZooKeeper {
         super::disagreement(&leaders.collect::<Vec<_>>())
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         match name {
             "look" => {
                 let node = only_node::<Self>(sim, words)?;

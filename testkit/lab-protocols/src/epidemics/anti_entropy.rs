@@ -145,8 +145,12 @@ impl System for AntiEntropy {
         unmet.filter_map(|(goal, reason)| Some(goal.unmet(reason?))).collect()
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         let (node, value, sentence) = match name {
             "write" => {
                 let (node, value) = node_and_text::<Self>(sim, words)?;

@@ -117,8 +117,12 @@ impl System for Rumors {
         Vec::from_iter(missed.map(|(node, _)| ALL_HEAR.unmet(format!("{node} has not heard it"))))
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         if name != "rumor" {
             return Err(unknown(name));
         }

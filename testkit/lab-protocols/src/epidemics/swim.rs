@@ -142,8 +142,12 @@ impl System for Membership {
         wronged.into_iter().chain(unnoticed).collect()
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         match name {
             "leave" => {
                 let node = only_node::<Self>(sim, words)?;

@@ -88,7 +88,12 @@ impl<L: Scripted<Rules = Without>, D: Dialect<L>> System for Taught<L, D> {
         self.log.fact(sim, node, name)
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         if let ["snapshot", word] = command
             && let Some(status) = sim.engine(running(sim, word)?).map(ReplicatedLog::status)
             && status.applied == status.snapshot
@@ -96,8 +101,8 @@ impl<L: Scripted<Rules = Without>, D: Dialect<L>> System for Taught<L, D> {
             bail!("{word} has applied no entry since its last snapshot");
         }
 
-        let sentence = self.log.execute(sim, command)?;
-        if command[0] == "given" {
+        let sentence = self.log.execute(sim, name, words)?;
+        if name == "given" {
             sim.engines().for_each(|(_, log)| self.dialect.adopt(log));
         }
         Ok(sentence)

@@ -143,8 +143,12 @@ impl<E: Engine, I: Invariants<E>> System for Replay<E, I> {
         sim.share_random(0);
     }
 
-    fn execute(&mut self, sim: &mut SimOf<Self>, command: &[&str]) -> Result<String, ErrorMessage> {
-        let (name, words) = (command[0], &command[1..]);
+    fn execute(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        name: &str,
+        words: &[&str],
+    ) -> Result<String, ErrorMessage> {
         let (first, rest) = words.split_first().ok_or_else(|| format!("{name} takes a node"))?;
         let node = running(sim, first)?;
         let wanted = [&[name, "*"], rest].concat().join(" ");

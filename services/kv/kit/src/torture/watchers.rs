@@ -209,9 +209,9 @@ mod tests {
         assert_eq!(check(&[received(&all), received(&all)], &history), Ok(()));
         assert_eq!(check(&[], &history), Ok(()));
         let error = check(&[received(&all), received(&[one, three])], &history).unwrap_err();
-        assert!(error.contains("different events"), "{error}");
+        assert!(error.to_string().contains("different events"), "{error}");
         let error = check(&[received(&all)], &[put(4, "lost")]).unwrap_err();
-        assert!(error.contains("no watcher received"), "{error}");
+        assert!(error.to_string().contains("no watcher received"), "{error}");
         assert!(check(&[received(&all)], &[put(3, "other")]).is_err());
     }
 }

@@ -222,7 +222,11 @@ impl Service for Tree {
             (format!("{}/owners", self.root), Instant::now() + within.max(3 * SESSION_TIMEOUT));
         let (observer, list) = (Connection::new(servers, 0), Call::Owners.with(&path, &[]));
         loop {
-            match observer.insist(&list, deadline).await.map_err(Verdict::Stalled)? {
+            match observer
+                .insist(&list, deadline)
+                .await
+                .map_err(|why| Verdict::Stalled(why.into()))?
+            {
                 Response::Names(owners, _) if owners.is_empty() => return Ok(()),
                 left if Instant::now() > deadline => {
                     return Err(Verdict::Violation(format!("{EPHEMERALS_END}: {left:?}")));
