@@ -111,14 +111,14 @@ impl System for Priorities {
         name: &str,
         words: &[&str],
     ) -> Result<String, ErrorMessage> {
-        match command {
-            ["recount", words @ ..] => self.traffic.recount(words),
-            ["priority", node, priority] => {
+        match (name, words) {
+            ("recount", _) => self.traffic.recount(words),
+            ("priority", [node, priority]) => {
                 let leader =
                     self.leaders(sim).pop().ok_or("only a leader can change priorities")?;
                 self.log.execute(sim, "change", &[&leader.to_string(), "priority", node, priority])
             }
-            ["priority", ..] => Err("this action takes a node and a number".into()),
+            ("priority", _) => Err("this action takes a node and a number".into()),
             _ => self.log.execute(sim, name, words),
         }
     }

@@ -94,7 +94,7 @@ impl<L: Scripted<Rules = Without>, D: Dialect<L>> System for Taught<L, D> {
         name: &str,
         words: &[&str],
     ) -> Result<String, ErrorMessage> {
-        if let ["snapshot", word] = command
+        if let ("snapshot", [word]) = (name, words)
             && let Some(status) = sim.engine(running(sim, word)?).map(ReplicatedLog::status)
             && status.applied == status.snapshot
         {

@@ -257,7 +257,10 @@ async fn only_a_call_that_asks_for_it_makes_an_object_public() {
             match run(&s3, seed, Some(bug)).await {
                 Ok(()) => uncaught.push(bug),
                 Err(why) => {
-                    assert!(why.to_string().contains("public: false, anonymous read: 200"), "{why}")
+                    assert!(
+                        why.to_string().contains("public: false, anonymous read: 200"),
+                        "{why}"
+                    );
                 }
             }
         }
