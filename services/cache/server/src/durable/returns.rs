@@ -10,15 +10,13 @@ use synod_cache_client::reply;
 use synod_cache_durable::{Answer, Commands, Request, Work, parse_database};
 use synod_cache_keyspace::Protocol;
 use synod_cache_keyspace::command::{Command, Id};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::node::Node;
 use crate::access::is_word;
 
 /// Pause before the next attempt, if there was no leader or no room.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// Time for the returns of one connection. Giving up loses the items, so it outlasts most outages.
-const RETURN_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The inverse of one pop.
 pub(super) struct Return {
@@ -100,7 +98,6 @@ pub(super) fn of_pipeline(
 impl Node {
     /// Runs the inverses, the last first, in the name of a connection that has ended.
     pub(super) async fn put_back(self: Arc<Self>, connection: u64, returns: Vec<Return>) {
-        let deadline = Instant::now() + RETURN_TIMEOUT;
         for Return { database, command, .. } in returns.into_iter().rev() {
             let request = Request {
                 connection,
@@ -113,7 +110,7 @@ impl Node {
                 room: None,
                 is_monitored: false,
             };
-            if let Err(why) = run_once(deadline, || self.try_write(request.clone())).await {
+            if let Err(why) = run_once(|| self.try_write(request.clone())).await {
                 tracing::warn!("redis: items that reached no client may be lost: {why}");
             }
         }
@@ -127,34 +124,35 @@ impl Node {
 
                 // The first word is the error's code.
                 Err(match error.split(|byte| *byte == b' ').next() {
-                    Some(b"OOM" | b"MISCONF") => WriteError::NotRun("the leader has no room"),
+                    Some(b"OOM" | b"MISCONF") => WriteError::NotRun,
                     _ => WriteError::Final("their key has another type now"),
                 })
             }
-            Ok(Answer::NotRun) => Err(WriteError::NotRun("no leader has accepted them")),
+            Ok(Answer::NotRun) => Err(WriteError::NotRun),
             Ok(Answer::Unknown) | Err(_) => Err(WriteError::Final("the leader has not answered")),
         }
     }
 }
 
-/// The failure of one attempt to write, with the reason for the log.
+/// The failure of one attempt to write.
 enum WriteError {
     /// The write has certainly not run, and may succeed later.
-    NotRun(&'static str),
-    /// The write may have run, or would fail again.
+    NotRun,
+    /// The write may have run, or would fail again. Holds the reason for the log.
     Final(&'static str),
 }
 
-/// Repeats a write while it has certainly not run. Makes one attempt even after the deadline.
-async fn run_once<F>(deadline: Instant, attempt: impl Fn() -> F) -> Result<(), &'static str>
+/// Repeats a write while it has certainly not run. Giving up would lose the items, so only a final
+/// error ends the attempts. The stop of the node is one.
+async fn run_once<F>(attempt: impl Fn() -> F) -> Result<(), &'static str>
 where
     F: Future<Output = Result<(), WriteError>>,
 {
     loop {
         match attempt().await {
             Ok(()) => return Ok(()),
-            Err(WriteError::NotRun(_)) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
-            Err(WriteError::NotRun(why) | WriteError::Final(why)) => return Err(why),
+            Err(WriteError::NotRun) => sleep(RETRY_PAUSE).await,
+            Err(WriteError::Final(why)) => return Err(why),
         }
     }
 }
@@ -166,17 +164,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_write_is_repeated_until_the_deadline_or_a_final_error() {
-        for (timeout, expected) in [(Duration::ZERO, "no room"), (RETURN_TIMEOUT, "wrong type")] {
-            let is_first = Cell::new(true);
-            let attempt = || {
-                std::future::ready(Err(match is_first.replace(false) {
-                    true => WriteError::NotRun("no room"),
-                    false => WriteError::Final("wrong type"),
-                }))
-            };
-            assert_eq!(run_once(Instant::now() + timeout, attempt).await, Err(expected));
-        }
+    async fn a_write_is_repeated_until_a_final_error() {
+        let is_first = Cell::new(true);
+        let attempt = || {
+            std::future::ready(Err(match is_first.replace(false) {
+                true => WriteError::NotRun,
+                false => WriteError::Final("wrong type"),
+            }))
+        };
+        assert_eq!(run_once(attempt).await, Err("wrong type"));
     }
 
     #[test]
