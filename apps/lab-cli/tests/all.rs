@@ -182,7 +182,9 @@ fn crates(selection: &str) -> BTreeSet<(String, String)> {
     let (code, tree, errors) = run(cargo.args(selection.split(' ')));
     assert_eq!(code, 0, "{errors}");
     let cell = |line: &str, mark, index| line.split(mark).nth(index).unwrap().to_owned();
-    tree.lines().map(|line| (cell(line, ' ', 0), cell(line, '|', 1))).collect()
+    // An empty line separates the trees of two packages.
+    let lines = tree.lines().filter(|line| !line.is_empty());
+    lines.map(|line| (cell(line, ' ', 0), cell(line, '|', 1))).collect()
 }
 
 /// The crates that `build` compiles with other features than the tests do.

@@ -129,14 +129,8 @@ impl Log {
         for (sequence, size_bytes) in &found.unneeded {
             pool.retire(*sequence, *size_bytes).map_err(io("remove a segment from"))?;
         }
-        if found.ready.iter().any(|segment| has_other_size(segment, &options)) {
-            // These segments were created with another size, so current records may not fit.
-            // The newest is removed first, so that an interruption leaves no gap in the sequence.
-            for segment in found.ready.drain(..).rev() {
-                disk.remove(&name(segment.sequence)).map_err(io("remove a segment from"))?;
-                shared.allocated_bytes.fetch_sub(segment.size_bytes, Ordering::Relaxed);
-            }
-        }
+        remove_if_resized(&mut found.ready, &options, &*disk, &shared)
+            .map_err(io("remove a segment from"))?;
 
         let cut = found.cut(&*disk);
         let corrected = found.corrected(&*disk);
@@ -178,9 +172,23 @@ impl Log {
     }
 }
 
-fn has_other_size(segment: &Segment, options: &Options) -> bool {
-    segment.size_bytes != options.segment_bytes
-        && segment.size_bytes != options.new_segment_bytes(segment.sequence)
+/// Removes the prepared segments if they have another size, which current records may not fit.
+fn remove_if_resized(
+    ready: &mut VecDeque<Segment>,
+    options: &Options,
+    disk: &dyn Disk,
+    shared: &Shared,
+) -> io::Result<()> {
+    if ready.iter().all(|segment| segment.size_bytes == options.segment_bytes) {
+        return Ok(());
+    }
+
+    // The newest is removed first, so that an interruption leaves no gap in the sequence.
+    for segment in ready.drain(..).rev() {
+        disk.remove(&name(segment.sequence))?;
+        shared.allocated_bytes.fetch_sub(segment.size_bytes, Ordering::Relaxed);
+    }
+    Ok(())
 }
 
 /// Creates the first segment of a new log.
