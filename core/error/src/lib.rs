@@ -62,7 +62,7 @@ impl From<ErrorMessage> for String {
     }
 }
 
-/// Says what was being done when an operation failed. The message reads `context: cause`.
+/// Adds the failed operation to an error. The message reads `context: cause`.
 pub trait Context<T>: Sized {
     /// Adds a context.
     ///

@@ -81,7 +81,7 @@ pub fn follow_members<P: FollowerProgress>(
     followers.mark_removed(replica);
 }
 
-/// The status of the followers that are members. `installs` says whether one receives a snapshot.
+/// The status of the followers that are members. `installs` is true for one that receives a snapshot.
 pub fn peers<P: FollowerProgress>(
     followers: &BTreeMap<NodeId, P>,
     installs: impl Fn(NodeId, &P) -> bool,

@@ -159,7 +159,7 @@ impl Operator {
         loop {
             let nodes = self.nodes(ANSWER).await;
             let Err(why) = nodes.led() else { return Ok(nodes) };
-            // A denial by nodes of which none has reported says already that nothing was changed.
+            // A denial by nodes of which none has reported already states that nothing was changed.
             let why = match why {
                 NotOperated::NotDone(_) if nodes.newest().is_none() => why,
                 why => why.and("nothing was changed"),

@@ -244,7 +244,7 @@ impl PendingWrite {
         let timeout = push.timeout();
         let exchange = async {
             let mut connection = links.connect(first).await?;
-            // The first reply says that the whole chain has reserved memory, and the second that it
+            // The first reply means that the whole chain has reserved memory, and the second that it
             // has the bytes.
             let mut reply: Result<(), WriteError> =
                 within(timeout, connection.call(&Request::Push(push))).await?;

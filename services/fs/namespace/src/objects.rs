@@ -320,7 +320,7 @@ impl<R: Rules> Namespace<R> {
                 let bucket = self.bucket(&key.bucket)?;
                 let found = self.find_object(bucket, &key.name);
                 let object = found.map(|id| Box::new(self.object(key, id, *with_contents)));
-                // The bucket's attributes say who may read, as of the same instant as the object.
+                // The bucket's attributes decide who may read, as of the same instant as the object.
                 ObjectAnswer::Get(self.object_attributes(bucket), object)
             }
             ObjectQuery::List(page, with_tags) => {

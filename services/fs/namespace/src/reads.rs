@@ -53,7 +53,7 @@ impl<R: Rules> Namespace<R> {
             Query::Locate(handles) => {
                 Answer::Located(handles.iter().map(|handle| self.chunk(*handle)).collect())
             }
-            // These need the reports of the chunk servers, which are not in the log.
+            // These queries need the reports of the chunk servers, which are not in the log.
             Query::Health
             | Query::Disk(_)
             | Query::Repairs(..)

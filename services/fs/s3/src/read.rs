@@ -202,7 +202,7 @@ impl Gateway {
     ) -> S3Result<(Box<Object>, bool)> {
         let has_right = call.requester.has(Kind::Read, &key.bucket, &format!("{}/", key.name));
 
-        // The query comes before any denial, because its answer says whether the object is public.
+        // The query comes before any denial, because its answer shows whether the object is public.
         // A missing bucket is reported last, so that only a requester with the right learns of it.
         let found = match self.query(ObjectQuery::Get(key.clone(), with_contents)).await {
             Ok(ObjectAnswer::Get(bucket, object)) => Ok((bucket, object)),
