@@ -105,7 +105,7 @@ impl Copier {
             return;
         }
 
-        // One segment may take many syncs to copy. Each resumes where the previous one stopped.
+        // Copying a segment may take many syncs. Each sync resumes where the previous one stopped.
         self.source.take_if(|source| source.segment.sequence != oldest.sequence);
         let source = self.source.get_or_insert_with(|| Source::new(oldest));
         source.read_next(None, step, self.scrub.as_deref());

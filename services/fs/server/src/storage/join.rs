@@ -72,7 +72,7 @@ async fn greet_any(options: &StorageOptions) -> Result<(ClusterId, IpAddr), Join
             Err(error) => error.to_string(),
         };
 
-        // One member's rejection is not final: the address may be that of another cluster.
+        // A single rejection is not final: the address may be that of another cluster.
         is_rejected_by_all &= is_rejection(&why);
         reasons.push(format!("{address}: {why}"));
     }
