@@ -76,6 +76,20 @@ fn records(dumped: dump::Stream) -> Vec<Vec<u8>> {
     records
 }
 
+/// The size of the copies of names that [`records`] makes for consumers and pending entries.
+fn repeated_name_bytes(stream: &dump::Stream) -> usize {
+    let mut bytes = 0_usize;
+    for group in &stream.groups {
+        for consumer in &group.consumers {
+            // A pending entry has two records, and each holds both names.
+            let entry_bytes = 2 * (group.name.len() + consumer.name.len());
+            let pending_bytes = entry_bytes.saturating_mul(consumer.pending.len());
+            bytes = bytes.saturating_add(group.name.len()).saturating_add(pending_bytes);
+        }
+    }
+    bytes
+}
+
 /// The effect that creates a value.
 fn creation(value: Dumped) -> (Op, u64, Vec<Vec<u8>>) {
     let (shape, fields) = match value {
@@ -130,6 +144,12 @@ impl Run<'_> {
         let config = &self.keyspace.config;
         let value =
             dump::decode(args[3], config.max_reply_bytes).map_err(|error| error.to_string())?;
+        // A payload has each name once, so a small one could expand to more than the node's memory.
+        if let Dumped::Stream(stream) = &value
+            && repeated_name_bytes(stream) > config.max_reply_bytes
+        {
+            return Err(dump::Error::TooLarge.to_string().into());
+        }
         let (op, number, items) = creation(value);
         let has_long_name =
             op == Op::SetFields && items.iter().step_by(2).any(|name| name.len() > MAX_KEY_BYTES);

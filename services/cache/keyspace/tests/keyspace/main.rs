@@ -4,6 +4,7 @@
 mod commands;
 mod copies;
 mod costs;
+mod dumps;
 mod memory;
 mod models;
 mod released;

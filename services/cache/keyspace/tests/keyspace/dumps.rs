@@ -1,0 +1,31 @@
+//! `RESTORE` with payloads that no server writes.
+
+use synod_cache_formats::dump::{Consumer, Group, Pending, Stream, Value, encode};
+use synod_cache_keyspace::command::Command;
+use synod_cache_keyspace::{Config, Reply};
+
+use crate::Node;
+
+fn restore(node: &mut Node, stream: Stream) -> String {
+    let payload = encode(&Value::Stream(stream));
+    let args: [&[u8]; 4] = [b"restore", b"k", b"0", &payload];
+    let command = Command::find(args[0]).unwrap();
+    let mut out = Vec::new();
+    let mut reply = Reply::new(&mut out, node.protocol);
+    node.keyspace.execute(command, &args, node.now, &mut reply, &mut node.effects);
+    String::from_utf8_lossy(&out).trim_end().into()
+}
+
+#[test]
+fn names_count_towards_the_limit_for_each_pending_entry() {
+    let stream = |name_bytes: usize| {
+        let pending = (1..=1_000).map(|id| Pending { id, ..Pending::default() }).collect();
+        let consumers = vec![Consumer { name: b"c".to_vec(), pending, ..Consumer::default() }];
+        let group = Group { name: vec![b'g'; name_bytes], consumers, ..Group::default() };
+        Stream { groups: vec![group], ..Stream::default() }
+    };
+    let mut node = Node::with(Config { max_reply_bytes: 1 << 20, ..Config::default() });
+    let refusal = restore(&mut node, stream(10_000));
+    assert_eq!(refusal, "-ERR The value in the DUMP payload is too large");
+    assert_eq!(restore(&mut node, stream(100)), "+OK");
+}
