@@ -252,6 +252,13 @@ fn list(folder: &Path, prefix: &str) -> Result<Vec<(i64, PathBuf)>, Error> {
     Ok(files)
 }
 
+/// Whether the tree can hold a node at `path`, below its root. A node with an empty name would be
+/// listed among its own children, and the tree's keys use NUL as a separator.
+fn is_node_path(path: &str) -> bool {
+    let is_name = |name: &str| !name.is_empty() && !name.contains('\0');
+    path.strip_prefix('/').is_some_and(|names| names.split('/').all(is_name))
+}
+
 /// A session of ZooKeeper. Its password is not stored: ZooKeeper derives it from the id, with Java's
 /// generator of random numbers. Deriving it here too lets clients keep their sessions.
 fn session(id: i64, timeout_ms: i32) -> Session {

@@ -12,7 +12,7 @@ use synod_io::file::{PRIVATE_MODE, Replacement, create_dir_durably};
 use synod_zookeeper_core::jute::{Reader, Writer};
 use synod_zookeeper_core::{Acl, CONFIG, Error as Malformed, Identity, Node, State, Tree};
 
-use crate::{Error, FOLDER, error, session};
+use crate::{Error, FOLDER, error, is_node_path, session};
 
 const MAGIC: &[u8] = b"ZKSN";
 const VERSION: i32 = 2;
@@ -72,7 +72,8 @@ fn decode(bytes: &[u8]) -> Result<State, Malformed> {
     while let Some(path) = Some(input.text()?).filter(|path| *path != "/") {
         let data = input.buffer()?;
         let acl = acls.get(&input.long()?).map_or(&missing[..], Vec::as_slice);
-        if !state.tree.insert(path, Node::read(data, input)?, acl) {
+        let is_valid = path.is_empty() || is_node_path(path);
+        if !is_valid || !state.tree.insert(path, Node::read(data, input)?, acl) {
             return Err(Malformed::Marshalling);
         }
     }

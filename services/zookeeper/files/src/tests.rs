@@ -5,7 +5,7 @@ use std::path::Path;
 
 use synod_error::ErrorMessage;
 use synod_zookeeper_core::jute::Writer;
-use synod_zookeeper_core::{Acl, State};
+use synod_zookeeper_core::{Acl, Node, State};
 
 use crate::{Directory, write_snapshot};
 
@@ -66,6 +66,28 @@ fn damage_and_gaps_within_a_log_are_refused() {
     let refusal = replayed(&damaged).unwrap_err().to_string();
     assert!(refusal.contains("damaged after the transaction 0x100000001"));
     assert!(replayed(&log(&[0, 2])).unwrap_err().to_string().contains("are missing"));
+}
+
+#[test]
+fn a_log_that_creates_an_impossible_path_is_refused() {
+    for path in ["/n0/", "//a", "/", "/a\0b"] {
+        let mut record = Vec::new();
+        record.long(7).int(1).long(FIRST + 1).long(1_000).int(1).text(path).bytes(b"v");
+        Acl::write_list(&Acl::for_anyone(Acl::ALL), &mut record);
+        record.boolean(false).int(1);
+        let mut bytes = log(&[0]);
+        bytes.long(adler2::adler32_slice(&record).into()).bytes(&record).raw(b"B");
+        assert!(replayed(&bytes).unwrap_err().to_string().contains("damaged"), "{path:?}");
+    }
+}
+
+#[test]
+fn a_snapshot_with_an_impossible_path_is_refused() {
+    let mut state = State::default();
+    assert!(state.tree.insert("//a", Node::default(), &Acl::for_anyone(Acl::ALL)));
+    let dir = tempfile::tempdir().unwrap();
+    write_snapshot(&state, dir.path()).unwrap();
+    assert!(read(dir.path()).unwrap_err().to_string().contains("damaged"));
 }
 
 #[test]

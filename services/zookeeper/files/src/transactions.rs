@@ -7,7 +7,7 @@ use synod_error::{ErrorMessage, bail, message};
 use synod_zookeeper_core::jute::Reader;
 use synod_zookeeper_core::{Acl, Error, Node, Owner, State, Tree, parent};
 
-use crate::{digest, session};
+use crate::{digest, is_node_path, session};
 
 const MAGIC: &[u8] = b"ZKLG";
 const HEADER_BYTES: usize = 16;
@@ -179,7 +179,7 @@ fn create(
         _ => Owner::NONE,
     };
 
-    let parent = parent(path).ok_or(Error::Marshalling)?;
+    let parent = parent(path).filter(|_| is_node_path(path)).ok_or(Error::Marshalling)?;
     check_next(tree.get(parent), header, |parent| parent.created, created)?;
 
     // A node that exists already is newer than this transaction. Later ones rebuild it.
