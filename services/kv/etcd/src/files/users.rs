@@ -92,7 +92,8 @@ impl Users {
             | Action::RevokePermission(_) => self.change_role(action),
             other => self.change_user(other),
         };
-        self.revision += u64::from(changed.is_some());
+        // The revision comes from the file, and 0 would mean that no etcd has run on it.
+        self.revision = self.revision.saturating_add(changed.is_some().into());
     }
 
     /// Returns `None` if nothing has changed.
@@ -231,4 +232,17 @@ pub(super) fn merged(permissions: &[Permission]) -> Vec<KeyGrant> {
         !key.is_empty() && (matches!(range_end[..], [] | [0]) || key < range_end)
     });
     grants.into_values().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::messages::AuthRoleAddRequest;
+
+    #[test]
+    fn the_highest_revision_does_not_overflow() {
+        let mut users = Users { revision: u64::MAX, ..Users::default() };
+        users.apply(Action::AddRole(AuthRoleAddRequest { name: "reader".into() }));
+        assert!(users.has_served() && users.roles.contains_key("reader"));
+    }
 }
