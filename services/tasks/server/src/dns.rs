@@ -1,6 +1,7 @@
 //! The DNS server for apps, over UDP and TCP. Every node answers from its own copy of the registry, so
-//! it needs no master. `zone` makes the answers.
+//! it needs no master. `message` reads the queries, and `zone` makes the answers.
 
+mod message;
 mod zone;
 
 use std::io;
@@ -16,7 +17,8 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::probes::Probes;
-use zone::{Transport, Zone};
+use message::Transport;
+use zone::Zone;
 
 /// Maximum queries over UDP in progress. Further ones are dropped, and their senders repeat them.
 const MAX_QUERIES: usize = 1_024;

@@ -7,32 +7,23 @@
 //! | `HEX.addr.DOMAIN` | A, AAAA | the address with these hexadecimal digits, as the target of an SRV record |
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
 use futures_util::future::join_all;
-use simple_dns::rdata::{OPT, RData, SOA, SRV};
-use simple_dns::{
-    CLASS, Name, OPCODE, Packet, PacketFlag, QCLASS, QTYPE, RCODE, ResourceRecord, TYPE,
-};
+use simple_dns::rdata::{RData, SOA, SRV};
+use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use synod_io::random;
 use synod_runtime::{Handle, Oneshot};
 use synod_tasks_core::routes::Target;
 use synod_tasks_core::{App, Registry, Replicated, Standing, Text};
 
+use super::message::{self, Subject, Transport, hex};
 use crate::probes::Probes;
 
 /// A cached answer must expire before the task that it names gets TERM, two seconds after it is unlisted.
 const TTL_S: u32 = 1;
 /// Maximum addresses that one query probes. A larger app answers with a random part.
 const MAX_ADDRESSES: usize = 64;
-/// The size of a response over UDP without EDNS (RFC 1035), and with it at most. The latter needs no fragments.
-const UDP_BYTES: (u16, u16) = (512, 1_232);
-
-#[derive(Clone, Copy)]
-pub(super) enum Transport {
-    Udp,
-    Tcp,
-}
 
 pub(super) struct Zone {
     /// In small letters, without a final dot.
@@ -51,28 +42,12 @@ impl Zone {
     }
 
     /// The response to a message; `None` if it is no query.
-    pub(super) async fn respond(&self, message: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let query =
-            Packet::parse(message).ok().filter(|query| !query.has_flags(PacketFlag::RESPONSE))?;
-        let mut response = Packet::new_reply(query.id());
-        *response.opcode_mut() = query.opcode();
-        response.questions.extend(query.questions.first().cloned());
-        if query.has_flags(PacketFlag::RECURSION_DESIRED) {
-            response.set_flags(PacketFlag::RECURSION_DESIRED);
-        }
-        *response.opt_mut() = query.opt().map(|_| OPT {
-            opt_codes: Vec::new(),
-            udp_packet_size: UDP_BYTES.1,
-            version: 0,
-        });
-
-        let code = match &query.questions[..] {
-            _ if query.opcode() != OPCODE::StandardQuery => RCODE::NotImplemented,
-            [question] if question.qclass == QCLASS::CLASS(CLASS::IN) => {
-                self.answer(&question.qname, question.qtype, &mut response).await
-            }
-            [_] => RCODE::Refused,
-            _ => RCODE::FormatError,
+    pub(super) async fn respond(&self, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        let query = message::parse_query(bytes)?;
+        let mut response = message::begin_response(&query);
+        let code = match message::question(&query) {
+            Ok(question) => self.answer(&question.qname, question.qtype, &mut response).await,
+            Err(code) => code,
         };
         *response.rcode_mut() = code;
         if matches!(code, RCODE::NoError | RCODE::NameError) {
@@ -81,13 +56,7 @@ impl Zone {
             response.name_servers.extend(response.answers.is_empty().then(|| self.soa()));
         }
 
-        let max_bytes = match transport {
-            Transport::Udp => {
-                query.opt().map_or(0, |opt| opt.udp_packet_size).clamp(UDP_BYTES.0, UDP_BYTES.1)
-            }
-            Transport::Tcp => u16::MAX,
-        };
-        encode(response, max_bytes.into())
+        message::encode(response, message::max_bytes(&query, transport))
     }
 
     async fn answer<'a>(
@@ -96,28 +65,23 @@ impl Zone {
         kind: QTYPE,
         response: &mut Packet<'a>,
     ) -> RCODE {
-        let text = name.to_string().to_ascii_lowercase();
-        let Some(inner) =
-            text.strip_suffix(&self.domain).filter(|rest| rest.is_empty() || rest.ends_with('.'))
-        else {
-            return RCODE::Refused;
-        };
-        let (app, has_addresses) = match inner.split_terminator('.').collect::<Vec<_>>()[..] {
-            [] => {
+        let (app, has_addresses) = match message::subject(name, &self.domain) {
+            Subject::Foreign => return RCODE::Refused,
+            Subject::Apex => {
                 response.answers.extend((kind == QTYPE::TYPE(TYPE::SOA)).then(|| self.soa()));
                 return RCODE::NoError;
             }
-            [digits, "addr"] => {
-                let Some(ip) = parse_hex(digits) else { return RCODE::NameError };
+            Subject::Address(ip) => {
                 response
                     .answers
                     .extend(is_of_kind(ip, kind).then(|| address_record(name.clone(), ip)));
                 return RCODE::NoError;
             }
-            [service, "_tcp"] if service.starts_with('_') => (&service[1..], false),
-            [app] => (app, true),
-            _ => return RCODE::NameError,
+            Subject::Service(app) => (app, false),
+            Subject::App(app) => (app, true),
+            Subject::Unknown => return RCODE::NameError,
         };
+        let app = app.as_str();
 
         let Some(registry) = self.group.look(Replicated::shared_registry).await else {
             return RCODE::ServerFailure;
@@ -208,21 +172,6 @@ impl Zone {
     }
 }
 
-/// Encodes a response, with as many records as fit.
-fn encode(mut response: Packet<'_>, max_bytes: usize) -> Option<Vec<u8>> {
-    loop {
-        let bytes = response.build_bytes_vec_compressed().ok()?;
-        if bytes.len() <= max_bytes {
-            return Some(bytes);
-        }
-        // Additional records may be left out silently (RFC 2181, 9). For a missing answer, TC sends the client to TCP.
-        if response.additional_records.pop().is_none() {
-            response.answers.pop()?;
-            response.set_flags(PacketFlag::TRUNCATION);
-        }
-    }
-}
-
 fn is_of_kind(ip: IpAddr, kind: QTYPE) -> bool {
     kind == QTYPE::ANY || kind == QTYPE::TYPE(if ip.is_ipv4() { TYPE::A } else { TYPE::AAAA })
 }
@@ -233,19 +182,4 @@ fn address_record(name: Name<'_>, ip: IpAddr) -> ResourceRecord<'_> {
         IpAddr::V6(ip) => RData::AAAA(ip.into()),
     };
     ResourceRecord::new(name, CLASS::IN, TTL_S, data)
-}
-
-fn hex(ip: IpAddr) -> String {
-    match ip {
-        IpAddr::V4(ip) => format!("{:08x}", ip.to_bits()),
-        IpAddr::V6(ip) => format!("{:032x}", ip.to_bits()),
-    }
-}
-
-fn parse_hex(digits: &str) -> Option<IpAddr> {
-    match digits.len() {
-        8 => Some(Ipv4Addr::from_bits(u32::from_str_radix(digits, 16).ok()?).into()),
-        32 => Some(Ipv6Addr::from_bits(u128::from_str_radix(digits, 16).ok()?).into()),
-        _ => None,
-    }
 }

@@ -1,0 +1,123 @@
+//! Reads queries and encodes responses. The fuzz target `dns` compiles this file on its own.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use simple_dns::rdata::OPT;
+use simple_dns::{CLASS, Name, OPCODE, Packet, PacketFlag, QCLASS, Question, RCODE};
+
+/// The size of a response over UDP without EDNS (RFC 1035), and with it at most. The latter needs no fragments.
+const UDP_BYTES: (u16, u16) = (512, 1_232);
+
+#[derive(Clone, Copy)]
+pub(super) enum Transport {
+    Udp,
+    Tcp,
+}
+
+/// The meaning of a name. The names of apps are in small letters.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Subject {
+    /// A name outside the domain.
+    Foreign,
+    /// The domain itself.
+    Apex,
+    /// `HEX.addr.DOMAIN`.
+    Address(IpAddr),
+    /// `_APP._tcp.DOMAIN`.
+    Service(String),
+    /// `APP.DOMAIN`.
+    App(String),
+    /// Any other name in the domain.
+    Unknown,
+}
+
+/// Decodes a message. `None` if it is no query.
+pub(super) fn parse_query(bytes: &[u8]) -> Option<Packet<'_>> {
+    Packet::parse(bytes).ok().filter(|query| !query.has_flags(PacketFlag::RESPONSE))
+}
+
+/// The only question of a query, or the code with which the query is refused.
+pub(super) fn question<'q, 'a>(query: &'q Packet<'a>) -> Result<&'q Question<'a>, RCODE> {
+    match &query.questions[..] {
+        _ if query.opcode() != OPCODE::StandardQuery => Err(RCODE::NotImplemented),
+        [question] if question.qclass == QCLASS::CLASS(CLASS::IN) => Ok(question),
+        [_] => Err(RCODE::Refused),
+        _ => Err(RCODE::FormatError),
+    }
+}
+
+/// Finds the meaning of `name`. `domain` is in small letters, without a final dot.
+pub(super) fn subject(name: &Name<'_>, domain: &str) -> Subject {
+    let text = name.to_string().to_ascii_lowercase();
+    let Some(inner) =
+        text.strip_suffix(domain).filter(|rest| rest.is_empty() || rest.ends_with('.'))
+    else {
+        return Subject::Foreign;
+    };
+    match inner.split_terminator('.').collect::<Vec<_>>()[..] {
+        [] => Subject::Apex,
+        [digits, "addr"] => parse_hex(digits).map_or(Subject::Unknown, Subject::Address),
+        [service, "_tcp"] if service.starts_with('_') => Subject::Service(service[1..].into()),
+        [app] => Subject::App(app.into()),
+        _ => Subject::Unknown,
+    }
+}
+
+/// A response to `query` that has no records yet.
+pub(super) fn begin_response<'a>(query: &Packet<'a>) -> Packet<'a> {
+    let mut response = Packet::new_reply(query.id());
+    *response.opcode_mut() = query.opcode();
+    response.questions.extend(query.questions.first().cloned());
+    if query.has_flags(PacketFlag::RECURSION_DESIRED) {
+        response.set_flags(PacketFlag::RECURSION_DESIRED);
+    }
+    *response.opt_mut() = query.opt().map(|_| OPT {
+        opt_codes: Vec::new(),
+        udp_packet_size: UDP_BYTES.1,
+        version: 0,
+    });
+
+    response
+}
+
+/// Maximum size of the response to `query`.
+pub(super) fn max_bytes(query: &Packet<'_>, transport: Transport) -> usize {
+    let max_bytes = match transport {
+        Transport::Udp => {
+            query.opt().map_or(0, |opt| opt.udp_packet_size).clamp(UDP_BYTES.0, UDP_BYTES.1)
+        }
+        Transport::Tcp => u16::MAX,
+    };
+    max_bytes.into()
+}
+
+/// Encodes a response, with as many records as fit.
+pub(super) fn encode(mut response: Packet<'_>, max_bytes: usize) -> Option<Vec<u8>> {
+    loop {
+        let bytes = response.build_bytes_vec_compressed().ok()?;
+        if bytes.len() <= max_bytes {
+            return Some(bytes);
+        }
+        // Additional records may be left out silently (RFC 2181, 9). For a missing answer, TC sends the client to TCP.
+        if response.additional_records.pop().is_none() {
+            response.answers.pop()?;
+            response.set_flags(PacketFlag::TRUNCATION);
+        }
+    }
+}
+
+/// The label that stands for an address.
+pub(super) fn hex(ip: IpAddr) -> String {
+    match ip {
+        IpAddr::V4(ip) => format!("{:08x}", ip.to_bits()),
+        IpAddr::V6(ip) => format!("{:032x}", ip.to_bits()),
+    }
+}
+
+fn parse_hex(digits: &str) -> Option<IpAddr> {
+    match digits.len() {
+        8 => Some(Ipv4Addr::from_bits(u32::from_str_radix(digits, 16).ok()?).into()),
+        32 => Some(Ipv6Addr::from_bits(u128::from_str_radix(digits, 16).ok()?).into()),
+        _ => None,
+    }
+}
