@@ -48,13 +48,14 @@ pub(super) fn question<'q, 'a>(query: &'q Packet<'a>) -> Result<&'q Question<'a>
 
 /// Finds the meaning of `name`. `domain` is in small letters, without a final dot.
 pub(super) fn subject(name: &Name<'_>, domain: &str) -> Subject {
-    let text = name.to_string().to_ascii_lowercase();
-    let Some(inner) =
-        text.strip_suffix(domain).filter(|rest| rest.is_empty() || rest.ends_with('.'))
-    else {
-        return Subject::Foreign;
-    };
-    match inner.split_terminator('.').collect::<Vec<_>>()[..] {
+    // Labels are compared one by one, because a label may contain a dot.
+    let lowercase = |label: &[u8]| String::from_utf8_lossy(label).to_ascii_lowercase();
+    let owned: Vec<String> = name.as_bytes().map(lowercase).collect();
+    let labels: Vec<&str> = owned.iter().map(String::as_str).collect();
+    let domain: Vec<&str> = domain.split('.').collect();
+    let Some(inner) = labels.strip_suffix(domain.as_slice()) else { return Subject::Foreign };
+
+    match *inner {
         [] => Subject::Apex,
         [digits, "addr"] => parse_hex(digits).map_or(Subject::Unknown, Subject::Address),
         [service, "_tcp"] if service.starts_with('_') => Subject::Service(service[1..].into()),
@@ -116,8 +117,35 @@ pub(super) fn hex(ip: IpAddr) -> String {
 
 fn parse_hex(digits: &str) -> Option<IpAddr> {
     match digits.len() {
+        // `from_str_radix` accepts a sign.
+        _ if digits.starts_with('+') => None,
         8 => Some(Ipv4Addr::from_bits(u32::from_str_radix(digits, 16).ok()?).into()),
         32 => Some(Ipv6Addr::from_bits(u128::from_str_radix(digits, 16).ok()?).into()),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use simple_dns::Label;
+
+    use super::*;
+
+    fn subject_of(labels: &[&str]) -> Subject {
+        let labels = labels.iter().map(|label| Label::new_unchecked(label.as_bytes()));
+        subject(&Name::new_with_labels(&Vec::from_iter(labels)), "apps.test")
+    }
+
+    #[test]
+    fn a_dot_within_a_label_separates_nothing() {
+        assert_eq!(subject_of(&["Web", "apps", "TEST"]), Subject::App("web".into()));
+        assert_eq!(subject_of(&["web.apps", "test"]), Subject::Foreign);
+    }
+
+    #[test]
+    fn an_address_has_only_digits() {
+        let address = Subject::Address(Ipv4Addr::new(10, 0, 0, 1).into());
+        assert_eq!(subject_of(&["0a000001", "addr", "apps", "test"]), address);
+        assert_eq!(subject_of(&["+a000001", "addr", "apps", "test"]), Subject::Unknown);
     }
 }
