@@ -133,7 +133,7 @@ impl Run<'_> {
             for &id in &delivery.ids {
                 let counted = group.entries_read.filter(|_| stream.is_whole_after(group.last_id));
                 group.entries_read =
-                    counted.map(|read| read + 1).or_else(|| stream.added_until(id));
+                    counted.map(|read| read.saturating_add(1)).or_else(|| stream.added_until(id));
                 group.last_id = id;
                 if !options.needs_no_ack {
                     changes.assign(

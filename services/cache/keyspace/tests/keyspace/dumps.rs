@@ -29,3 +29,14 @@ fn names_count_towards_the_limit_for_each_pending_entry() {
     assert_eq!(refusal, "-ERR The value in the DUMP payload is too large");
     assert_eq!(restore(&mut node, stream(100)), "+OK");
 }
+
+#[test]
+fn a_restored_count_of_read_entries_does_not_overflow() {
+    let entries = (1..=3).map(|id| (id, vec![b"a".to_vec(), b"b".to_vec()])).collect();
+    let entries_read = Some(u64::MAX - 1);
+    let groups = vec![Group { name: b"g".to_vec(), last_id: 1, entries_read, consumers: vec![] }];
+    let stream = Stream { entries, last_id: 3, max_deleted_id: 0, entries_added: 3, groups };
+    let mut node = Node::new();
+    assert_eq!(restore(&mut node, stream), "+OK");
+    assert_eq!(node.strings("xreadgroup group g c streams k >").join(" "), "k 0-2 a b 0-3 a b");
+}
