@@ -15,8 +15,8 @@ use crate::commands::up::UpArgs;
 use crate::commands::up::down::DownArgs;
 use crate::{LONG_VERSION, VERSION};
 
-/// synod runs a replicated key-value store, a file system, a task scheduler and MapReduce from one
-/// binary, on one machine or many. `synod up all` starts a cluster to try
+/// synod is the classic distributed systems in Rust, and a cluster that uses them to serve the
+/// clients of etcd, ZooKeeper, Redis and S3. `synod up all` starts a cluster to try
 #[derive(Parser, Debug)]
 #[command(name = "synod", version = VERSION, long_version = LONG_VERSION, max_term_width = 100)]
 pub(crate) struct Cli {

@@ -12,7 +12,7 @@ fn typed(words: &str) -> Ran {
 fn the_help_groups_all_commands_and_only_the_long_one_lists_exit_codes() {
     let (short, long) = (typed("-h").out, typed("--help").out);
     for help in [&short, &long] {
-        assert!(help.starts_with("synod runs a replicated key-value store"), "{help}");
+        assert!(help.starts_with("synod is the classic distributed systems in Rust"), "{help}");
         assert!(
             help.contains("Start here:\n  up ") && help.contains("Operate a cluster:"),
             "{help}"
