@@ -4,7 +4,7 @@
 //! `background` starts another `synod up` and leaves it; [`down`] stops it.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
@@ -27,10 +27,12 @@ use flags::ServiceFlags;
 mod background;
 pub(crate) mod down;
 mod flags;
+mod guide;
 mod output;
 
 /// The word that stands for every service.
 const ALL: &str = "all";
+const DEFAULT_DIR: &str = "synod-data";
 
 #[derive(Args, Debug)]
 pub(crate) struct UpArgs {
@@ -44,7 +46,7 @@ pub(crate) struct UpArgs {
     #[arg(long, value_enum)]
     engine: Option<EngineName>,
     /// The cluster's data directory
-    #[arg(long, default_value = "synod-data")]
+    #[arg(long, default_value = DEFAULT_DIR)]
     dir: PathBuf,
     #[arg(long, help = port_help())]
     port: Option<u16>,
@@ -59,6 +61,9 @@ pub(crate) struct UpArgs {
     /// Run in the background until `synod down`
     #[arg(long, short)]
     detach: bool,
+    /// Print all addresses, keys and examples of the running cluster, and start nothing
+    #[arg(long, conflicts_with_all = ["services", "nodes", "engine", "port", "restart", "detach", "json"])]
+    show: bool,
     /// Print one JSON object per event, for programs
     #[arg(long)]
     json: bool,
@@ -121,9 +126,25 @@ fn service() -> PossibleValuesParser {
 }
 
 pub(crate) async fn run(mut args: UpArgs, log_format: LogFormat) -> Result<Exit> {
+    if args.show {
+        return show(&args.dir);
+    }
     let settings = args.flags.prepare(&args.dir, &args.options());
     args.settings = settings.map_err(|failure| failure.in_json(args.json))?;
     complete_or_start(&args, log_format).await.map_err(|failure| failure.in_json(args.json))
+}
+
+/// `synod up --show`: prints the text that the summary on a terminal shortens.
+fn show(dir: &Path) -> Result<Exit> {
+    if holder(dir).is_none() {
+        let what = format!(
+            "no `synod up` runs a cluster in {}; start one, or name its directory with --dir",
+            dir.display()
+        );
+        return Err(Failure::new(Exit::Unreachable, what));
+    }
+    output::show_guide(&Cluster::read(&dir.join(CLUSTER_FILE))?, dir);
+    Ok(Exit::Done)
 }
 
 async fn complete_or_start(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
@@ -171,8 +192,8 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
                 if args.json {
                     print_json(&json!({ "event": "ready", "leader": leader }));
                 } else {
-                    output::show_how_to_use(leader, &cluster.described, &cluster.nodes.pids(), &args.dir);
-                    outln!("Ctrl-C stops the cluster; the same command starts it again with its data.");
+                    let how_to_stop = "Ctrl-C stops the cluster; the same command starts it again with its data.";
+                    output::show_how_to_use(leader, &cluster.described, &cluster.nodes.pids(), &args.dir, how_to_stop);
                 }
             }
             node = cluster.start_requested(&args.dir) => match cluster.start_again(&args.dir, node) {

@@ -1,6 +1,7 @@
 //! `synod up`: starts, survives, restarts and stops a whole cluster.
 
 mod removed;
+mod terminal;
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

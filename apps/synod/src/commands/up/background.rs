@@ -117,8 +117,8 @@ async fn until_ready(detached: &mut Background, args: &UpArgs, cluster: &Cluster
                 Some("ready") => {
                     if !args.json {
                         let leader = event["leader"].as_u64().unwrap_or_default();
-                        output::show_how_to_use(leader, cluster, &pids, dir);
-                        output::show_how_to_stop(dir);
+                        let how_to_stop = output::how_to_stop(dir);
+                        output::show_how_to_use(leader, cluster, &pids, dir, &how_to_stop);
                     }
                     return Ok(Exit::Done);
                 }

@@ -63,10 +63,18 @@ impl FromArgMatches for ServiceFlags {
 
 impl Args for ServiceFlags {
     fn augment_args(up: Command) -> Command {
+        // `--show` changes nothing, so it refuses these flags instead of ignoring them.
         let up = declared().fold(up, |up, &UpFlag { name, help, .. }| {
-            up.arg(Arg::new(name).long(name).help(help).action(ArgAction::SetTrue))
+            up.arg(
+                Arg::new(name)
+                    .long(name)
+                    .help(help)
+                    .action(ArgAction::SetTrue)
+                    .conflicts_with("show"),
+            )
         });
-        up.args(DECLARED.iter().flat_map(|service| (service.up_args)()))
+        let args = DECLARED.iter().flat_map(|service| (service.up_args)());
+        up.args(args.map(|arg| arg.conflicts_with("show")))
     }
 
     fn augment_args_for_update(up: Command) -> Command {

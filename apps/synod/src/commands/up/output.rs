@@ -1,6 +1,7 @@
 //! The output of `synod up`: the console's address and example commands, or one JSON object per event.
 
 use std::collections::BTreeMap;
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -11,7 +12,8 @@ use synod_cluster::config::{AUTH, Cluster, Node};
 use synod_cluster::processes::{Ended, Processes};
 use synod_cluster::{discovery, layout};
 use synod_host::{SERVICES, Service};
-use synod_service::Startup;
+
+use super::guide::{Guide, MAX_ROWS, rows};
 
 /// The pids of the running nodes, by node id.
 pub(super) type Pids = BTreeMap<u64, u32>;
@@ -47,84 +49,81 @@ pub(super) fn started_as_json(cluster: &Cluster, pids: &Pids, dir: &Path) -> Val
 }
 
 pub(super) fn show_cluster(cluster: &Cluster, dir: &Path) {
-    let (count, engine) = (cluster.nodes.len(), cluster.engine);
-    let nodes = if count == 1 { "node" } else { "nodes" };
-    outln!("cluster {:016x}, {count} {nodes} on {engine}, in {}", cluster.cluster, dir.display());
+    outln!("{}", headline(cluster, dir));
 }
 
-/// Prints the console's address and example commands for this cluster.
-pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: &Path) {
-    let strong = anstyle::Style::new().bold();
-    let files = cluster.nodes.iter().map(|node| layout::node_file(dir, node.id));
-    let files = Vec::from_iter(files.filter_map(|file| Node::read(&file).ok()));
-    let startup = Startup { cluster, nodes: &files };
-    let services = services(cluster, dir);
-    let names: Vec<_> = services.iter().map(|service| service.name).collect();
-    outln!("ready: node {leader} leads, and the cluster serves {}\n", names.join(", "));
-    let http = cluster.nodes.iter().find_map(|node| node.http.as_deref());
-    let flag = match reached_by_default(dir) {
-        true => String::new(),
-        false => format!(" --cluster {}", shell_quote(&dir.join(layout::CLUSTER_FILE))),
-    };
-    if let Some(http) = http {
-        outln!(
-            "Console: {strong}{}{strong:#}",
-            startup.secured("curl", &format!("http://{http}/"))
-        );
-        if cluster.tls.is_some() {
-            outln!("{}", crate::commands::ui::how_to_log_in(&flag));
-        }
-        outln!("");
-    }
-    let is_named = |service: &&Service| files.iter().any(|file| file.services.has(service.name));
-    for service in SERVICES.iter().filter(is_named) {
-        if let Some(text) = service.declaration().startup_text {
-            outln!("{}\n", text(&startup));
-        }
-    }
-    outln!("Try it:");
-    for hint in services.iter().flat_map(examples).chain(["{synod} status{cluster}".into()]) {
-        let hint = startup.secured("curl", &hint.replace("{http}", http.unwrap_or_default()));
-        let hint = hint.replace("{synod}", program()).replace("{cluster}", &flag);
-        outln!("  {strong}{hint}{strong:#}");
-    }
-    outln!("");
+fn headline(cluster: &Cluster, dir: &Path) -> String {
+    let (count, engine) = (cluster.nodes.len(), cluster.engine);
+    let nodes = if count == 1 { "node" } else { "nodes" };
+    format!("cluster {:016x}, {count} {nodes} on {engine}, in {}", cluster.cluster, dir.display())
+}
+
+/// Prints the console's address and example commands for this cluster, and `how_to_stop` last.
+/// A terminal gets a summary if the whole text would not fit on one screen.
+pub(super) fn show_how_to_use(
+    leader: u64,
+    cluster: &Cluster,
+    pids: &Pids,
+    dir: &Path,
+    how_to_stop: &str,
+) {
+    let names: Vec<_> = services(cluster, dir).iter().map(|service| service.name).collect();
+    let ready =
+        format!("ready: node {leader} leads, and the cluster serves {}\n", names.join(", "));
+
+    let mut closing = Vec::new();
     let absent = SERVICES.iter().map(|service| service.name);
     let absent: Vec<_> = absent.filter(|name| *name != AUTH && !names.contains(name)).collect();
     if !absent.is_empty() {
-        outln!("`up all` also starts {}.", absent.join(", "));
+        closing.push(format!("`up all` also starts {}.", absent.join(", ")));
     }
-    if let Some(note) = crate::features::missing_services_note() {
-        outln!("{note}");
-    }
+    closing.extend(crate::features::missing_services_note());
     if let Some(pid) = pids.get(&leader).filter(|_| pids.len() > 2) {
-        outln!("`kill -9 {pid}` kills the leader, and writes continue.");
+        closing.push(format!("`kill -9 {pid}` kills the leader, and writes continue."));
+    }
+    closing.push(how_to_stop.to_owned());
+
+    let guide = Guide::of(cluster, dir);
+    let mut body = guide.full();
+    if io::stdout().is_terminal() {
+        // The headline was printed before the cluster was ready, and shares the screen.
+        let used_rows = rows(&[headline(cluster, dir), ready.clone()]) + rows(&closing);
+        let free_rows = MAX_ROWS.saturating_sub(used_rows);
+        if rows(&body) > free_rows {
+            body = guide.summary(free_rows);
+        }
+    }
+
+    outln!("{ready}");
+    for line in body.iter().chain(&closing) {
+        outln!("{line}");
     }
 }
 
-/// The example commands of a service, with placeholders.
-fn examples(service: &Service) -> impl Iterator<Item = String> {
-    let requests = service.tries.iter();
-    let requests = requests.map(|(path, body)| format!("curl http://{{http}}/{path} -d '{body}'"));
-    service.hints.iter().map(ToString::to_string).chain(requests)
+/// Prints all addresses, keys and example commands of this cluster.
+pub(super) fn show_guide(cluster: &Cluster, dir: &Path) {
+    for line in Guide::of(cluster, dir).full() {
+        outln!("{line}");
+    }
 }
 
 /// The hosted services, according to the first node's file.
-fn services(cluster: &Cluster, dir: &Path) -> Vec<Service> {
+pub(super) fn services(cluster: &Cluster, dir: &Path) -> Vec<Service> {
     let first = cluster.nodes.first().map(|node| Node::read(&layout::node_file(dir, node.id)));
     let Some(Ok(node)) = first else { return Vec::new() };
     node.services.names().filter_map(Service::named).collect()
 }
 
-pub(super) fn show_how_to_stop(dir: &Path) {
+/// The last line for a detached cluster.
+pub(super) fn how_to_stop(dir: &Path) -> String {
     let at = match reached_by_default(dir) {
         true => String::new(),
         false => format!(" --dir {}", shell_quote(dir)),
     };
-    outln!("`{} down{at}` stops the cluster; `up` starts it again with its data.", program());
+    format!("`{} down{at}` stops the cluster; `up` starts it again with its data.", program())
 }
 
-fn reached_by_default(dir: &Path) -> bool {
+pub(super) fn reached_by_default(dir: &Path) -> bool {
     discovery::is_default(&dir.join(layout::CLUSTER_FILE))
 }
 
