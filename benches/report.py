@@ -1,4 +1,4 @@
-"""Turns the headline figures into the manual's table and chart."""
+"""Turns the headline figures into the manual's table and chart, and the README's five figures."""
 
 import html
 import math
@@ -13,9 +13,44 @@ import cluster as local
 from results import EARLIER_BUILD, Comparison
 
 PAGE = local.ROOT / "docs" / "reference" / "benchmarks.md"
+README = local.ROOT / "README.md"
 CHART = local.ROOT / "docs" / "images" / "speed.svg"
 BEGIN = "<!-- benches/all writes from here -->"
 END = "<!-- benches/all writes up to here -->"
+
+# The README's figures: the start of a row's work, a part of its peer, and the README's words for both.
+README_FIGURES = [
+    (
+        "Puts through the etcd API, 1,000 in flight",
+        "etcd",
+        "**etcd API**, puts of 256 bytes, 1,000 in flight",
+        "on three nodes",
+    ),
+    (
+        "ZooKeeper: sets by 99 sessions",
+        "ZooKeeper",
+        "**ZooKeeper**, sets of 256 bytes by 99 sessions, one in flight each",
+        "on three nodes",
+    ),
+    (
+        "S3: put 4 KiB, three copies",
+        "MinIO",
+        "**S3**, puts of 4 KiB with three copies",
+        "on three servers with one part of parity",
+    ),
+    (
+        "Durable Redis: SET",
+        "two replicas",
+        "**Durable Redis**, `SET` of 256 bytes by 50 clients",
+        "with two replicas and `appendfsync always`",
+    ),
+    (
+        "Durable Redis: SET",
+        "alone",
+        "**Durable Redis**, the same load",
+        "alone, with `appendfsync always`",
+    ),
+]
 
 # The chart's layout, in pixels.
 WIDTH = 1040
@@ -92,7 +127,7 @@ def chart_row(comparison: Comparison, y: int, position: Callable[[float], float]
 
 def chart(comparisons: list[Comparison], processor: str) -> str:
     """The ratios on a logarithmic axis, on which twice as good is as far from 1 as half as good."""
-    # The README shows the chart, and compares synod only with other systems.
+    # The chart compares synod only with other systems.
     comparisons = [each for each in comparisons if each.peer != EARLIER_BUILD]
     powers = [0, *(math.log2(ratio) for each in comparisons for ratio in each.ratios())]
     first, last = math.floor(min(powers)), math.floor(max(powers)) + 1
@@ -115,16 +150,41 @@ def chart(comparisons: list[Comparison], processor: str) -> str:
     return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" {head}>', *shapes, "</svg>\n"])
 
 
+def readme_figures(comparisons: list[Comparison]) -> str:
+    """One list item for each of `README_FIGURES`."""
+    items = []
+    for work, peer, load, setup in README_FIGURES:
+        [row] = [each for each in comparisons if each.work.startswith(work) and peer in each.peer]
+        ratios = row.ratios()
+        verdict = "faster" if min(ratios) > 1 else "**slower**" if max(ratios) < 1 else "level"
+        shape = f" ({row.shape})" if row.shape else ""
+        # The peer's first two words are its name and version.
+        name = " ".join(row.peer.replace(",", "").split()[:2])
+        items.append(
+            f"- {load}{shape}: {median(row.ours)} {row.unit}, against {median(row.theirs)} for {name} {setup}.\n"
+            f"  synod is {verdict}, with a ratio of {with_range(ratios)}."
+        )
+    return "\n".join(items)
+
+
+def replace_generated(page: Path, generated: str) -> None:
+    before, rest = page.read_text().split(BEGIN)
+    _, after = rest.split(END)
+    page.write_text(f"{before}{BEGIN}\n{generated}\n\n{END}{after}")
+
+
 def write(comparisons: list[Comparison], machine: dict[str, Any], earlier: str | None) -> None:
-    """Replaces the manual's table and chart. `machine` is the output of `synod bench machine`, and `earlier` names a build."""
+    """Replaces the table, the chart and the README's figures.
+
+    `machine` is the output of `synod bench machine`, and `earlier` names a build.
+    """
     [model, *_] = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or [os.uname().machine]
     processor = f"{os.cpu_count()} cores of {model}"
     sync = machine["sync"][0]
     setting = f"Measured on {processor}, whose disk syncs {sync['bytes']:,} bytes in {sync['p50_us']:.0f} µs."
-    setting += f" The earlier build is {earlier}." if earlier else ""
+    earlier_note = f" The earlier build is {earlier}." if earlier else ""
 
-    before, rest = PAGE.read_text().split(BEGIN)
-    _, after = rest.split(END)
-    PAGE.write_text(f"{before}{BEGIN}\n{setting}\n\n{table(comparisons)}\n\n{END}{after}")
+    replace_generated(PAGE, f"{setting}{earlier_note}\n\n{table(comparisons)}")
     CHART.write_text(chart(comparisons, processor))
-    print(f"wrote {PAGE.relative_to(local.ROOT)} and {CHART.relative_to(local.ROOT)}")
+    replace_generated(README, f"{setting}\n\n{readme_figures(comparisons)}")
+    print("wrote", ", ".join(str(path.relative_to(local.ROOT)) for path in (PAGE, CHART, README)))
