@@ -1,4 +1,4 @@
-"""The machines of the drill: five hosts for nodes and one for the operator, at the manual's addresses."""
+"""The machines of the drills: five hosts for nodes and one for the operator, at the manual's addresses."""
 
 import contextlib
 import json
@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from cluster import ROOT
 from lan import Lan
 
 # A host is named by the last byte of its address. The operator is in the firewall's set of clients.
@@ -23,6 +24,12 @@ TIMEOUT_S = 240
 
 def address(host: int) -> str:
     return f"10.77.0.{host}"
+
+
+def manual(page: str, after: str) -> str:
+    """The first block of code that follows the text `after`."""
+    text = (ROOT / "docs/operate" / page).read_text()
+    return text[text.index(after) :].split("```")[1].split("\n", 1)[1]
 
 
 def until(what: str, is_true: Callable[[], object]) -> None:
@@ -99,8 +106,13 @@ class Hosts(Lan):
     def processes(self, host: int) -> list[int]:
         return [int(pid) for pid in subprocess.check_output(["ip", "netns", "pids", self.namespace(host)]).split()]
 
-    def destroy(self, *hosts: int) -> None:
-        """Unplugs the hosts, so that peers get no resets, and erases their processes, data, settings and keys."""
+    def save_logs(self, logs: pathlib.Path) -> None:
+        shutil.copy(self.folder / "commands", logs)
+        for journal in self.folder.glob("*/journal"):
+            shutil.copy(journal, logs / f"{journal.parent.name}.log")
+
+    def cut_power(self, *hosts: int) -> None:
+        """Unplugs the hosts, so that peers get no resets, and kills their processes. Unsynced writes survive."""
         for host in hosts:
             self.run("ip link set eth0 down", host)
         for host in hosts:
@@ -108,6 +120,11 @@ class Hosts(Lan):
                 for pid in pids:
                     with contextlib.suppress(ProcessLookupError):
                         os.kill(pid, signal.SIGKILL)
+
+    def destroy(self, *hosts: int) -> None:
+        """Cuts the hosts' power, and erases their data, settings and keys."""
+        self.cut_power(*hosts)
+        for host in hosts:
             for name in ("etc", "var"):
                 shutil.rmtree(self.home(host) / name)
             self.install_system(host)

@@ -360,6 +360,7 @@ fn commands(text: &str) -> impl Iterator<Item = String> {
 }
 
 /// The files of the page on three machines, on three addresses of this one.
+/// `benches/disaster/three-machines` follows the whole page, with its clients.
 #[test]
 fn the_files_for_three_machines_make_a_cluster() {
     let page = examples("docs/operate/three-machines.md");
@@ -371,12 +372,16 @@ fn the_files_for_three_machines_make_a_cluster() {
         let file = file.replace("/var/lib/synod", &format!("data{id}"));
         fs::write(terminal.0.path().join(format!("node{id}.toml")), file).unwrap();
     }
-    let ran = terminal.bash(
-        "for id in 1 2 3; do synod node --config node$id.toml 2>log$id & done
-        tail -n +4 node1.toml >cluster.toml; export SYNOD_CLUSTER=cluster.toml
+
+    // The files are in one folder, so the nodes share a certificate.
+    let ran = terminal.bash(&format!(
+        "synod certs init --dir . && synod certs client root --dir . || exit
+        synod certs node node {network}1 {network}2 {network}3 --dir . || exit
+        for id in 1 2 3; do synod node --config node$id.toml 2>log$id & done
+        export SYNOD_CLUSTER={network}1:7101 SYNOD_CA=ca.pem SYNOD_CERT=root.pem
         until synod status >status 2>&1; do sleep 0.1; done
-        synod kv put greeting hello && synod kv get greeting",
-    );
+        synod kv put greeting hello && synod kv get greeting"
+    ));
     assert_eq!((ran.code, ran.out.lines().last()), (Some(0), Some("hello")), "{}", ran.out);
 }
 
