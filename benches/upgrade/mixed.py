@@ -139,7 +139,7 @@ class Nodes:
         command = [self.programs[program], *arguments]
         environment = os.environ | {"SYNOD_CLUSTER": str(self.cluster_file)}
         try:
-            return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=TIMEOUT_S)
+            return subprocess.run(command, check=False, env=environment, capture_output=True, text=True, timeout=TIMEOUT_S)
         except subprocess.TimeoutExpired:
             raise Failure(f"`synod {' '.join(arguments)}` did not end") from None
 
