@@ -75,7 +75,7 @@ class Nodes:
     def start(self, node: int, program: str, limits: Table) -> None:
         settings = {"id": node, "dir": f"node{node}", "cluster": self.layout.cluster, "engine": self.engine}
         # Frequent snapshots make each program read those of the other. The long timeouts suit a busy machine.
-        log = {"snapshot_every": 150}
+        log = {"snapshot_every": 150, "heartbeat_ms": 250}
         if self.engine == "zab":
             log |= {"sync_limit_ms": 2000, "init_limit_ms": 4000}
         else:
@@ -150,9 +150,9 @@ class Nodes:
             raise Failure(f"`synod {' '.join(arguments)}` exited with code {ran.returncode}: {ran.stdout[-500:]}{ran.stderr}")
         return ran.stdout
 
-    def insist(self, *arguments: str) -> None:
+    def insist(self, *arguments: str, program: str = "new") -> None:
         """Repeats a command until it succeeds."""
-        until("a command succeeds", lambda: self.synod(*arguments) is not None)
+        until("a command succeeds", lambda: self.synod(*arguments, program=program) is not None)
 
     def status(self) -> dict[int, Table]:
         """The reports of the nodes that answer."""

@@ -14,6 +14,8 @@ from mixed import NODES, Failure, Layout, Table, until
 FLAGS = ["--clients", "3", "--rate", "30", "--duration", "1h", "--round-seconds", "3600", "--json"]
 # Time limit for the recovery, the final reads and the check of a history, in seconds.
 END_TIMEOUT_S = 900
+# Time after which torture has connected its clients or given up, in seconds.
+CONNECT_S = 10
 
 
 class Workload:
@@ -23,14 +25,24 @@ class Workload:
         self.service = service
         self.folder = folder / f"torture-{service}"
         self.output = folder / f"torture-{service}.out"
+        self.command = [program, "torture", service, "--dir", str(self.folder), *FLAGS, *flags]
+        self.start()
+
+    def start(self) -> None:
         self.started = time.monotonic()
-        command = [program, "torture", service, "--dir", str(self.folder), *FLAGS, *flags]
         with self.output.open("w") as output:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
     def has_begun(self) -> bool:
-        """Whether torture has found the cluster healthy. It opens its log right afterwards."""
-        return (self.folder / "torture.log").exists() or self.process.poll() is not None
+        """Whether the clients run. Starts torture again if it could not connect them, as during a change of leader."""
+        if self.process.poll() is not None:
+            text = self.output.read_text()
+            # An event means that a round was checked, and its verdict must not be discarded.
+            if "--attach" in self.command and '"event"' not in text:
+                self.start()
+            raise Failure(f"torture {self.service} has ended: {text}")
+        # Torture opens its log once the cluster is healthy.
+        return (self.folder / "torture.log").exists() and time.monotonic() > self.started + CONNECT_S
 
     def interrupt(self) -> None:
         """Ends the round, which starts the final reads and the checks."""
