@@ -26,6 +26,10 @@ class Failure(Exception):
     """The check has failed, for the reason in the message."""
 
 
+class NodeExited(Failure):
+    """A node has exited by itself, so no wait can succeed."""
+
+
 @dataclasses.dataclass
 class Layout:
     """The cluster's id, the `[[node]]` table of each node, and the further tables in each node's file."""
@@ -43,6 +47,8 @@ def until(what: str, attempt: Callable[[], object]) -> None:
         try:
             if attempt():
                 return
+        except NodeExited:
+            raise
         except Failure as failure:
             reason = f": {failure}"
         time.sleep(0.5)
@@ -125,7 +131,7 @@ class Nodes:
     def check_running(self) -> None:
         for node, process in self.processes.items():
             if process.poll() is not None:
-                raise Failure(f"node {node} exited by itself with code {process.returncode}; see {self.log(node)}")
+                raise NodeExited(f"node {node} exited by itself with code {process.returncode}; see {self.log(node)}")
 
     def check_logs(self) -> None:
         for node in NODES:
