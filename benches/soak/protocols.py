@@ -233,7 +233,7 @@ class Redis(Client):
         self.redis.delete(key)
 
     def names(self) -> list[str]:
-        return [key.decode() for key in self.redis.scan_iter("key*", count=1000)]
+        return [key.decode() for key in self.redis.keys("key*")]
 
     def abandon_state(self, key: str) -> None:
         self.redis.eval("return redis.call('set', KEYS[1], 'expires', 'ex', 5)", 1, f"expiring-{key}")

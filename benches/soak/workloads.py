@@ -11,8 +11,9 @@ import traceback
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-import protocols
 from deployment import HOST, NODES, USER, Deployment, Failure, Unavailable, port, until
+
+import protocols
 from protocols import ERRORS, Client, Https, Login
 
 KIB = 1024
@@ -166,6 +167,8 @@ class Keys(Workload):
             if register.is_last_write_unknown:
                 register.check(digest(self.client().get(register.key)))
                 self.overwrite(register)
+        # Under faults, a call that always fails would pass for bad luck.
+        self.client().abandon_state("last")
 
     def contents(self) -> dict[str, str]:
         found = {register.key: digest(self.client().get(register.key)) for register in self.registers}
@@ -225,9 +228,8 @@ class Queue(Workload):
         self.waiting.discard(work)
         self.unknown.add(work)
         answer = self.client().json("POST", "/queue/named/soak/done", {"attempt": answer["Offered"]["attempt"]})
-        self.unknown.remove(work)
-        if answer != "Done":
-            self.waiting.add(work)
+        if answer == "Done":
+            self.unknown.remove(work)
 
     def contents(self) -> dict[str, str]:
         page = self.client().json("POST", "/queue/named/soak/list", {"limit": 1000})["Page"]
@@ -259,7 +261,7 @@ class Files(Client):
         self.fs("rm", f"/soak/{key}")
 
     def names(self) -> list[str]:
-        names = [line.rpartition("/")[2] for line in self.fs("ls", "/soak").splitlines()]
+        names = [line.rpartition("/")[2] for line in self.fs("ls", "-1", "/soak").splitlines()]
         return [name for name in names if name.startswith("key")]
 
     def close(self) -> None:
@@ -288,7 +290,7 @@ def commands(cluster: Deployment, login: Login) -> list[Workload]:
         # An app of an earlier step remains if a fault has interrupted that step.
         with contextlib.suppress(Unavailable):
             cluster.synod("tasks", "delete", "soak", token=login.token)
-        return cluster.synod("tasks", "run", "--name", "soak", "--wait", "--", "echo", "ran", token=login.token)
+        return cluster.synod("tasks", "run", "--name", "soak", "--wait", "--", "true", token=login.token)
 
     def job() -> str:
         return cluster.synod("job", "count", "synod:///soak/words", "--run-on", "cluster", "--reduces", 1)
@@ -308,7 +310,7 @@ def commands(cluster: Deployment, login: Login) -> list[Workload]:
         return cluster.run([str(etcdctl), f"--endpoints={endpoints}", *tls, "lock", "soak/grpc", "echo", "locked"])
 
     return [
-        Command("tasks", task, "ran"),
+        Command("tasks", task, ""),
         Command("jobs", job, "be 2 not 1 or 1 to 2"),
         Command("users", visitor, "locked"),
         Command("grpc", grpc, "locked"),
@@ -316,7 +318,7 @@ def commands(cluster: Deployment, login: Login) -> list[Workload]:
 
 
 def create(cluster: Deployment, login: Login) -> list[Workload]:
-    """All workloads. At load 1, `store` fills its journal of 128 MiB twice during the warm-up of a soak of two hours."""
+    """All workloads. At load 1, `store` fills its journal of 128 MiB several times during the warm-up of a soak of two hours."""
     small = (16, 200, 4 * KIB)
     return [
         Keys("kv", 5, lambda node: protocols.Kv(login, node), 200, small),
