@@ -214,7 +214,7 @@ class Deployment:
             self.check_nodes()
             self.synod("status", "--ready")
             # The cache keeps its writes only if a node ends while all replicas are in sync.
-            self.synod("cache", "status", "--wait", "10s")
+            self.synod("cache", "status", "--wait", "--timeout", "10s")
             return True
 
         until("all nodes are ready", is_healthy)

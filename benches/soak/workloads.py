@@ -11,10 +11,9 @@ import traceback
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+import connections
+from connections import ERRORS, Client, Https, Login
 from deployment import HOST, NODES, USER, Deployment, Failure, Unavailable, port, until
-
-import protocols
-from protocols import ERRORS, Client, Https, Login
 
 KIB = 1024
 ABSENT = "absent"
@@ -321,14 +320,14 @@ def create(cluster: Deployment, login: Login) -> list[Workload]:
     """All workloads. At load 1, `store` fills its journal of 128 MiB several times during the warm-up of a soak of two hours."""
     small = (16, 200, 4 * KIB)
     return [
-        Keys("kv", 5, lambda node: protocols.Kv(login, node), 200, small),
-        Keys("etcd", 5, lambda node: protocols.Etcd(login, node), 200, small),
-        Keys("zookeeper", 5, lambda node: protocols.ZooKeeper(login, node), 200, small),
-        Keys("redis", 5, lambda node: protocols.Redis(login, node), 200, small),
-        Keys("cache", 5, lambda node: protocols.Cache(login, node), 200, small),
-        Keys("store", 5, lambda node: protocols.Store(login, node), 100, (200, 32 * KIB, 128 * KIB)),
+        Keys("kv", 5, lambda node: connections.Kv(login, node), 200, small),
+        Keys("etcd", 5, lambda node: connections.Etcd(login, node), 200, small),
+        Keys("zookeeper", 5, lambda node: connections.ZooKeeper(login, node), 200, small),
+        Keys("redis", 5, lambda node: connections.Redis(login, node), 200, small),
+        Keys("cache", 5, lambda node: connections.Cache(login, node), 200, small),
+        Keys("store", 5, lambda node: connections.Store(login, node), 100, (200, 32 * KIB, 128 * KIB)),
         # Objects of up to 64 KiB share chunks, and larger ones have their own.
-        Keys("s3", 2, lambda node: protocols.S3(login, node), 60, (200, 32 * KIB, 200 * KIB)),
+        Keys("s3", 2, lambda node: connections.S3(login, node), 60, (200, 32 * KIB, 200 * KIB)),
         Keys("fs", 0.2, lambda _node: Files(cluster, login), 10, (200, 200 * KIB)),
         Queue(login),
         *commands(cluster, login),
