@@ -3,7 +3,7 @@
 The first third of the samples is the warm-up, in which logs, histories and caches fill up to their limits. The rest is
 cut into two halves. Logs and allocators grow and shrink in cycles, so a half has a floor (its 10th percentile) and a
 ceiling (its 90th). A leak raises both, so the growth is the smaller of the two rises. The resource has levelled off
-if the growth is at most a tenth of the first half's median, or at most the resource's slack.
+if the growth is at most 5 % of the first half's median, or at most the resource's slack.
 """
 
 import contextlib
@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 MIB = 1 << 20
-TOLERATED_FRACTION = 0.1
+TOLERATED_FRACTION = 0.05
 # Growth that is always tolerated. That of the disk exceeds one segment of the log, which is 16 MiB.
 SLACK = {"memory": 8 * MIB, "descriptors": 8, "threads": 4, "disk": 20 * MIB}
 MIN_SAMPLES = 30
