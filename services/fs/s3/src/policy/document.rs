@@ -224,13 +224,13 @@ impl Condition {
     /// The patterns for the prefix of a listing. `None` if the condition is empty.
     fn prefixes(&self) -> Result<Option<Vec<&str>>, Refusal> {
         refuse_others(&self.others, "condition")?;
-        let (comparison, check): (_, fn(&str) -> Result<(), Refusal>) =
-            match (&self.string_equals, &self.string_like) {
-                (None, None) => return Ok(None),
-                (Some(equal), None) => (equal, check_literal),
-                (None, Some(like)) => (like, check_pattern),
-                (Some(_), Some(_)) => return Err(refuse("both StringEquals and StringLike")),
-            };
+        let (comparison, check): (_, fn(&str) -> _) = match (&self.string_equals, &self.string_like)
+        {
+            (None, None) => return Ok(None),
+            (Some(equal), None) => (equal, check_literal),
+            (None, Some(like)) => (like, check_pattern),
+            (Some(_), Some(_)) => return Err(refuse("both StringEquals and StringLike")),
+        };
         refuse_others(&comparison.others, "condition key")?;
         let prefixes = comparison.prefix.iter().flat_map(OneOrMany::all);
         prefixes
