@@ -11,6 +11,7 @@ const INTEGER: u8 = 0x02;
 const UTC_TIME: u8 = 0x17;
 const SEQUENCE: u8 = 0x30;
 const VERSION: u8 = 0xa0;
+const LONG_TAG: u8 = 0x1f;
 /// 2.5.4.3
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 
@@ -22,7 +23,11 @@ fn values(bytes: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
 /// Like [`values`], with each value's whole encoding in place of its tag.
 fn encodings(mut bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     from_fn(move || {
-        let (&[_, first], rest) = bytes.split_first_chunk()?;
+        let (&[tag, first], rest) = bytes.split_first_chunk()?;
+        // The next byte would be a part of the tag, and not the length.
+        if tag & LONG_TAG == LONG_TAG {
+            return None;
+        }
         let (length, rest) = match first {
             ..=0x7f => (first.into(), rest),
             0x81..=0x83 => {
@@ -36,6 +41,15 @@ fn encodings(mut bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
         bytes = rest;
         Some((encoding, value))
     })
+}
+
+/// Whether all attributes of a name can be read. Otherwise the readable ones could pass for the name.
+fn is_whole(name: &[u8]) -> bool {
+    let is_read = |bytes: &[u8]| {
+        encodings(bytes).map(|(encoding, _)| encoding.len()).sum::<usize>() == bytes.len()
+    };
+    let is_whole_set = |set| is_read(set) && values(set).all(|(_, attribute)| is_read(attribute));
+    is_read(name) && values(name).all(|(_, set)| is_whole_set(set))
 }
 
 /// The fields of what is signed.
@@ -89,9 +103,9 @@ pub(super) fn certificate(bytes: &[u8]) -> Option<Certificate> {
     });
     let (tag, not_after) = values(validity).nth(1)?;
     // A certificate with two names gets none, since the authority may have checked only the other.
-    let name = names.next().filter(|_| names.next().is_none()).unwrap_or_default();
+    let name = names.next().filter(|_| names.next().is_none() && is_whole(subject));
     Some(Certificate {
-        name: String::from_utf8_lossy(name).into(),
+        name: String::from_utf8_lossy(name.unwrap_or_default()).into(),
         serial: serial.into(),
         expires: time(tag, not_after)?,
     })
@@ -100,6 +114,9 @@ pub(super) fn certificate(bytes: &[u8]) -> Option<Certificate> {
 /// The subject of a certificate in the notation of RFC 2253, which starts with the last attribute.
 pub(super) fn subject(bytes: &[u8]) -> Option<String> {
     let (_, subject) = signed(bytes)?.filter(|(tag, _)| *tag != VERSION).nth(4)?;
+    if !is_whole(subject) {
+        return None;
+    }
     let set = |(_, set)| {
         let attributes = values(set).map(|(_, bytes)| attribute(bytes));
         Some(attributes.collect::<Option<Vec<_>>>()?.join("+"))
@@ -169,4 +186,41 @@ fn time(tag: u8, text: &[u8]) -> Option<SystemTime> {
     let [year, month, day, hour, minute, second] =
         [0..4, 4..6, 6..8, 8..10, 10..12, 12..14].map(|place| text.get(place).unwrap_or_default());
     humantime::parse_rfc3339(&format!("{year}-{month}-{day}T{hour}:{minute}:{second}Z")).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+        let value = parts.concat();
+        [&[tag, value.len() as u8], &value[..]].concat()
+    }
+
+    fn common_name(name: &str) -> Vec<u8> {
+        let parts = [&encode(6, &[COMMON_NAME])[..], &encode(12, &[name.as_bytes()])];
+        encode(0x31, &[&encode(SEQUENCE, &parts)])
+    }
+
+    fn with_subject(sets: &[&[u8]]) -> Vec<u8> {
+        let empty = encode(SEQUENCE, &[]);
+        let date = encode(UTC_TIME, &[b"300101000000Z"]);
+        let validity = encode(SEQUENCE, &[&date, &date]);
+        let fields = [&[INTEGER, 1, 1][..], &empty, &empty, &validity, &encode(SEQUENCE, sets)];
+        encode(SEQUENCE, &[&encode(SEQUENCE, &fields)])
+    }
+
+    #[test]
+    fn a_subject_with_an_unreadable_part_gives_no_name() {
+        let whole = with_subject(&[&common_name("node")]);
+        assert_eq!(certificate(&whole).unwrap().name, "node");
+        assert_eq!(subject(&whole).as_deref(), Some("CN=node"));
+
+        // A long tag, one whose second byte equals the length of the rest, and an unknown length.
+        for odd in [&[0x3f, 0x20, 0][..], &[0x3f, 15, 0], &[0x31, 0x80]] {
+            let damaged = with_subject(&[&common_name("node"), odd, &common_name("bob")]);
+            assert_eq!(certificate(&damaged).unwrap().name, "", "{odd:?}");
+            assert_eq!(subject(&damaged), None, "{odd:?}");
+        }
+    }
 }
