@@ -17,7 +17,7 @@ from xml.etree import ElementTree
 import redis
 from deployment import HOST, PASSWORD, USER, Unavailable, port
 from kazoo.client import KazooClient  # type: ignore[import-untyped]
-from kazoo.exceptions import KazooException, NoNodeError  # type: ignore[import-untyped]
+from kazoo.exceptions import KazooException, NodeExistsError, NoNodeError  # type: ignore[import-untyped]
 from kazoo.handlers.threading import KazooTimeoutError  # type: ignore[import-untyped]
 from redis.backoff import NoBackoff
 from redis.retry import Retry
@@ -84,6 +84,9 @@ class Client(abc.ABC):
 
     @abc.abstractmethod
     def close(self) -> None: ...
+
+    def prepare(self) -> None:
+        """Creates the parent of the keys, if the service needs one."""
 
     def abandon_state(self, key: str) -> None:
         """Creates state that the node must free by itself after the connection closes, such as a watch or a lease."""
@@ -264,6 +267,11 @@ class ZooKeeper(Client):
         )
         self.session.start(TIMEOUT_SECONDS)
 
+    def prepare(self) -> None:
+        # kazoo's `makepath` would read `/`, for which the user has no permission.
+        with contextlib.suppress(NodeExistsError):
+            self.session.create_async("/soak").get(timeout=TIMEOUT_SECONDS)
+
     def get(self, key: str) -> bytes | None:
         # A read without a sync may lag.
         self.session.sync_async("/soak").get(timeout=TIMEOUT_SECONDS)
@@ -276,7 +284,7 @@ class ZooKeeper(Client):
         try:
             self.session.set_async(f"/soak/{key}", value).get(timeout=TIMEOUT_SECONDS)
         except NoNodeError:
-            self.session.create_async(f"/soak/{key}", value, makepath=True).get(timeout=TIMEOUT_SECONDS)
+            self.session.create_async(f"/soak/{key}", value).get(timeout=TIMEOUT_SECONDS)
 
     def delete(self, key: str) -> None:
         with contextlib.suppress(NoNodeError):

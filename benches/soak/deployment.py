@@ -34,8 +34,11 @@ FIRST_GROUP_ID = 61_000
 ALARMS = ("panicked", "memory allocation of", "differs from")
 # The time in which the cluster must recover, on a machine that does other work too.
 RECOVERY_SECONDS = 300
+# A workload must succeed within this time before the first fault.
+FIRST_SUCCESS_SECONDS = 30
 
-USER = "soak"
+# The tasks of a user without `admin` run under the machine's account of the same name, so that account must exist.
+USER = "nobody"
 PASSWORD = "the-password-of-the-soak"
 
 TLS = """
@@ -83,9 +86,9 @@ def port(service: str, node: int) -> int:
     return PORTS[service] + node
 
 
-def until(what: str, is_true: Callable[[], object]) -> None:
+def until(what: str, is_true: Callable[[], object], seconds: float = RECOVERY_SECONDS) -> None:
     """Waits for a condition. A request that fails counts as false."""
-    deadline = time.monotonic() + RECOVERY_SECONDS
+    deadline = time.monotonic() + seconds
     last_error = ""
     while time.monotonic() < deadline:
         try:
@@ -94,7 +97,7 @@ def until(what: str, is_true: Callable[[], object]) -> None:
         except Unavailable as error:
             last_error = f"; the last error was: {error}"
         time.sleep(1)
-    raise Failure(f"waited {RECOVERY_SECONDS} s in vain until {what}{last_error}")
+    raise Failure(f"waited {seconds} s in vain until {what}{last_error}")
 
 
 class Deployment:

@@ -13,7 +13,18 @@ from pathlib import Path
 
 import connections
 from connections import ERRORS, Client, Https, Login
-from deployment import HOST, NODES, USER, Deployment, Failure, Unavailable, port, until
+from deployment import (
+    FIRST_SUCCESS_SECONDS,
+    HOST,
+    NODES,
+    RECOVERY_SECONDS,
+    USER,
+    Deployment,
+    Failure,
+    Unavailable,
+    port,
+    until,
+)
 
 KIB = 1024
 ABSENT = "absent"
@@ -64,12 +75,22 @@ class Workload(abc.ABC):
         self.rng = random.Random()
         self.done = 0
         self.failed = 0
+        # The steps that show that the service works. A deletion of an absent key can succeed while every write fails.
+        self.progress = 0
         self.last_error = ""
         self.violation: str | None = None
 
     @abc.abstractmethod
     def step(self) -> None:
         """Raises one of ERRORS if a request fails, and Failure if a response is wrong."""
+
+    def try_requests(self) -> None:
+        """Sends each kind of request once."""
+        self.step()
+
+    def start(self) -> None:
+        """Fails soon if the workload cannot work. Under faults, a request that always fails would pass for bad luck."""
+        self.retry("send each kind of request", self.try_requests, FIRST_SUCCESS_SECONDS)
 
     def disconnect(self) -> None:
         """Closes the connection, if there is one. The next step chooses a node again."""
@@ -99,7 +120,7 @@ class Workload(abc.ABC):
                 break
         self.disconnect()
 
-    def retry(self, what: str, action: Callable[[], object]) -> None:
+    def retry(self, what: str, action: Callable[[], object], seconds: float = RECOVERY_SECONDS) -> None:
         """Repeats an action on a cluster without faults until it succeeds."""
 
         def succeeds() -> bool:
@@ -113,7 +134,7 @@ class Workload(abc.ABC):
                 self.disconnect()
             return True
 
-        until(f"{self.name} can {what}", succeeds)
+        until(f"{self.name} can {what}", succeeds, seconds)
 
 
 class Keys(Workload):
@@ -140,6 +161,19 @@ class Keys(Workload):
     def overwrite(self, register: Register) -> None:
         value = self.rng.randbytes(self.rng.choice(self.sizes))
         register.write(value, lambda: self.client().put(register.key, value))
+        self.progress += 1
+
+    def try_requests(self) -> None:
+        client = self.client()
+        client.prepare()
+        register = self.registers[0]
+        # The first write creates the key, and the second replaces it.
+        for _ in range(2):
+            self.overwrite(register)
+            register.check(digest(client.get(register.key)))
+        register.write(None, lambda: client.delete(register.key))
+        client.names()
+        client.abandon_state("first")
 
     def step(self) -> None:
         client = self.client()
@@ -206,6 +240,12 @@ class Queue(Workload):
             self.push()
         else:
             self.finish_oldest()
+        self.progress += 1
+
+    def try_requests(self) -> None:
+        self.push()
+        self.finish_oldest()
+        self.contents()
 
     def push(self) -> None:
         self.next_number += 1
@@ -278,6 +318,7 @@ class Command(Workload):
     def step(self) -> None:
         if (output := self.action()).split() != self.expected.split():
             raise Failure(f"the output is {output!r} instead of {self.expected!r}")
+        self.progress += 1
 
     def contents(self) -> dict[str, str]:
         self.step()
