@@ -37,7 +37,7 @@ RECOVERY_SECONDS = 300
 # A workload must succeed within this time before the first fault.
 FIRST_SUCCESS_SECONDS = 30
 
-# The tasks of a user without `admin` run under the machine's account of the same name, so that account must exist.
+# The tasks of a user with only a prefix run under the machine's account of the same name, so that account must exist.
 USER = "nobody"
 PASSWORD = "the-password-of-the-soak"
 

@@ -38,6 +38,11 @@ def digest(value: bytes | None) -> str:
     return ABSENT if value is None else hashlib.sha256(value).hexdigest()[:16]
 
 
+def describe(error: Exception) -> str:
+    # The `repr` of an error of redis-py omits the server's message.
+    return f"{type(error).__name__}: {error}"
+
+
 class Register:
     """The values that a read may return, for a key with one writer."""
 
@@ -112,7 +117,7 @@ class Workload(abc.ABC):
                 self.done += 1
             except ERRORS as error:
                 self.failed += 1
-                self.last_error = repr(error)
+                self.last_error = describe(error)
                 self.disconnect()
             except Exception as error:  # noqa: BLE001 (a thread that ends in silence would hide the cause)
                 traceback.print_exc()
@@ -127,7 +132,7 @@ class Workload(abc.ABC):
             try:
                 action()
             except ERRORS as error:
-                raise Unavailable(repr(error)) from error
+                raise Unavailable(describe(error)) from error
             except Failure as error:
                 raise Failure(f"{self.name}: {error}") from error
             finally:
@@ -267,8 +272,10 @@ class Queue(Workload):
         self.waiting.discard(work)
         self.unknown.add(work)
         answer = self.client().json("POST", "/queue/named/soak/done", {"attempt": answer["Offered"]["attempt"]})
-        if answer == "Done":
-            self.unknown.remove(work)
+        # A fault can outlast the attempt, and the task is then offered again.
+        if answer != "Done":
+            raise Unavailable(f"the completion of {work} was answered with {answer}")
+        self.unknown.remove(work)
 
     def contents(self) -> dict[str, str]:
         page = self.client().json("POST", "/queue/named/soak/list", {"limit": 1000})["Page"]
