@@ -13,7 +13,18 @@ from pathlib import Path
 
 import connections
 from connections import ERRORS, Client, Https, Login
-from deployment import HOST, NODES, USER, Deployment, Failure, Unavailable, port, until
+from deployment import (
+    FIRST_SUCCESS_SECONDS,
+    HOST,
+    NODES,
+    RECOVERY_SECONDS,
+    USER,
+    Deployment,
+    Failure,
+    Unavailable,
+    port,
+    until,
+)
 
 KIB = 1024
 ABSENT = "absent"
@@ -25,6 +36,11 @@ QUEUE_BACKLOG = 50
 
 def digest(value: bytes | None) -> str:
     return ABSENT if value is None else hashlib.sha256(value).hexdigest()[:16]
+
+
+def describe(error: Exception) -> str:
+    # The `repr` of an error of redis-py omits the server's message.
+    return f"{type(error).__name__}: {error}"
 
 
 class Register:
@@ -64,12 +80,22 @@ class Workload(abc.ABC):
         self.rng = random.Random()
         self.done = 0
         self.failed = 0
+        # The steps that show that the service works. A deletion of an absent key can succeed while every write fails.
+        self.progress = 0
         self.last_error = ""
         self.violation: str | None = None
 
     @abc.abstractmethod
     def step(self) -> None:
         """Raises one of ERRORS if a request fails, and Failure if a response is wrong."""
+
+    def try_requests(self) -> None:
+        """Sends each kind of request once."""
+        self.step()
+
+    def start(self) -> None:
+        """Fails soon if the workload cannot work. Under faults, a request that always fails would pass for bad luck."""
+        self.retry("send each kind of request", self.try_requests, FIRST_SUCCESS_SECONDS)
 
     def disconnect(self) -> None:
         """Closes the connection, if there is one. The next step chooses a node again."""
@@ -91,7 +117,7 @@ class Workload(abc.ABC):
                 self.done += 1
             except ERRORS as error:
                 self.failed += 1
-                self.last_error = repr(error)
+                self.last_error = describe(error)
                 self.disconnect()
             except Exception as error:  # noqa: BLE001 (a thread that ends in silence would hide the cause)
                 traceback.print_exc()
@@ -99,21 +125,21 @@ class Workload(abc.ABC):
                 break
         self.disconnect()
 
-    def retry(self, what: str, action: Callable[[], object]) -> None:
+    def retry(self, what: str, action: Callable[[], object], seconds: float = RECOVERY_SECONDS) -> None:
         """Repeats an action on a cluster without faults until it succeeds."""
 
         def succeeds() -> bool:
             try:
                 action()
             except ERRORS as error:
-                raise Unavailable(repr(error)) from error
+                raise Unavailable(describe(error)) from error
             except Failure as error:
                 raise Failure(f"{self.name}: {error}") from error
             finally:
                 self.disconnect()
             return True
 
-        until(f"{self.name} can {what}", succeeds)
+        until(f"{self.name} can {what}", succeeds, seconds)
 
 
 class Keys(Workload):
@@ -140,6 +166,19 @@ class Keys(Workload):
     def overwrite(self, register: Register) -> None:
         value = self.rng.randbytes(self.rng.choice(self.sizes))
         register.write(value, lambda: self.client().put(register.key, value))
+        self.progress += 1
+
+    def try_requests(self) -> None:
+        client = self.client()
+        client.prepare()
+        register = self.registers[0]
+        # The first write creates the key, and the second replaces it.
+        for _ in range(2):
+            self.overwrite(register)
+            register.check(digest(client.get(register.key)))
+        register.write(None, lambda: client.delete(register.key))
+        client.names()
+        client.abandon_state("first")
 
     def step(self) -> None:
         client = self.client()
@@ -206,6 +245,12 @@ class Queue(Workload):
             self.push()
         else:
             self.finish_oldest()
+        self.progress += 1
+
+    def try_requests(self) -> None:
+        self.push()
+        self.finish_oldest()
+        self.contents()
 
     def push(self) -> None:
         self.next_number += 1
@@ -227,8 +272,10 @@ class Queue(Workload):
         self.waiting.discard(work)
         self.unknown.add(work)
         answer = self.client().json("POST", "/queue/named/soak/done", {"attempt": answer["Offered"]["attempt"]})
-        if answer == "Done":
-            self.unknown.remove(work)
+        # A fault can outlast the attempt, and the task is then offered again.
+        if answer != "Done":
+            raise Unavailable(f"the completion of {work} was answered with {answer}")
+        self.unknown.remove(work)
 
     def contents(self) -> dict[str, str]:
         page = self.client().json("POST", "/queue/named/soak/list", {"limit": 1000})["Page"]
@@ -278,6 +325,7 @@ class Command(Workload):
     def step(self) -> None:
         if (output := self.action()).split() != self.expected.split():
             raise Failure(f"the output is {output!r} instead of {self.expected!r}")
+        self.progress += 1
 
     def contents(self) -> dict[str, str]:
         self.step()
