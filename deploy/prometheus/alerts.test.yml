@@ -217,7 +217,28 @@ tests:
           - exp_labels: {severity: warning, job: synod, instance: a}
             exp_annotations:
               summary: A certificate of a expires within 14 days.
-              description: Renew it with synod certs.
+              description: Run synod doctor, which names it.
+  - interval: 1m
+    input_series:
+      - {series: 'synod_client_certificate_expiry_timestamp_seconds{job="synod",instance="a"}', values: 1000000x20}
+      - {series: 'synod_client_certificate_expiry_timestamp_seconds{job="synod",instance="b"}', values: 0x20}
+      - {series: 'synod_tls_files_rejected{job="synod",instance="a"}', values: 0x20}
+      - {series: 'synod_tls_files_rejected{job="synod",instance="b"}', values: 1x20}
+    alert_rule_test:
+      - alertname: SynodClientCertificateExpiring
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: synod, instance: a}
+            exp_annotations:
+              summary: The certificate of a client of a expires within 14 days.
+              description: Run synod access callers.
+      - alertname: SynodTlsFileRejected
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: synod, instance: b}
+            exp_annotations:
+              summary: b cannot use a TLS file, and would not start with it.
+              description: Run synod doctor, which names it.
 
   # A cluster with only the key-value store.
   - interval: 1m

@@ -100,4 +100,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days."
-          description: Renew it with synod certs.
+          description: Run synod doctor, which names it.
+      - alert: SynodClientCertificateExpiring
+        expr: (synod_client_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of a client of {{ $labels.instance }} expires within 14 days."
+          description: Run synod access callers.
+      - alert: SynodTlsFileRejected
+        expr: synod_tls_files_rejected == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use a TLS file, and would not start with it."
+          description: Run synod doctor, which names it.

@@ -112,9 +112,11 @@ struct Host {
 pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
     let target = args.target()?;
     let local = || LocalNodes::find(&target, args.cluster.as_deref().map(Path::new));
-    let uncompared =
-        replicas::compare(&target).await.map_err(|failure| with_advice(failure, local))?;
-    let mut examined = examine(&target).await.map_err(|failure| with_advice(failure, local))?;
+    let first = async { Ok((replicas::compare(&target).await?, examine(&target).await?)) };
+    let (uncompared, mut examined) = match first.await {
+        Ok(both) => both,
+        Err(failure) => return Err(with_advice(failure, &target, local).await),
+    };
     for _ in 0..MAX_REPEATS {
         if examined.elections.is_empty() {
             break;
@@ -156,8 +158,14 @@ pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
 }
 
 /// Adds to the failure of reaching any node what the local directories show, and what to do.
-fn with_advice(mut failure: Failure, local: impl Fn() -> LocalNodes) -> Failure {
-    if failure.exit == Exit::Unreachable {
+async fn with_advice(
+    mut failure: Failure,
+    target: &Target,
+    local: impl Fn() -> LocalNodes,
+) -> Failure {
+    if failure.exit == Exit::Unreachable && Survey::finds_tls_fault(target).await {
+        failure.what += &format!("\n{}", majority::TLS_FAULT);
+    } else if failure.exit == Exit::Unreachable {
         let local = local();
         for line in local.damage().chain([local.advice(&[])]) {
             failure.what += &format!("\n{line}");

@@ -47,7 +47,10 @@ pub(crate) async fn get_page(
     address: &str,
     path: &str,
 ) -> Result<Bytes, ErrorMessage> {
-    let response = get(target, address, path).await.map_err(|error| error.reason)?;
+    page_of(get(target, address, path).await.map_err(|error| error.reason)?, path).await
+}
+
+async fn page_of(response: Response, path: &str) -> Result<Bytes, ErrorMessage> {
     if !response.status().is_success() {
         return Err(failure_reason(response, path).await.into());
     }
@@ -60,6 +63,13 @@ pub(crate) async fn get_json<T: DeserializeOwned>(
     address: &str,
     path: &str,
 ) -> Result<T, ErrorMessage> {
-    let page = get_page(target, address, path).await?;
-    serde_json::from_slice(&page).context("the server is not a synod node")
+    json_of(get(target, address, path).await.map_err(|error| error.reason)?, path).await
+}
+
+pub(crate) async fn json_of<T: DeserializeOwned>(
+    response: Response,
+    path: &str,
+) -> Result<T, ErrorMessage> {
+    serde_json::from_slice(&page_of(response, path).await?)
+        .context("the server is not a synod node")
 }

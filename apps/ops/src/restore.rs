@@ -16,6 +16,7 @@ use synod_cli::{note, outln};
 use synod_cluster::LocalOptions;
 use synod_cluster::config::{AUTH, Cluster, Node, Profile};
 use synod_cluster::layout::{CLUSTER_FILE, node_dir, node_file, prepare};
+use synod_cluster::secured::{self, Mark};
 use synod_engines::EngineName;
 use synod_host::Service;
 use synod_host::backup::{Loaded, facts, found};
@@ -170,8 +171,14 @@ fn build(
     saved: Option<&[NodeSettings]>,
 ) -> Result<(Cluster, Vec<String>)> {
     let (cluster, _hold) = prepare(dir, options)?;
+
+    // The directories may be copied to machines whose files lack [tls].
+    let was_secure = loaded.iter().any(|loaded| facts(&loaded.state).contains_key(secured::FACT));
+    let has_users = options.services.iter().any(|service| service == AUTH);
+    let mark = if was_secure && has_users { Mark::Secured } else { Mark::None };
     for member in &cluster.nodes {
         found(&Node::read(&node_file(dir, member.id))?, loaded)?;
+        mark.write(&node_dir(dir, member.id)).map_err(|error| unusable(dir, &error))?;
         write_durably(&node_dir(dir, member.id).join(ORIGIN_FILE), origin.as_bytes())
             .map_err(|error| unusable(dir, &error))?;
     }

@@ -6,8 +6,9 @@ use futures_util::future::join_all;
 use serde::Deserialize;
 use synod_cli::exit::{Failure, Result};
 use synod_cli::target::Target;
+use synod_net::Outcome;
 
-use crate::http::get_json;
+use crate::http::{get, get_json, json_of};
 
 /// The status of a node.
 #[derive(Clone, Default, Deserialize)]
@@ -48,6 +49,8 @@ pub(crate) struct Tls {
     pub(crate) revoked: u64,
     /// A warning about a certificate that expires soon.
     pub(crate) warning: Option<String>,
+    /// All findings, including that warning. Releases up to 0.1.4 report none.
+    pub(crate) problems: Option<Vec<synod_lifecycle::Problem>>,
 }
 
 /// The status of one service on a node.
@@ -96,19 +99,24 @@ pub(crate) struct Survey {
     pub(crate) silent: BTreeMap<String, String>,
     /// The silent addresses at which a node of another cluster has responded.
     pub(crate) foreign: Vec<String>,
+    /// Whether a node runs, but has failed the TLS handshake.
+    pub(crate) has_tls_fault: bool,
     /// The members, according to the best-informed node.
     pub(crate) members: Vec<Member>,
+}
+
+fn http_addresses(target: &Target) -> Vec<String> {
+    match &target.cluster {
+        Some(cluster) => cluster.nodes.iter().filter_map(|node| node.http.clone()).collect(),
+        None => target.addresses.clone(),
+    }
 }
 
 impl Survey {
     /// Asks the nodes that `target` names, and the members that those name.
     pub(crate) async fn of(target: &Target) -> Result<Self> {
-        let addresses = match &target.cluster {
-            Some(cluster) => cluster.nodes.iter().filter_map(|node| node.http.clone()).collect(),
-            None => target.addresses.clone(),
-        };
         let mut survey = Self::default();
-        survey.ask(target, addresses).await;
+        survey.ask(target, http_addresses(target)).await;
         let newest = survey.nodes.iter().max_by_key(|node| (node.status.term, node.status.commit));
         let Some(newest) = newest else {
             let whys: Vec<_> =
@@ -128,11 +136,21 @@ impl Survey {
         Ok(survey)
     }
 
+    /// Whether a node that `target` names fails the TLS handshake. Unlike a whole survey, this cannot fail.
+    pub(crate) async fn finds_tls_fault(target: &Target) -> bool {
+        let mut survey = Self::default();
+        survey.ask(target, http_addresses(target)).await;
+        survey.has_tls_fault
+    }
+
     async fn ask(&mut self, target: &Target, addresses: Vec<String>) {
-        let ask = async |address: &String| get_json(target, address, "/status").await;
-        let answers: Vec<std::result::Result<Status, _>> =
-            join_all(addresses.iter().map(ask)).await;
-        for (address, answer) in addresses.into_iter().zip(answers) {
+        let ask = async |address: &String| match get(target, address, "/status").await {
+            Ok(response) => (json_of::<Status>(response, "/status").await, false),
+            Err(error) => (Err(error.reason.into()), error.outcome == Outcome::Denied),
+        };
+        let answers = join_all(addresses.iter().map(ask)).await;
+        for (address, (answer, is_tls_fault)) in addresses.into_iter().zip(answers) {
+            self.has_tls_fault |= is_tls_fault;
             let named = target.cluster.as_ref().map(|file| format!("{:016x}", file.cluster));
             let cluster = named.or_else(|| Some(self.nodes.first()?.status.cluster.clone()));
             match answer {

@@ -10,6 +10,7 @@
 //! | [`Command`], [`Listing`] | the requests and responses for administrators |
 //! | [`Batch`], [`KeyGrant`] | the changes of the etcd API, and its rights to ranges of keys |
 //! | [`AccessKey`] | the keys of S3's clients |
+//! | `trust` | revocations, recorded keys, tokens for joining, and whether the cluster is secure |
 //! | [`Rights`] | the state machine. Cloning is cheap, so nodes check requests against a clone |
 //!
 //! Guarantees:
@@ -30,6 +31,8 @@ mod permission;
 mod state;
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub mod trust;
 
 pub use access_key::AccessKey;
 pub use batch::{Batch, Change};

@@ -16,9 +16,11 @@ use crate::{
     Need, Password, Permission, ROOT, Response, Token, batch,
 };
 use etcd::EtcdState;
+use trust::{Trust, TrustRow};
 
 mod etcd;
 mod memory;
+mod trust;
 
 const MAX_USERS: usize = 10_000;
 const MAX_ROLES: usize = 1_000;
@@ -38,6 +40,7 @@ pub struct Rights {
     /// The rights to key ranges, by role.
     key_grants: OrdMap<String, Vec<KeyGrant>>,
     etcd: EtcdState,
+    trust: Trust,
 }
 
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -100,6 +103,7 @@ impl Default for Rights {
             bearers: OrdMap::new(),
             key_grants: OrdMap::new(),
             etcd: EtcdState::default(),
+            trust: Trust::default(),
         }
     }
 }
@@ -155,6 +159,7 @@ impl Rights {
                 require(self.users.insert(user.clone(), new).is_none(), || {
                     format!("there is a user {user:?} already")
                 })?;
+                self.trust.add_user(&user);
                 roles
                     .into_iter()
                     .try_for_each(|role| self.change(Command::GrantRole(user.clone(), role)))?;
@@ -166,6 +171,7 @@ impl Rights {
                     self.bearers.remove(&token.digest);
                 }
                 self.users.remove(&name);
+                self.trust.remove_user(&name);
                 Ok(())
             }
             Command::SetPassword(user, password) => {
@@ -265,6 +271,8 @@ enum Row {
     /// Written only after a batch, so that earlier releases can read all other snapshots.
     Etcd(EtcdState),
     KeyGrants(String, Vec<KeyGrant>),
+    /// Needs feature level 7.
+    Trust(TrustRow),
 }
 
 impl StateMachine for Rights {
@@ -277,6 +285,8 @@ impl StateMachine for Rights {
         let mut changed = self.clone();
         if let Some((&batch::MARK, batch)) = command.split_first() {
             changed.apply_batch(synod_codec::decode(batch).map_err(|error| error.to_string())?)?;
+        } else if let Some((&crate::trust::MARK, change)) = command.split_first() {
+            changed.apply_trust(synod_codec::decode(change).map_err(|error| error.to_string())?)?;
         } else {
             changed.change(synod_codec::decode(command).map_err(|error| error.to_string())?)?;
             changed.etcd.revision += u64::from(changed.etcd.revision > 0);
@@ -319,6 +329,8 @@ impl StateMachine for Rights {
         match command.split_first() {
             Some((&batch::MARK, batch)) => synod_codec::decode::<batch::Batch>(batch)
                 .is_ok_and(|batch| batch.changes.iter().all(batch::Change::uses_disk_reserve)),
+            // They revoke, or admit the machine that replaces a full one.
+            Some((&crate::trust::MARK, _)) => true,
             _ => synod_codec::decode(command)
                 .is_ok_and(|command| batch::Change::Command(command).uses_disk_reserve()),
         }
@@ -334,7 +346,8 @@ impl StateMachine for Rights {
         let etcd = (frozen.etcd.revision > 0).then_some(Row::Etcd(frozen.etcd));
         let grants = frozen.key_grants.clone().into_iter();
         let grants = grants.map(|(role, grants)| Row::KeyGrants(role, grants));
-        users.chain(roles).chain(etcd).chain(grants).map(|row| {
+        let trust = frozen.trust.rows().map(Row::Trust);
+        users.chain(roles).chain(etcd).chain(grants).chain(trust).map(|row| {
             let mut bytes = Vec::new();
             synod_codec::encode(&row, &mut bytes);
             bytes.into()
@@ -354,6 +367,7 @@ impl StateMachine for Rights {
                 Row::Role(name, permissions) => drop(rights.roles.insert(name, permissions)),
                 Row::Etcd(etcd) => rights.etcd = etcd,
                 Row::KeyGrants(role, grants) => drop(rights.key_grants.insert(role, grants)),
+                Row::Trust(row) => rights.trust.restore(row),
             }
         }
         Ok(rights)

@@ -1,6 +1,7 @@
 //! Tests of the crate's guarantees, and of prefixes against all names of a small universe.
 
 mod extremes;
+mod trust;
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

@@ -50,6 +50,8 @@ pub struct Host<E: Engine> {
     node: NodeId,
     /// The group's id for log output, if the node has several groups.
     group: Option<GroupId>,
+    /// Whether the steps stay out of the log output.
+    has_secrets: bool,
     others: Vec<NodeId>,
     engine: E,
     random: Random,
@@ -80,6 +82,7 @@ impl<E: Engine> Host<E> {
         Self {
             node,
             group: None,
+            has_secrets: false,
             others,
             engine,
             random,
@@ -99,6 +102,10 @@ impl<E: Engine> Host<E> {
     #[must_use]
     pub fn one_of_many(self, group: GroupId) -> Self {
         Self { group: Some(group), ..self }
+    }
+
+    pub(crate) fn with_secrets(self, has_secrets: bool) -> Self {
+        Self { has_secrets, ..self }
     }
 
     /// Postpones periodic timers a little, until they fire together with those of other hosts.
@@ -171,7 +178,9 @@ impl<E: Engine> Host<E> {
         if self.is_stopped {
             return;
         }
-        step_log::log_input(self.group, &input);
+        if !self.has_secrets {
+            step_log::log_input(self.group, &input);
+        }
         let gathered = self.effects.len();
         let mut context = Context::new(now, &mut self.random, &mut self.effects);
         if !self.contains_panics {
@@ -181,7 +190,9 @@ impl<E: Engine> Host<E> {
             self.effects.truncate(gathered);
             self.stop();
         }
-        step_log::log_effects(self.group, &self.effects[gathered..]);
+        if !self.has_secrets {
+            step_log::log_effects(self.group, &self.effects[gathered..]);
+        }
     }
 
     /// Runs `act` on the engine outside any input. As with [`step`](Self::step), the next flush

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::stream::Duplex;
-use crate::{Certificate, Files, Mode, Pem, Policy, Refused};
+use crate::{Certificate, CertificateId, Files, Mode, Pem, Policy, Provenance, Refused};
 
 /// A stub that cannot be constructed without the feature `rustls`.
 #[derive(Clone, Debug)]
@@ -34,6 +34,10 @@ impl Tls {
     }
 
     pub fn node(files: Files, _: Mode) -> io::Result<Self> {
+        Self::client(files)
+    }
+
+    pub fn node_with(files: Files, _: Mode, _: Policy) -> io::Result<Self> {
         Self::client(files)
     }
 
@@ -90,6 +94,26 @@ impl Tls {
         match self.0 {}
     }
 
+    pub fn rejection(&self) -> Option<io::Error> {
+        match self.0 {}
+    }
+
+    pub fn authority_expires_first(&self) -> bool {
+        match self.0 {}
+    }
+
+    pub fn revoke(&self, _: impl IntoIterator<Item = CertificateId>) {
+        match self.0 {}
+    }
+
+    pub fn revocations(&self) -> Vec<CertificateId> {
+        match self.0 {}
+    }
+
+    pub fn revocation_count(&self) -> usize {
+        match self.0 {}
+    }
+
     pub fn is_for(&self, _: &str) -> bool {
         match self.0 {}
     }
@@ -128,6 +152,10 @@ impl Session {
     }
 
     pub(crate) fn certificate(&self) -> Option<&Certificate> {
+        match *self {}
+    }
+
+    pub(crate) fn provenance(&self) -> Option<Provenance> {
         match *self {}
     }
 

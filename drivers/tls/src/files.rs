@@ -63,6 +63,33 @@ pub enum Mode {
     Require,
 }
 
+/// The hash of a certificate's issuer and serial number.
+#[doc(hidden)]
+pub type CertificateId = [u8; 32];
+
+/// The facts about a certificate that the other side has shown, beyond its [main fields](Certificate).
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Provenance {
+    /// The id under which the certificate is revoked.
+    pub id: CertificateId,
+    /// The time of issue, if an authority of synod has issued it.
+    pub issued_at: Option<SystemTime>,
+    /// The earliest expiry in its chain.
+    pub chain_expires: SystemTime,
+    /// Whether its key is in the cluster's roster.
+    pub is_recorded: bool,
+}
+
+/// The service in the name of a worker's certificate, `SERVICE:ID`. A worker is a machine with a
+/// recorded key that is no member, such as a storage node.
+#[doc(hidden)]
+#[must_use]
+pub fn worker_service(name: &str) -> Option<&str> {
+    name.split_once(':').map(|(service, _)| service)
+}
+
 /// The main fields of a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {

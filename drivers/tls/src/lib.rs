@@ -44,12 +44,15 @@ pub use credential::Credential;
 pub use denial::{DENIED, Denial};
 #[allow(deprecated)]
 pub use deprecated::farewell;
-pub use files::{Certificate, Files, Mode, Pem};
+pub use files::{Certificate, CertificateId, Files, Mode, Pem, Provenance, worker_service};
 pub use policy::Policy;
 pub use remote::Remote;
 pub use secure::Tls;
 #[cfg(feature = "rustls")]
 pub use secure::authority;
+#[cfg(feature = "rustls")]
+#[doc(hidden)]
+pub use secure::issuing;
 pub use stream::{Blocking, Stream};
 
 /// The common name in the certificate of every node.

@@ -39,6 +39,8 @@ pub struct Policy {
     pub prefers_http2: bool,
     /// The certificate chain and key for outgoing connections, if they differ from the listener's.
     pub outgoing: Option<(PathBuf, PathBuf)>,
+    /// A second certificate chain and key, for callers that ask for a name which only this one has.
+    pub public: Option<(PathBuf, PathBuf)>,
 }
 
 impl Policy {

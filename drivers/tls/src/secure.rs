@@ -1,37 +1,42 @@
 //! TLS through rustls, from files that may change while in use.
 //!
-//! Next: `config` (builds configurations from files), `session` (one connection), `explain` (error
-//! messages), `der` (certificate fields), `group` (certificates from a shared secret), [`authority`].
+//! Next: `texts` and `reload` (the files), `config` (builds configurations from them), `screen`
+//! (revocations and recorded keys), `session` (one connection), `explain` and `error` (messages), `der`
+//! (certificate fields), `group` (certificates from a shared secret), [`authority`] and `issuing`.
 
 mod any_node;
 pub mod authority;
 mod config;
 mod der;
+mod error;
 mod explain;
 mod group;
+pub mod issuing;
 mod read_ahead;
+mod reload;
+mod screen;
 mod session;
 #[cfg(test)]
 mod tests;
+mod texts;
 mod version_1;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::{Duration, SystemTime};
 use std::{fmt, io};
 
 use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 
-use crate::{Certificate, Files, Mode, Pem, Policy};
-use config::{Configs, Texts};
+use crate::{Certificate, CertificateId, Files, Mode, Pem, Policy};
+use config::{Configs, Link};
+use reload::Current;
+use screen::Screen;
 pub(crate) use session::Session;
 
 /// Age after which a client reloads its files before connecting.
 const STALE: Duration = Duration::from_secs(5);
-
-/// Interval between checks of open connections for expired certificates.
-const RECHECK: Duration = Duration::from_secs(600);
 
 /// The certificates of a client or a node. Clones share them.
 #[derive(Clone)]
@@ -41,6 +46,8 @@ pub struct Tls(Arc<Shared>);
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Usage {
     Client,
+    /// A client that accepts any server.
+    Unverified,
     Node,
     /// Accepts clients, with a certificate of any name.
     Server {
@@ -62,16 +69,9 @@ struct Shared {
     /// The node's mode; `None` for a client.
     mode: Option<Mode>,
     current: Mutex<Current>,
+    screen: Arc<Screen>,
     /// Rises whenever open connections are to be checked again.
     generation: AtomicU64,
-}
-
-struct Current {
-    configs: Arc<Configs>,
-    /// The file contents last read, whether valid or not.
-    texts: Result<Texts, ErrorMessage>,
-    read_at: Instant,
-    checked_at: Instant,
 }
 
 impl Tls {
@@ -90,6 +90,42 @@ impl Tls {
     /// If a file cannot be used, or other nodes would refuse this certificate.
     pub fn node(files: Files, mode: Mode) -> io::Result<Self> {
         Self::open(files, Usage::Node, Some(mode), Policy::default())
+    }
+
+    /// Like [`node`](Self::node), under a policy.
+    ///
+    /// # Errors
+    /// As [`node`](Self::node).
+    pub fn node_with(files: Files, mode: Mode, policy: Policy) -> io::Result<Self> {
+        Self::open(files, Usage::Node, Some(mode), policy)
+    }
+
+    /// The settings of a client without a certificate, from the text of a file of authorities.
+    ///
+    /// # Errors
+    /// If the text has no usable authority.
+    #[doc(hidden)]
+    pub fn trusting(authorities: String) -> io::Result<Self> {
+        Self::in_memory(authorities, Usage::Client)
+    }
+
+    /// The settings of a client that accepts any server. It must send no secret, and must
+    /// authenticate the answer by other means.
+    ///
+    /// # Errors
+    /// If the system has no random numbers.
+    #[doc(hidden)]
+    pub fn unverified() -> io::Result<Self> {
+        // rustls checks the signatures of a handshake with a verifier, which needs some authority.
+        let unused = issuing::Signer::found(&issuing::Key::generate()?, Duration::ZERO)?;
+        Self::in_memory(unused, Usage::Unverified)
+    }
+
+    fn in_memory(authorities: String, usage: Usage) -> io::Result<Self> {
+        let pem = Pem { authorities, chain: String::new(), key: String::new() };
+        let source = Box::new(move || Ok(pem.clone()));
+        let names = Files::trusting("the authority");
+        Self::open_with(names, Some(source), usage, None, Policy::default())
     }
 
     /// Loads a certificate of any name for accepting clients, such as one that was issued for etcd.
@@ -174,13 +210,14 @@ impl Tls {
         mode: Option<Mode>,
         policy: Policy,
     ) -> io::Result<Self> {
-        let texts = load(&files, source.as_ref(), &policy).map_err(io::Error::other)?;
-        let configs = Configs::of(&files, &texts, usage, &policy).map_err(io::Error::other)?;
-        let now = Instant::now();
-        let current =
-            Current { configs: Arc::new(configs), texts: Ok(texts), read_at: now, checked_at: now };
-        let (current, generation) = (Mutex::new(current), AtomicU64::new(0));
-        Ok(Self(Arc::new(Shared { files, source, usage, policy, mode, current, generation })))
+        let screen = Arc::default();
+        let texts = reload::load(&files, source.as_ref(), &policy);
+        let configs = Configs::of(&files, &texts, (usage, &policy), &screen)?;
+        let current = Mutex::new(Current::new(configs, texts.clone()));
+        let generation = AtomicU64::new(0);
+        let shared = Shared { files, source, usage, policy, mode, current, screen, generation };
+        shared.update_screen(&texts);
+        Ok(Self(Arc::new(shared)))
     }
 
     /// The policy for plain connections.
@@ -193,31 +230,47 @@ impl Tls {
         &self.0.files
     }
 
-    /// Reloads the files. Returns `None` if they are unchanged. On an error the old ones stay in
-    /// use. A node calls this every second, which ends connections whose certificates are no longer
-    /// valid.
-    pub fn refresh(&self) -> Option<io::Result<()>> {
-        let Shared { files, source, usage, policy, generation, .. } = &*self.0;
-        let texts = load(files, source.as_ref(), policy);
-        let mut current = self.current();
-        current.read_at = Instant::now();
-        let news = (texts != current.texts).then(|| {
-            let configs =
-                texts.clone().and_then(|texts| Configs::of(files, &texts, *usage, policy));
-            current.texts = texts;
-            configs.map(|configs| current.configs = Arc::new(configs)).map_err(io::Error::other)
-        });
-        if news.is_some() || current.checked_at.elapsed() > RECHECK {
-            current.checked_at = Instant::now();
-            generation.fetch_add(1, Ordering::Release);
-        }
-        news
-    }
-
-    /// The certificate that expires first, among this side's own and the authorities'.
+    /// The certificate that expires first, among the authorities' and all in this side's chains. One
+    /// that renews itself counts only if its renewal is overdue.
     #[must_use]
     pub fn first_to_expire(&self) -> Certificate {
-        self.configs().first_to_expire.clone()
+        first_to_expire(&self.configs()).certificate.clone()
+    }
+
+    /// Whether [that certificate](Self::first_to_expire) is an authority's, or an intermediate one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn authority_expires_first(&self) -> bool {
+        first_to_expire(&self.configs()).is_authority
+    }
+
+    /// Whether the [public certificate](Policy::public) is for this host name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_public_for(&self, host: &str) -> bool {
+        self.configs().has_public_for(host)
+    }
+
+    /// Refuses these certificates from now on, also on open connections.
+    #[doc(hidden)]
+    pub fn revoke(&self, ids: impl IntoIterator<Item = CertificateId>) {
+        if self.0.screen.revoke(ids) {
+            self.0.generation.fetch_add(1, Ordering::Release);
+        }
+    }
+
+    /// All certificates that a node has found in its lists since its start, or [was given](Self::revoke).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn revocations(&self) -> Vec<CertificateId> {
+        self.0.screen.revoked(|revoked| revoked.iter().copied().collect())
+    }
+
+    /// The number of [revocations](Self::revocations). It never falls.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn revocation_count(&self) -> usize {
+        self.0.screen.revoked(std::collections::BTreeSet::len)
     }
 
     /// Whether clients accept its own certificate for this host name or IP address.
@@ -249,8 +302,10 @@ impl Tls {
     }
 }
 
-fn load(files: &Files, source: Option<&Source>, policy: &Policy) -> Result<Texts, ErrorMessage> {
-    source.map_or_else(|| Texts::read(files, policy), |source| source().map(Texts::in_memory))
+fn first_to_expire(configs: &Configs) -> &Link {
+    let counts = |link: &&Link| link.overdue_at.is_none_or(|at| at < SystemTime::now());
+    let first = configs.chains.iter().filter(counts).min_by_key(|link| link.certificate.expires);
+    first.expect("there is an authority")
 }
 
 impl fmt::Debug for Tls {

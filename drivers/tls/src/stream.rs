@@ -11,8 +11,8 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::Certificate;
 use crate::secure::Session;
+use crate::{Certificate, Provenance};
 
 /// Size of a read that [`Stream::peek`] makes.
 const PEEK_BYTES: usize = 64;
@@ -103,6 +103,16 @@ impl Stream {
         match &self.kind {
             Kind::Plain(_) => None,
             Kind::Secure(session) => session.certificate(),
+        }
+    }
+
+    /// Further facts about [that certificate](Self::certificate).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn provenance(&self) -> Option<Provenance> {
+        match &self.kind {
+            Kind::Plain(_) => None,
+            Kind::Secure(session) => session.provenance(),
         }
     }
 

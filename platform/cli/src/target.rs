@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use synod_client::{Clerk, Operator, Options};
 use synod_cluster::config::{Cluster, is_host_and_port};
-use synod_cluster::discovery::{local, runner_of, serves};
+use synod_cluster::discovery::{joined, local, runner_of, serves};
 use synod_cluster::lock::Holder;
 use synod_engine::{ClusterId, NodeId};
 use synod_tls::Connector;
@@ -90,7 +90,7 @@ impl ClusterArgs {
                 let typed = typed.split(',').filter(|address| !address.trim().is_empty());
                 let addresses: Vec<String> = typed.map(address).collect::<Result<_>>()?;
                 let file = local().filter(|file| serves(file, &addresses));
-                connector_for_addresses(is_https, file.as_deref())?.install();
+                connector_for_addresses(is_https, file.as_deref(), &addresses)?.install();
                 let runner = file.and_then(|file| runner_of(&file));
                 return Ok(Target { addresses, cluster: None, runner, options, deadline });
             }
@@ -98,7 +98,7 @@ impl ClusterArgs {
                 let what = format!("{name} is neither a file nor addresses host:port,host:port");
                 return Err(Failure::usage(what));
             }
-            None => local().ok_or_else(|| {
+            None => local().or_else(joined).ok_or_else(|| {
                 let what = "no cluster is running here; `synod up` starts one, and --cluster names \
                             another";
                 Failure::new(Exit::Unreachable, what)
@@ -127,7 +127,7 @@ pub fn addresses_in_url(hosts: &str) -> Result<Vec<String>> {
         return Ok(if http.is_empty() { target.addresses } else { http });
     }
     let addresses: Vec<_> = hosts.split_terminator(',').map(str::to_owned).collect();
-    let mut files = cluster.map(PathBuf::from).into_iter().chain(local());
+    let mut files = cluster.map(PathBuf::from).into_iter().chain(local()).chain(joined());
     match files.find(|file| serves(file, &addresses)) {
         Some(file) => Cluster::read(&file)?.connector()?.install(),
         None => original.install(),
@@ -137,11 +137,17 @@ pub fn addresses_in_url(hosts: &str) -> Result<Vec<String>> {
 
 /// The connector for typed addresses. `local` is the file of the local cluster, if the addresses
 /// belong to it. An `https://` URL that `synod up --secure` has printed uses that file's certificates.
-fn connector_for_addresses(is_https: bool, local: Option<&Path>) -> Result<Connector> {
+/// So does any address of a cluster that this machine has joined.
+fn connector_for_addresses(
+    is_https: bool,
+    local: Option<&Path>,
+    addresses: &[String],
+) -> Result<Connector> {
     let unusable = |error| Failure::usage(format!("{error}; nothing was changed"));
     let has_authority = std::env::var_os("SYNOD_CA").is_some_and(|path| !path.is_empty());
-    let connector = match local {
-        Some(file) if is_https && !has_authority => Cluster::read(file)?.connector()?,
+    let joined = joined().filter(|file| local.is_none() && serves(file, addresses));
+    let connector = match local.filter(|_| is_https).or(joined.as_deref()) {
+        Some(file) if !has_authority => Cluster::read(file)?.connector()?,
         _ => Connector::from_environment(None).map_err(unusable)?,
     };
     if is_https {

@@ -11,6 +11,7 @@ use rustix::process::getuid;
 use crate::config::Cluster;
 #[allow(deprecated)]
 pub use crate::deprecated::Sign;
+use crate::layout::CLUSTER_FILE;
 use crate::lock::{Holder, holder};
 
 /// The default cluster file of `synod up`.
@@ -22,6 +23,32 @@ const DEFAULT_CLUSTER_FILE: &str = "synod-data/cluster.toml";
 pub fn local() -> Option<PathBuf> {
     let here = || Some(PathBuf::from(DEFAULT_CLUSTER_FILE)).filter(|file| file.exists());
     here().filter(|file| runner_of(file).is_some()).or_else(discovered).or_else(here)
+}
+
+/// The folder of a machine's configuration, if root runs `synod init` or `synod join`.
+#[doc(hidden)]
+pub const SYSTEM_HOME: &str = "/etc/synod";
+
+/// The folder below such a home that holds the machine's keys and its `cluster.toml`.
+#[doc(hidden)]
+pub const TLS_FOLDER: &str = "tls";
+
+/// The home of `synod connect`, and of `init` and `join` for any user but root.
+#[doc(hidden)]
+#[must_use]
+pub fn user_home() -> Option<PathBuf> {
+    let configured = std::env::var_os("XDG_CONFIG_HOME").filter(|dir| !dir.is_empty());
+    let base =
+        configured.map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".config")));
+    Some(base?.join("synod"))
+}
+
+/// The `cluster.toml` of the cluster that this user has connected to, or that this machine belongs to.
+#[doc(hidden)]
+#[must_use]
+pub fn joined() -> Option<PathBuf> {
+    let homes = user_home().into_iter().chain([SYSTEM_HOME.into()]);
+    homes.map(|home| home.join(TLS_FOLDER).join(CLUSTER_FILE)).find(|file| file.exists())
 }
 
 /// The directory of the default cluster.

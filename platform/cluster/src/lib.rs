@@ -49,6 +49,8 @@ pub mod processes;
 pub mod rejoin;
 mod removed;
 pub mod running;
+#[doc(hidden)]
+pub mod secured;
 
 pub use background::Background;
 #[allow(deprecated)]

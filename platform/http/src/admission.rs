@@ -93,7 +93,10 @@ impl RequestContext {
             return Err(Unidentified::Denied("a login needs TLS".into()));
         }
         let header = credential.to_header();
-        let caller = self.server.security().identify(origin, Some(header.as_bytes())).await?;
+        let mut caller = self.server.security().identify(origin, Some(header.as_bytes())).await?;
+
+        // The session outlasts this connection.
+        caller.presence = None;
         Ok(self.server.common.sessions.start(caller))
     }
 
@@ -113,6 +116,7 @@ pub(crate) async fn admit(
     next: Next,
 ) -> Response {
     let (name, needs) = match (&service, context.uri.path()) {
+        (Some(service), path) if service.is_public(path) => return next.run(request).await,
         (Some(service), path) => {
             (service.name(), service.needs(path).unwrap_or_else(|| default_needs(&request)))
         }
@@ -126,6 +130,11 @@ pub(crate) async fn admit(
         (None, _) => (CLUSTER, Needs::Right(Kind::Admin)),
     };
     let caller = match context.identify(request.headers()).await {
+        Ok(caller)
+            if service.as_ref().is_some_and(|own| own.is_for_workers(context.uri.path())) =>
+        {
+            caller.working_for(name).for_request()
+        }
         Ok(caller) => caller.for_request(),
         Err(unidentified) => {
             let mut response = unidentified.into_response();

@@ -18,6 +18,7 @@ use synod_tls::DENIED;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::callers::Presence;
 use crate::{Gate, Origin, Security, Unidentified};
 use revocation::Grants;
 
@@ -33,6 +34,8 @@ pub struct Caller {
     identity: Identity,
     /// Exists in the caller [of a request](Self::for_request).
     grants: Option<Arc<Mutex<Grants>>>,
+    /// Keeps the connection in the list of callers, also after an upgrade.
+    pub(crate) presence: Option<Arc<Presence>>,
 }
 
 #[derive(Clone)]
@@ -52,6 +55,9 @@ enum Identity {
     /// Root or a node, identified by a certificate. This needs no log, so it works without a majority.
     Superuser(Arc<str>),
     User(User),
+    /// A machine that works for one service, named `SERVICE:ID`. It has no right, but acts as a node
+    /// in that service's [routes for workers](crate::Service::is_for_workers).
+    Worker(Arc<str>),
     /// A caller without any right, with the reason. It may still ask for the status, as a node does
     /// before it is admitted.
     Untrusted(Arc<str>),
@@ -78,13 +84,36 @@ impl fmt::Display for Denial {
 
 impl Caller {
     fn new(security: &Arc<Security>, origin: &Origin, identity: Identity) -> Self {
-        Self {
+        let caller = Self {
             security: security.clone(),
             address: origin.address,
             is_secure: origin.is_secure,
             identity,
             grants: None,
+            presence: origin.presence.clone(),
+        };
+        origin.report_user(caller.name());
+        caller
+    }
+
+    pub(crate) fn worker(security: &Arc<Security>, origin: &Origin, name: &str) -> Self {
+        Self::new(security, origin, Identity::Worker(name.into()))
+    }
+
+    /// The service for which the caller works, if it is a storage node or the like.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn worker_service(&self) -> Option<&str> {
+        let Identity::Worker(name) = &self.identity else { return None };
+        synod_tls::worker_service(name)
+    }
+
+    /// This caller in a route for the workers of `service`.
+    pub(crate) fn working_for(mut self, service: &str) -> Self {
+        if self.worker_service() == Some(service) {
+            self.identity = Identity::Superuser(NODE.into());
         }
+        self
     }
 
     pub(crate) fn anonymous(
@@ -139,7 +168,8 @@ impl Caller {
 
     /// The same caller on another connection.
     pub(crate) fn at(self, origin: &Origin) -> Self {
-        Self { address: origin.address, ..self }
+        origin.report_user(self.name());
+        Self { address: origin.address, presence: origin.presence.clone(), ..self }
     }
 
     /// Identifies a client of this caller, which must be a node without a list of users. The
@@ -165,7 +195,9 @@ impl Caller {
             Identity::Anonymous { .. } | Identity::Unchecked { .. } | Identity::Untrusted(_) => {
                 None
             }
-            Identity::Superuser(name) | Identity::User(User { name, .. }) => Some(name),
+            Identity::Superuser(name)
+            | Identity::Worker(name)
+            | Identity::User(User { name, .. }) => Some(name),
         }
     }
 
@@ -197,7 +229,7 @@ impl Caller {
             }
             Identity::Unchecked { is_valid, .. } => !is_valid,
             Identity::Superuser(_) => false,
-            Identity::User(_) | Identity::Untrusted(_) => true,
+            Identity::User(_) | Identity::Worker(_) | Identity::Untrusted(_) => true,
         }
     }
 
@@ -215,7 +247,9 @@ impl Caller {
     #[must_use]
     pub fn permissions(&self) -> Vec<Permission> {
         match &self.identity {
-            Identity::Unchecked { is_valid: false, .. } | Identity::Untrusted(_) => Vec::new(),
+            Identity::Unchecked { is_valid: false, .. }
+            | Identity::Worker(_)
+            | Identity::Untrusted(_) => Vec::new(),
             Identity::Anonymous { .. } | Identity::Unchecked { .. } | Identity::Superuser(_) => {
                 vec![Permission::everything()]
             }
@@ -275,6 +309,7 @@ impl Caller {
         !matches!(
             self.identity,
             Identity::Superuser(_)
+                | Identity::Worker(_)
                 | Identity::Untrusted(_)
                 | Identity::Anonymous { enforced: None, .. }
         )
@@ -310,7 +345,7 @@ impl Caller {
             }
             Identity::Unchecked { is_valid, .. } => *is_valid,
             Identity::Superuser(_) => true,
-            Identity::Untrusted(_) => false,
+            Identity::Worker(_) | Identity::Untrusted(_) => false,
             Identity::User(user) => {
                 user.standing.as_ref().is_some_and(|standing| standing.allows(need))
             }

@@ -42,7 +42,7 @@ use crate::security::Security;
 use crate::serving::Http;
 use crate::sessions::Sessions;
 use crate::slots::{ConnectionSlots, SlotLimits};
-use crate::{AnnouncedPort, Page, SharedRoutes, browser, founding, machine, pages};
+use crate::{AnnouncedPort, Page, SharedRoutes, browser, certificates, founding, machine, pages};
 
 /// Time that a new connection has to send a request before it can be evicted, in milliseconds.
 pub(crate) const MIN_IDLE_MS: u64 = 20;
@@ -215,7 +215,7 @@ impl HttpServer {
             common: Arc::new(common),
             services,
             nodes: Arc::default(),
-            operated: machine::routes(),
+            operated: machine::routes().merge(certificates::routes()),
             console: Arc::default(),
         }
     }

@@ -24,6 +24,8 @@ pub struct JsonService<S: StateMachine> {
     streams: Router,
     needs: Vec<(&'static str, Needs)>,
     despite_faults: Vec<&'static str>,
+    public: Vec<&'static str>,
+    for_workers: Vec<&'static str>,
     gate: Option<Arc<dyn Gate>>,
 }
 
@@ -41,6 +43,8 @@ impl<S: StateMachine> JsonService<S> {
             streams,
             needs,
             despite_faults: Vec::new(),
+            public: Vec::new(),
+            for_workers: Vec::new(),
             gate,
         }
     }
@@ -69,6 +73,22 @@ impl<S: StateMachine> JsonService<S> {
     #[must_use]
     pub fn despite_faults(mut self, path: &'static str) -> Self {
         self.despite_faults.push(path);
+        self
+    }
+
+    /// Serves this full path without a login: see [`Service::is_public`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn public(mut self, path: &'static str) -> Self {
+        self.public.push(path);
+        self
+    }
+
+    /// Admits the service's workers at this full path: see [`Service::is_for_workers`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_workers(mut self, path: &'static str) -> Self {
+        self.for_workers.push(path);
         self
     }
 
@@ -110,6 +130,14 @@ where
 
     fn ignores_faults(&self, path: &str) -> bool {
         self.despite_faults.contains(&path)
+    }
+
+    fn is_public(&self, path: &str) -> bool {
+        self.public.contains(&path)
+    }
+
+    fn is_for_workers(&self, path: &str) -> bool {
+        self.for_workers.contains(&path)
     }
 
     fn memory(&self) -> Option<MemoryQuota> {

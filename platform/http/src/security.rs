@@ -14,18 +14,18 @@
 //!
 //! Next: [`Caller`], which checks each request.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
 use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use serde_json::{Value, json};
 use synod_io::clock;
+use synod_io::sync::lock;
+use synod_lifecycle::Problem;
 use synod_net::{Arrival, Port, SharedPorts};
 use synod_rights::{Digest, NODE, Proof, ROOT, Rights};
 use synod_tls::{Connector, Credential, DENIED, Mode, Refused, Stream, Tls, send_and_close};
@@ -33,12 +33,11 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{timeout, timeout_at};
 
-use crate::{Accounts, Caller};
+use crate::callers::{Activity, Callers, Client, Presence};
+use crate::certificates::{Gauges, reload_files};
+use crate::origin::address_of;
+use crate::{Accounts, Caller, Origin};
 
-/// Interval between reloads of the TLS files.
-const REFRESH: Duration = Duration::from_secs(1);
-/// Interval between warnings about an expiring certificate.
-const REMIND: Duration = Duration::from_secs(6 * 3_600);
 /// Time that a caller waits for a starting node to load its users. Also the handshake timeout for a
 /// client that is being turned away.
 const WAIT_TIMEOUT: Duration = Duration::from_millis(800);
@@ -86,58 +85,12 @@ pub struct Security {
     denied: Counter,
     plain: Counter,
     refused: Counter,
-    expiry: Gauge,
+    pub(crate) gauges: Gauges,
+    callers: Arc<Callers>,
+    /// The weaknesses that services have found in their settings.
+    pub(crate) warnings: Mutex<Vec<Problem>>,
     /// Denials since the last refresh.
     logged: AtomicU64,
-}
-
-/// A connection's facts about its caller.
-#[derive(Clone, Debug)]
-pub struct Origin {
-    pub(crate) address: IpAddr,
-    pub(crate) is_secure: bool,
-    /// The name in its certificate.
-    name: Option<String>,
-    /// The reason why the caller is untrusted, if it is.
-    distrust: Option<Arc<str>>,
-}
-
-impl Origin {
-    /// The caller's IP address.
-    #[must_use]
-    pub fn address(&self) -> IpAddr {
-        self.address
-    }
-
-    /// Whether the connection uses TLS.
-    #[must_use]
-    pub fn is_secure(&self) -> bool {
-        self.is_secure
-    }
-
-    /// The name in the caller's certificate, if it has presented one.
-    #[must_use]
-    pub fn certificate_name(&self) -> Option<&str> {
-        self.name.as_deref()
-    }
-
-    /// The origin of a connection that another process has accepted.
-    #[must_use]
-    pub fn new(address: IpAddr, is_secure: bool, certificate_name: Option<String>) -> Self {
-        Self { address, is_secure, name: certificate_name.filter(|_| is_secure), distrust: None }
-    }
-
-    /// Reads the origin of a stream.
-    #[must_use]
-    pub fn of(stream: &Stream) -> Self {
-        let name = stream.certificate().map(|certificate| certificate.name.clone());
-        let distrust = stream.distrust().map(Into::into);
-        Self { address: address_of(stream.socket()), is_secure: stream.is_secure(), name, distrust }
-    }
-}
-
-fn address_of(socket: &TcpStream) -> IpAddr {
-    socket.peer_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip())
 }
 
 /// The reason why a caller was not identified.
@@ -180,9 +133,8 @@ impl Security {
         ] {
             registry.register(name, help, counter.clone());
         }
-        let help = "Earliest expiry of the node's certificate and of the authorities' certificates";
-        registry.register("synod_certificate_expiry_timestamp_seconds", help, self.expiry.clone());
-        self.expiry.set(expires_s(&tls));
+        self.gauges.register(registry);
+        self.update_gauges(&tls);
         let (security, tls) = (Arc::downgrade(self), self.tls.get_or_init(|| tls).clone());
         thread::Builder::new()
             .name("synod-tls".into())
@@ -262,13 +214,41 @@ impl Security {
         }
     }
 
-    /// The TLS section of `/status`.
-    pub(crate) fn state(&self) -> Option<Value> {
-        let tls = self.tls.get()?;
-        let mode = if tls.mode() == Mode::Accept { "accept" } else { "require" };
-        Some(
-            json!({ "mode": mode, "revoked": tls.revoked(), "expires_s": expires_s(tls), "warning": tls.first_to_expire().warning() }),
-        )
+    /// The node's TLS, if it has any.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tls(&self) -> Option<&Tls> {
+        self.tls.get()
+    }
+
+    /// Reads the origin of a stream. In a secure cluster, [`callers`](Self::callers) lists the
+    /// connection from its caller's identification until the last clone is dropped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn origin(&self, protocol: &'static str, stream: &Stream) -> Origin {
+        self.speaking(protocol, Origin::of(stream))
+    }
+
+    /// The same origin for the requests of another protocol on its connection.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn speaking(&self, protocol: &'static str, origin: Origin) -> Origin {
+        let presence = || Arc::new(Presence::new(&self.callers, protocol));
+        Origin { presence: self.has_node_certificate().then(presence), ..origin }
+    }
+
+    /// The clients since the node's start.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn callers(&self) -> Vec<(Client, Activity)> {
+        self.callers.list()
+    }
+
+    /// Has `synod doctor` report a weakness in the node's settings.
+    #[doc(hidden)]
+    pub fn warn(&self, problem: Problem) {
+        tracing::warn!("{}; {}", problem.what, problem.advice);
+        lock(&self.warnings).push(problem);
     }
 
     /// Accepts a client's stream. Waits for its first bytes, so apply a timeout.
@@ -339,6 +319,9 @@ impl Security {
                 return Err(deny("", "no certificate, password or token was presented"));
             }
             (None, Some(name @ (ROOT | NODE))) => return Ok(Caller::superuser(self, origin, name)),
+            (None, Some(name)) if origin.worker_service().is_some() => {
+                return Ok(Caller::worker(self, origin, name));
+            }
             (None, Some(_)) => None,
             (Some(header), _) => {
                 let why = "the header Authorization is neither Basic nor Bearer";
@@ -366,6 +349,10 @@ impl Security {
                 (name, why)
             }
         };
+        if credential.is_none() && is_of_former_user(origin, rights.borrow().as_ref()) {
+            let why = format!("the certificate was issued before a user {claimed:?} was removed");
+            return Err(deny(&claimed, &why));
+        }
         let verified = match credential {
             Some(credential) => gate.verify(credential).await,
             None => Some((claimed.clone(), Proof::Certificate)),
@@ -402,36 +389,26 @@ impl Security {
             tracing::warn!(target: "audit", user, %address, "denied: {why}");
         }
     }
-}
 
-fn expires_s(tls: &Tls) -> i64 {
-    clock::since_epoch(tls.first_to_expire().expires).as_secs() as i64
-}
-
-/// Reloads changed TLS files and warns of expiring certificates while the node serves.
-fn reload_files(security: &Weak<Security>, tls: &Tls) {
-    let mut reminded: Option<Instant> = None;
-    while let Some(security) = security.upgrade() {
-        match tls.refresh() {
-            Some(Ok(())) => tracing::info!("the files of [tls] have changed, and are in use"),
-            Some(Err(error)) => tracing::warn!(
-                "the files of [tls] have changed, and the old ones stay in use: {error}"
-            ),
-            None => {}
-        }
-        security.expiry.set(expires_s(tls));
-        if reminded.is_none_or(|at| at.elapsed() > REMIND)
-            && let Some(warning) = tls.first_to_expire().warning()
-        {
-            tracing::warn!("{warning}: renew it");
-            reminded = Some(Instant::now());
-        }
-        let unlogged =
-            security.logged.swap(0, Ordering::Relaxed).saturating_sub(MAX_DENIALS_LOGGED);
+    /// Call this every second.
+    pub(crate) fn report_unlogged_denials(&self) {
+        let unlogged = self.logged.swap(0, Ordering::Relaxed).saturating_sub(MAX_DENIALS_LOGGED);
         if unlogged > 0 {
             tracing::warn!(target: "audit", "{unlogged} more denials in the last second");
         }
-        drop(security);
-        thread::sleep(REFRESH);
     }
+}
+
+/// Whether the name in a certificate has passed to a new user since its issue.
+fn is_of_former_user(origin: &Origin, rights: Option<&Rights>) -> bool {
+    let (Some(name), Some(provenance), Some(rights)) = (&origin.name, origin.provenance, rights)
+    else {
+        return false;
+    };
+    let issued_s = provenance.issued_at.map(|at| clock::since_epoch(at).as_secs());
+    let is_older =
+        issued_s.zip(rights.removed_at_s(name)).is_some_and(|(at, removal)| at < removal);
+
+    // A roster drops the keys of a removed user by itself.
+    is_older && !provenance.is_recorded && rights.roles_of(name).is_some()
 }

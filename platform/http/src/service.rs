@@ -93,6 +93,21 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
+    /// Whether the route at this full path serves callers without a login. It gets no
+    /// [`Caller`](crate::Caller).
+    #[doc(hidden)]
+    fn is_public(&self, path: &str) -> bool {
+        let _ = path;
+        false
+    }
+
+    /// Whether the service's workers, such as storage nodes, act as nodes in the route at this full path.
+    #[doc(hidden)]
+    fn is_for_workers(&self, path: &str) -> bool {
+        let _ = path;
+        false
+    }
+
     /// The users, if this is the service that knows them.
     fn gate(&self) -> Option<Arc<dyn Gate>> {
         None

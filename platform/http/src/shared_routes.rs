@@ -63,7 +63,7 @@ impl HttpServer {
     }
 
     pub(crate) fn describe(&self, stream: &Stream, slot: &ConnectionSlot) -> HttpConnection {
-        let origin = Origin::of(stream);
+        let origin = self.security().origin("http", stream);
         let local = stream.socket().local_addr().ok();
         let is_at_http_port =
             local.is_some_and(|local| lock(&self.common.http_ports).contains(&local.port()));

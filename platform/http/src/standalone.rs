@@ -16,13 +16,20 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use prometheus_client::registry::Registry;
 use synod_io::sync::lock;
-use synod_tls::{Refused, Tls, send_and_close};
+use synod_net::http::{Client, Request, Timeouts};
+use synod_tls::{CertificateId, Connector, Refused, Tls, send_and_close};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+use crate::certificates::REVOKED_ROUTE;
 use crate::exposition::Format;
 use crate::http::{MIN_IDLE_MS, SILENCE_MS, final_response};
 use crate::{ConnectionSlot, ConnectionSlots, HttpLimits, Origin, Protocol, Security, SlotLimits};
+
+const REVOCATION_INTERVAL: Duration = Duration::from_secs(2);
+const REVOCATION_TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(2), Duration::from_secs(5));
+/// More than the ids of all certificates that a cluster can revoke.
+const MAX_REVOKED_BYTES: usize = 32 << 20;
 
 /// The TLS and the connection limit that the ports of a process share. Clones refer to the same
 /// server.
@@ -56,6 +63,38 @@ impl StandaloneServer {
     #[must_use]
     pub fn security(&self) -> &Security {
         &self.security
+    }
+
+    /// Takes over the revocations of these members while this future is polled, because the process's own
+    /// list may be missing or old.
+    #[doc(hidden)]
+    pub async fn follow_revocations(&self, members: &[String]) {
+        let Some(tls) = self.security.tls() else { return };
+        let client = Client::new(Connector::new(tls.clone()), REVOCATION_TIMEOUTS);
+        let mut counts = vec![0; members.len()];
+        for turn in (0..members.len()).cycle() {
+            let request = Request::post(REVOKED_ROUTE, counts[turn].to_string());
+            let answer = async {
+                let response = client.send(&members[turn], &request).await?;
+                let is_forbidden = response.status() == StatusCode::FORBIDDEN;
+                if is_forbidden {
+                    Ok(None)
+                } else {
+                    response.success().await?.bytes(MAX_REVOKED_BYTES).await.map(Some)
+                }
+            };
+            match answer.await {
+                // A worker from `synod join` has no right to ask, and follows the roster instead.
+                Ok(None) => return,
+                Ok(Some(ids)) if !ids.is_empty() => {
+                    counts[turn] = ids.len() / size_of::<CertificateId>();
+                    tls.revoke(ids.as_chunks().0.iter().copied());
+                }
+                // The next member is asked soon.
+                Ok(Some(_)) | Err(_) => {}
+            }
+            sleep(REVOCATION_INTERVAL).await;
+        }
     }
 
     /// The server's own metrics, in Prometheus's text format.

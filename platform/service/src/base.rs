@@ -89,7 +89,7 @@ impl Base<'_> {
         let seed = AnySeed::on_log::<S, R, D>(group, log, empty);
         let seed = seed.named(service.profile.name, self.engine.name()).contains_panics();
         let schedule = self.file.map(|file| file.limits.compare_schedule());
-        let seed = seed.compared(schedule.unwrap_or_default());
+        let seed = seed.compared(schedule.unwrap_or_default()).with_secrets(service.has_secrets);
         if group == self.members_group { seed } else { seed.follows(self.members_group) }
     }
 

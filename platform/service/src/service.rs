@@ -37,6 +37,8 @@ pub struct Service {
     /// Returns the connector for the other nodes, if the service's table decides on their TLS and on
     /// who is a node. An error is a message for the operator.
     pub connector: fn(&Node) -> Result<Option<Connector>, ErrorMessage>,
+    /// Whether its commands hold keys, passwords or their hashes, which no log level may print.
+    pub has_secrets: bool,
     /// Whether the service takes up to `max_connections` clients of its own at the client port.
     pub shares_client_port: bool,
     /// Returns the folders with durable data outside the log, given the node's directory. The node
@@ -83,6 +85,7 @@ impl Service {
             shown: |_, _| None,
             check_settings: |_| Ok(()),
             connector: |_| Ok(None),
+            has_secrets: false,
             shares_client_port: false,
             volumes: |_| Vec::new(),
             offline: Offline::of::<Neutral>(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use synod_engine::NodeId;
+use synod_lifecycle::{Problem, Severity};
 
 use super::ensemble::{ADMIT, CONNECT, NO_MAJORITY, START};
 use super::report::{NO_LEADER, NODE_CUT_OFF, NODE_DOWN};
@@ -127,6 +128,9 @@ fn no_majority(Examined { survey, local, ensemble, without_volume, .. }: &Examin
     if !without_volume.is_empty() {
         return majority::MOUNT.into();
     }
+    if survey.has_tls_fault {
+        return majority::TLS_FAULT.into();
+    }
     let arbiters = survey.members.iter().filter(|member| member.seat == "arbiter");
     let usual = local.advice(&Vec::from_iter(arbiters.map(|member| member.node)));
     ensemble.advice(&usual, NO_MAJORITY).into()
@@ -186,7 +190,7 @@ pub(super) fn versions(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     Vec::from_iter((versions.len() > 1).then(|| Finding::warning(what, "finish the upgrade")))
 }
 
-/// If any node has TLS: all require it, no certificate is about to expire, and all know of every revocation.
+/// If any node has TLS: all require it, no file is rejected, no certificate is about to expire, and all know of every revocation.
 pub(super) fn certificates(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     let Some(most) = statuses(survey).filter_map(|status| Some(status.tls.as_ref()?.revoked)).max()
     else {
@@ -195,15 +199,21 @@ pub(super) fn certificates(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     let mut findings = Vec::new();
     for Status { node, tls, .. } in statuses(survey) {
         if tls.as_ref().is_none_or(|tls| tls.mode != "require") {
-            let advice =
-                "once all clients speak TLS, give it a [tls] without accept_plain, and restart it";
+            let advice = "once `synod access callers` shows nobody who would be locked out, give it a [tls] without accept_plain, and restart it";
             findings.push(Finding::warning(
                 format!("node {node} accepts connections without TLS"),
                 advice,
             ));
         }
         let Some(tls) = tls else { continue };
-        if let Some(warning) = &tls.warning {
+        for Problem { severity, what, advice, .. } in tls.problems.iter().flatten() {
+            let what = format!("node {node}: {what}");
+            findings.push(match severity {
+                Severity::Warning => Finding::warning(what, advice),
+                _ => Finding::problem(what, advice),
+            });
+        }
+        if let (Some(warning), None) = (&tls.warning, &tls.problems) {
             let advice = "renew it with `synod certs`, and copy the files over the old ones";
             findings.push(Finding::warning(format!("node {node}: {warning}"), advice));
         }

@@ -27,6 +27,10 @@ const SYSTEM_FOLDER: &str = "/etc/synod";
 pub(super) const MOUNT: &str = "mount the missing volume or put it back, and the node serves again; \
     its log names the folder, and the command for a disk that is lost for good";
 
+/// The advice for nodes that run, and fail the TLS handshake.
+pub(super) const TLS_FAULT: &str = "a node runs, but a certificate is refused; correct this command's \
+    or the node's, whose faults `synod node --check` names on its machine";
+
 /// The nodes whose files are on this machine.
 #[derive(Default)]
 pub(super) struct LocalNodes {

@@ -8,14 +8,14 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{cannot_start, start_logging};
 use synod_cli::{LogFormat, block_on};
-use synod_cluster::config::{Member, Node, STORE};
+use synod_cluster::config::{AUTH, Member, Node, STORE};
 use synod_cluster::directory::Layout;
 use synod_cluster::founding::begin_services;
 use synod_cluster::lifecycle::{announce_restart, end_restart, enforce_level, hand_over_services};
 use synod_cluster::listening::{Listening, allow_connections, listen};
-use synod_cluster::notify;
 use synod_cluster::processes::die_with;
 use synod_cluster::rejoin::{Damaged, Successor, free_room, remember_members};
+use synod_cluster::{notify, secured};
 use synod_engine::NodeId;
 use synod_host::{Attachment, Front, Fronts, Service, backup};
 use synod_http::backup::Sources;
@@ -140,7 +140,9 @@ fn prepare(config: &Node, connector: Option<Connector>) -> Result<Vec<Service>> 
     let sharing = named.filter(|service| service.declaration().shares_client_port);
     let protocols = 1 + sharing.count() as u32;
     allow_connections(limits.max_connections.saturating_mul(protocols).saturating_add(http_files));
-    let mut named = config.services.names().filter_map(Service::named);
+    // A node that joins need not name its services, but has users whenever it has TLS.
+    let names = config.services.names().chain(config.tls.as_ref().map(|_| AUTH));
+    let mut named = names.filter_map(Service::named);
     let declared = named.find_map(|service| (service.declaration().connector)(config).transpose());
     let declared = declared.transpose().map_err(|why| Failure::new(Exit::Data, why))?;
     let connector = connector.or(declared).map_or_else(|| config.connector(), Ok)?;
@@ -164,6 +166,7 @@ fn check_services(config: &Node, services: &[Service]) -> Result<()> {
 /// Takes the node's addresses, and serves unless it lacks a volume or knows of damage.
 async fn begin(config: &Node, mut overrides: Overrides) -> Result<Ending> {
     volumes::check_access(&config.dir)?;
+    secured::check(config)?;
     let services = prepare(config, overrides.connector.take())?;
 
     // Services judge their folders only once the right ones are there.

@@ -359,12 +359,11 @@ fn commands(text: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// The files of the page on three machines, on three addresses of this one.
-/// `benches/disaster/three-machines` follows the whole page, with its clients.
+/// The files of the page on your own certificates, on three addresses of this machine.
 #[test]
 #[ignore = "ci: needs more loopback addresses than 127.0.0.1"]
 fn the_files_for_three_machines_make_a_cluster() {
-    let page = examples("docs/operate/three-machines.md");
+    let page = examples("docs/operate/own-certificates.md");
     let file = &page.iter().find(|example| example.language == "toml").unwrap().text;
     let (terminal, process) = (Terminal::new(), std::process::id());
     let network = format!("127.{}.{}.", 1 + process % 250, 1 + process / 250 % 250);

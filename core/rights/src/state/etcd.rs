@@ -99,6 +99,7 @@ impl Rights {
                 check_name(&user)?;
                 require(user != NODE, || format!("the name {NODE:?} is that of nodes"))?;
                 let new = User { password, key: Some(key), ..User::default() };
+                self.trust.add_user(&user);
                 require(self.users.insert(user, new).is_none(), || "the user exists".into())?;
                 at_most(self.users.len(), MAX_USERS, "users")?;
             }

@@ -25,5 +25,6 @@ impl Rights {
             + self.users.values().map(of_user).sum::<usize>()
             + self.roles.values().flatten().map(of_permission).sum::<usize>()
             + self.key_grants.values().flatten().map(of_grant).sum::<usize>()
+            + self.trust.used_bytes()
     }
 }

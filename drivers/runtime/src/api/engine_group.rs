@@ -156,10 +156,11 @@ impl<E: HostedWorker, U: User<E>> Replay for Replaying<E, U> {
         node: NodeId,
         others: Vec<NodeId>,
         name: Option<GroupId>,
+        has_secrets: bool,
         random: Random,
     ) -> Box<dyn GroupLog> {
         let Self { engine, user, mail, contains_panics } = *self;
-        let mut host = Host::new(node, others, engine, random);
+        let mut host = Host::new(node, others, engine, random).with_secrets(has_secrets);
         if contains_panics {
             host.contain_panics();
         }

@@ -48,6 +48,7 @@ pub struct AnySeed {
     pub(crate) follows: Option<GroupId>,
     /// Whether leadership is transferred only on request.
     pub(crate) keeps_leadership: bool,
+    pub(crate) has_secrets: bool,
     pub(crate) compare: CompareSchedule,
 }
 
@@ -88,7 +89,16 @@ impl AnySeed {
 
     pub(crate) fn of(group: GroupId, log: Box<dyn Replay>, service: Box<dyn Service>) -> Self {
         let compare = CompareSchedule::default();
-        Self { group, log, service, names: None, follows: None, keeps_leadership: false, compare }
+        Self {
+            group,
+            log,
+            service,
+            names: None,
+            follows: None,
+            keeps_leadership: false,
+            has_secrets: false,
+            compare,
+        }
     }
 
     /// Names the group's `service` and the `log` that it runs on. The directory stores both and
@@ -133,6 +143,13 @@ impl AnySeed {
         self.log.contain_panics();
         self.service.contain_panics();
         self
+    }
+
+    /// Keeps the group's steps out of the log at every level, because its commands hold secrets.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_secrets(self, has_secrets: bool) -> Self {
+        Self { has_secrets, ..self }
     }
 
     /// The number of the group.

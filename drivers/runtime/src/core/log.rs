@@ -117,6 +117,7 @@ pub(crate) trait Replay: Send {
         node: NodeId,
         others: Vec<NodeId>,
         name: Option<GroupId>,
+        has_secrets: bool,
         random: Random,
     ) -> Box<dyn GroupLog>;
 }
@@ -182,9 +183,10 @@ impl<L: HostedLog> Replay for Replaying<L> {
         node: NodeId,
         others: Vec<NodeId>,
         name: Option<GroupId>,
+        has_secrets: bool,
         random: Random,
     ) -> Box<dyn GroupLog> {
-        let host = Host::new(node, others, self.0, random);
+        let host = Host::new(node, others, self.0, random).with_secrets(has_secrets);
         Box::new(match name {
             Some(group) => host.one_of_many(group).with_cadence(),
             None => host,

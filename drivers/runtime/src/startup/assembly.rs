@@ -271,7 +271,7 @@ impl NodeParts {
         let mut built = BuiltGroups::default();
         let recovered = std::mem::take(&mut self.recovery.groups);
         for (slot, (seed, recovered)) in seeds.into_iter().zip(recovered).enumerate() {
-            let AnySeed { group, log, service, follows, keeps_leadership, .. } = seed;
+            let AnySeed { group, log, service, follows, keeps_leadership, has_secrets, .. } = seed;
             let follows = follows.and_then(|other| self.net.groups.slot(other));
             built.followers.extend(follows.map(|other| (GroupSlot(slot), other)));
             let before = recovered.before();
@@ -300,7 +300,7 @@ impl NodeParts {
                 false => Vec::new(),
             };
             let name = Some(group).filter(|_| self.net.groups.len() > 1);
-            let log = log.host(self.net.me, others, name, self.random.fork());
+            let log = log.host(self.net.me, others, name, has_secrets, self.random.fork());
             built.groups.push(Group::new(log, opened.user, group_state, status, position));
         }
         built

@@ -10,16 +10,17 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
 use super::config::is_allowed;
 use super::{der, version_1};
-use crate::Policy;
+use crate::{Certificate, Policy, worker_service};
 
 /// Accepts any node's certificate regardless of host name, because nodes move and learn addresses
-/// from each other.
+/// from each other. A worker has fewer rights, and is accepted only at its own host.
 #[derive(Debug)]
 pub(super) struct AnyNode {
     pub(super) verifier: Arc<WebPkiServerVerifier>,
     /// Decides first, if the policy accepts certificates that `verifier` refuses.
     pub(super) lenient: Option<Arc<version_1::Verifier>>,
     pub(super) accepts_any_name: bool,
+    pub(super) has_workers: bool,
     pub(super) policy: Policy,
 }
 
@@ -34,15 +35,19 @@ impl ServerCertVerifier for AnyNode {
     ) -> Result<ServerCertVerified, Error> {
         // rustls checks the host name last, after the chain, the validity period and revocation.
         let usual = || self.verifier.verify_server_cert(own, above, host, ocsp, now).map(drop);
-        match self.lenient.as_ref().and_then(|lenient| lenient.decide(own)).unwrap_or_else(usual) {
-            Ok(())
-            | Err(Error::InvalidCertificate(
+        let verdict = self.lenient.as_ref().and_then(|lenient| lenient.decide(own));
+        let is_for_host = match verdict.unwrap_or_else(usual) {
+            Ok(()) => true,
+            Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => {}
+            )) => false,
             Err(error) => return Err(error),
-        }
-        let is_node = self.accepts_any_name
-            || der::certificate(own).is_some_and(|certificate| certificate.is_node());
+        };
+        let is_expected = |shown: Certificate| {
+            shown.is_node()
+                || self.has_workers && is_for_host && worker_service(&shown.name).is_some()
+        };
+        let is_node = self.accepts_any_name || der::certificate(own).is_some_and(is_expected);
         match is_node && is_allowed(Some(own), &self.policy) {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(CertificateError::ApplicationVerificationFailure.into()),

@@ -1,109 +1,38 @@
 //! Builds rustls configurations from files. Every error names its file.
 
-use std::fmt::Display;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime,
 };
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{
+    ClientHello, NoServerSessionStorage, ParsedCertificate, ResolvesServerCert,
+    WebPkiClientVerifier,
+};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{
-    CipherSuite, ClientConfig, Error, InconsistentKeys, RootCertStore, ServerConfig,
+    CipherSuite, ClientConfig, InconsistentKeys, RootCertStore, ServerConfig,
     SupportedProtocolVersion,
 };
-use synod_error::{ErrorMessage, message};
+use synod_error::ErrorMessage;
+use synod_io::clock;
 
 use super::any_node::AnyNode;
-use super::{Usage, der, explain, version_1};
-use crate::{Certificate, Files, NODE, Pem, Policy};
-
-/// Maximum size of a file. A revocation list of this size names 100,000 certificates.
-const MAX_BYTES: u64 = 8 << 20;
+use super::error::{Defect, Error};
+use super::screen::{Screen, Screened, Unverified};
+use super::texts::{Pair, Texts, all, check_unencrypted, describe};
+use super::{Usage, der, issuing, version_1};
+use crate::{Certificate, Files, NODE, Pem, Policy, worker_service};
 
 /// The name of HTTP/2 in ALPN (RFC 9113, section 3.2).
 pub(super) const HTTP2: &[u8] = b"h2";
-
-const NO_SUITE: &str = "the allowed TLS versions and cipher suites leave no cipher suite";
-
-/// The contents of the files; empty for a file that is not configured.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Texts {
-    ca: Vec<u8>,
-    /// A certificate chain and its key.
-    own: [Vec<u8>; 2],
-    outgoing: [Vec<u8>; 2],
-    revoked: Vec<u8>,
-}
-
-impl Texts {
-    pub(super) fn in_memory(Pem { authorities, chain, key }: Pem) -> Self {
-        let own = [chain.into(), key.into()];
-        Self { ca: authorities.into(), own, outgoing: Default::default(), revoked: Vec::new() }
-    }
-
-    pub(super) fn read(files: &Files, policy: &Policy) -> Result<Self, ErrorMessage> {
-        let pair = |paths: &Option<(PathBuf, PathBuf)>| match paths {
-            Some((certificate, key)) => Ok::<_, ErrorMessage>([read(certificate)?, read(key)?]),
-            None => Ok(Default::default()),
-        };
-        Ok(Self {
-            ca: read(&files.ca)?,
-            own: pair(&files.own)?,
-            outgoing: pair(&policy.outgoing)?,
-            revoked: files.revoked.as_deref().map_or(Ok(Vec::new()), read)?,
-        })
-    }
-}
-
-/// Reads a file, without a leading byte order mark.
-pub(super) fn read(path: &Path) -> Result<Vec<u8>, ErrorMessage> {
-    let mut bytes = Vec::new();
-    match File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes)) {
-        Ok(count) if count as u64 > MAX_BYTES => Err(about(path, "it has more than 8 MiB")),
-        Ok(_) => Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).into()),
-        Err(error) => Err(message!("cannot read {}: {error}", path.display())),
-    }
-}
-
-pub(super) fn about(path: &Path, why: impl Display) -> ErrorMessage {
-    message!("{}: {why}", path.display())
-}
-
-/// Parses all PEM objects of one kind. Fails if there are none.
-pub(super) fn all<T: PemObject>(
-    path: &Path,
-    text: &[u8],
-    what: &str,
-) -> Result<Vec<T>, ErrorMessage> {
-    let all: Result<Vec<T>, _> = T::pem_slice_iter(text).collect();
-    let all = all.map_err(|error| about(path, format!("it is damaged: {error}")))?;
-    if all.is_empty() { Err(about(path, format!("it has no {what} in PEM"))) } else { Ok(all) }
-}
-
-pub(super) fn describe(path: &Path, certificate: &[u8]) -> Result<Certificate, ErrorMessage> {
-    der::certificate(certificate).ok_or_else(|| about(path, "a certificate in it is damaged"))
-}
-
-/// Refuses a key that has a passphrase, in the PEM of PKCS #8 or in the older one of OpenSSL.
-pub(super) fn check_unencrypted(path: &Path, key: &[u8]) -> Result<(), ErrorMessage> {
-    let text = String::from_utf8_lossy(key);
-    if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
-        let why = "the key is encrypted, and synod asks for no passphrase; decrypt it with `openssl pkey -in FILE \
-                   -out NEW.key`";
-        return Err(about(path, why));
-    }
-    Ok(())
-}
 
 /// The rustls configurations for new connections.
 pub(super) struct Configs {
@@ -113,71 +42,84 @@ pub(super) struct Configs {
     /// The verifier for the certificates of servers.
     servers: Arc<dyn ServerCertVerifier>,
     own: Option<CertificateDer<'static>>,
-    pub(super) first_to_expire: Certificate,
+    public: Option<CertificateDer<'static>>,
+    /// The authorities, and all certificates in this side's chains.
+    pub(super) chains: Vec<Link>,
     pub(super) revoked: usize,
+}
+
+/// A certificate on which this side depends.
+pub(super) struct Link {
+    pub(super) certificate: Certificate,
+    pub(super) is_authority: bool,
+    /// For a certificate that renews itself: the time from which its renewal is overdue.
+    pub(super) overdue_at: Option<SystemTime>,
 }
 
 impl Configs {
     pub(super) fn of(
         files: &Files,
         texts: &Texts,
-        usage: Usage,
-        policy: &Policy,
-    ) -> Result<Self, ErrorMessage> {
-        let mut certificates = Vec::new();
+        (usage, policy): (Usage, &Policy),
+        screen: &Arc<Screen>,
+    ) -> Result<Self, Error> {
+        let mut chains = Vec::new();
         let mut roots = RootCertStore::empty();
-        let listed: Vec<CertificateDer<'_>> = all(&files.ca, &texts.ca, "certificate")?;
+        let ca = texts.ca.clone()?;
+        let listed: Vec<CertificateDer<'_>> = all(&files.ca, &ca, "certificate")?;
         for root in &listed {
-            certificates.push(describe(&files.ca, root)?);
-            roots.add(root.clone()).map_err(|error| about(&files.ca, error))?;
+            let certificate = describe(&files.ca, root)?;
+            chains.push(Link { certificate, is_authority: true, overdue_at: None });
+            roots.add(root.clone()).map_err(|error| unusable(error).of(&files.ca))?;
         }
         let roots = Arc::new(roots);
         let lenient = Policy { accepts_version_1: true, accepts_pinned: true, ..Policy::default() };
-        let mut trust = Trust { provider: provider(policy), roots, listed, usage, policy };
-        if usage == Usage::Client && texts.ca.starts_with(Pem::ANY_HOST.as_bytes()) {
+        let has_roster = Screen::is_roster(&ca);
+        let provider = provider(policy);
+        let mut trust = Trust { provider, roots, listed, has_roster, usage, policy };
+        if usage == Usage::Client && ca.starts_with(Pem::ANY_HOST.as_bytes()) {
             (trust.usage, trust.policy) = (Usage::Peer, &lenient);
         }
+
         let lists: Vec<CertificateRevocationListDer<'_>> = match &files.revoked {
-            Some(path) => all(path, &texts.revoked, "revocation list")?,
+            Some(path) => all(path, &texts.revoked.clone()?, "revocation list")?,
             None => Vec::new(),
         };
         let revoked = lists.iter().filter_map(|list| der::revoked(list)).flatten().count();
         let (servers, clients) = trust
             .verifiers(lists, policy.clone())
-            .map_err(|error| about(files.revoked.as_ref().unwrap_or(&files.ca), error))?;
-
-        let own = files.own.as_ref().map(|paths| trust.load(paths, &texts.own, &mut certificates));
-        let own = own.transpose()?;
-        let outgoing = match &policy.outgoing {
-            Some(paths) => Some(trust.load(paths, &texts.outgoing, &mut certificates)?),
-            None => own.clone(),
+            .map_err(|defect| defect.of(files.revoked.as_ref().unwrap_or(&files.ca)))?;
+        let servers: Arc<dyn ServerCertVerifier> = match usage {
+            Usage::Unverified => Arc::new(Unverified { verifier: servers }),
+            _ => Arc::new(Screened { verifier: servers, screen: screen.clone() }),
         };
+
+        let mut load = |paths, pair: &Result<Pair, Error>| trust.load(paths, pair, &mut chains);
+        let own = load(&files.own, &texts.own)?;
+        let outgoing = load(&policy.outgoing, &texts.outgoing)?.or_else(|| own.clone());
+        let public = load(&policy.public, &texts.public)?;
         if let (Usage::Node | Usage::Peer, Some(own), Some(outgoing)) = (usage, &own, &outgoing) {
             trust.check_node(own, outgoing)?;
         }
 
-        let clients = match usage {
+        let clients: Arc<dyn ClientCertVerifier> = match usage {
             Usage::Server { asks_for_certificates: false } => {
                 WebPkiClientVerifier::no_client_auth()
             }
-            _ => clients,
+            _ => Arc::new(Screened { verifier: clients, screen: screen.clone() }),
         };
         let server = match (usage, &own) {
-            (Usage::Client, _) => None,
-            (_, Some(own)) => Some((trust.server(clients.clone(), own)?, clients)),
-            (_, None) => return Err("a node needs a certificate and a key".into()),
+            (Usage::Client | Usage::Unverified, _) => None,
+            (_, Some(own)) => Some((trust.server(clients.clone(), own, public.as_ref())?, clients)),
+            (_, None) => return Err(Error::NoOwnCertificate),
         };
         let client = trust.client(servers.clone(), outgoing.as_ref())?;
-        let first_to_expire =
-            certificates.into_iter().min_by_key(|certificate| certificate.expires);
-        Ok(Self {
-            client,
-            server,
-            servers,
-            own: own.map(|own| own.key.cert[0].clone()),
-            revoked,
-            first_to_expire: first_to_expire.expect("there is an authority"),
-        })
+        let [own, public] = [own, public].map(|own| own.map(|own| own.key.cert[0].clone()));
+        Ok(Self { client, server, servers, own, public, chains, revoked })
+    }
+
+    pub(super) fn has_public_for(&self, host: &str) -> bool {
+        self.public.as_ref().is_some_and(|public| is_for(public, host))
     }
 
     pub(super) fn is_for(&self, host: &str) -> bool {
@@ -185,8 +127,8 @@ impl Configs {
     }
 
     /// Checks that a node would accept this chain from a server that it dials.
-    pub(super) fn check_server(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
-        check_server(&*self.servers, chain)
+    pub(super) fn check_server(&self, chain: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
+        check_server(&*self.servers, chain, UnixTime::now())
     }
 
     /// Applies `policy` to the chain of a caller, which the handshake has verified.
@@ -219,10 +161,18 @@ pub(super) fn is_allowed(certificate: Option<&CertificateDer<'_>>, policy: &Poli
         && (hosts.is_empty() || certificate.is_some_and(has_host))
 }
 
-fn check_server(nodes: &dyn ServerCertVerifier, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
-    let (own, above) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+fn check_server(
+    nodes: &dyn ServerCertVerifier,
+    chain: &[CertificateDer<'_>],
+    now: UnixTime,
+) -> Result<(), rustls::Error> {
+    let (own, above) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
     let any = ServerName::try_from(NODE).expect("it is a name");
-    nodes.verify_server_cert(own, above, &any, &[], UnixTime::now()).map(drop)
+    nodes.verify_server_cert(own, above, &any, &[], now).map(drop)
+}
+
+fn unusable(error: impl std::fmt::Display) -> Defect {
+    Defect::Unusable(ErrorMessage::new(error))
 }
 
 #[allow(deprecated, reason = "ring has no post-quantum key exchange: decision 23")]
@@ -249,9 +199,20 @@ struct Own<'a> {
     key: Arc<CertifiedKey>,
 }
 
-impl Own<'_> {
-    fn resolver(&self) -> Arc<SingleCertAndKey> {
-        Arc::new(SingleCertAndKey::from(self.key.clone()))
+/// Presents the public certificate to clients that ask for one of its names. Nodes dial each other
+/// at the same ports, so the names in the node's own certificate always get that one.
+#[derive(Debug)]
+struct ByName {
+    own: Arc<CertifiedKey>,
+    public: Option<Arc<CertifiedKey>>,
+}
+
+impl ResolvesServerCert for ByName {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let is_asked =
+            |key: &CertifiedKey| hello.server_name().is_some_and(|name| is_for(&key.cert[0], name));
+        let public = self.public.as_ref().filter(|public| is_asked(public) && !is_asked(&self.own));
+        Some(public.unwrap_or(&self.own).clone())
     }
 }
 
@@ -261,6 +222,7 @@ struct Trust<'a> {
     roots: Arc<RootCertStore>,
     /// The certificates from which `roots` was built.
     listed: Vec<CertificateDer<'static>>,
+    has_roster: bool,
     usage: Usage,
     policy: &'a Policy,
 }
@@ -268,27 +230,34 @@ struct Trust<'a> {
 type Verifiers = (Arc<dyn ServerCertVerifier>, Arc<dyn ClientCertVerifier>);
 
 impl Trust<'_> {
-    /// Parses a chain and its key, and adds the chain's first certificate to `described`.
+    /// Parses a chain and its key, if they are configured, and adds the chain to `chains`.
     fn load<'a>(
         &self,
-        (path, key_path): &'a (PathBuf, PathBuf),
-        [chain, key]: &[Vec<u8>; 2],
-        described: &mut Vec<Certificate>,
-    ) -> Result<Own<'a>, ErrorMessage> {
+        paths: &'a Option<(PathBuf, PathBuf)>,
+        pair: &Result<Pair, Error>,
+        chains: &mut Vec<Link>,
+    ) -> Result<Option<Own<'a>>, Error> {
+        let Some((path, key_path)) = paths else { return Ok(None) };
+        let [chain, key] = pair.as_ref().map_err(Error::clone)?;
         let chain: Vec<CertificateDer<'_>> = all(path, chain, "certificate")?;
-        described.push(describe(path, &chain[0])?);
+        for (place, link) in chain.iter().enumerate() {
+            let certificate = describe(path, link)?;
+
+            // A renewal is due after half of the lifetime.
+            let issued_at = issuing::issued_at(link).filter(|_| self.has_roster && place == 0);
+            let lifetime = issued_at.and_then(|at| certificate.expires.duration_since(at).ok());
+            let overdue_at = lifetime.map(|lifetime| certificate.expires - lifetime / 4);
+            chains.push(Link { certificate, is_authority: place > 0, overdue_at });
+        }
         let version_1_key = der::version_1(&chain[0]).map(|own| own.encoded_key_info.to_vec());
         if version_1_key.is_some() && !self.policy.accepts_version_1 {
-            let why = "it is an X.509 version 1 certificate, and version 3 is needed; issue it with an \
-                       extension, such as extendedKeyUsage or subjectAltName";
-            return Err(about(path, why));
+            return Err(Defect::Version1.of(path));
         }
 
         check_unencrypted(key_path, key)?;
         let key: PrivateKeyDer<'_> = all(key_path, key, "unencrypted private key")?.remove(0);
-        let key = self.provider.key_provider.load_private_key(key).map_err(|_| {
-            about(key_path, format!("the key is damaged or unsupported; {}", explain::KEY_TYPES))
-        })?;
+        let key = self.provider.key_provider.load_private_key(key);
+        let key = key.map_err(|_| Defect::UnsupportedKey.of(key_path))?;
         let both = CertifiedKey::new(chain, key);
         let matched = match version_1_key {
             Some(listed) if both.key.public_key().is_some_and(|own| *own == *listed) => Ok(()),
@@ -296,12 +265,10 @@ impl Trust<'_> {
             None => both.keys_match(),
         };
         matched.map_err(|error| match error {
-            Error::InconsistentKeys(_) => {
-                about(key_path, format!("it is not the key of {}", path.display()))
-            }
-            error => about(path, explain::words(&error)),
+            rustls::Error::InconsistentKeys(_) => Defect::WrongKey(path.clone()).of(key_path),
+            error => Defect::Refused(error).of(path),
         })?;
-        Ok(Own { path, key: Arc::new(both) })
+        Ok(Some(Own { path, key: Arc::new(both) }))
     }
 
     /// An authority that has no list has revoked nothing. A node that is dialled must have the
@@ -310,7 +277,7 @@ impl Trust<'_> {
         &self,
         lists: Vec<CertificateRevocationListDer<'static>>,
         names: Policy,
-    ) -> Result<Verifiers, ErrorMessage> {
+    ) -> Result<Verifiers, Defect> {
         // Revocation lists cannot be checked for the additional certificates.
         let is_lenient = self.policy.accepts_version_1 && lists.is_empty();
         let servers =
@@ -324,7 +291,7 @@ impl Trust<'_> {
         let is_required = self.usage == Usage::Peer || self.policy.requires_certificate;
         let clients = if is_required { clients } else { clients.allow_unauthenticated() }.build();
         let both = servers.and_then(|servers| Ok((servers, clients?)));
-        let (servers, mut clients) = both.map_err(ErrorMessage::new)?;
+        let (servers, mut clients) = both.map_err(unusable)?;
 
         let lenient = is_lenient.then(|| {
             Arc::new(version_1::Verifier {
@@ -339,31 +306,44 @@ impl Trust<'_> {
             clients = lenient.clone();
         }
         let accepts_any_name = match self.usage {
-            Usage::Client | Usage::Server { .. } => return Ok((servers, clients)),
+            Usage::Client | Usage::Unverified | Usage::Server { .. } => {
+                return Ok((servers, clients));
+            }
             Usage::Node => false,
             Usage::Peer => true,
         };
-        Ok((
-            Arc::new(AnyNode { verifier: servers, lenient, accepts_any_name, policy: names }),
-            clients,
-        ))
+        let has_workers = self.has_roster;
+        let nodes =
+            AnyNode { verifier: servers, lenient, accepts_any_name, has_workers, policy: names };
+        Ok((Arc::new(nodes), clients))
     }
 
     /// Checks that other nodes would accept `own` from a server, and `outgoing` from a client.
-    fn check_node(&self, own: &Own<'_>, outgoing: &Own<'_>) -> Result<(), ErrorMessage> {
-        let name = describe(own.path, &own.key.cert[0])?.name;
-        if name != NODE && self.usage == Usage::Node {
-            let why = format!("its common name is {name:?}, and that of a node must be {NODE:?}");
-            return Err(about(own.path, why));
+    fn check_node(&self, own: &Own<'_>, outgoing: &Own<'_>) -> Result<(), Error> {
+        let Certificate { name, expires, .. } = describe(own.path, &own.key.cert[0])?;
+        let is_worker = self.has_roster && worker_service(&name).is_some();
+        if name != NODE && !is_worker && self.usage == Usage::Node {
+            return Err(Defect::NotOfNode(name).of(own.path));
         }
 
+        // A machine with a roster renews an expired certificate once it runs.
+        let now = if self.has_roster {
+            clock::now().min(clock::since_epoch(expires))
+        } else {
+            clock::now()
+        };
+        let now = UnixTime::since_unix_epoch(now);
+
         // The allowed names are those of the other nodes, and need not include this one.
-        let (nodes, clients) = self.verifiers(Vec::new(), Policy::default())?;
-        check_server(&*nodes, &own.key.cert)
-            .map_err(|error| about(own.path, explain::words(&error)))?;
+        let verifiers = self.verifiers(Vec::new(), Policy::default());
+        let (nodes, clients) = verifiers.map_err(|defect| defect.of(own.path))?;
+        if !is_worker {
+            let verified = check_server(&*nodes, &own.key.cert, now);
+            verified.map_err(|error| Defect::Refused(error).of(own.path))?;
+        }
         let chain = &outgoing.key.cert;
-        let verified = clients.verify_client_cert(&chain[0], &chain[1..], UnixTime::now());
-        verified.map(drop).map_err(|error| about(outgoing.path, explain::words(&error)))
+        let verified = clients.verify_client_cert(&chain[0], &chain[1..], now);
+        verified.map(drop).map_err(|error| Defect::Refused(error).of(outgoing.path))
     }
 
     fn versions(&self) -> Vec<&'static SupportedProtocolVersion> {
@@ -377,11 +357,14 @@ impl Trust<'_> {
         &self,
         clients: Arc<dyn ClientCertVerifier>,
         own: &Own<'_>,
-    ) -> Result<Arc<ServerConfig>, ErrorMessage> {
+        public: Option<&Own<'_>>,
+    ) -> Result<Arc<ServerConfig>, Error> {
         let builder = ServerConfig::builder_with_provider(self.provider.clone());
-        let builder = builder.with_protocol_versions(&self.versions()).map_err(|_| NO_SUITE)?;
+        let builder =
+            builder.with_protocol_versions(&self.versions()).map_err(|_| Error::NoCipherSuite)?;
+        let keys = ByName { own: own.key.clone(), public: public.map(|public| public.key.clone()) };
         let mut config =
-            builder.with_client_cert_verifier(clients).with_cert_resolver(own.resolver());
+            builder.with_client_cert_verifier(clients).with_cert_resolver(Arc::new(keys));
         (config.session_storage, config.send_tls13_tickets) =
             (Arc::new(NoServerSessionStorage {}), 0);
 
@@ -396,14 +379,17 @@ impl Trust<'_> {
         &self,
         servers: Arc<dyn ServerCertVerifier>,
         own: Option<&Own<'_>>,
-    ) -> Result<Arc<ClientConfig>, ErrorMessage> {
+    ) -> Result<Arc<ClientConfig>, Error> {
         // TLS 1.2 is for other programs. Every node has TLS 1.3, which also hides the certificates.
         let versions = if self.usage == Usage::Node { vec![&TLS13] } else { self.versions() };
         let builder = ClientConfig::builder_with_provider(self.provider.clone());
-        let builder = builder.with_protocol_versions(&versions).map_err(|_| NO_SUITE)?;
+        let builder =
+            builder.with_protocol_versions(&versions).map_err(|_| Error::NoCipherSuite)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(servers);
         let mut config = match own {
-            Some(own) => builder.with_client_cert_resolver(own.resolver()),
+            Some(own) => {
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own.key.clone())))
+            }
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();

@@ -5,7 +5,9 @@ use std::iter::from_fn;
 use std::ops::Range;
 use std::time::SystemTime;
 
-use crate::Certificate;
+use ring::digest::{Context, SHA256};
+
+use crate::{Certificate, CertificateId};
 
 const INTEGER: u8 = 0x02;
 const UTC_TIME: u8 = 0x17;
@@ -93,22 +95,56 @@ pub(super) fn public_key(key_info: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((parts.next()?, parts.next()?.strip_prefix(&[0])?))
 }
 
-pub(super) fn certificate(bytes: &[u8]) -> Option<Certificate> {
+/// The serial number, the issuer, the validity and the subject of a certificate.
+fn fields(bytes: &[u8]) -> Option<[&[u8]; 4]> {
     let mut fields = signed(bytes)?.filter(|(tag, _)| *tag != VERSION).map(|(_, value)| value);
-    let (serial, validity, subject) = (fields.next()?, fields.nth(2)?, fields.next()?);
+    Some([fields.next()?, fields.nth(1)?, fields.next()?, fields.next()?])
+}
+
+pub(super) fn certificate(bytes: &[u8]) -> Option<Certificate> {
+    let [serial, _, validity, subject] = fields(bytes)?;
+    let (tag, not_after) = values(validity).nth(1)?;
+    let expires = time(tag, not_after)?;
+    Some(Certificate { name: common_name_in(subject), serial: serial.into(), expires })
+}
+
+fn common_name_in(subject: &[u8]) -> String {
     let attributes = values(subject).flat_map(|(_, set)| values(set));
     let mut names = attributes.filter_map(|(_, attribute)| {
         let mut parts = values(attribute).map(|(_, part)| part);
         (parts.next()? == COMMON_NAME).then(|| parts.next())?
     });
-    let (tag, not_after) = values(validity).nth(1)?;
     // A certificate with two names gets none, since the authority may have checked only the other.
     let name = names.next().filter(|_| names.next().is_none() && is_whole(subject));
-    Some(Certificate {
-        name: String::from_utf8_lossy(name.unwrap_or_default()).into(),
-        serial: serial.into(),
-        expires: time(tag, not_after)?,
-    })
+    String::from_utf8_lossy(name.unwrap_or_default()).into()
+}
+
+pub(super) fn issuer_name(bytes: &[u8]) -> Option<String> {
+    fields(bytes).map(|[_, issuer, ..]| common_name_in(issuer))
+}
+
+pub(super) fn not_before(bytes: &[u8]) -> Option<SystemTime> {
+    let [_, _, validity, _] = fields(bytes)?;
+    let (tag, text) = values(validity).next()?;
+    time(tag, text)
+}
+
+pub(super) fn id(bytes: &[u8]) -> Option<CertificateId> {
+    fields(bytes).map(|[serial, issuer, ..]| id_of(issuer, serial))
+}
+
+fn id_of(issuer: &[u8], serial: &[u8]) -> CertificateId {
+    let mut hash = Context::new(&SHA256);
+    hash.update(&(issuer.len() as u64).to_be_bytes());
+    hash.update(issuer);
+    hash.update(serial);
+    hash.finish().as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+/// The certificates that a list names.
+pub(super) fn revoked_ids(bytes: &[u8]) -> Option<Vec<CertificateId>> {
+    let (_, issuer) = signed(bytes)?.filter(|(tag, _)| *tag == SEQUENCE).nth(1)?;
+    Some(revoked(bytes)?.iter().map(|serial| id_of(issuer, serial)).collect())
 }
 
 /// The subject of a certificate in the notation of RFC 2253, which starts with the last attribute.

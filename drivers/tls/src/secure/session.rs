@@ -13,9 +13,9 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::config::HTTP2;
 use super::read_ahead::{READ_BYTES, ReadAhead};
-use super::{Tls, Usage, der, explain};
+use super::{Tls, Usage, der, explain, issuing};
 use crate::stream::Duplex;
-use crate::{Certificate, NODE, Refused, send_and_close};
+use crate::{Certificate, NODE, Provenance, Refused, send_and_close};
 
 /// The certificates that the other side has shown, in DER.
 type Chain = Vec<Vec<u8>>;
@@ -123,6 +123,18 @@ impl Session {
         self.certificate.as_ref()
     }
 
+    pub(crate) fn provenance(&self) -> Option<Provenance> {
+        let chain = self.stream.get_ref().1.peer_certificates()?;
+        let own = chain.first()?;
+        let ends = chain.iter().filter_map(|link| Some(der::certificate(link)?.expires));
+        Some(Provenance {
+            id: der::id(own)?,
+            issued_at: issuing::issued_at(own),
+            chain_expires: ends.min()?,
+            is_recorded: self.tls.0.screen.has_roster(),
+        })
+    }
+
     pub(crate) fn shown_chain(&self) -> Vec<Vec<u8>> {
         chain_of(self.stream.get_ref().1)
     }
@@ -160,8 +172,11 @@ impl Session {
         if let Some((_, clients)) = &configs.server
             && let Some(chain @ [own, above @ ..]) = self.stream.get_ref().1.peer_certificates()
         {
-            // A peer may listen with a certificate that is not valid for a client.
+            let screen = &self.tls.0.screen;
             let verified = match self.stream {
+                // A recorded key outlasts its certificates, so a renewal ends no connection.
+                _ if screen.has_roster() => screen.check(own, above),
+                // A peer may listen with a certificate that is not valid for a client.
                 TlsStream::Client(_) => configs.check_server(chain),
                 TlsStream::Server(_) => {
                     clients.verify_client_cert(own, above, UnixTime::now()).map(drop)

@@ -1,5 +1,8 @@
 //! Tests of loopback connections, and of both sides' error messages.
 
+mod changes;
+mod roster;
+
 use std::io::{ErrorKind, Read};
 use std::path::PathBuf;
 use std::time::Duration;

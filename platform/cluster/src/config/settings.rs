@@ -35,6 +35,7 @@ const OTHER_VARIABLES: &[&str] = &[
     "JOBS",
     "JOB_FOLDER",
     "JOB_WORKER",
+    "JOIN_TOKEN",
     "KEY",
     "LAB_MODULE",
     "LIMIT_MEMORY",

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use synod_tls::address::host;
-use synod_tls::{Connector, Files, Mode, Tls};
+use synod_tls::{Connector, Files, Mode, Policy, Tls};
 
 use super::{AUTH, Cluster, Node};
 use crate::error::{Error, Kind, Result};
@@ -109,8 +109,18 @@ impl Node {
     /// The node's connector for other nodes. Its TLS settings, if any, are also used for accepting.
     ///
     /// # Errors
-    /// If a file cannot be used, or the node has users but no TLS.
+    /// If a file cannot be used, or the node has users or a secured directory but no TLS.
     pub fn connector(&self) -> Result<Connector> {
+        self.connector_with(Policy::default())
+    }
+
+    /// Like [`connector`](Self::connector), under a policy.
+    ///
+    /// # Errors
+    /// As [`connector`](Self::connector).
+    #[doc(hidden)]
+    pub fn connector_with(&self, policy: Policy) -> Result<Connector> {
+        crate::secured::check(self)?;
         let settings = match &self.tls {
             Some(settings) => settings,
             // A restore of a secure cluster must not start unprotected by accident.
@@ -122,7 +132,7 @@ impl Node {
             None => return Ok(Connector::default()),
         };
         let mode = if settings.accept_plain { Mode::Accept } else { Mode::Require };
-        let tls = Tls::node(settings.files(), mode)
+        let tls = Tls::node_with(settings.files(), mode, policy)
             .map_err(|error| unusable(format!("[tls] {error}")))?;
         Ok(Connector::new(tls))
     }

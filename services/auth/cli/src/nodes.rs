@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
+use futures_util::future::join_all;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use synod_auth_core::{Command, Response};
+use synod_auth_server::wire::Access;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::target::ClusterArgs;
@@ -16,7 +19,6 @@ use synod_cluster::config::Node;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_net::{Error, Failover, Outcome, Retry};
 use synod_tls::Connector;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// More than the largest possible listing of users and roles.
@@ -70,20 +72,86 @@ impl AccessArgs {
         }
         let timeout =
             Duration::from_millis(self.cluster.timeout_ms.unwrap_or(10_000).min(u32::MAX.into()));
-        Ok(Nodes { addresses, timeout, json: self.cluster.json })
+        Ok(Nodes::new(addresses, timeout, self.cluster.json))
+    }
+}
+
+/// Prints the confirmation of a change.
+pub(crate) fn print_done(what: &str, json: bool) {
+    if json {
+        print_json(&json!({ "done": what }));
+    } else {
+        outln!("done: {what}");
     }
 }
 
 impl Nodes {
+    pub(crate) fn new(addresses: Vec<String>, timeout: Duration, json: bool) -> Self {
+        Self { addresses, timeout, json }
+    }
+
+    pub(crate) fn print_done(&self, what: &str) {
+        print_done(what, self.json);
+    }
+
     /// Makes a change and prints a confirmation.
     pub(crate) async fn change_and_print(&self, command: &Command) -> Result<()> {
-        self.change(command).await?;
-        if self.json {
-            print_json(&json!({ "done": command.to_string() }));
-        } else {
-            outln!("done: {command}");
+        self.change(command).await.map(|()| self.print_done(&command.to_string()))
+    }
+
+    /// Sends a request of `synod access`.
+    pub(crate) async fn access<T: DeserializeOwned>(&self, request: &Access) -> Result<T> {
+        self.ask("access", &json!(request).to_string()).await
+    }
+
+    /// All members that have an HTTP address. The user may have named only one.
+    pub(crate) async fn members(&self) -> Self {
+        #[derive(Deserialize)]
+        struct Listed {
+            http: Option<String>,
+            client: Option<String>,
+            seat: String,
         }
-        Ok(())
+        let answers = self.get_each::<Vec<Listed>>("/members").await;
+        let listed = answers.into_iter().filter_map(|(_, answer)| answer.ok()).max_by_key(Vec::len);
+        let listed = listed.into_iter().flatten().filter(|member| member.seat != "arbiter");
+        let mut addresses =
+            Vec::from_iter(listed.filter_map(|member| member.http.or(member.client)));
+        if addresses.is_empty() {
+            addresses.clone_from(&self.addresses);
+        }
+        Self { addresses, ..*self }
+    }
+
+    /// Asks all nodes at once.
+    pub(crate) async fn ask_each<T: DeserializeOwned>(
+        &self,
+        route: &str,
+        body: &str,
+    ) -> Vec<(String, Result<T>)> {
+        self.send_each(&request(route, body)).await
+    }
+
+    /// Gets a page of all nodes at once.
+    pub(crate) async fn get_each<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Vec<(String, Result<T>)> {
+        self.send_each(&Request::get(path)).await
+    }
+
+    async fn send_each<T: DeserializeOwned>(&self, request: &Request) -> Vec<(String, Result<T>)> {
+        let answers = self
+            .send_to_all(request)
+            .await
+            .into_iter()
+            .map(|answer| parse(&answer.map_err(|error| Failure::new(Exit::NotDone, error))?));
+        self.addresses.iter().cloned().zip(answers).collect()
+    }
+
+    async fn send_to_all(&self, request: &Request) -> Vec<std::result::Result<Bytes, Error>> {
+        let timeout = self.timeout.min(2 * CONNECT_TIMEOUT);
+        join_all(self.addresses.iter().map(|address| send(address, request, timeout))).await
     }
 
     /// Makes a change, and waits until every node that can be reached has it.
@@ -91,13 +159,19 @@ impl Nodes {
         let response: Response = self.ask("change", &json!(command).to_string()).await?;
         response
             .map_err(|why| Failure::new(Exit::NotDone, format!("{why}; nothing was changed")))?;
-        let timeout = self.timeout.min(2 * CONNECT_TIMEOUT);
-        let mut confirmations = JoinSet::new();
-        for address in self.addresses.clone() {
-            confirmations.spawn(async move { post(&address, "me", "", timeout).await });
-        }
-        for error in confirmations.join_all().await.into_iter().filter_map(std::result::Result::err)
-        {
+        self.confirm().await;
+        Ok(())
+    }
+
+    /// Waits until every node that can be reached has all changes. Returns the errors of the others.
+    pub(crate) async fn confirm_quietly(&self) -> Vec<Error> {
+        let answers = self.send_to_all(&request("me", "")).await;
+        answers.into_iter().filter_map(std::result::Result::err).collect()
+    }
+
+    /// Like [`confirm_quietly`](Self::confirm_quietly), and names the other nodes.
+    pub(crate) async fn confirm(&self) {
+        for error in self.confirm_quietly().await {
             // A refusal may be the effect of this very change.
             if !matches!(error.outcome, Outcome::Denied | Outcome::Refused) {
                 note!(
@@ -106,7 +180,6 @@ impl Nodes {
                 );
             }
         }
-        Ok(())
     }
 
     /// Tries the nodes in turn, until one answers or may have changed something. A request with an
@@ -115,7 +188,7 @@ impl Nodes {
         let deadline = Instant::now() + self.timeout;
         let attempt = |address: String| async move {
             let timeout = deadline.saturating_duration_since(Instant::now());
-            let result = post(&address, route, body, timeout).await;
+            let result = send(&address, &request(route, body), timeout).await;
             result.map_err(|error| match error.outcome {
                 Outcome::Unknown if body.is_empty() => {
                     Error::new(Outcome::Unavailable, &address, error.reason)
@@ -136,18 +209,24 @@ impl Nodes {
                 format!("{error}; the change may or may not take effect; check with `list`"),
             ),
         })?;
-        serde_json::from_slice(&response)
-            .map_err(|error| Failure::new(Exit::Unknown, format!("invalid response: {error}")))
+        parse(&response)
     }
 }
 
-async fn post(
+fn parse<T: DeserializeOwned>(response: &[u8]) -> Result<T> {
+    serde_json::from_slice(response)
+        .map_err(|error| Failure::new(Exit::Unknown, format!("invalid response: {error}")))
+}
+
+fn request(route: &str, body: &str) -> Request {
+    Request::post(format!("/auth/{route}"), body.to_owned())
+}
+
+async fn send(
     address: &str,
-    route: &str,
-    body: &str,
+    request: &Request,
     timeout: Duration,
 ) -> std::result::Result<Bytes, Error> {
     let client = Client::new(Connector::current(), Timeouts::new(CONNECT_TIMEOUT, timeout));
-    let request = Request::post(format!("/auth/{route}"), body.to_owned());
-    client.send(address, &request).await?.success().await?.bytes(MAX_RESPONSE_BYTES).await
+    client.send(address, request).await?.success().await?.bytes(MAX_RESPONSE_BYTES).await
 }

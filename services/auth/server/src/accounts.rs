@@ -1,13 +1,16 @@
 //! Access to users and roles for the etcd API.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use synod_auth_core::{Batch, Digest, Password, Response};
+use synod_auth_core::{Batch, Change, Command, Digest, Password, Response};
 use synod_consensus::Refusal;
 use synod_http::{Accounts, Pending};
 use synod_io::task::spawn_blocking;
 use synod_runtime::Outcome;
 use tokio::sync::{Semaphore, watch};
 
+use crate::keeper::Keeper;
 use crate::routes::{Group, catch_up};
 use crate::secrets;
 
@@ -15,12 +18,17 @@ pub(crate) struct GroupAccounts {
     group: Group,
     enforced: watch::Receiver<bool>,
     /// Lets one password be hashed at a time, since each takes 19 MiB.
-    hashing: std::sync::Arc<Semaphore>,
+    hashing: Arc<Semaphore>,
+    keeper: Option<Arc<Keeper>>,
 }
 
 impl GroupAccounts {
-    pub(crate) fn new(group: Group, enforced: watch::Receiver<bool>) -> Self {
-        Self { group, enforced, hashing: Semaphore::new(1).into() }
+    pub(crate) fn new(
+        group: Group,
+        enforced: watch::Receiver<bool>,
+        keeper: Option<Arc<Keeper>>,
+    ) -> Self {
+        Self { group, enforced, hashing: Semaphore::new(1).into(), keeper }
     }
 }
 
@@ -35,12 +43,22 @@ impl Accounts for GroupAccounts {
 
     fn change(&self, batch: &Batch) -> Pending<'_, Outcome<Response>> {
         let command = Bytes::from(batch.encode());
+        let removed = batch.changes.iter().find_map(|change| match change {
+            Change::Command(Command::RemoveUser(user)) => Some(user.clone()),
+            _ => None,
+        });
         Box::pin(async move {
-            match self.group.admit(&command, 2 * command.len()).await {
+            let outcome = match self.group.admit(&command, 2 * command.len()).await {
                 Ok(_memory) => self.group.write(command.clone()).await,
                 Err(exceeded) if exceeded.is_transient() => Outcome::Refused(Refusal::Busy),
                 Err(exceeded) => Outcome::Done(Err(exceeded.to_string())),
+            };
+            if let (Outcome::Done(Ok(())), Some(user), Some(keeper)) =
+                (&outcome, removed, &self.keeper)
+            {
+                keeper.end_user(&user).await;
             }
+            outcome
         })
     }
 
@@ -56,7 +74,10 @@ impl Accounts for GroupAccounts {
     }
 
     fn sign(&self, key: &Digest, bytes: &[u8]) -> Digest {
-        let tag = ring::hmac::sign(&ring::hmac::Key::new(ring::hmac::HMAC_SHA256, key), bytes);
+        // `key` is on the disk of every removed member, and the secret is not.
+        let secret = self.keeper.as_ref().and_then(|keeper| keeper.rights()?.session_secret());
+        let key = [&key[..], secret.as_slice().as_flattened()].concat();
+        let tag = ring::hmac::sign(&ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &key), bytes);
         tag.as_ref().try_into().expect("SHA-256 has 32 bytes")
     }
 }

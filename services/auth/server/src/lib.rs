@@ -10,18 +10,33 @@
 //! | `POST /auth/list` | `read` on `auth` | | a [`Listing`](synod_auth_core::Listing), linearizably |
 //! | `POST /auth/me` | to be a user | | the caller's name and permissions, once this node has all changes |
 //! | `POST /auth/secret` | `admin` on `auth` | `{"password": TEXT}`, or `"token"` | the password's hash, or a new token and its digest, for the console |
+//! | `POST /auth/access` | `admin` on `auth` | a request of `synod access` | see `wire` |
+//! | `POST /auth/callers` | `read` on `auth` | | this node's clients |
+//! | `POST /auth/hello`, `join`, `renew`, `directory`, `authority-key` | see `joining` | | |
 //!
-//! Next: `gate`, which checks passwords and tokens; [`secrets`], which makes them.
+//! Next: `gate`, which checks passwords and tokens; [`secrets`], which makes them; `keeper`, which keeps
+//! the node's certificate and revocations up to date.
 
+mod access;
 mod accounts;
 mod console;
+#[doc(hidden)]
+pub mod folder;
 mod gate;
 mod grants;
+mod joining;
+mod keeper;
 mod published;
+mod refusal;
 mod routes;
 pub mod secrets;
 mod service;
+mod settings;
+#[doc(hidden)]
+pub mod wire;
 
+#[doc(hidden)]
+pub use access::describe;
 pub use published::Published;
 pub use routes::{shown, shown_for, shown_with_accounts};
 pub use service::DECLARATION;

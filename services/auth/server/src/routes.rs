@@ -22,7 +22,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::accounts::GroupAccounts;
 use crate::gate::Guard;
-use crate::{Published, console, grants};
+use crate::keeper::{Keeper, KeeperLifecycle};
+use crate::{Published, access, console, grants, joining};
 
 /// More than the longest command that makes sense.
 const MAX_BYTES: usize = 256 << 10;
@@ -38,7 +39,7 @@ pub(crate) type Group = Handle<Published, Oneshot<Published>>;
 /// Call this within a runtime.
 #[must_use]
 pub fn shown(group: Group, rights: watch::Receiver<Option<Rights>>) -> Hosted {
-    routes(group, Guard::new(rights), None)
+    routes(group, Guard::new(rights), None, None)
 }
 
 /// As [`shown`], for a program that has only these services. Grants on any other are refused.
@@ -48,7 +49,7 @@ pub fn shown_for(
     rights: watch::Receiver<Option<Rights>>,
     services: &[&'static str],
 ) -> Hosted {
-    routes(group, Guard::new(rights), Some(services.into()))
+    routes(group, Guard::new(rights), Some(services.into()), None)
 }
 
 /// As [`shown_for`], and also offers [`Accounts`](synod_http::Accounts). `enforced` comes from
@@ -60,29 +61,55 @@ pub fn shown_with_accounts(
     enforced: watch::Receiver<bool>,
     services: &[&'static str],
 ) -> Hosted {
-    let mut guard = Guard::new(rights);
-    guard.accounts = Some(Arc::new(GroupAccounts::new(group.clone(), enforced)));
-    routes(group, guard, Some(services.into()))
+    shown_with_keeper(group, rights, enforced, services, None)
 }
 
-fn routes(group: Group, guard: Guard, services: Services) -> Hosted {
+pub(crate) fn shown_with_keeper(
+    group: Group,
+    rights: watch::Receiver<Option<Rights>>,
+    enforced: watch::Receiver<bool>,
+    services: &[&'static str],
+    keeper: Option<Arc<Keeper>>,
+) -> Hosted {
+    let mut guard = Guard::new(rights);
+    guard.accounts = Some(Arc::new(GroupAccounts::new(group.clone(), enforced, keeper.clone())));
+    routes(group, guard, Some(services.into()), keeper)
+}
+
+fn routes(group: Group, guard: Guard, services: Services, keeper: Option<Arc<Keeper>>) -> Hosted {
     tokio::spawn(open(group.clone()));
     let calls = Calls::new(group.clone());
+    let audited = from_fn_with_state((services, keeper.clone()), change);
     let service = JsonService::new(AUTH, group.clone(), ())
-        .route(
-            "/change",
-            calls.write(|command: Command| command).layer(from_fn_with_state(services, change)),
-        )
+        .route("/change", calls.write(|command: Command| command).layer(audited))
         .route("/list", calls.read(|(): ()| ()))
-        .route("/me", post(me).with_state(group))
+        .route("/me", post(me).with_state((group, keeper.clone())))
         .route("/secret", console::secret_route())
         .needs("/auth/secret", Needs::Right(Kind::Admin))
         .needs("/auth/change", Needs::User)
         .needs("/auth/list", Needs::Right(Kind::Read))
         .needs("/auth/me", Needs::User)
         // The console asks this before it shows a fault.
-        .despite_faults("/auth/me");
-    Hosted::new(service.gate(Arc::new(guard))).with_page(console::PAGE)
+        .despite_faults("/auth/me")
+        .gate(Arc::new(guard));
+    let Some(keeper) = keeper else { return Hosted::new(service).with_page(console::PAGE) };
+
+    let service = service
+        .route("/access", post(access::access).with_state(keeper.clone()))
+        .route("/callers", post(access::callers).with_state(keeper.clone()))
+        .route("/hello", post(joining::hello).with_state(keeper.clone()))
+        .route("/join", post(joining::join).with_state(keeper.clone()))
+        .route("/renew", post(joining::renew).with_state(keeper.clone()))
+        .route("/directory", post(joining::directory).with_state(keeper.clone()))
+        .route("/authority-key", post(joining::authority_key).with_state(keeper.clone()))
+        .needs("/auth/access", Needs::Right(Kind::Admin))
+        .needs("/auth/callers", Needs::Right(Kind::Read))
+        .needs("/auth/directory", Needs::User)
+        .needs("/auth/authority-key", Needs::User)
+        .public("/auth/hello")
+        .public("/auth/join")
+        .public("/auth/renew");
+    Hosted::new(service).with_page(console::PAGE).with_lifecycle(KeeperLifecycle(keeper))
 }
 
 /// Whether this node has now applied all that was committed before. Its rights are open from then on.
@@ -104,12 +131,19 @@ async fn open(group: Group) {
     }
 }
 
-async fn me(State(group): State<Group>, Extension(mut caller): Extension<Caller>) -> Response {
+async fn me(
+    State((group, keeper)): State<(Group, Option<Arc<Keeper>>)>,
+    Extension(mut caller): Extension<Caller>,
+) -> Response {
     if !catch_up(&group).await {
         return refuse(
             StatusCode::SERVICE_UNAVAILABLE,
             "this node cannot confirm that it has all changes of rights",
         );
+    }
+    // Commands ask this to learn that a change is in effect here, also one of certificates.
+    if let Some(keeper) = keeper {
+        keeper.apply().await;
     }
     caller.refresh();
     let me = json!({ "user": caller.name(), "permissions": caller.permissions() });
@@ -144,7 +178,7 @@ fn check(command: &Command, services: Option<&[&'static str]>) -> Result<(), Err
 /// Checks a change, and leaves a line in the audit log of the node that was asked. The leader knows only that a node
 /// forwarded it.
 async fn change(
-    State(services): State<Services>,
+    State((services, keeper)): State<(Services, Option<Arc<Keeper>>)>,
     Extension(mut caller): Extension<Caller>,
     request: Request,
     next: Next,
@@ -186,6 +220,9 @@ async fn change(
         };
         let (user, address) = (caller.name(), caller.address());
         tracing::warn!(target: "audit", user, %address, "{outcome}: {command}");
+        if let ("changed", Command::RemoveUser(user), Some(keeper)) = (outcome, &command, keeper) {
+            keeper.end_user(user).await;
+        }
         Response::from_parts(head, body.into())
     });
     change.await.unwrap_or_else(|_| {

@@ -96,6 +96,10 @@ impl Client {
         let id = (front.run_id >> 44 << 32)
             + front.stats.connections.fetch_add(1, Ordering::Relaxed)
             + 1;
+        let origin = front.security.origin("redis", stream);
+        if let Some(caller) = &caller {
+            origin.report_user(caller.name());
+        }
         let access = Access::new(front.service, caller);
         let mailbox = Arc::new(Mailbox::new(&front.budget));
         lock(&front.clients)
@@ -115,7 +119,7 @@ impl Client {
             needed_bytes: None,
             reserved_bytes: 0,
             muted_requests: 0,
-            origin: Origin::of(stream),
+            origin,
             subscriptions: Subscriptions::default(),
             tally: Tally::new(front.counters.table_of_this_thread()),
             is_monitor: false,

@@ -170,7 +170,7 @@ async fn admit(front: &Front, socket: TcpStream) -> Option<(Stream, Option<Calle
         }
         Ok(Err(Refused::Gone | Refused::Handshake(_))) | Err(_) => return None,
     };
-    if (!is_open || matches!(front.passwords, Passwords::Shared(_)))
+    if (!is_open || matches!(front.passwords, Passwords::Shared { .. }))
         && stream.certificate().is_none()
     {
         return Some((stream, None));

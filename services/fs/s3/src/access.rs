@@ -15,6 +15,7 @@ use synod_auth_core::{Kind, Names, Proof};
 use synod_fs_client::objects::Key;
 use synod_fs_client::objects::public::{Action, Grants};
 use synod_fs_client::{Path, sharing};
+use synod_http::callers::Login;
 use synod_http::{Caller, Origin, Security, Unidentified};
 
 use crate::api::{Gateway, OPERATIONS};
@@ -299,6 +300,13 @@ impl S3Access for Keys {
                 Requester::User(caller.ok_or_else(unknown_key)?)
             }
         };
+        match requester {
+            Requester::Anonymous => arrival.origin.report(Login::Exempt("public".into())),
+            Requester::Configured => {
+                arrival.origin.report(Login::Exempt("key pair of [s3]".into()));
+            }
+            _ => {}
+        }
         arrival.is_identified.store(!matches!(requester, Requester::Anonymous), Relaxed);
         if let Some(action) = write {
             requester = self.as_guest(requester, action, context.s3_path()).await?;

@@ -20,6 +20,7 @@ use synod_fs_client::{Client, Options};
 use synod_http::{
     AnnouncedPort, ConnectionSlot, ConnectionSlots, HttpServer, Origin, Protocol, SlotLimits,
 };
+use synod_lifecycle::Problem;
 use synod_runtime::Resolver;
 use synod_tls::{Refused, Stream, send_and_close};
 use tokio::io::AsyncWriteExt;
@@ -134,6 +135,13 @@ impl Host {
         tracing::info!(address = self.address, "s3: listening");
         http.announce(AnnouncedPort::for_clients("s3 client", self.address));
         http.share_descriptors(PROFILE.name, &self.slots);
+        if self.settings.secret_key.is_some() && http.security().has_node_certificate() {
+            http.security().warn(Problem::warning(
+                "shared_key_pair",
+                "the key pair under [s3] belongs to no user, and reaches all buckets",
+                "give its clients keys from `synod users key`, and remove access_key and secret_key",
+            ));
+        }
         let own = Origin::new([127, 0, 0, 1].into(), false, None);
         let limit_bytes = http.buffers_of(PROFILE.name, &own).limit_bytes();
         let memory = Arc::new(Semaphore::new(limit_bytes / 2));
@@ -237,7 +245,7 @@ impl Protocol for Port {
 
 impl Port {
     async fn answer(self, mut stream: Stream, slot: Arc<ConnectionSlot>) {
-        let origin = Origin::of(&stream);
+        let origin = self.http.security().origin(PROFILE.name, &stream);
         let buffers = self.http.buffers_of(PROFILE.name, &origin);
         let connection = Connection { origin, buffers: buffers.clone(), slot: slot.clone() };
         let answer = service_fn(|request| async {

@@ -131,6 +131,7 @@ impl FileServer {
             .needs(crate::backup::view::ROUTE, Needs::User)
             .shows(|state| json!({ "inodes": state.inode_count(), "chunks": state.chunk_count() }))
             .needs(ROUTE, Needs::User)
+            .for_workers(ROUTE)
             // The chunks may be readable. The master refuses its own requests.
             .despite_faults(ROUTE)
             .streaming(

@@ -166,6 +166,10 @@ impl StorageNode {
             let (stopping, ended) = (stopping.subscribe(), ended.clone());
             let runtime = synod_io::task::runtime();
             let runtime = runtime.map_err(StorageError::System)?;
+            if index == 0 {
+                let (http, members) = (http.clone(), options.members.clone());
+                runtime.spawn(async move { http.follow_revocations(&members).await });
+            }
             let run = move || {
                 runtime.block_on(disk.run(listener, stopping, &ended));
                 // A thread that waits for a broken disk may never return.

@@ -8,7 +8,7 @@ use clap::Args;
 use comfy_table::{Cell, Color, Table};
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{print_json, table};
+use synod_cli::output::{counted, print_json, table};
 use synod_cli::program::{program, shell_quote};
 use synod_cli::target::{ClusterArgs, Target};
 use synod_cli::{note, outln, usage};
@@ -75,6 +75,14 @@ pub async fn run(args: StatusArgs) -> Result<Exit> {
         if let Some(table) = usage::table(&used.collect()) {
             outln!("\n{}", table.trim_fmt());
         }
+        if let Some(count) = survivable_failures(&nodes) {
+            let caveat = if problems.values().all(Vec::is_empty) {
+                ""
+            } else {
+                ", apart from the problems below"
+            };
+            outln!("\nThe cluster now survives {}{caveat}.", counted(count, "failed node"));
+        }
         show_problems(&problems);
         show_damaged(&nodes).await;
         let is_missing = |node: &Node| node.report.is_err() && !nodes.is_removed(node);
@@ -93,6 +101,27 @@ pub async fn run(args: StatusArgs) -> Result<Exit> {
         }
         led => led.map(|()| Exit::Done).map_err(|why| Failure::from(why).in_json(json)),
     }
+}
+
+/// The number of further voters that may fail before a service loses its majority; `None` without one.
+fn survivable_failures(nodes: &Nodes) -> Option<usize> {
+    // Hidden members answer no client, so the leader's view decides on them.
+    let is_up = |node: &NodeId| {
+        let is_hidden = nodes.hidden().any(|member| member.node == *node);
+        if is_hidden {
+            nodes.is_responsive(*node)
+        } else {
+            nodes.report(*node).is_some_and(|report| report.is_ready)
+        }
+    };
+    let services = nodes.iter().flat_map(|node| &node.services).map(|service| &service.log);
+    let logs = services.filter(|log| log.role == Role::Leader).chain([&nodes.leader()?.log]);
+    let spare = logs.map(|log| {
+        let quorum = log.members.quorum();
+        let voters = quorum.incoming();
+        voters.iter().filter(is_up).count().checked_sub(voters.len() / 2 + 1)
+    });
+    spare.min()?
 }
 
 /// Asks only the named nodes, because a healthy cluster says nothing about a node that it refuses.
@@ -325,6 +354,7 @@ fn as_json(node: &Node, nodes: &Nodes, healths: &Healths) -> Value {
                 "usage": health.and_then(usage::of),
                 "version": version,
                 "uptime_ms": uptime_ms,
+                "cluster_survives": survivable_failures(nodes),
                 "services": services_as_json(&node.services),
             })
         }

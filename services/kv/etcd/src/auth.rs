@@ -149,7 +149,7 @@ async fn identify(call: &Call, purpose: Purpose) -> Result<Permissions, Status> 
     let is_secure_cluster = security.has_node_certificate();
     let rights = rights.borrow().clone().ok_or(Status::NO_LEADER)?;
     let names_user = is_secure_cluster || api.options.admission == Admission::CertificateAsUser;
-    let takes_token = !is_secure_cluster || origin.is_secure();
+    let takes_token = !is_secure_cluster || has_logins(call, &rights);
     let token = call.token.as_ref().filter(|token| takes_token && !token.is_empty());
     let caller = match (token, origin.certificate_name().filter(|_| names_user)) {
         (Some(token), _) => {
@@ -232,6 +232,12 @@ async fn end_wait_of_import(api: &Api) {
             .await
             .ok();
     }
+}
+
+/// Whether a client of a secure cluster can log in. While the cluster accepts plain connections, they
+/// keep the logins that they had without TLS.
+fn has_logins(call: &Call, rights: &Rights) -> bool {
+    call.peer.origin.is_secure() || rights.enforced_since().is_some()
 }
 
 /// Whether every call needs a user.

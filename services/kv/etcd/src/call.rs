@@ -76,7 +76,7 @@ pub(crate) struct Peer {
 
 impl Peer {
     pub(crate) fn of(stream: &Stream, http: &HttpServer, is_reserved: bool) -> Self {
-        let origin = Origin::of(stream);
+        let origin = http.security().origin("etcd", stream);
         Self { buffers: http.buffers_of("etcd", &origin), origin, is_reserved }
     }
 

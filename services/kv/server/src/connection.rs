@@ -132,8 +132,8 @@ async fn identify(shared: &Shared, stream: &mut Stream, input: &mut Input) -> Re
             _ => input.bytes.extend_from_slice(&first),
         }
     }
-    let caller =
-        shared.http.security().identify(&Origin::of(stream), authorization.as_deref()).await;
+    let security = shared.http.security();
+    let caller = security.identify(&security.origin("kv", stream), authorization.as_deref()).await;
     caller.map(Permit::new).map_err(|why| End::Denied(why.to_string()))
 }
 

@@ -14,8 +14,8 @@ use serde_json::Value;
 use synod_auth_core::{KV, Kind, NODE, Names, Need, Permission, ROOT};
 use synod_http::{Caller, refuse};
 use synod_tasks_client::app_task::AppTask;
-use synod_tasks_client::exec;
-use synod_tasks_client::files::{DECLARE_ROUTE, PIECE_ROUTE};
+use synod_tasks_client::files::{DECLARE_ROUTE, DOWNLOAD_ROUTE, PIECE_ROUTE};
+use synod_tasks_client::{exec, link};
 use synod_tasks_core::{BUILT_IN, Cluster, Task};
 
 use crate::request::Answer;
@@ -42,6 +42,10 @@ pub(crate) const BY_NAME: [&str; 15] = [
     DECLARE_ROUTE,
     PIECE_ROUTE,
 ];
+
+/// The only routes of an agent that has joined with a token. It cannot start a task anywhere.
+pub(crate) const FOR_AGENTS: [&str; 4] =
+    [link::ROUTE, exec::AGENT_ROUTE, DOWNLOAD_ROUTE, "/tasks/watch"];
 
 /// Middleware that refuses a caller who has the route's right for no name, before the body is read.
 pub(crate) async fn require_some(access: Access, request: Request, next: Next) -> Response {

@@ -134,6 +134,8 @@ fn routes(front: Arc<Front>) -> JsonService<Replicated> {
     let service = JsonService::new("tasks", front.group.clone(), None).shows(shows);
     let service =
         access::BY_NAME.iter().fold(service, |service, path| service.needs(path, Needs::User));
+    let service =
+        access::FOR_AGENTS.iter().fold(service, |service, path| service.for_workers(path));
     service.streaming(routes.with_state(front))
 }
 

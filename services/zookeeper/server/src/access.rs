@@ -36,7 +36,8 @@ pub(crate) struct Access<'a> {
 impl<'a> Access<'a> {
     /// Identifies a client by its address and certificate. `None` if the users are not loaded yet.
     pub(crate) async fn new(host: &'a Host, stream: &Stream) -> Option<Self> {
-        let (security, origin) = (host.http.security(), Origin::of(stream));
+        let security = host.http.security();
+        let origin = security.origin(NAME, stream);
         let address = origin.address().to_canonical().to_string();
         let mut access = Self {
             host,
@@ -211,6 +212,12 @@ impl<'a> Access<'a> {
             match self.host.http.security().identify(&self.origin, Some(header.as_bytes())).await {
                 Ok(caller) if self.awaits_user() => {
                     self.set_caller(caller);
+                    // Nodes from before the cluster was secured may name the digest. Otherwise it stays
+                    // out of the log, because it is a weak hash of the password.
+                    let identity = digest_identity(user, secret);
+                    if scheme == "digest" && self.is_in_acl(&identity) {
+                        self.add(identity);
+                    }
                     return Ok(());
                 }
                 // The client would give up for good after a failed login, so it only loses its connection.
@@ -223,9 +230,19 @@ impl<'a> Access<'a> {
         }
 
         // As in ZooKeeper, every secret is valid, and only matches the ACLs that name its hash.
-        let hash = BASE64_STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes()));
-        self.add(Identity::new("digest", &format!("{user}:{hash}")));
+        self.add(digest_identity(user, secret));
         Ok(())
+    }
+
+    fn is_in_acl(&self, identity: &Identity) -> bool {
+        // A copy is cheap, and spares other clients the wait for the search.
+        let tree = self.host.shared.lock().server.state().tree.clone();
+        tree.acls().any(|acl| acl.iter().any(|entry| entry.identity == *identity))
+    }
+
+    /// Whether the client's certificate names no user, and it has not logged in otherwise.
+    pub(crate) fn has_only_denied_certificate(&self) -> bool {
+        self.caller.is_none() && self.origin.certificate_name().is_some()
     }
 
     fn step_sasl(&mut self, token: &[u8]) -> Result<String, Error> {
@@ -267,4 +284,9 @@ impl<'a> Access<'a> {
         self.add(Identity::new("sasl", &user));
         Ok(proof)
     }
+}
+
+fn digest_identity(user: &str, secret: &str) -> Identity {
+    let hash = BASE64_STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes()));
+    Identity::new("digest", &format!("{user}:{hash}"))
 }

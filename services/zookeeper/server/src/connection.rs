@@ -128,6 +128,8 @@ struct Connection<'a> {
     is_ending: bool,
     /// Whether the client has sent a `reconfig`, whose answer may have to wait.
     reconfigures: bool,
+    /// Whether the client has come back to an existing session.
+    resumes: bool,
 }
 
 impl<'a> Connection<'a> {
@@ -150,6 +152,7 @@ impl<'a> Connection<'a> {
         let mut password = Password::default();
         synod_io::random::fill(&mut password);
         let woken = Arc::new(Notify::new());
+        let resumes = handshake.session != 0;
         let id = host.shared.drive(|inner| {
             let id = inner.server.connect(handshake, password, access.identities.clone());
             inner.clients.insert(id, Client { address, woken: woken.clone() });
@@ -157,7 +160,16 @@ impl<'a> Connection<'a> {
         })?;
         host.has_connected.notify_one();
         let address = address.ip();
-        Some(Self { host, id, address, access, woken, is_ending: false, reconfigures: false })
+        Some(Self {
+            host,
+            id,
+            address,
+            access,
+            woken,
+            is_ending: false,
+            reconfigures: false,
+            resumes,
+        })
     }
 
     async fn run(
@@ -252,6 +264,17 @@ impl<'a> Connection<'a> {
                 break;
             }
             used += 4 + frame.len();
+
+            // A client sends its logins first. This one's user was removed, and each of its
+            // reconnections would keep its session and its locks alive.
+            if self.resumes && self.access.has_only_denied_certificate() {
+                self.access.deny("the user of a ZooKeeper session was removed");
+                server.answer_in_turn(self.id, xid, Err(Error::SessionExpired));
+                let close = [xid, Op::CloseSession as i32].map(i32::to_be_bytes);
+                server.receive(self.id, close.as_flattened());
+                self.is_ending = true;
+                break;
+            }
 
             let is_harmless = matches!(op, Ok(Op::Ping | Op::CloseSession));
             if !self.access.is_logged_in() && !is_harmless {

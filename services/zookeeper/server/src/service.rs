@@ -33,6 +33,8 @@ pub(crate) static PROFILE: Profile = Profile {
 pub static DECLARATION: Service = Service {
     check_settings: |file| Settings::of(file).map(drop).map_err(String::from),
     connector: crate::links::connector,
+    // The passwords of sessions, and the digests of clients.
+    has_secrets: true,
     backup: StateBackup { facts, ..StateBackup::unchanged::<Replica>() },
     startup_text: Some(startup_text),
     hints: &["{synod} zookeeper tree /{cluster}"],

@@ -141,7 +141,7 @@ fn a_restored_cluster_has_its_users_and_does_not_come_up_open() {
         "export SYNOD_CLUSTER=old/cluster.toml; SYNOD_TOKEN=$(cat token) synod kv put app/k kept && synod backup saved",
         "synod down --dir old",
         "synod restore saved --dir new --engine zab --port 0",
-        "synod node --config new/node1.toml 2>&1 | grep 'needs a .tls. section'",
+        "synod node --config new/node1.toml 2>&1 | grep -E '(needs a|has no) .tls. section'",
         "synod up --dir new --detach | grep https:// && synod users list --cluster new/cluster.toml | grep ann",
         "export SYNOD_CLUSTER=new/cluster.toml SYNOD_TOKEN=$(cat token); synod kv get app/k | grep kept && ! synod kv put other v",
         "synod certs node node1 127.0.0.1 --dir new/certs --valid 9days && synod node --check --config new/node1.toml | grep expires",

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use synod_cache_keyspace::{Protocol, Reply, parse_i64};
+use synod_cluster::config::TlsSettings;
 use synod_error::{ErrorMessage, bail, message};
 use synod_http::{Caller, Origin, Unidentified};
 use synod_tls::Credential;
@@ -27,29 +28,35 @@ pub(crate) enum Passwords {
     NeedTls,
     /// The users of a secure cluster may send theirs.
     OfUsers,
-    /// A cluster without TLS has no users, but requires this password.
-    Shared(Vec<u8>),
+    /// Clients that are no users need this password, as long as the node accepts plain connections.
+    Shared { password: Vec<u8>, are_users_plain: bool },
 }
 
 impl Passwords {
+    fn are_users_plain(&self) -> bool {
+        matches!(self, Self::OfUsers | Self::Shared { are_users_plain: true, .. })
+    }
+
     /// Checks the two settings in a service's table. `key` is the name of the setting with the file.
     pub(crate) fn new(
         table: &str,
         key: &str,
-        is_secure: bool,
+        tls: Option<&TlsSettings>,
         allows_plain: Option<bool>,
         file: Option<&Path>,
     ) -> Result<Self, ErrorMessage> {
-        match (is_secure, allows_plain, file) {
-            (true, _, Some(_)) => Err(message!(
-                "[{table}] {key} is for clusters without TLS. A secure cluster has users: add one called `default`"
+        let accepts_plain = tls.is_none_or(|tls| tls.accept_plain);
+        match (tls.is_some(), allows_plain, file) {
+            (_, _, Some(_)) if !accepts_plain => Err(message!(
+                "[{table}] {key} is for clusters without TLS, or with accept_plain. A secure cluster has users: add one \
+                 called `default` with that password, and remove {key} together with accept_plain"
             )),
             (false, Some(true), _) => Err(message!(
                 "[{table}] allow_plain_passwords is for the users of a secure cluster. Without TLS, set password_file"
             )),
             (true, Some(true), None) => Ok(Self::OfUsers),
             (_, _, None) => Ok(Self::NeedTls),
-            (false, _, Some(file)) => {
+            (_, _, Some(file)) => {
                 let named = |why: &dyn std::fmt::Display| {
                     message!("[{table}] {key} {}: {why}", file.display())
                 };
@@ -63,7 +70,10 @@ impl Passwords {
                     || password.contains('\n')
                 {
                     true => Err(named(&"the file must have one line, of at most 4 KiB")),
-                    false => Ok(Self::Shared(password.into())),
+                    false => Ok(Self::Shared {
+                        password: password.into(),
+                        are_users_plain: allows_plain == Some(true),
+                    }),
                 }
             }
         }
@@ -152,15 +162,31 @@ impl Client {
     /// Changes the connection's user. Clients that are given no user name send `default`, with
     /// a token or with the password of the user of that name.
     async fn log_in(&mut self, user: &[u8], secret: &[u8]) -> Result<(), ErrorMessage> {
+        let is_shared = matches!(&self.front.passwords, Passwords::Shared { password, .. }
+            if user == b"default" && is_same_secret(secret, password));
+        if !is_shared {
+            return self.log_in_as_user(user, secret).await;
+        }
+
+        // While a cluster is being secured, the user `default` takes over from the shared password.
+        let rights = self.front.security.gate().map(|gate| gate.rights());
+        let has_user = rights.is_some_and(|rights| {
+            rights.borrow().as_ref().is_some_and(|rights| rights.password("default").is_some())
+        });
+        let may_be_user = self.origin.is_secure() || self.front.passwords.are_users_plain();
+        if has_user && may_be_user && self.log_in_as_user(user, secret).await.is_ok() {
+            return Ok(());
+        }
+        self.identify(&self.origin.clone(), None).await
+    }
+
+    async fn log_in_as_user(&mut self, user: &[u8], secret: &[u8]) -> Result<(), ErrorMessage> {
         let origin = match &self.front.passwords {
             _ if self.origin.is_secure() => self.origin.clone(),
-            Passwords::OfUsers => Origin::new(self.origin.address(), true, None),
-            Passwords::Shared(password)
-                if user == b"default" && is_same_secret(secret, password) =>
-            {
-                return self.identify(&self.origin.clone(), None).await;
+            Passwords::OfUsers | Passwords::Shared { are_users_plain: true, .. } => {
+                Origin::new(self.origin.address(), true, None)
             }
-            Passwords::Shared(_) => {
+            Passwords::Shared { .. } => {
                 self.front.security.audit(
                     "default",
                     self.origin.address(),
@@ -206,6 +232,9 @@ impl Client {
     }
 
     fn set_caller(&mut self, caller: Option<Caller>) {
+        if let Some(caller) = &caller {
+            self.origin.report_user(caller.name());
+        }
         self.access.set_caller(caller);
         self.update_info(|info| info.user = self.access.user().into());
         // The subscriptions were allowed to the previous user.

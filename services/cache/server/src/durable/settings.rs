@@ -69,8 +69,8 @@ impl Settings {
                 "[redis] master_name must have 1 to {MAX_NAME_BYTES} ASCII characters, and no space, `,` or `=`"
             );
         }
-        let has_login =
-            file.tls.is_some() || matches!(self.sentinel_passwords(file)?, Passwords::Shared(_));
+        let has_login = file.tls.is_some()
+            || matches!(self.sentinel_passwords(file)?, Passwords::Shared { .. });
         match self.sentinel_needs_login {
             Some(true) if !has_login => {
                 Err("[redis] sentinel_needs_login needs TLS, or a file with a password".into())
@@ -109,14 +109,14 @@ impl Settings {
 
     pub(super) fn sentinel_passwords(&self, file: &File) -> Result<Passwords, ErrorMessage> {
         let Some(path) = &self.sentinel_password_file else { return self.passwords(file) };
-        Passwords::new(NAME, "sentinel_password_file", file.tls.is_some(), None, Some(path))
+        Passwords::new(NAME, "sentinel_password_file", file.tls.as_ref(), None, Some(path))
     }
 
     pub(super) fn passwords(&self, file: &File) -> Result<Passwords, ErrorMessage> {
         Passwords::new(
             NAME,
             "password_file",
-            file.tls.is_some(),
+            file.tls.as_ref(),
             self.allow_plain_passwords,
             self.password_file.as_deref(),
         )

@@ -90,7 +90,7 @@ impl Settings {
         Passwords::new(
             "cache",
             "password_file",
-            file.tls.is_some(),
+            file.tls.as_ref(),
             self.allow_plain_passwords,
             self.password_file.as_deref(),
         )

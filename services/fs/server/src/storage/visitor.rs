@@ -31,6 +31,8 @@ pub(super) type Unrestricted = Mutex<HashMap<Presented, Instant>>;
 pub(crate) struct Visitor {
     disk: Arc<Disk>,
     presented: Presented,
+    /// Whether the caller is a storage node that has joined with a token.
+    is_storage_node: bool,
 }
 
 impl Visitor {
@@ -42,7 +44,8 @@ impl Visitor {
             certificate_name: origin.certificate_name().map(Into::into),
             authorization: authorization.map(|header| header.as_bytes().into()),
         };
-        Self { disk, presented }
+        let is_storage_node = origin.worker_service() == Some("fs") && authorization.is_none();
+        Self { disk, presented, is_storage_node }
     }
 
     /// Whether the caller is identified by a certificate for `name`. A password or token takes
@@ -54,7 +57,7 @@ impl Visitor {
 
     /// Without TLS a disk trusts everyone, as a member does.
     fn is_node(&self) -> bool {
-        self.disk.options.tls.is_none() || self.is(NODE)
+        self.disk.options.tls.is_none() || self.is(NODE) || self.is_storage_node
     }
 
     /// Whether the caller may do all that a client can, by its certificate.

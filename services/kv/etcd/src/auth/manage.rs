@@ -54,7 +54,8 @@ pub(crate) async fn authenticate(
     request: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Status> {
     let (api, rights) = (&call.api, current_rights(&call.api).await?);
-    require(is_enabled(api, &rights) || api.http.security().has_node_certificate(), NOT_ENABLED)?;
+    let has_users = api.http.security().has_node_certificate() && super::has_logins(&call, &rights);
+    require(is_enabled(api, &rights) || has_users, NOT_ENABLED)?;
     let credential = Credential::password(&request.name, &request.password);
     let Some((user, Proof::Password(password))) = gate(api)?.verify(credential).await else {
         let claimed: String = request.name.chars().take(64).collect();

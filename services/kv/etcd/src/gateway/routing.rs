@@ -62,7 +62,7 @@ impl SharedRoutes for Routes {
         let head_bytes: usize = request.headers().values().map(HeaderValue::len).sum();
         let charge = connection.buffers.charge(CALL_BYTES + head_bytes);
         let peer = Peer {
-            origin: connection.origin.clone(),
+            origin: api.http.security().speaking("etcd", connection.origin.clone()),
             buffers: connection.buffers.clone(),
             is_reserved: connection.is_reserved,
         };

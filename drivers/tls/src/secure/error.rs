@@ -1,0 +1,150 @@
+//! The reasons why certificates cannot be loaded or issued.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use synod_error::ErrorMessage;
+
+use super::explain;
+use crate::NODE;
+
+/// A failure to load or to issue certificates.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum Error {
+    /// The file cannot be read, for the system's reason.
+    Read(PathBuf, ErrorMessage),
+    /// The file cannot be written, for the system's reason.
+    Write(PathBuf, ErrorMessage),
+    /// The file's contents cannot be used.
+    File(PathBuf, Defect),
+    /// A program's own source of certificates has failed.
+    Source(ErrorMessage),
+    NoCipherSuite,
+    NoOwnCertificate,
+    BadName(String),
+    ReservedName(String),
+    BadHost(String),
+    UnknownCertificate(String),
+    AuthorityExpired,
+    /// The cryptography library has failed.
+    Signing(ErrorMessage),
+}
+
+/// The fault of one file.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum Defect {
+    TooLarge,
+    BadPem(ErrorMessage),
+    /// The file has no PEM object of this kind.
+    Lacks(&'static str),
+    DamagedCertificate,
+    DamagedList,
+    Version1,
+    EncryptedKey,
+    UnsupportedKey,
+    /// The key does not belong to the certificate in this file.
+    WrongKey(PathBuf),
+    /// The certificate has this common name instead of a node's.
+    NotOfNode(String),
+    /// A peer would refuse the certificate.
+    Refused(rustls::Error),
+    /// rustls cannot use the authorities or the revocation lists.
+    Unusable(ErrorMessage),
+    HasAuthority,
+    LacksAuthority,
+    ForeignAuthority,
+}
+
+impl Defect {
+    pub(super) fn of(self, path: &Path) -> Error {
+        Error::File(path.into(), self)
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Read(path, why) => write!(f, "cannot read {}: {why}", path.display()),
+            Self::Write(path, why) => write!(f, "cannot write {}: {why}", path.display()),
+            Self::File(path, defect) => write!(f, "{}: {defect}", path.display()),
+            Self::Source(why) => why.fmt(f),
+            Self::NoCipherSuite => {
+                f.write_str("the allowed TLS versions and cipher suites leave no cipher suite")
+            }
+            Self::NoOwnCertificate => f.write_str("a node needs a certificate and a key"),
+            Self::BadName(name) => {
+                write!(f, "{name:?} is not a valid name: use 1 to 64 letters, digits and - _ . @")
+            }
+            Self::ReservedName(name) => write!(f, "the name {name:?} is reserved"),
+            Self::BadHost(host) => write!(
+                f,
+                "{host:?} is neither the name nor the address of a host; give it without a port"
+            ),
+            Self::UnknownCertificate(which) => {
+                write!(f, "no certificate has the name or the serial number {which:?}")
+            }
+            Self::AuthorityExpired => f.write_str(
+                "the authority's certificate has expired, so clients would refuse what it issues; \
+                 replace the authority",
+            ),
+            Self::Signing(why) => write!(f, "cannot create a certificate: {why}"),
+        }
+    }
+}
+
+impl fmt::Display for Defect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TooLarge => f.write_str("it has more than 8 MiB"),
+            Self::BadPem(why) => write!(f, "it is damaged: {why}"),
+            Self::Lacks(what) => write!(f, "it has no {what} in PEM"),
+            Self::DamagedCertificate => f.write_str("a certificate in it is damaged"),
+            Self::DamagedList => f.write_str("it is damaged"),
+            Self::Version1 => f.write_str(
+                "it is an X.509 version 1 certificate, and version 3 is needed; issue it with an \
+                 extension, such as extendedKeyUsage or subjectAltName",
+            ),
+            Self::EncryptedKey => f.write_str(
+                "the key is encrypted, and synod asks for no passphrase; decrypt it with `openssl \
+                 pkey -in FILE -out NEW.key`",
+            ),
+            Self::UnsupportedKey => {
+                write!(f, "the key is damaged or unsupported; {}", explain::KEY_TYPES)
+            }
+            Self::WrongKey(path) => write!(f, "it is not the key of {}", path.display()),
+            Self::NotOfNode(name) => {
+                write!(f, "its common name is {name:?}, and that of a node must be {NODE:?}")
+            }
+            Self::Refused(error) => f.write_str(&explain::words(error)),
+            Self::Unusable(why) => why.fmt(f),
+            Self::HasAuthority => f.write_str("there is an authority already"),
+            Self::LacksAuthority => {
+                f.write_str("there is no authority with its key; `synod certs init` makes one")
+            }
+            Self::ForeignAuthority => f.write_str(
+                "another program created this authority: issue certificates with that program",
+            ),
+        }
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl From<rcgen::Error> for Error {
+    fn from(error: rcgen::Error) -> Self {
+        Self::Signing(ErrorMessage::new(error))
+    }
+}
+
+/// The released functions of the authority return text.
+impl From<Error> for String {
+    fn from(error: Error) -> Self {
+        error.to_string()
+    }
+}
+
+impl From<Error> for std::io::Error {
+    fn from(error: Error) -> Self {
+        Self::other(error)
+    }
+}

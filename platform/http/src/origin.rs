@@ -1,0 +1,108 @@
+//! A connection's facts about its caller.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use synod_io::clock;
+use synod_rights::NODE;
+use synod_tls::{Provenance, Stream};
+use tokio::net::TcpStream;
+
+use crate::callers::{Client, Login, Presence};
+
+/// A connection's facts about its caller.
+#[derive(Clone, Debug)]
+pub struct Origin {
+    pub(crate) address: IpAddr,
+    pub(crate) is_secure: bool,
+    /// The name in its certificate.
+    pub(crate) name: Option<String>,
+    pub(crate) provenance: Option<Provenance>,
+    /// The reason why the caller is untrusted, if it is.
+    pub(crate) distrust: Option<Arc<str>>,
+    /// The connection's entry in [the list of callers](crate::Security::origin).
+    pub(crate) presence: Option<Arc<Presence>>,
+}
+
+impl Origin {
+    /// The caller's IP address.
+    #[must_use]
+    pub fn address(&self) -> IpAddr {
+        self.address
+    }
+
+    /// Whether the connection uses TLS.
+    #[must_use]
+    pub fn is_secure(&self) -> bool {
+        self.is_secure
+    }
+
+    /// The name in the caller's certificate, if it has presented one.
+    #[must_use]
+    pub fn certificate_name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    /// The service for which the caller works, if it is a storage node or the like.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn worker_service(&self) -> Option<&str> {
+        // Another authority may give a user any name.
+        let is_recorded = self.provenance.is_some_and(|provenance| provenance.is_recorded);
+        synod_tls::worker_service(self.certificate_name().filter(|_| is_recorded)?)
+    }
+
+    /// The origin of a connection that another process has accepted.
+    #[must_use]
+    pub fn new(address: IpAddr, is_secure: bool, certificate_name: Option<String>) -> Self {
+        let name = certificate_name.filter(|_| is_secure);
+        Self { address, is_secure, name, provenance: None, distrust: None, presence: None }
+    }
+
+    /// Reads the origin of a stream.
+    #[must_use]
+    pub fn of(stream: &Stream) -> Self {
+        Self {
+            address: address_of(stream.socket()),
+            is_secure: stream.is_secure(),
+            name: stream.certificate().map(|certificate| certificate.name.clone()),
+            provenance: stream.provenance(),
+            distrust: stream.distrust().map(Into::into),
+            presence: None,
+        }
+    }
+
+    /// Lists the connection as that of a user, or of an anonymous caller. Identifying the caller
+    /// with this origin does that too.
+    #[doc(hidden)]
+    pub fn report_user(&self, user: Option<&str>) {
+        if self.presence.is_some() && user != Some(NODE) {
+            self.report(user.map_or(Login::Anonymous, |user| Login::User(user.into())));
+        }
+    }
+
+    /// Lists the connection under this login.
+    #[doc(hidden)]
+    pub fn report(&self, login: Login) {
+        let Some(presence) = &self.presence else { return };
+        let is_by_certificate =
+            matches!(&login, Login::User(user) if self.name.as_ref() == Some(user));
+
+        // The certificate of a worker renews itself.
+        let shown = self.provenance.filter(|_| self.worker_service().is_none());
+        presence.set(Client {
+            protocol: presence.protocol.into(),
+            address: self.address.to_canonical(),
+            login,
+            is_secure: self.is_secure,
+            expires_s: shown.map(|shown| clock::since_epoch(shown.chain_expires).as_secs()),
+            unrecorded: shown
+                .filter(|shown| is_by_certificate && !shown.is_recorded)
+                .map(|shown| shown.id),
+        });
+    }
+}
+
+pub(crate) fn address_of(socket: &TcpStream) -> IpAddr {
+    socket.peer_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip())
+}

@@ -1,0 +1,78 @@
+//! Verifies a cluster by a token, and then sends the token to it.
+
+use std::time::Duration;
+
+use serde_json::json;
+use synod_auth_core::NODE;
+use synod_auth_server::wire::{Hello, Introduction, Join, Welcome, token_id};
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_tls::{Connector, Tls, issuing};
+
+use super::failed;
+use crate::nodes::Nodes;
+use crate::token::Token;
+
+/// Covers an election, and the start of a cluster whose `synod init` still runs.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A cluster that has proved to be the one of a token.
+pub(super) struct Verified {
+    /// Identifies the cluster across rotations and recoveries.
+    pub(super) lineage: u64,
+    addresses: Vec<String>,
+    connector: Connector,
+    secret: String,
+}
+
+fn rejected(why: impl std::fmt::Display) -> Failure {
+    Failure::new(Exit::NotDone, format!("{why}; nothing was changed"))
+}
+
+impl Verified {
+    /// Sends only the token's id, and changes nothing.
+    pub(super) async fn of(addresses: &[String], token: &Token) -> Result<Self> {
+        let nodes = Nodes::new(addresses.into(), TIMEOUT, false);
+        let id = json!(token_id(&token.digest())).to_string();
+        let unverified = Connector::new(Tls::unverified().map_err(failed)?);
+        let hello = unverified.scope(nodes.ask::<Hello>("hello", &id)).await;
+
+        // Nothing was sent that could take effect, and the server's words are not trusted yet.
+        let Hello { introduction: text, signature } = hello.map_err(|failure| {
+            let exit = if failure.exit == Exit::Unknown { Exit::Unreachable } else { failure.exit };
+            Failure::new(exit, failure.what.replace(char::is_control, " "))
+        })?;
+
+        let at = addresses.join(", ");
+        let foreign = || rejected(format!("the token is for another cluster than the one at {at}"));
+        let Introduction { lineage, authorities, members } =
+            serde_json::from_str(&text).map_err(|_| foreign())?;
+        let pinned = authorities.iter().find(|authority| Token::pin_of(authority) == token.pin);
+        let pinned = pinned.ok_or_else(foreign)?;
+        let signature = signature.map_err(|why| rejected(why.replace(char::is_control, " ")))?;
+        if signature != Hello::sign(&token.digest(), &text) {
+            return Err(rejected(format!(
+                "the server at {at} cannot prove that it knows the token"
+            )));
+        }
+
+        // The pin keeps out another holder of the token, and the keys keep out a removed member.
+        let keys = members.iter().filter(|key| issuing::is_public_key(key));
+        let keys = keys.map(|key| (key.as_str(), NODE.to_owned(), u64::MAX));
+        let tls = Tls::trusting(issuing::with_roster([pinned.as_str()], keys)).map_err(failed)?;
+        let secret = token.secret.clone();
+        Ok(Self { lineage, addresses: addresses.into(), connector: Connector::new(tls), secret })
+    }
+
+    /// Has the cluster record a key. The other arguments are those of a machine's [`Join`].
+    pub(super) async fn admit(
+        self,
+        key: String,
+        address: Option<String>,
+        node: Option<u64>,
+        replaces: Option<u64>,
+    ) -> Result<Welcome> {
+        let join = json!(Join { secret: self.secret, key, address, node, replaces }).to_string();
+        let nodes = Nodes::new(self.addresses, TIMEOUT, false);
+        self.connector.scope(nodes.ask("join", &join)).await
+    }
+}

@@ -1,0 +1,116 @@
+//! The JSON bodies of the routes for joining and for `synod access`.
+
+#![allow(missing_docs, reason = "each type says what its fields are for")]
+
+use std::collections::BTreeMap;
+
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+use synod_auth_core::Digest;
+use synod_auth_core::trust::{Holder, Invitation, Role, Roster};
+use synod_cluster::config::Member;
+use synod_engines::EngineName;
+use synod_io::hex;
+
+use crate::secrets::digest_of;
+
+/// The name of a public key in lists and files.
+#[must_use]
+pub fn key_id(public_key: &str) -> String {
+    token_id(&digest_of(public_key))
+}
+
+/// The name of a token, which reveals too little of its hash to be of use.
+#[must_use]
+pub fn token_id(digest: &Digest) -> String {
+    hex(&digest[..6])
+}
+
+/// The answer of `/auth/hello` to the id of a token. It travels over an unverified connection.
+#[derive(Serialize, Deserialize)]
+pub struct Hello {
+    /// An [`Introduction`] as JSON.
+    pub introduction: String,
+    /// The introduction's [signature](Self::sign), or the reason why the token is not valid.
+    pub signature: Result<String, String>,
+}
+
+impl Hello {
+    /// Shows that the server knows a token's hash. A removed member has the authority's key, but no
+    /// hash of a token that is still valid.
+    #[must_use]
+    pub fn sign(token: &Digest, introduction: &str) -> String {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, token);
+        hex(hmac::sign(&key, introduction.as_bytes()).as_ref())
+    }
+}
+
+/// The certificates of a cluster's authorities, and the public keys of its members.
+#[derive(Serialize, Deserialize)]
+pub struct Introduction {
+    pub lineage: u64,
+    pub authorities: Vec<String>,
+    pub members: Vec<String>,
+}
+
+/// The request of `/auth/join`.
+#[derive(Serialize, Deserialize)]
+pub struct Join {
+    pub secret: String,
+    pub key: String,
+    /// A machine's `host:port`.
+    pub address: Option<String>,
+    /// The id of a member that has joined before.
+    pub node: Option<u64>,
+    /// The dead member that a new one is to replace.
+    pub replaces: Option<u64>,
+}
+
+/// The answer of `/auth/join`. Only a member gets the authority's private key.
+#[derive(Serialize, Deserialize)]
+pub struct Welcome {
+    pub directory: Directory,
+    pub holder: Holder,
+    pub certificate: String,
+    pub authority_key: Option<String>,
+}
+
+/// The answer of `/auth/directory` to the cluster id and version of the caller's roster, if it has one.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Directory {
+    pub cluster: u64,
+    pub engine: EngineName,
+    pub nodes: Vec<Member>,
+    pub services: Vec<String>,
+    /// The further hosts in the node's certificate.
+    pub names: Vec<String>,
+    /// The certificate of the authority that the node issues from.
+    pub authority: String,
+    /// Only for machines, and only if it differs from theirs.
+    pub roster: Option<Roster>,
+}
+
+/// The request of `/auth/access`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Access {
+    /// Answered with a [`Listing`].
+    List,
+    /// Answered with the node's address for clients, and its authority's certificate.
+    Invite { digest: Digest, role: Role, valid_s: u64 },
+    /// Answered with a chain.
+    Record { key: String, user: String, valid_s: u64 },
+    /// Takes an id, a user's name or `node-ID`. Answered with descriptions of what it has ended.
+    Revoke(String),
+    /// Answered with the new authority's certificate.
+    Rotate { forgets_older: bool },
+    /// Answered with the end of the time for opening, in seconds since 1970.
+    Open,
+}
+
+/// The roster, and the tokens by their ids.
+#[derive(Serialize, Deserialize)]
+pub struct Listing {
+    pub roster: Roster,
+    pub invitations: BTreeMap<String, Invitation>,
+}
