@@ -43,8 +43,10 @@ def until(what: str, is_true: Callable[[], object], timeout_s: float = TIMEOUT_S
 class Hosts(Lan):
     """Runs shell commands on the hosts, and records them in the file `commands`."""
 
-    def __init__(self, folder: pathlib.Path, program: str) -> None:
+    def __init__(self, folder: pathlib.Path, program: str, uses_tokens: bool = False) -> None:
         self.folder = folder
+        # Whether `synod init` sets the cluster up, so that commands need no variables.
+        self.uses_tokens = uses_tokens
         # The hosts that the operator names in SYNOD_CLUSTER.
         self.members: tuple[int, ...] = NODES
 
@@ -76,6 +78,8 @@ class Hosts(Lan):
         home = self.home(host)
         (home / "etc/synod").mkdir(parents=True)
         (home / "var/lib").mkdir(parents=True)
+        if self.uses_tokens:
+            (home / "run/systemd/system").mkdir(parents=True, exist_ok=True)
         (home / "namespace").write_text(self.namespace(host))
         (home / "etc/passwd").write_text("root:x:0:0::/:/bin/sh\nsynod:x:10001:10001::/:/bin/sh\n")
         (home / "etc/group").write_text("root:x:0:\nsynod:x:10001:\n")
@@ -84,7 +88,7 @@ class Hosts(Lan):
     def attempt(self, script: str, host: int = OPERATOR) -> subprocess.CompletedProcess[str]:
         cluster = ",".join(f"{address(member)}:7101" for member in self.members)
         login = f"export SYNOD_CLUSTER={cluster} SYNOD_CA=certs/ca.pem SYNOD_CERT=certs/root.pem\n"
-        command = [str(self.folder / "bin/ssh"), address(host), login + script if host == OPERATOR else script]
+        command = [str(self.folder / "bin/ssh"), address(host), login + script if host == OPERATOR and not self.uses_tokens else script]
         variables = {"DRILL": str(self.folder), "PATH": f"{self.folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
         ran = subprocess.run(command, env=variables, input="", capture_output=True, text=True, timeout=600, check=False)
         with open(self.folder / "commands", "a") as log:
