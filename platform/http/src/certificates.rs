@@ -117,7 +117,7 @@ fn own_expiry(tls: &Tls) -> Option<Problem> {
     let advice = if tls.authority_expires_first() {
         "it belongs to an authority or is an intermediate one: replace it, and what it has issued"
     } else {
-        "renew it with `synod certs`, and copy the files over the old ones"
+        "renew it with `synod certs`, or where else it was issued, and copy the files over the old ones"
     };
     Some(if first.expires < SystemTime::now() {
         Problem::error("certificate_expired", what, advice)

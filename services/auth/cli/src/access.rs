@@ -85,6 +85,9 @@ enum Action {
         /// Open only the data directory of this stopped node, for a cluster that cannot be reached
         #[arg(long)]
         dir: Option<PathBuf>,
+        /// End an opening before its time
+        #[arg(long, conflicts_with_all = ["accept_open_data", "dir"])]
+        cancel: bool,
     },
 }
 
@@ -115,6 +118,13 @@ pub(crate) async fn run(AccessCommand { at, action }: AccessCommand) -> Result<(
         }
         Action::Rotate { forget_older } => rotate(&at.nodes()?, forget_older).await,
         Action::Callers { within } => callers::run(&at.nodes()?, within).await,
+        Action::Open { cancel: true, .. } => {
+            let nodes = at.nodes()?;
+            nodes.access::<()>(&Access::Close).await?;
+            nodes.confirm().await;
+            nodes.print_done("nodes that require TLS keep requiring it");
+            Ok(())
+        }
         Action::Open { accept_open_data: false, .. } => Err(Failure::usage(
             "a node without TLS lets anyone read and write all data; to continue, add \
              --accept-open-data; nothing was changed",

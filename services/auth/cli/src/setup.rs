@@ -9,6 +9,7 @@
 //! | `address` | finds the machine's address |
 //! | `admission` | verifies the cluster, and uses a token |
 //! | `launch`, `systemd` | start the node |
+//! | `seat` | makes the running node a member |
 //! | `worker` | runs a storage node or an agent, and renews its certificate |
 
 pub(crate) mod address;
@@ -18,6 +19,7 @@ mod home;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod launch;
+mod seat;
 mod systemd;
 mod worker;
 

@@ -13,6 +13,7 @@ use synod_tls::issuing;
 
 use crate::keeper::{Keeper, OPENING_S};
 use crate::refusal::{Answer, Refusal, parse, respond};
+use crate::routes::catch_up;
 use crate::secrets::random;
 use crate::wire::{Access, Listing, key_id, token_id};
 
@@ -66,11 +67,19 @@ impl Request {
             self.change(TrustCommand::Open(until_s), "open the cluster").await?;
             return respond(&until_s);
         }
+        if let Access::Close = access {
+            // The command also makes a secure cluster forget that, until all nodes have reported again.
+            let is_current = catch_up(&keeper.group).await;
+            if !is_current || keeper.rights().is_none_or(|rights| !rights.is_secured()) {
+                self.change(TrustCommand::Open(0), "end the opening").await?;
+            }
+            return respond(&());
+        }
 
         let (rights, roster) = keeper.current().await?;
         let (folder, _) = keeper.own_authority()?;
         match access {
-            Access::Open | Access::List => {
+            Access::Open | Access::Close | Access::List => {
                 let invitations = rights.invitations().iter();
                 let invitations = invitations.map(|(digest, one)| (token_id(digest), one.clone()));
                 respond(&Listing {
@@ -80,6 +89,7 @@ impl Request {
             }
             Access::Invite { digest, role, valid_s } => {
                 let authority = folder.issuer(&roster)?.authority;
+                self.dismiss_removed(&roster).await?;
                 self.invite(digest, role, valid_s).await?;
                 respond(&(&keeper.node.me().client, &authority.certificate))
             }
@@ -96,13 +106,39 @@ impl Request {
             }
             Access::Revoke(which) => respond(&self.revoke(&which, &rights, &roster).await?),
             Access::Rotate { forgets_older } => {
-                let authority = folder.make_successor(Some(&folder.issuer(&roster)?))?;
-                let certificate = authority.certificate.clone();
-                let rotate = TrustCommand::Rotate(authority, forgets_older);
-                self.change(rotate, "rotate the authority").await?;
-                respond(&certificate)
+                let issuer = folder.issuer(&roster)?;
+                if forgets_older
+                    && let Some(node) = keeper.member_without(&issuer.authority.certificate).await
+                {
+                    return Err(Refusal::refused(format!(
+                        "node {node} is not known to have the current authority, and could not come back; start it, or remove it"
+                    )));
+                }
+                let authority = folder.make_successor(Some(&issuer))?;
+                let rotate = TrustCommand::Rotate(authority.clone(), forgets_older);
+                let outcome = self.change(rotate, "rotate the authority").await;
+                if let Err(Refusal::Refused(_)) = outcome {
+                    folder.remove_authority_key(&authority.key);
+                }
+                outcome.and_then(|()| respond(&authority.certificate))
             }
         }
+    }
+
+    /// Ends the keys of removed members now. The leader would do so soon, and that would end a new token.
+    async fn dismiss_removed(&self, roster: &Roster) -> Result<(), Refusal> {
+        for (key, holder) in &roster.holders {
+            if let Holder::Member { node, pending_until_s: None, .. } = holder
+                && !self.keeper.is_member(*node)
+            {
+                match self.change(dismissal(key), &format!("end the key of node-{node}")).await {
+                    // The leader was faster.
+                    Ok(()) | Err(Refusal::Refused(_)) => {}
+                    Err(other) => return Err(other),
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn invite(&self, digest: Digest, role: Role, valid_s: u64) -> Result<(), Refusal> {
@@ -137,6 +173,14 @@ impl Request {
                     "node {node} is a member; `synod members remove {node}` ends its key too"
                 );
                 return Err(Refusal::Refused(why));
+            }
+
+            // A worker may still have the token with which it has joined.
+            let is_reusable =
+                |one: &Invitation| matches!(one.role, Role::Worker(_)) && one.role == holder.role();
+            for (digest, _) in rights.invitations().iter().filter(|(_, one)| is_reusable(one)) {
+                changes
+                    .push((TrustCommand::Uninvite(*digest), format!("token {}", token_id(digest))));
             }
             let what = format!("key {} of {}", key_id(key), describe(holder));
             changes.push((dismissal(key), what));

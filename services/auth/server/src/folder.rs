@@ -188,6 +188,10 @@ impl Folder {
         Ok(key.filter(|key| key.public() == public_key))
     }
 
+    pub(crate) fn remove_authority_key(&self, public_key: &str) {
+        fs::remove_file(self.0.join(authority_file(public_key))).ok();
+    }
+
     pub(crate) fn issuer<'a>(&self, roster: &'a Roster) -> io::Result<Issuer<'a>> {
         for authority in roster.authorities.iter().rev() {
             if let Some(key) = self.authority_key(&authority.key)? {
@@ -207,7 +211,7 @@ impl Folder {
 
         // An earlier authority has vouched for its successor, and its key has no further use.
         for old in roster.authorities.iter().take_while(|old| old.key != issuer.authority.key) {
-            fs::remove_file(self.0.join(authority_file(&old.key))).ok();
+            self.remove_authority_key(&old.key);
         }
         Ok(())
     }
@@ -238,7 +242,10 @@ impl Issuer<'_> {
             Holder::Member { node, hosts, .. } => {
                 (Some(format!("node {node}")), Some(&hosts[..]), lifetime)
             }
-            Holder::Worker { host, .. } => (None, Some(std::slice::from_ref(host)), lifetime),
+            // Only a storage node is a server. An agent needs no certificate for the host that it has named.
+            Holder::Worker { host, service, .. } => {
+                (None, (service == "fs").then_some(std::slice::from_ref(host)), lifetime)
+            }
             Holder::User { expires_s, .. } => {
                 (None, None, Duration::from_secs(*expires_s).saturating_sub(synod_io::clock::now()))
             }

@@ -57,8 +57,14 @@ impl Keeper {
     /// Refuses a member that could not become one, before anything is recorded.
     fn check_member(&self, join: &Join, address: &str, roster: &Roster) -> Result<(), Refusal> {
         let own_id = match (roster.holders.get(&join.key), join.node) {
-            (Some(Holder::Member { node, .. }), _) => Some(*node),
-            (None, Some(node)) if !self.is_member(node) => {
+            (Some(Holder::Member { node, pending_until_s, .. }), _)
+                if pending_until_s.is_some()
+                    || join.replaces == Some(*node)
+                    || self.is_member(*node) =>
+            {
+                Some(*node)
+            }
+            (_, Some(node)) if !self.is_member(node) => {
                 return Err(Refusal::refused(format!(
                     "this machine was node {node}, which is no longer a member; to let it join as a new \
                      one, stop it, and move its configuration and its data away"
@@ -66,7 +72,7 @@ impl Keeper {
             }
             (_, node) => node,
         };
-        if let Some(old) = join.replaces {
+        if let Some(old) = join.replaces.filter(|old| Some(*old) != own_id) {
             let mut peers = self.group.status().peers.into_iter();
             if old == self.node.id || peers.any(|peer| peer.node.0 == old && peer.version.is_some())
             {
@@ -74,8 +80,8 @@ impl Keeper {
                     "node {old} is running; join without --replace, and then `synod members remove {old}`"
                 )));
             }
-            if Some(old) == own_id || own_id.is_none() && !self.is_member(old) {
-                return Err(Refusal::refused(format!("node {old} is no other member")));
+            if own_id.is_none() && !self.is_member(old) {
+                return Err(Refusal::refused(format!("node {old} is no member")));
             }
         }
 
@@ -110,6 +116,7 @@ pub(crate) async fn hello(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Ans
         lineage: roster.lineage,
         authorities: roster.authorities.iter().map(|known| known.certificate.clone()).collect(),
         members: members.map(|(key, _)| key.clone()).collect(),
+        services: keeper.node.services.names().map(str::to_owned).collect(),
     };
     let introduction = serde_json::to_string(&introduction).map_err(Refusal::unavailable)?;
 
@@ -137,6 +144,10 @@ pub(crate) async fn join(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Answ
     }
     if *role == Role::Member {
         keeper.check_member(&join, address, &roster)?;
+    }
+    if matches!(role, Role::Worker(_)) && keeper.tls().is_some_and(|tls| tls.has_public_for(&host))
+    {
+        return Err(Refusal::refused(format!("{host} is a name of the members, in public_cert")));
     }
 
     let members = keeper.group.status().log.members;

@@ -98,7 +98,7 @@ impl Keeper {
         self.http.get().expect("the keeper starts before the node serves")
     }
 
-    fn tls(&self) -> Option<&Tls> {
+    pub(crate) fn tls(&self) -> Option<&Tls> {
         self.http().security().tls()
     }
 
@@ -140,6 +140,7 @@ impl Keeper {
             let what = outcome.err().map(|error| format!("node {}: {error}", self.node.id));
             self.set_problem(kind, what.map(|what| Problem::error(kind, what, advice)));
         }
+        self.set_problem("cluster_opening", rights.as_ref().and_then(mode::opening));
     }
 
     fn set_problem(&self, kind: &'static str, problem: Option<Problem>) {

@@ -45,12 +45,13 @@ impl Hello {
     }
 }
 
-/// The certificates of a cluster's authorities, and the public keys of its members.
+/// The certificates of a cluster's authorities, the public keys of its members, and its services.
 #[derive(Serialize, Deserialize)]
 pub struct Introduction {
     pub lineage: u64,
     pub authorities: Vec<String>,
     pub members: Vec<String>,
+    pub services: Vec<String>,
 }
 
 /// The request of `/auth/join`.
@@ -106,6 +107,8 @@ pub enum Access {
     Rotate { forgets_older: bool },
     /// Answered with the end of the time for opening, in seconds since 1970.
     Open,
+    /// Ends the time for opening.
+    Close,
 }
 
 /// The roster, and the tokens by their ids.

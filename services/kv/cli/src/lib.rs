@@ -37,6 +37,7 @@ mod lease;
 mod listing;
 mod lock;
 pub mod status;
+mod survival;
 mod txn;
 mod watch;
 

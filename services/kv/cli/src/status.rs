@@ -54,8 +54,9 @@ pub async fn run(args: StatusArgs) -> Result<Exit> {
     });
     let mut healths: Healths = healths.collect();
     founding::compare(healths.iter_mut().map(|(node, health)| (*node, health)));
+    let survives = crate::survival::survivable_failures(&nodes, HEALTH_TIMEOUT).await;
     if json {
-        nodes.iter().for_each(|node| print_json(&as_json(node, &nodes, &healths)));
+        nodes.iter().for_each(|node| print_json(&as_json(node, &nodes, &healths, survives)));
         nodes.hidden().for_each(|member| {
             let (node, is_heard) = (member.node, nodes.is_responsive(member.node));
             let seat = member.seat.name();
@@ -75,7 +76,7 @@ pub async fn run(args: StatusArgs) -> Result<Exit> {
         if let Some(table) = usage::table(&used.collect()) {
             outln!("\n{}", table.trim_fmt());
         }
-        if let Some(count) = survivable_failures(&nodes) {
+        if let Some(count) = survives {
             let caveat = if problems.values().all(Vec::is_empty) {
                 ""
             } else {
@@ -101,27 +102,6 @@ pub async fn run(args: StatusArgs) -> Result<Exit> {
         }
         led => led.map(|()| Exit::Done).map_err(|why| Failure::from(why).in_json(json)),
     }
-}
-
-/// The number of further voters that may fail before a service loses its majority; `None` without one.
-fn survivable_failures(nodes: &Nodes) -> Option<usize> {
-    // Hidden members answer no client, so the leader's view decides on them.
-    let is_up = |node: &NodeId| {
-        let is_hidden = nodes.hidden().any(|member| member.node == *node);
-        if is_hidden {
-            nodes.is_responsive(*node)
-        } else {
-            nodes.report(*node).is_some_and(|report| report.is_ready)
-        }
-    };
-    let services = nodes.iter().flat_map(|node| &node.services).map(|service| &service.log);
-    let logs = services.filter(|log| log.role == Role::Leader).chain([&nodes.leader()?.log]);
-    let spare = logs.map(|log| {
-        let quorum = log.members.quorum();
-        let voters = quorum.incoming();
-        voters.iter().filter(is_up).count().checked_sub(voters.len() / 2 + 1)
-    });
-    spare.min()?
 }
 
 /// Asks only the named nodes, because a healthy cluster says nothing about a node that it refuses.
@@ -325,7 +305,7 @@ fn problems_as_json(health: &NodeHealth) -> Value {
     problems.collect()
 }
 
-fn as_json(node: &Node, nodes: &Nodes, healths: &Healths) -> Value {
+fn as_json(node: &Node, nodes: &Nodes, healths: &Healths, survives: Option<usize>) -> Value {
     let address = &node.address;
     match &node.report {
         Ok(report) => {
@@ -354,7 +334,7 @@ fn as_json(node: &Node, nodes: &Nodes, healths: &Healths) -> Value {
                 "usage": health.and_then(usage::of),
                 "version": version,
                 "uptime_ms": uptime_ms,
-                "cluster_survives": survivable_failures(nodes),
+                "cluster_survives": survives,
                 "services": services_as_json(&node.services),
             })
         }

@@ -10,7 +10,7 @@ use synod_auth_core::{CLUSTER, Kind, Names, Permission, Proof};
 use synod_http::{Caller, Origin, Unidentified};
 use synod_tls::{Credential, Stream};
 use synod_zookeeper_core::jute::Writer;
-use synod_zookeeper_core::{CONFIG, Create, Error, Identity, Request};
+use synod_zookeeper_core::{Acl, CONFIG, Create, Error, Identity, Request, Tree, parent};
 
 use crate::host::Host;
 use crate::sasl::Challenge;
@@ -30,6 +30,8 @@ pub(crate) struct Access<'a> {
     /// Whether no request needs a check.
     is_unlimited: bool,
     pub(crate) identities: Vec<Identity>,
+    /// The digest of a user's password, until an ACL names it.
+    pub(crate) withheld: Option<Identity>,
     challenge: Option<Challenge>,
 }
 
@@ -46,6 +48,7 @@ impl<'a> Access<'a> {
             permissions: Vec::new(),
             is_unlimited: false,
             identities: vec![Identity::new("ip", &address)],
+            withheld: None,
             challenge: None,
         };
         stream.subject().into_iter().for_each(|name| access.add(Identity::new("x509", &name)));
@@ -217,6 +220,8 @@ impl<'a> Access<'a> {
                     let identity = digest_identity(user, secret);
                     if scheme == "digest" && self.is_in_acl(&identity) {
                         self.add(identity);
+                    } else if scheme == "digest" {
+                        self.withheld = Some(identity);
                     }
                     return Ok(());
                 }
@@ -232,6 +237,13 @@ impl<'a> Access<'a> {
         // As in ZooKeeper, every secret is valid, and only matches the ACLs that name its hash.
         self.add(digest_identity(user, secret));
         Ok(())
+    }
+
+    /// Takes the withheld digest into use, and returns it, if an ACL that concerns the request names it.
+    pub(crate) fn reveal(&mut self, request: &Request<'_>, tree: &Tree) -> Option<Identity> {
+        let identity = self.withheld.take_if(|identity| concerns(request, identity, tree))?;
+        self.add(identity.clone());
+        Some(identity)
     }
 
     fn is_in_acl(&self, identity: &Identity) -> bool {
@@ -283,6 +295,32 @@ impl<'a> Access<'a> {
         }
         self.add(Identity::new("sasl", &user));
         Ok(proof)
+    }
+}
+
+fn concerns(request: &Request<'_>, identity: &Identity, tree: &Tree) -> bool {
+    let is_in = |acl: &[Acl]| acl.iter().any(|entry| entry.identity == *identity);
+    let guards = |path: &str| {
+        let mut nodes = [path].into_iter().chain(parent(path)).filter_map(|path| tree.get(path));
+        nodes.any(|node| is_in(node.acl()))
+    };
+    match request {
+        Request::Create(Create { path, acl, .. }) | Request::SetAcl { path, acl, .. } => {
+            is_in(acl) || guards(path)
+        }
+        Request::Delete { path, .. }
+        | Request::SetData { path, .. }
+        | Request::Check { path, .. }
+        | Request::Exists { path, .. }
+        | Request::GetData { path, .. }
+        | Request::GetChildren { path, .. }
+        | Request::GetAcl { path }
+        | Request::GetAllChildrenNumber { path }
+        | Request::AddWatch { path, .. } => guards(path),
+        Request::Multi(parts) | Request::MultiRead(parts) => {
+            parts.iter().any(|part| concerns(part, identity, tree))
+        }
+        _ => false,
     }
 }
 

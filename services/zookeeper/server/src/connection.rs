@@ -294,6 +294,13 @@ impl<'a> Connection<'a> {
                 request.is_ok_and(|request| !self.access.allows(&request))
             };
             if !is_denied {
+                if self.access.withheld.is_some()
+                    && let Ok(request) =
+                        op.and_then(|op| Request::read(op, &mut Op::split(frame).2))
+                    && let Some(identity) = self.access.reveal(&request, &server.state().tree)
+                {
+                    server.identify(self.id, identity);
+                }
                 self.reconfigures |= op == Ok(Op::Reconfig);
                 server.receive(self.id, frame);
                 continue;

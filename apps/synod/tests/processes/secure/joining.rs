@@ -3,6 +3,7 @@
 //! `benches/disaster/three-machines` does the same in network namespaces, with systemd's stand-in and real clients.
 
 mod members;
+mod slips;
 mod tokens;
 mod workers;
 

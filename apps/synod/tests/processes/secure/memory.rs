@@ -64,6 +64,13 @@ async fn a_secured_directory_needs_tls_until_the_cluster_is_opened() {
     secure.0.run(1);
     secure.ready().await;
     assert_eq!(secure.synod("access open").code, Some(2));
+    let is_opening = || secure.synod("status").out.contains("is being opened");
+    secure.done("access open --accept-open-data");
+    until("the opening shows", async || is_opening().then_some(())).await;
+    secure.done("access open --cancel");
+    until("the opening has ended", async || (!is_opening()).then_some(())).await;
+    secure.is_remembered().await;
+
     secure.done("access open --accept-open-data");
     secure.0.kill(1);
     secure.edit(1, |_| without.clone());

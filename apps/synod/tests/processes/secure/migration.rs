@@ -11,6 +11,8 @@ use crate::cache_clients::resp::Client as Redis;
 use crate::cluster::three_ports;
 
 const PASSWORD: &str = "correct-horse";
+/// ZooKeeper's digest of `app` with this password.
+const DIGEST: &str = "app:UU2EzDr99AR0a0gkdjTelTrBsP0=";
 
 struct Site {
     secure: Secure,
@@ -161,4 +163,23 @@ async fn every_login_works_and_is_required_at_each_step() {
     site.restart(&root, |text| text.replace("accept_plain = true\n", "").replace(&shared, ""))
         .await;
     site.check_logins(&tls).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_zookeeper_client_can_name_its_own_digest_after_its_login() {
+    let address = format!("127.0.0.1:{}", three_ports());
+    let settings = format!("services = ['kv', 'zookeeper']\nzookeeper.address = '{address}'");
+    let secure = Secure::start_with(1, &settings).await;
+    secure.done("roles grant app read,write zookeeper");
+    assert_eq!(secure.with(&[], "users add app --role app --password", PASSWORD).code, Some(0));
+    let logins = vec![("digest".into(), format!("app:{PASSWORD}").into())];
+    let options = ZooKeeperOptions { connector: secure.anonymous(), logins, ..Default::default() };
+    let client = ZooKeeper::new(vec![address], options);
+
+    // No ACL has this digest at the time of the login.
+    let Request::Create(mut create) = Request::create("/own", b"", 0) else { unreachable!() };
+    create.acl = vec![Acl { permissions: Acl::ALL, identity: Identity::new("digest", DIGEST) }];
+    client.call(&Request::Create(create)).await.unwrap();
+    client.call(&Request::GetData { path: "/own", watch: false }).await.unwrap();
 }

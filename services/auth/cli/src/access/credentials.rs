@@ -236,3 +236,16 @@ fn quote(value: &str) -> String {
     let is_plain = value.chars().all(|c| c.is_ascii_alphanumeric() || "/:.,_-".contains(c));
     if is_plain { value.into() } else { format!("'{}'", value.replace('\'', r"'\''")) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_reads_each_setting_as_it_was() {
+        let value = "-Da=it's -Db=$HOME `id` \"*\"";
+        let script = script(&[("usage", vec![("FLAGS", value.into())])]) + "printenv FLAGS";
+        let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), format!("{value}\n"));
+    }
+}

@@ -8,7 +8,9 @@ use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::{SockaddrIn, SockaddrIn6};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
-use synod_cluster::config::{Member, is_host_and_port};
+use synod_cluster::config::{Member, Node, is_host_and_port};
+use synod_cluster::listening::Listening;
+use synod_runtime::Resolver;
 use synod_tls::address::{host, resolvable, without_scheme};
 use synod_tls::issuing;
 
@@ -60,6 +62,14 @@ pub(super) fn check_free<'a>(addresses: impl IntoIterator<Item = &'a String>) ->
             let what = format!("cannot listen at {address}: {error}; name another in --address; nothing was changed");
             Failure::new(Exit::Address, what)
         })
+    })
+}
+
+/// Refuses a new node whose services could not listen, before its address is recorded anywhere.
+pub(super) fn check_ports(node: &Node) -> Result<()> {
+    Listening::check(node, &Resolver::default()).map_err(|error| {
+        let advice = "another port in --address moves all of the node's ports; nothing was changed";
+        Failure::new(Exit::Address, format!("{error}; {advice}"))
     })
 }
 

@@ -19,18 +19,27 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) struct Verified {
     /// Identifies the cluster across rotations and recoveries.
     pub(super) lineage: u64,
+    pub(super) services: Vec<String>,
     addresses: Vec<String>,
     connector: Connector,
     secret: String,
 }
 
-fn rejected(why: impl std::fmt::Display) -> Failure {
+pub(super) fn rejected(why: impl std::fmt::Display) -> Failure {
     Failure::new(Exit::NotDone, format!("{why}; nothing was changed"))
 }
 
 impl Verified {
     /// Sends only the token's id, and changes nothing.
     pub(super) async fn of(addresses: &[String], token: &Token) -> Result<Self> {
+        Self::unless_ended(addresses, token).await?.map_err(rejected)
+    }
+
+    /// The inner error says why a token of this cluster is no longer valid.
+    pub(super) async fn unless_ended(
+        addresses: &[String],
+        token: &Token,
+    ) -> Result<std::result::Result<Self, String>> {
         let nodes = Nodes::new(addresses.into(), TIMEOUT, false);
         let id = json!(token_id(&token.digest())).to_string();
         let unverified = Connector::new(Tls::unverified().map_err(failed)?);
@@ -44,11 +53,14 @@ impl Verified {
 
         let at = addresses.join(", ");
         let foreign = || rejected(format!("the token is for another cluster than the one at {at}"));
-        let Introduction { lineage, authorities, members } =
+        let Introduction { lineage, authorities, members, services } =
             serde_json::from_str(&text).map_err(|_| foreign())?;
         let pinned = authorities.iter().find(|authority| Token::pin_of(authority) == token.pin);
         let pinned = pinned.ok_or_else(foreign)?;
-        let signature = signature.map_err(|why| rejected(why.replace(char::is_control, " ")))?;
+        let signature = match signature {
+            Ok(signature) => signature,
+            Err(why) => return Ok(Err(why.replace(char::is_control, " "))),
+        };
         if signature != Hello::sign(&token.digest(), &text) {
             return Err(rejected(format!(
                 "the server at {at} cannot prove that it knows the token"
@@ -60,7 +72,13 @@ impl Verified {
         let keys = keys.map(|key| (key.as_str(), NODE.to_owned(), u64::MAX));
         let tls = Tls::trusting(issuing::with_roster([pinned.as_str()], keys)).map_err(failed)?;
         let secret = token.secret.clone();
-        Ok(Self { lineage, addresses: addresses.into(), connector: Connector::new(tls), secret })
+        Ok(Ok(Self {
+            lineage,
+            services,
+            addresses: addresses.into(),
+            connector: Connector::new(tls),
+            secret,
+        }))
     }
 
     /// Has the cluster record a key. The other arguments are those of a machine's [`Join`].

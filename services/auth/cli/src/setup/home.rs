@@ -21,6 +21,8 @@ use super::{failed, refused};
 const NODE_FILE: &str = "node.toml";
 /// The command line of a storage node or an agent.
 pub(super) const WORKER_FILE: &str = "worker.toml";
+/// The id of the member that an unfinished `join --replace` was to replace.
+pub(super) const REPLACES_FILE: &str = "replaces";
 /// The data directory in the shipped unit.
 const SYSTEM_DATA: &str = "/var/lib/synod";
 
@@ -182,6 +184,17 @@ impl Home {
             note!("Commands find this cluster with: export SYNOD_CLUSTER={}", shell_quote(&file));
         }
     }
+}
+
+/// Refuses to start a member whose data is gone. Its cluster would not take it back by itself.
+pub(super) fn check_data(node: &Node) -> Result<()> {
+    Layout::of(&node.dir).map(drop).ok_or_else(|| {
+        refused(format!(
+            "{} has no data of node {1}; mount the volume, or if the data is lost, run `synod join --replace {1}`",
+            node.dir.display(),
+            node.id
+        ))
+    })
 }
 
 /// Refuses a flag that differs from what an earlier command has written.

@@ -19,7 +19,7 @@ use synod_tls::{address::host, issuing};
 use tokio::time::{Instant, sleep};
 use toml::{Table, Value};
 
-use super::home::{Home, MachineArgs, check_same};
+use super::home::{Home, MachineArgs, check_data, check_same};
 use super::launch::{POLL, Process, Way, own_command};
 use super::{address, failed, refused};
 use crate::access::{TOKEN_LIFETIME, invite};
@@ -117,6 +117,9 @@ pub(crate) async fn run(args: InitArgs) -> Result<Exit> {
     finish_restore(&node.dir)
         .map_err(|error| failed(format!("{}: {error}", node.dir.display())))?;
 
+    if node.join {
+        check_data(&node)?;
+    }
     let started = member_process(&home, &node).start(way, &home)?;
     let work = async {
         home.log_in()?;
@@ -146,7 +149,7 @@ pub(crate) async fn run(args: InitArgs) -> Result<Exit> {
         }
         Ok(())
     };
-    started.accompany(work).await
+    started.accompany(work, node.join).await
 }
 
 pub(super) fn member_process<'a>(home: &Home, node: &'a Node) -> Process<'a> {
@@ -202,6 +205,7 @@ fn set_up(args: &InitArgs, home: &Home) -> Result<Node> {
     };
     set_names(&mut table, &args.names);
     let node = node_of(table, home, 1, std::slice::from_ref(&me))?;
+    address::check_ports(&node)?;
 
     let _lock = home.create()?;
     if let Some(node) = home.node()? {

@@ -2,34 +2,21 @@
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
 use synod_auth_core::trust::Holder;
 use synod_auth_server::folder::Folder;
-use synod_auth_server::wire::{Access, Welcome};
+use synod_auth_server::wire::Welcome;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::outln;
-use synod_cli::output::{counted, print_json};
-use synod_client::{Joining, Operator, Options};
+use synod_cli::note;
 use synod_cluster::config::Node;
-use synod_consensus::{Change, MemberRole};
-use synod_engine::NodeId;
-use tokio::time::{Instant, sleep};
 
-use super::admission::Verified;
-use super::home::{Home, MachineArgs};
-use super::init::{START_TIMEOUT, member_process, new_table, node_of, set_names};
-use super::launch::{POLL, Way, own_command};
-use super::{address, failed, refused, worker};
-use crate::nodes::Nodes;
+use super::admission::{Verified, rejected};
+use super::home::{Home, MachineArgs, REPLACES_FILE, check_data};
+use super::init::{member_process, new_table, node_of, set_names};
+use super::launch::{Way, own_command};
+use super::{address, failed, refused, seat, worker};
 use crate::token::{Kind, Token, TokenArgs};
-
-/// Time for one change of the members. It is extended while the node catches up.
-const STEP_TIMEOUT_MS: u64 = 60_000;
-/// Time that the leader has to promote the node, before the command reports it as a learner.
-const PROMOTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The arguments of `synod join`.
 #[derive(Args, Debug)]
@@ -41,12 +28,12 @@ pub(crate) struct JoinArgs {
     token: TokenArgs,
     #[command(flatten)]
     pub(super) machine: MachineArgs,
-    /// Take the place of this dead member, and end its access
+    /// Take the place of this dead member, and end its access. A member that has lost its data names itself
     #[arg(long, value_name = "NODE")]
-    replace: Option<u64>,
+    pub(super) replace: Option<u64>,
     /// With --replace: continue even if that member holds the last copies of data
     #[arg(long, requires = "replace")]
-    accept_data_loss: bool,
+    pub(super) accept_data_loss: bool,
     /// For a storage node: an existing directory on each disk
     #[arg(long = "disk", value_name = "DIR", num_args = 1..)]
     pub(super) disks: Vec<PathBuf>,
@@ -61,7 +48,7 @@ impl JoinArgs {
     }
 }
 
-pub(crate) async fn run(args: JoinArgs) -> Result<Exit> {
+pub(crate) async fn run(mut args: JoinArgs) -> Result<Exit> {
     let home = Home::of_machine(&args.machine)?;
     if let Some(parent) = args.renew_for {
         return worker::renew_for(parent, &home).await;
@@ -85,8 +72,15 @@ pub(crate) async fn run(args: JoinArgs) -> Result<Exit> {
         ));
     }
 
+    // An interrupted replacement goes on, or the newcomer would stay a learner beside the dead member.
+    let unfinished = || std::fs::read_to_string(home.dir.join(REPLACES_FILE)).ok()?.parse().ok();
+    args.replace = args.replace.or_else(unfinished);
     let earlier = home.node()?;
     earlier.iter().try_for_each(|node| args.machine.check_same(&home, node))?;
+    let mut former = earlier.iter().filter(|node| seat::is_seated(&home, node));
+    former.try_for_each(
+        |node| if args.replace == Some(node.id) { Ok(()) } else { check_data(node) },
+    )?;
     let node = match (&ticket, earlier) {
         (Some((members, token)), earlier) => enrol(&args, &home, members, token, earlier).await?,
         (None, Some(node)) => node,
@@ -100,14 +94,20 @@ pub(crate) async fn run(args: JoinArgs) -> Result<Exit> {
         return Err(continue_without_token(&args, &home));
     }
 
+    let has_joined = args.replace.is_none() && seat::is_seated(&home, &node);
     let started = member_process(&home, &node).start(way, &home)?;
     let work = async {
-        become_member(&args, &home, &node).await.map_err(|failure| {
+        seat::become_member(&args, &home, &node).await.map_err(|Failure { exit, what, .. }| {
             let advice = "repeat this command to go on; if the machines cannot reach each other, check their firewalls";
-            Failure::new(failure.exit, format!("node {} has not finished joining: {}; {advice}", node.id, failure.what))
+            let id = node.id;
+            if has_joined {
+                Failure::new(exit, format!("node {id} was started, but does not serve: {what}"))
+            } else {
+                Failure::new(exit, format!("node {id} has not finished joining: {what}; {advice}"))
+            }
         })
     };
-    started.accompany(work).await
+    started.accompany(work, has_joined).await
 }
 
 /// Replaces this process, whose arguments would show the token to all users for as long as the node runs.
@@ -120,9 +120,21 @@ fn continue_without_token(args: &JoinArgs, home: &Home) -> Failure {
     own_command(&arguments).map_or_else(|failure| failure, |mut command| failed(command.exec()))
 }
 
-/// Verifies the cluster, and refuses one that is not the cluster of the machine's keys.
-pub(super) async fn verify(home: &Home, members: &[String], token: &Token) -> Result<Verified> {
-    let cluster = Verified::of(members, token).await?;
+/// Verifies the cluster, and refuses one that is not the cluster of the machine's keys. Returns `None`
+/// if the token has ended and the machine has a key from an earlier run, so that the command can be repeated.
+pub(super) async fn verify(
+    home: &Home,
+    members: &[String],
+    token: &Token,
+) -> Result<Option<Verified>> {
+    let cluster = match Verified::unless_ended(members, token).await? {
+        Ok(cluster) => cluster,
+        Err(why) if home.node_file().exists() || home.is_worker() => {
+            note!("This machine goes on with its own key: {why}.");
+            return Ok(None);
+        }
+        Err(why) => return Err(rejected(why)),
+    };
     let own = home.folder.roster().ok().flatten().filter(|roster| roster.version > 0);
     if own.is_some_and(|roster| roster.lineage != cluster.lineage) {
         let dir = home.dir.display();
@@ -130,7 +142,7 @@ pub(super) async fn verify(home: &Home, members: &[String], token: &Token) -> Re
             "this machine belongs to another cluster; stop it, and move {dir} and its data away"
         )));
     }
-    Ok(cluster)
+    Ok(Some(cluster))
 }
 
 /// Stores the keys and the addresses that a machine has got.
@@ -164,7 +176,13 @@ async fn enrol(
         address::check_free([&me.client, &me.peer].into_iter().chain(&me.http))?;
         me.client
     };
-    let cluster = verify(home, members, token).await?;
+    let Some(cluster) = verify(home, members, token).await? else {
+        return earlier.ok_or_else(|| failed("another command is setting up this machine"));
+    };
+    if earlier.is_none() {
+        let table = new_table(1, cluster.services.clone())?;
+        address::check_ports(&node_of(table, home, 1, &[address::member(1, &client)?])?)?;
+    }
 
     let _lock = home.create()?;
     let key = home.folder.make_key().map_err(failed)?.public();
@@ -172,6 +190,7 @@ async fn enrol(
         .admit(key, Some(client.clone()), earlier.as_ref().map(|node| node.id), args.replace)
         .await?;
     store(home, &welcome)?;
+    args.replace.iter().try_for_each(|old| home.write(REPLACES_FILE, &old.to_string()))?;
     if let Some(node) = earlier {
         return Ok(node);
     }
@@ -189,129 +208,4 @@ async fn enrol(
     set_names(&mut table, &directory.names);
     let node = node_of(table, home, id, &nodes)?;
     home.write_node(&node).map(|()| node)
-}
-
-/// Adds the running node as a learner, or in the place of a dead member. The leader promotes learners.
-async fn become_member(args: &JoinArgs, home: &Home, node: &Node) -> Result<()> {
-    home.log_in()?;
-    let me = &node.me().client;
-    let listed = home.folder.cluster().map(|cluster| cluster.nodes).unwrap_or_default();
-    let addresses =
-        Vec::from_iter(listed.iter().chain(&node.nodes).map(|other| other.client.clone()));
-    let options = Options {
-        cluster: Some(node.cluster()),
-        timeout_ms: STEP_TIMEOUT_MS,
-        ..Options::default()
-    };
-    let operator = || {
-        let operator = Operator::new(addresses.clone(), options.clone()).patient();
-        if args.accept_data_loss { operator.accepting_data_loss() } else { operator }
-    };
-    wait_for_start(me, &options).await?;
-
-    let nodes = operator().led().await?;
-    let old = args.replace.map(NodeId).and_then(|old| nodes.members.member(old));
-    if let Some(NodeId(old)) = old.map(|old| old.node).filter(|old| nodes.report(*old).is_some()) {
-        return Err(Failure::new(
-            Exit::NotDone,
-            format!("node {old} is running, so it is not replaced"),
-        ));
-    }
-    let has_own_address =
-        |old| nodes.iter().any(|other| other.id == Some(old) && other.address != *me);
-    match old {
-        // The newcomer proves that it works before the dead member goes, and the voters stay as many.
-        Some(old) if old.seat == MemberRole::Voter && has_own_address(old.node) => {
-            operator().replace(old.node, me).await?;
-        }
-        Some(old) => {
-            operator().change(vec![Change::Remove(old.node)]).await?;
-            operator().add(me, Joining::Learner, false).await?;
-        }
-        None if nodes.members.contains(node.id()) => {}
-        None => operator().add(me, Joining::Learner, false).await?,
-    }
-
-    let voters = wait_for_vote(&operator(), node.id()).await?;
-    operator().followed().await?;
-    wait_until_seated(home, node).await;
-    if let Some(old) = args.replace {
-        // The leader ends that key too, some seconds later.
-        let members = Nodes::new(vec![me.clone()], START_TIMEOUT, false);
-        members.access::<Vec<String>>(&Access::Revoke(format!("node-{old}"))).await.ok();
-    }
-    report(home, node, voters, args.machine.json);
-    Ok(())
-}
-
-async fn wait_for_start(address: &str, options: &Options) -> Result<()> {
-    let deadline = Instant::now() + START_TIMEOUT;
-    let options = Options { timeout_ms: 1_000, ..options.clone() };
-    while let Err(error) = synod_client::status_of(address, &options).await {
-        if Instant::now() > deadline {
-            return Err(Failure::new(Exit::NotDone, format!("it does not answer: {error}")));
-        }
-        sleep(POLL).await;
-    }
-    Ok(())
-}
-
-/// Waits until the roster has the node as a member, so that a removal right after this command ends its key.
-async fn wait_until_seated(home: &Home, node: &Node) {
-    let is_seated = |holder: &Holder| matches!(holder, Holder::Member { node: id, pending_until_s: None, .. } if *id == node.id);
-    let deadline = Instant::now() + PROMOTION_TIMEOUT;
-    while Instant::now() < deadline
-        && !home
-            .folder
-            .roster()
-            .ok()
-            .flatten()
-            .is_some_and(|roster| roster.holders.values().any(is_seated))
-    {
-        sleep(POLL).await;
-    }
-}
-
-/// Returns the number of voters if the node is one of them.
-async fn wait_for_vote(operator: &Operator, node: NodeId) -> Result<Option<usize>> {
-    let deadline = Instant::now() + PROMOTION_TIMEOUT;
-    loop {
-        let nodes = operator.led().await?;
-        let voters = nodes.members.quorum().incoming().len();
-        let learners = Vec::from_iter(
-            nodes.members.iter().filter(|member| member.seat == MemberRole::Learner),
-        );
-        let is_ready = |id| nodes.report(id).is_some_and(|report| report.is_ready);
-        let is_learner = learners.iter().any(|member| member.node == node);
-        let has_partner =
-            learners.iter().any(|other| other.node != node && nodes.report(other.node).is_some());
-        let is_due = is_learner && (voters % 2 == 0 || has_partner);
-        let is_late = Instant::now() > deadline;
-        if is_ready(node) && (!is_due && !nodes.members.is_joint() || is_late) {
-            return Ok((!is_learner).then_some(voters));
-        }
-        if is_late {
-            return Err(Failure::new(
-                Exit::NotDone,
-                "it is a member, but not ready; `synod status` shows why",
-            ));
-        }
-        sleep(POLL).await;
-    }
-}
-
-fn report(home: &Home, node: &Node, voters: Option<usize>, json: bool) {
-    let (id, address) = (node.id, &node.me().client);
-    if json {
-        return print_json(&json!({ "node": id, "address": address, "votes": voters.is_some() }));
-    }
-    match voters {
-        Some(voters) => {
-            outln!("Node {id} serves at {address}. The cluster has {}.", counted(voters, "voter"));
-        }
-        None => outln!(
-            "Node {id} serves at {address}. It is a learner, and votes once another machine has joined."
-        ),
-    }
-    home.note_cluster_file();
 }

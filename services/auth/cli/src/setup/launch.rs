@@ -114,10 +114,12 @@ impl Process<'_> {
 }
 
 impl Started {
-    /// Runs `work` while the process starts. In the foreground, then waits for the process.
+    /// Runs `work` while the process starts. In the foreground, then waits for the process. A member
+    /// that `has_joined` outlasts a failure of `work`, because the others may need it for their majority.
     pub(super) async fn accompany(
         mut self,
         work: impl Future<Output = Result<()>>,
+        has_joined: bool,
     ) -> Result<Exit> {
         let mut stop = std::pin::pin!(stop_signal()?);
         let pid = self.child.as_ref().map(Child::id);
@@ -129,7 +131,13 @@ impl Started {
                 Err(Failure::new(Exit::Unknown, "the command was interrupted; repeat it to finish"))
             }
             status = self.exit() => return Err(self.failure(status)),
-            outcome = work => outcome,
+            outcome = work => outcome.or_else(|failure| {
+                if !(has_joined && is_attached) {
+                    return Err(failure);
+                }
+                note!("{}; the node keeps running", failure.what);
+                Ok(())
+            }),
         };
         if outcome.is_err() {
             self.stop("SIGTERM").await;

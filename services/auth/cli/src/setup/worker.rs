@@ -40,7 +40,7 @@ const LOCK_FILE: &str = "worker.lock";
 struct Worker {
     /// The directory of an agent, and of the log.
     dir: PathBuf,
-    /// The address of a storage node's first disk. An agent has only the host in its certificate.
+    /// The address of a storage node's first disk. For an agent, only the host counts.
     address: String,
     /// The disks of a storage node.
     disks: Vec<PathBuf>,
@@ -76,6 +76,16 @@ impl Worker {
         arguments
     }
 
+    /// Has the agent give this host to the users of its tasks, unless it has settings of its own.
+    fn name_agent(&self) -> std::io::Result<()> {
+        let file = self.dir.join("tasks.toml");
+        if file.exists() {
+            return Ok(());
+        }
+        fs::create_dir_all(&self.dir)?;
+        fs::write(file, format!("[agent]\nhostname = {}\n", toml::Value::from(host(&self.address))))
+    }
+
     /// Whether the cluster has accepted the running worker.
     async fn is_registered(&self, home: &Home) -> bool {
         if self.kind() == Kind::Agent {
@@ -96,12 +106,16 @@ pub(super) async fn join(
     ticket: Option<(Vec<String>, Token)>,
 ) -> Result<Exit> {
     let worker = describe(args, home, ticket.as_ref())?;
-    if let Some((members, token)) = &ticket {
-        let cluster = verify(home, members, token).await?;
+    if let Some((members, token)) = &ticket
+        && let Some(cluster) = verify(home, members, token).await?
+    {
         let _lock = home.create()?;
         let key = home.folder.make_key().map_err(failed)?.public();
         store(home, &cluster.admit(key, Some(worker.address.clone()), None, None).await?)?;
         if !home.is_worker() {
+            if worker.kind() == Kind::Agent && args.machine.address.is_some() {
+                worker.name_agent().map_err(failed)?;
+            }
             home.write(WORKER_FILE, &toml::to_string(&worker).map_err(failed)?)?;
         }
     }
@@ -123,16 +137,7 @@ pub(super) async fn join(
     let process =
         Process { arguments: arguments.into(), data: &worker.dir, disks: &worker.disks, lock };
     let work = async {
-        let deadline = Instant::now() + START_TIMEOUT;
-        while !worker.is_registered(home).await {
-            if Instant::now() > deadline {
-                return Err(Failure::new(
-                    Exit::NotDone,
-                    "the cluster has not accepted this machine yet",
-                ));
-            }
-            sleep(POLL).await;
-        }
+        wait_for_registration(&worker, home).await?;
         match (args.machine.json, worker.kind()) {
             (true, kind) => {
                 print_json(&json!({ "kind": kind.name(), "host": host(&worker.address) }));
@@ -144,7 +149,28 @@ pub(super) async fn join(
         }
         Ok(())
     };
-    process.start(way, home)?.accompany(work).await
+    process.start(way, home)?.accompany(work, false).await
+}
+
+async fn wait_for_registration(worker: &Worker, home: &Home) -> Result<()> {
+    let start = Instant::now();
+    loop {
+        // The worker's own state may date from before a revocation.
+        match update(home).await {
+            Ok(()) if worker.is_registered(home).await => return Ok(()),
+            // A member that lags refuses a new key only briefly.
+            Err(failure) if failure.exit == Exit::NotDone && start.elapsed() > TIMEOUT => {
+                return Err(failure);
+            }
+            _ if start.elapsed() > START_TIMEOUT => {
+                return Err(Failure::new(
+                    Exit::NotDone,
+                    "the cluster has not accepted this machine yet",
+                ));
+            }
+            _ => sleep(POLL).await,
+        }
+    }
 }
 
 /// The worker that was set up earlier, or else the one that the flags describe. Changes nothing.

@@ -7,6 +7,7 @@ use synod_auth_core::trust::TrustCommand;
 use synod_cluster::secured::{self, Mark};
 use synod_consensus::MemberRole;
 use synod_io::clock;
+use synod_lifecycle::Problem;
 
 use super::Keeper;
 
@@ -16,6 +17,14 @@ pub(crate) const OPENING_S: u64 = 86_400;
 
 /// The exit code of a node whose settings are refused.
 const USAGE: i32 = 2;
+
+/// The warning that shows until an opening ends.
+pub(super) fn opening(rights: &Rights) -> Option<Problem> {
+    let what = "the cluster is being opened: a node may start without TLS";
+    let advice = "finish that, or end it with `synod access open --cancel`";
+    (clock::now_s() < rights.opened_until_s())
+        .then(|| Problem::warning("cluster_opening", what, advice))
+}
 
 impl Keeper {
     fn accepts_plain(&self) -> bool {

@@ -206,6 +206,17 @@ impl Keeper {
         }
     }
 
+    /// A member that does not answer, or does not issue from this authority yet.
+    pub(crate) async fn member_without(&self, authority: &str) -> Option<u64> {
+        for node in self.directory("").nodes {
+            let answer = ask::<Directory>(&node, "directory", ()).await;
+            if answer.is_none_or(|directory| directory.authority != authority) {
+                return Some(node.id);
+            }
+        }
+        None
+    }
+
     /// Gives up a roster that is ahead of the log although the node has all entries. No member made it.
     async fn drop_unconfirmed(&self, own: &Roster) {
         let older = || {

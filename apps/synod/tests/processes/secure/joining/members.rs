@@ -47,8 +47,12 @@ async fn three_machines_join_and_a_replaced_one_stays_out() {
     assert!(refused.code == Some(3) && refused.err.contains("node 1 is running"), "{refused:?}");
     machines.kill(1).await;
     machines.wait_for(2, "status", "survives 0 failed nodes").await;
+
+    // The replacement ends its own token, and can be repeated all the same.
     let replacing = format!("{} --replace 1", machines.invite(2, ""));
-    assert!(machines.join(4, &replacing).contains("The cluster has 3 voters"));
+    for _ in 0..2 {
+        assert!(machines.join(4, &replacing).contains("The cluster has 3 voters"));
+    }
     machines.wait_for(4, "status", "The cluster now survives 1 failed node.\n").await;
     assert_eq!(machines.done(4, "fs cat /early").len(), 200_000);
     assert_eq!(machines.holders(4), ["node-2", "node-3", "node-4"]);
@@ -84,6 +88,8 @@ async fn machines_come_back_after_their_certificates_have_expired_and_the_author
 
     machines.kill(3).await;
     machines.done(9, "access rotate");
+    let refused = machines.on(9, "access rotate --forget-older");
+    assert!(refused.err.contains("is not known to have the current authority"), "{refused:?}");
     for machine in [1, 2] {
         machines.kill(machine).await;
     }
@@ -132,9 +138,13 @@ async fn a_removed_learner_loses_its_key_and_no_machine_founds_a_second_cluster(
     machines.kill(2).await;
     machines.done(1, "kv put greeting hello");
     machines.done(1, "members remove 2");
-    until("its key has ended", async || (machines.holders(1) == ["node-1"]).then_some(())).await;
-    let again = machines.on(2, &format!("join {} {}", machines.invite(1, ""), machines.flags(2)));
+    let later = machines.invite(1, "");
+    assert_eq!(machines.holders(1), ["node-1"]);
+    assert_ne!(machines.on(2, &format!("join {}", machines.flags(2))).code, Some(0));
+    let again = machines.on(2, &format!("join {later} {}", machines.flags(2)));
     assert!(again.err.contains("was node 2, which is no longer a member"), "{again:?}");
+    assert!(machines.join(3, &later).contains("Node 3 serves"));
+    machines.kill(3).await;
 
     // A kill during `init` can leave the file without `join`.
     machines.kill(1).await;

@@ -1,8 +1,19 @@
 //! Storage nodes and agents do their work, renew their certificates, and have no other right.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+
 use super::*;
+
+fn certifies_its_host(machines: &Machines, machine: u8) -> bool {
+    let chain = fs::read_to_string(machines.path(machine, "tls/cert.pem")).unwrap();
+    let der =
+        BASE64_STANDARD.decode(chain.split("-----").nth(2).unwrap().replace('\n', "")).unwrap();
+    let address = machines.host(machine).parse::<Ipv4Addr>().unwrap();
+    der.windows(4).any(|bytes| bytes == address.octets())
+}
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
@@ -10,6 +21,7 @@ async fn workers_work_beyond_their_first_certificates_and_get_no_rights_of_a_mem
     let machines = Machines::new();
     machines.init("--services fs,tasks --lifetime 20s");
     let storage = machines.invite(1, "--storage");
+    fs::create_dir(machines.dir.path().join("disk5")).unwrap();
     for machine in [2, 3] {
         fs::create_dir(machines.dir.path().join(format!("disk{machine}"))).unwrap();
         assert!(
@@ -20,6 +32,9 @@ async fn workers_work_beyond_their_first_certificates_and_get_no_rights_of_a_mem
     }
     assert!(machines.join(4, &machines.invite(1, "--agent")).contains("is an agent"));
     assert_eq!(machines.holders(1), ["fs:2", "fs:3", "node-1", "tasks:4"]);
+
+    // An agent chooses its host, so a certificate for that host would let it pose as any server.
+    assert_eq!([2, 4].map(|machine| certifies_its_host(&machines, machine)), [true, false]);
 
     // One of them is off while its certificate expires.
     machines.kill(3).await;
@@ -57,4 +72,9 @@ async fn workers_work_beyond_their_first_certificates_and_get_no_rights_of_a_mem
 
     machines.done(1, "access revoke fs:2");
     assert!(machines.on(2, "users me").err.contains("is revoked"));
+
+    // The machine knows its token, so that ends with its key.
+    let ran = machines.on(5, &format!("join {storage} --disk disk5 {}", machines.flags(5)));
+    assert!(ran.err.contains("the token was revoked"), "{ran:?}");
+    assert_ne!(machines.on(2, &format!("join {}", machines.flags(2))).code, Some(0));
 }
