@@ -1,6 +1,6 @@
 //! Your own state machine, replicated by Raft, Multi-Paxos or ZAB.
 //!
-//! Implement [`Service`], start a [`Node`] on each machine, and call them through a [`Client`].
+//! Implement [`Service`] or [`DiskService`], start a [`Node`] on each machine, and call them through a [`Client`].
 //! The client follows redirects and retries. The nodes recognise a repeated command, so that it
 //! takes effect once, also across leader changes, snapshots and restarts.
 //!
@@ -8,6 +8,28 @@
 // The prefix hides the header of the file, which would keep this doctest from being merged.
 #![doc = concat!("# // ", include_str!("../examples/tickets.rs"))]
 //! ```
+//!
+//! # Changing types
+//!
+//! Values are stored and sent with the names of their fields and variants. These changes need nothing more:
+//!
+//! - another order of fields or variants, or another name for a type;
+//! - a new field that is an `Option` or has `#[serde(default)]`;
+//! - a new variant, or a wider integer;
+//! - a new name for a field or a variant, with the old one as its `#[serde(alias)]`.
+//!
+//! For any other change of the state or the commands, raise [`Service::state_version`] or
+//! [`Service::command_version`], and write the migration. Otherwise [`Node::start`] refuses the directory, and names
+//! the type. It cannot see a change that keeps names and types, such as another unit, or two swapped numbers
+//! in a tuple.
+//!
+//! No node ignores a field or a variant that it lacks. A command that has one is [refused](crate::ErrorKind::Refused)
+//! until every member reads it, and so is a command of a later version. A node that gets such a snapshot stops
+//! until it is upgraded. A client does ignore the new fields of a result.
+//!
+//! A value has no names if it is from release 0.1.4 or earlier, if its names would exceed a limit, or if its type's
+//! `Serialize` and `Deserialize` do not agree on them. The first kind is read by the types with which this release
+//! first started in the directory. The others are read only by an unchanged type, or by a migration.
 //!
 //! # Comparison of replicas
 //!
@@ -18,24 +40,42 @@
 //!
 //! # Limits
 //!
-//! The state is kept in memory. An encoded command or query has at most 1 MiB, and a result 8 MiB.
+//! An encoded command or query has at most 1 MiB, and a result 8 MiB.
 //!
 //! Each concurrent write of a client has a session, in which the nodes keep its last response. They
-//! keep 16,384 sessions and 64 MiB of responses, and drop the least recently used session beyond
-//! that. If a write loses both its response and its session, it is not repeated, and fails as
+//! keep 16,384 sessions and 64 MiB of responses, and drop the least recently used beyond that.
+//! If a write's response is lost on its way and then dropped, the write is not repeated, and fails as
 //! [unknown](crate::ErrorKind::Unknown).
 
+mod backup;
 mod client;
 mod config;
 mod connections;
+mod description;
 mod digest;
+mod directory;
+mod disk;
+mod disk_service;
+pub(crate) mod encoding;
 pub(crate) mod machine;
+pub(crate) mod messages;
 mod node;
+mod recovery;
+mod replica;
 mod server;
 pub(crate) mod service;
+pub(crate) mod sessions;
+mod snapshot;
+mod start;
+mod status;
+mod survey;
 mod wire;
 
 pub use client::Client;
 pub use config::{Config, Log};
+pub use disk_service::{DiskService, Progress};
+pub use encoding::Stored;
+pub use messages::Messages;
 pub use node::Node;
 pub use service::Service;
+pub use status::{Member, Role, Status, Watch};

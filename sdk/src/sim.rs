@@ -43,7 +43,10 @@ use synod_engine::{Engine, Invariants, NodeId, Token};
 use synod_sim::{Plan, Sim, Verdict};
 
 use crate::replicate::Service;
-use crate::replicate::service::{AnyService, encode};
+use crate::replicate::encoding::{Stored, Unknown, encode};
+use crate::replicate::machine::Machine;
+use crate::replicate::messages::{Encoded, MAX_REQUEST_BYTES};
+use crate::replicate::service::AnyService;
 
 /// A run that found a bug.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,25 +74,34 @@ pub fn service<S: Service + PartialEq>(
     seed: u64,
     commands: impl IntoIterator<Item = S::Command>,
 ) -> Result<Run<S>, Failure> {
-    let commands: Vec<_> = commands.into_iter().map(|command| encode(&command)).collect();
-    let outcome = clients::run(seed, Box::new(S::default()), &commands)?;
+    let encode = |command| encode(&command, S::command_version(), MAX_REQUEST_BYTES);
+    let commands: Vec<_> = commands
+        .into_iter()
+        .map(encode)
+        .collect::<Option<_>>()
+        .ok_or_else(|| Failure::new(seed, "a command exceeds the limit of 1 MiB"))?;
+    let empty = Machine::of_one_program::<S>();
+    let outcome = clients::run(seed, empty.clone(), &commands)?;
+    let types = empty.types();
     let malformed = |error| Failure::new(seed, error);
 
     let mut run = Run { state: S::default(), history: Vec::new() };
     for completed in outcome.completed.values() {
-        let command = &commands[completed.position];
-        let response = run.state.apply_encoded(command).map_err(malformed)?;
-        if completed.response.as_deref() != Some(&response[..]) {
+        let command = Encoded::Named(commands[completed.position].clone());
+        let response = run.state.apply_encoded(types, &command).map_err(malformed)?;
+        let Some(response) = response.filter(|own| Some(own) == completed.response.as_ref()) else {
             let position = completed.position;
             let reason = format!("the response to command {position} differs from a single copy's");
             return Err(Failure::new(seed, reason));
-        }
-        let command = synod_codec::decode(command).map_err(malformed)?;
-        run.history.push((command, synod_codec::decode(&response).map_err(malformed)?));
+        };
+        let response = Stored::parse(&response).and_then(|stored| stored.read(Unknown::Refuse));
+        run.history
+            .push((types.command::<S>(&command).map_err(malformed)?, response.map_err(malformed)?));
     }
 
     // The faults of this seed may not have made any replica read a snapshot.
-    let restored = run.state.load(&run.state.save()).map_err(malformed)?;
+    let saved = Encoded::Named(run.state.save().map_err(malformed)?);
+    let restored = run.state.load(types, &saved).map_err(malformed)?;
     let differs = |other: &dyn Any| other.downcast_ref() != Some(&run.state);
     if differs(&*restored) {
         return Err(Failure::new(seed, "the state differs after a snapshot"));

@@ -83,6 +83,14 @@ fn show_next_steps(dir: &Path, cluster: &str) {
 
 /// The node's own directory, if `dir` is that or the data directory of an `etcd` member.
 pub(super) fn stopped_node(dir: &Path) -> Result<PathBuf> {
+    // Only that program can open a state on disk, which may be ahead of the log.
+    if dir.join("service-types").exists() {
+        let what = "belongs to a program of synod-sdk, which recovers it with `Node::recover`";
+        return Err(Failure::new(
+            Exit::Data,
+            format!("{} {what}; nothing was changed", dir.display()),
+        ));
+    }
     let advice = match Layout::of(dir) {
         Some(Layout::Etcd | Layout::EtcdFiles) => {
             "synod never changes those files; start `etcd` on its data directory, with \

@@ -10,14 +10,13 @@ use synod_error::{ErrorMessage, message};
 /// If the directory has the runtime's file `rejected-GROUP`. Its snapshot may then hold a wrong state.
 #[doc(hidden)]
 pub fn check_not_rejected(dir: &Path) -> Result<(), ErrorMessage> {
-    let mut entries = dir.read_dir().into_iter().flatten().flatten();
-    match entries.find(|entry| entry.file_name().to_string_lossy().starts_with("rejected-")) {
+    match synod_runtime::survivor::rejection_marker(dir) {
         None => Ok(()),
         Some(marker) => Err(message!(
             "a replica in {} differs from the majority; use another node, or delete {} to keep \
              that state anyway",
             dir.display(),
-            marker.path().display()
+            marker.display()
         )),
     }
 }

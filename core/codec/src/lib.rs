@@ -18,4 +18,6 @@ mod value;
 pub use density::check_density;
 pub use hash::{Hash, hash, hash_chained};
 pub use hex::hex;
+#[doc(hidden)]
+pub use value::try_encode;
 pub use value::{Malformed, decode, encode};

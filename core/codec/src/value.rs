@@ -17,6 +17,13 @@ pub fn encode<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
         .expect("encoding into memory cannot fail for a value of known length");
 }
 
+/// The bytes of `value`, unless its type cannot be encoded.
+#[doc(hidden)]
+pub fn try_encode<T: Serialize + ?Sized>(value: &T) -> Option<Vec<u8>> {
+    let mut out = Vec::new();
+    postcard::serialize_with_flavor::<T, _, ()>(value, Appender(&mut out)).ok().map(|()| out)
+}
+
 /// Decodes the value in `bytes`. Allocates at most a multiple of their length, which depends on the
 /// type: see [`check_density`](crate::check_density).
 ///

@@ -88,6 +88,27 @@ pub trait StateMachine: Sized {
     /// that is dropped if the snapshot turns out to be damaged.
     fn installed(&mut self) {}
 
+    /// For a state that keeps itself on disk: makes it durable as the state after entry `index`. Called
+    /// before each snapshot, which may then be left empty.
+    #[doc(hidden)]
+    fn persist(&self, index: Index) {
+        let _ = index;
+    }
+
+    /// For a state that keeps itself on disk: a handle of that state, if it already holds all entries up
+    /// to `index`. The snapshot of that index is then not read.
+    #[doc(hidden)]
+    fn resume(&self, index: Index) -> Option<Self> {
+        let _ = index;
+        None
+    }
+
+    /// Whether the state keeps itself on disk. The answer never changes.
+    #[doc(hidden)]
+    fn is_on_disk(&self) -> bool {
+        false
+    }
+
     /// The version of [`digest_chunks`](Self::digest_chunks), if the replicas are to be compared.
     /// Only digests of the same version and the same release of synod are compared. Change the
     /// number whenever equal states would give other bytes than before.

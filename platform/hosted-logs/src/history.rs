@@ -146,6 +146,17 @@ impl History {
         })
     }
 
+    /// Adds empty entries until the log reaches `last`.
+    pub(crate) fn extend_to(&mut self, last: Index) {
+        let (epoch, end) = self.end();
+        for index in (end.0 + 1..=last.0).map(Index) {
+            self.entries.insert(index, (epoch, Payload::Noop));
+        }
+
+        // Entries behind a gap of Multi-Paxos must not take effect because the gap is now filled.
+        drop(self.entries.split_off(&end.max(last).next()));
+    }
+
     /// The membership after the last entry.
     pub(crate) fn members(&self) -> Option<&Arc<Membership>> {
         let mut newest_first = self.entries.range(self.base().next()..).rev();

@@ -58,6 +58,20 @@ impl<'a> Recovery<'a> {
     /// # Errors
     /// If the survivors do not belong together, or one is unusable. Nothing was changed.
     pub fn plan(founder: &'a Survivor, others: &'a [Survivor]) -> Result<Self, ForceError> {
+        Self::plan_up_to(founder, others, Index::ZERO)
+    }
+
+    /// Like [`plan`](Self::plan), for a state on disk that holds the entries up to `applied`. It may be ahead
+    /// of its own log, and would skip new entries with those indexes.
+    ///
+    /// # Errors
+    /// As [`plan`](Self::plan).
+    #[doc(hidden)]
+    pub fn plan_up_to(
+        founder: &'a Survivor,
+        others: &'a [Survivor],
+        applied: Index,
+    ) -> Result<Self, ForceError> {
         let mut groups = BTreeMap::<_, (Vec<&Survivor>, Vec<History>)>::new();
         for survivor in [founder].into_iter().chain(others) {
             check_cluster(survivor, founder)?;
@@ -78,7 +92,8 @@ impl<'a> Recovery<'a> {
             let engine = engine(holders[0], group)?;
             let ends = holders.iter().zip(&copies).map(|(holder, copy)| LogEnd::of(holder, copy));
             let ends = ends.collect();
-            let (position, history) = History::newest(engine, copies);
+            let (position, mut history) = History::newest(engine, copies);
+            history.extend_to(applied);
             let source = holders[position];
             recovery.choices.push(Choice {
                 service: source.kind(group).map(|kind| kind.service.clone()),

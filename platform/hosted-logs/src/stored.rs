@@ -6,7 +6,7 @@ use std::io::BufReader;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use synod_consensus::{Epoch, Index, Membership, Payload};
+use synod_consensus::{Index, Membership, Payload};
 use synod_engine::GroupId;
 use synod_engines::EngineName;
 use synod_runtime::restore::stored_records;
@@ -49,24 +49,40 @@ impl StoredLog {
         Ok(logs)
     }
 
+    /// The state in the snapshot, configured like `empty`. `None` if there is no snapshot.
+    ///
+    /// # Errors
+    /// A message for the operator, if the snapshot is unreadable or damaged.
+    #[doc(hidden)]
+    pub fn restore<S: HostedState>(&self, empty: &S) -> Result<Option<S>, String> {
+        let Some(snapshot) = self.history.snapshot else { return Ok(None) };
+        let path = self.blobs.join(format!("{:016x}", snapshot.blob.id));
+        let file = File::open(&path).map_err(|error| error.to_string());
+        let read = file.and_then(|file| read_snapshot(empty, BufReader::new(file), snapshot.blob));
+        read.map(Some).map_err(|why| format!("snapshot {}: {why}", path.display()))
+    }
+
+    /// The commands after the snapshot.
+    #[doc(hidden)]
+    pub fn commands(&self) -> impl Iterator<Item = (Index, &[u8])> {
+        self.history.tail().filter_map(|(index, _, payload)| match payload {
+            Payload::Command(command) => Some((index, &command[..])),
+            Payload::Noop | Payload::Members(_) => None,
+        })
+    }
+
     /// Computes the state after the last entry.
     ///
     /// # Errors
     /// A message for the operator, if the snapshot is unreadable or damaged.
     pub fn replay<S: HostedState + Default>(&self) -> Result<Frozen, String> {
         let mut state = S::default();
-        let mut applied = Index::ZERO;
-        let mut epoch = Epoch(0);
-        if let Some(snapshot) = self.history.snapshot {
-            let path = self.blobs.join(format!("{:016x}", snapshot.blob.id));
-            let file = File::open(&path).map_err(|error| error.to_string());
-            let read =
-                file.and_then(|file| read_snapshot(&state, BufReader::new(file), snapshot.blob));
-            state = read.map_err(|why| format!("snapshot {}: {why}", path.display()))?;
+        if let Some(restored) = self.restore(&state)? {
+            state = restored;
             state.installed();
-            applied = snapshot.index;
-            epoch = snapshot.epoch;
         }
+        let start = self.history.snapshot.map(|snapshot| (snapshot.index, snapshot.epoch));
+        let (mut applied, mut epoch) = start.unwrap_or_default();
 
         // Any entry may have been acknowledged before this node learned of its commit.
         for (index, entry_epoch, payload) in self.history.tail() {

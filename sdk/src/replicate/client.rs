@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use synod_consensus::{Change, Index};
 use synod_io::sync::lock;
@@ -11,10 +12,13 @@ use synod_net::Outcome;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
-use super::connections::Connections;
-use super::machine::{Applied, Entry};
-use super::service::{Service, encode};
-use super::wire::{MAX_REQUEST_BYTES, Reply, Request, Welcome};
+use super::connections::{Call, Connections};
+use super::encoding::{self, Stored, Unknown};
+use super::machine::Entry;
+use super::messages::{Encoded, MAX_REQUEST_BYTES, Messages};
+use super::replica::Replica;
+use super::sessions::Applied;
+use super::wire::{Reply, Request, Welcome};
 use crate::{Bytes, Cluster, Error, ErrorKind, NodeId};
 
 /// Maximum number of concurrent calls. Each has its own connection.
@@ -41,20 +45,40 @@ struct Session {
     next_number: u64,
 }
 
+/// A command or a query in both encodings, because the nodes may have different releases.
+struct Forms {
+    named: Bytes,
+    released: Option<Bytes>,
+}
+
+impl Forms {
+    fn of<T: Serialize + DeserializeOwned>(value: &T, version: u32) -> Result<Self, Error> {
+        let too_large = || Error::new(ErrorKind::Refused, "the request exceeds the limit of 1 MiB");
+        let named = encoding::encode(value, version, MAX_REQUEST_BYTES).ok_or_else(too_large)?;
+        let released = synod_codec::try_encode(value)
+            .filter(|bytes| version == 0 && bytes.len() <= MAX_REQUEST_BYTES);
+        Ok(Self { named, released: released.map(Bytes::from) })
+    }
+}
+
 impl<S> Clone for Client<S> {
     fn clone(&self) -> Self {
         Self { shared: self.shared.clone(), service: PhantomData }
     }
 }
 
-impl<S: Service> Client<S> {
+impl<S: Messages> Client<S> {
     /// A client of the group `name`, which connects on first use. It tries another node if one is
-    /// silent for a quarter of the cluster's timeout. It does not discover members, so at least one
-    /// of the cluster's addresses must remain that of a running member.
+    /// silent for a quarter of the cluster's timeout, but waits for a slow query. It does not discover
+    /// members, so at least one of the cluster's addresses must remain that of a running member.
     #[must_use]
     pub fn new(name: &str, cluster: &Cluster) -> Self {
+        Self::with(name, cluster, None)
+    }
+
+    pub(super) fn with(name: &str, cluster: &Cluster, own: Option<Arc<Replica>>) -> Self {
         let shared = Shared {
-            connections: Connections::new(name, cluster),
+            connections: Connections::new(name, cluster, own),
             timeout: cluster.timeout,
             calls: Semaphore::new(MAX_CALLS),
             sessions: Mutex::default(),
@@ -67,27 +91,44 @@ impl<S: Service> Client<S> {
     /// # Errors
     /// The [kind](ErrorKind) says whether the command was applied.
     pub async fn write(&self, command: S::Command) -> Result<S::Response, Error> {
-        let command = encode(&command);
-        decode_result(self.shared.write(command).await?.as_deref())
+        let command = Forms::of(&command, S::command_version())?;
+        decode_result(self.shared.write(command).await?)
     }
 
     /// Answers a query from a state that includes every write that completed before this call.
     pub async fn read(&self, query: S::Query) -> Result<S::Answer, Error> {
-        let query = encode(&query);
-        decode_result(self.shared.read(query).await?.as_deref())
+        let query = Forms::of(&query, 0)?;
+        decode_result(self.shared.read(query, false).await?)
+    }
+
+    /// Answers a query from one node's state as it is, without a majority. It may lack completed writes.
+    /// The client of a [`Node`](super::Node::client) asks that node, and any other the first that answers.
+    pub async fn read_local(&self, query: S::Query) -> Result<S::Answer, Error> {
+        let query = Forms::of(&query, 0)?;
+        decode_result(self.shared.read(query, true).await?)
     }
 
     /// Adds the running node at `address`, which [joins](super::Config::joins), and makes it a
-    /// voter once it has caught up.
+    /// voter once it has caught up. This also promotes a learner.
     ///
     /// # Errors
     /// The node may remain a member without a vote. The call is safe to repeat.
     pub async fn add_member(&self, address: &str) -> Result<(), Error> {
         let deadline = self.shared.deadline();
-        let opened = self.shared.connections.open(address, deadline).await;
-        let (_, Welcome { node, contact }) = opened.map_err(Error::of_request)?;
-        self.shared.change(Change::Add { node, contact }, deadline).await?;
+        let node = self.shared.add(address, deadline).await?;
         self.shared.change(Change::Promote(node), deadline).await
+    }
+
+    /// Like [`add_member`](Self::add_member), for a node that gets the state and serves reads, but has no vote.
+    /// A voter stays one.
+    pub async fn add_learner(&self, address: &str) -> Result<(), Error> {
+        self.shared.add(address, self.shared.deadline()).await.map(drop)
+    }
+
+    /// Makes this voter the leader.
+    pub async fn transfer_leadership(&self, id: u64) -> Result<(), Error> {
+        let call = Call { request: Request::Transfer(NodeId(id)), released: None };
+        self.shared.operate(&call, self.shared.deadline()).await
     }
 
     /// Removes a node, if it is a member. One that has lost its directory must be removed, and then
@@ -102,39 +143,46 @@ impl Shared {
         Instant::now() + self.timeout
     }
 
-    async fn write(&self, command: Bytes) -> Result<Option<Bytes>, Error> {
+    async fn write(&self, command: Forms) -> Result<Option<Encoded>, Error> {
         let deadline = self.deadline();
-        let _permit = self.admit(&command, deadline).await?;
+        let _permit = self.admit(deadline).await?;
         let mut unused = lock(&self.sessions).pop();
         loop {
             let Session { id, next_number: number } = match unused.take() {
                 Some(session) => session,
                 None => self.open_session(deadline).await?,
             };
-            let entry = Entry::Write { session: id, number, command: command.clone() };
-            let delivered = self.connections.deliver(&Request::Propose(entry), deadline).await;
+            let named = Entry::WriteNamed { session: id, number, command: command.named.clone() };
+            let released = command.released.clone().map(|command| Entry::Write {
+                session: id,
+                number,
+                command,
+            });
+            let call =
+                Call { request: Request::Propose(named), released: released.map(Request::Propose) };
+            let delivered = self.connections.deliver(&call, deadline).await;
             let delivered = delivered.map_err(Error::of_request)?;
 
-            match delivered.reply {
-                Reply::Applied(Applied::Done { response, .. }) => {
-                    lock(&self.sessions).push(Session { id, next_number: number + 1 });
-                    return Ok(response);
-                }
+            let response = match delivered.reply {
+                Reply::Applied(Applied::Done { response, .. }) => response.map(Encoded::Released),
+                Reply::Applied(Applied::DoneNamed { response, .. }) => response.map(Encoded::Named),
                 // An earlier copy may have been applied before the session was dropped. A new
                 // session could apply the command again.
                 Reply::Applied(Applied::Forgotten) if delivered.is_repeated => {
-                    let reason = "the response was lost, and the session has been dropped since";
+                    let reason = "the response was lost, and the nodes have dropped it since";
                     return Err(Error::new(ErrorKind::Unknown, reason));
                 }
                 // Every copy is known to have had no effect, so a new session is safe.
-                Reply::Applied(Applied::Forgotten) => {}
+                Reply::Applied(Applied::Forgotten) => continue,
                 _ => return Err(unexpected(ErrorKind::Unknown)),
-            }
+            };
+            lock(&self.sessions).push(Session { id, next_number: number + 1 });
+            return Ok(response);
         }
     }
 
     async fn open_session(&self, deadline: Instant) -> Result<Session, Error> {
-        match self.ask(&Request::Propose(Entry::Open), deadline).await? {
+        match self.ask(&Request::Propose(Entry::Open).into(), deadline).await? {
             Reply::Applied(Applied::Opened(id)) => {
                 // A group that starts over, empty or from copied directories, issues this id again.
                 // With equal numbers, one client's command would pass for a repetition of another's.
@@ -145,24 +193,39 @@ impl Shared {
         }
     }
 
-    async fn read(&self, query: Bytes) -> Result<Option<Bytes>, Error> {
+    async fn read(&self, query: Forms, is_local: bool) -> Result<Option<Encoded>, Error> {
         let deadline = self.deadline();
-        let _permit = self.admit(&query, deadline).await?;
-        match self.ask(&Request::Read(query), deadline).await? {
-            Reply::Answer(answer) => Ok(answer),
+        let _permit = self.admit(deadline).await?;
+        let notice_ms = self.connections.reply_timeout.as_millis() as u64 / 3;
+        let call = Call {
+            request: Request::ReadNamed { query: query.named, is_local, notice_ms },
+            released: query.released.map(Request::Read),
+        };
+        match self.ask(&call, deadline).await? {
+            Reply::Answer(answer) => Ok(answer.map(Encoded::Released)),
+            Reply::AnswerNamed(answer) => Ok(answer.map(Encoded::Named)),
             _ => Err(unexpected(ErrorKind::Refused)),
         }
     }
 
+    async fn add(&self, address: &str, deadline: Instant) -> Result<NodeId, Error> {
+        let link = self.connections.open(address, deadline).await.map_err(Error::of_request)?;
+        let Welcome { node, contact } = link.welcome;
+        self.change(Change::Add { node, contact }, deadline).await.map(|()| node)
+    }
+
     async fn change(&self, change: Change, deadline: Instant) -> Result<(), Error> {
-        let _permit = self.admit(&[], deadline).await?;
-        let delivered = self.connections.deliver(&Request::Change(change), deadline).await;
-        delivered.map(drop).map_err(Error::of_request)
+        self.operate(&Request::Change(change).into(), deadline).await
+    }
+
+    async fn operate(&self, call: &Call, deadline: Instant) -> Result<(), Error> {
+        let _permit = self.admit(deadline).await?;
+        self.connections.deliver(call, deadline).await.map(drop).map_err(Error::of_request)
     }
 
     /// Delivers a request that cannot change the service's state, so no failure leaves doubt.
-    async fn ask(&self, request: &Request, deadline: Instant) -> Result<Reply, Error> {
-        match self.connections.deliver(request, deadline).await {
+    async fn ask(&self, call: &Call, deadline: Instant) -> Result<Reply, Error> {
+        match self.connections.deliver(call, deadline).await {
             Ok(delivered) => Ok(delivered.reply),
             Err(error) if error.outcome == Outcome::Unknown => {
                 Err(Error::new(ErrorKind::Unavailable, error))
@@ -171,12 +234,8 @@ impl Shared {
         }
     }
 
-    /// Checks the size of a request, and waits until it may be sent.
-    async fn admit(&self, request: &[u8], deadline: Instant) -> Result<SemaphorePermit<'_>, Error> {
-        if request.len() > MAX_REQUEST_BYTES {
-            let reason = format!("the request has {} bytes, and the limit is 1 MiB", request.len());
-            return Err(Error::new(ErrorKind::Refused, reason));
-        }
+    /// Waits until a request may be sent.
+    async fn admit(&self, deadline: Instant) -> Result<SemaphorePermit<'_>, Error> {
         match timeout_at(deadline, self.calls.acquire()).await {
             Ok(permit) => Ok(permit.expect("the semaphore is never closed")),
             Err(_) => Err(Error::new(ErrorKind::Unavailable, "earlier calls took too long")),
@@ -184,12 +243,18 @@ impl Shared {
     }
 }
 
-fn decode_result<T: DeserializeOwned>(result: Option<&[u8]>) -> Result<T, Error> {
+fn decode_result<T: DeserializeOwned>(result: Option<Encoded>) -> Result<T, Error> {
     let failed = |flaw: &str| {
         Error::new(ErrorKind::Failed, format!("the request was executed, but its result {flaw}"))
     };
     let result = result.ok_or_else(|| failed("exceeds 8 MiB"))?;
-    synod_codec::decode(result).map_err(|error| failed(&format!("is of another type: {error}")))
+    let stored = match &result {
+        Encoded::Released(bytes) => Ok(Stored::released(bytes)),
+        Encoded::Named(bytes) => Stored::parse(bytes),
+    };
+    stored
+        .and_then(|stored| stored.read(Unknown::Skip))
+        .map_err(|error| failed(&format!("is of another type: {error}")))
 }
 
 fn unexpected(kind: ErrorKind) -> Error {

@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use synod_consensus::StateMachine;
 use synod_engine::{ConfigError, GroupId, NodeId, Sound};
-use synod_log::{Part, Timing};
+use synod_engines::EngineName;
+use synod_log::{Bounds, Part, Timing};
 use synod_runtime::{AnySeed, CompareSchedule, Oneshot, Seed};
 
 use super::machine::Machine;
@@ -16,6 +18,8 @@ use crate::protocol::raft::{self, Raft};
 use crate::protocol::zab::{self, Zab};
 
 pub(super) const GROUP: GroupId = GroupId(0);
+
+type Seeded = Result<Option<AnySeed>, ConfigError>;
 
 /// The settings of a [`Node`](super::Node).
 #[derive(Clone, Debug)]
@@ -44,6 +48,7 @@ pub struct Config {
     pub snapshot_every: u64,
     /// The time between two [comparisons](super#comparison-of-replicas) of the replicas. The default is
     /// an hour. Set it to 0 on all nodes if the serialized state holds values that may differ between them.
+    /// The replicas of a [`DiskService`](super::DiskService) are never compared.
     pub compare_interval_ms: u64,
 }
 
@@ -82,6 +87,18 @@ impl Config {
         schedule
     }
 
+    fn bounds(&self, mut bounds: Bounds, empty: Option<&Machine>) -> Bounds {
+        bounds.snapshot_every = self.snapshot_every;
+
+        // A start reads the whole log into memory. A state on disk makes it cheap to keep that short.
+        if empty.is_some_and(Machine::is_on_disk) {
+            bounds.snapshot_every_bytes = 32 << 20;
+            bounds.keep_log_bytes = 32 << 20;
+            bounds.max_log_bytes = 192 << 20;
+        }
+        bounds
+    }
+
     fn timing(&self) -> Timing {
         Timing {
             election_timeout_min_ms: self.leader_timeout_ms,
@@ -94,45 +111,47 @@ impl Config {
 /// A protocol for the replicated log.
 #[derive(Clone, Copy, Debug)]
 pub struct Log {
-    /// The name in directories and handshakes. Raft has none, as in the program `synod`.
-    pub(super) name: Option<&'static str>,
+    pub(super) engine: EngineName,
     /// A function instead of an enum, so that a program links only the logs that it names.
-    pub(super) seed: fn(&Config, Part, Machine) -> Result<AnySeed, ConfigError>,
+    /// Without a machine, it only checks the settings.
+    pub(super) seed: fn(&Config, Part, Option<Machine>) -> Seeded,
 }
 
 impl Log {
     /// Raft.
-    pub const RAFT: Self = Self { name: None, seed: raft };
+    pub const RAFT: Self = Self { engine: EngineName::Raft, seed: raft };
     /// Multi-Paxos.
-    pub const PAXOS: Self = Self { name: Some("paxos"), seed: paxos };
+    pub const PAXOS: Self = Self { engine: EngineName::Paxos, seed: paxos };
     /// ZAB, the protocol of ZooKeeper.
-    pub const ZAB: Self = Self { name: Some("zab"), seed: zab };
+    pub const ZAB: Self = Self { engine: EngineName::Zab, seed: zab };
 }
 
-fn raft(config: &Config, part: Part, empty: Machine) -> Result<AnySeed, ConfigError> {
+fn raft(config: &Config, part: Part, empty: Option<Machine>) -> Seeded {
     let mut engine = raft::Config { timing: config.timing(), ..raft::Config::of(part, Sound) };
-    engine.bounds.snapshot_every = config.snapshot_every;
+    engine.bounds = config.bounds(engine.bounds, empty.as_ref());
     engine.check()?;
-    Ok(AnySeed::new::<Raft, _, Oneshot<_>>(Seed { group: GROUP, engine, empty }))
+    Ok(empty.map(|empty| AnySeed::new::<Raft, _, Oneshot<_>>(Seed { group: GROUP, engine, empty })))
 }
 
 // Inlining defers the compilation of this log to the programs that name it.
 #[inline]
-fn paxos(config: &Config, part: Part, empty: Machine) -> Result<AnySeed, ConfigError> {
+fn paxos(config: &Config, part: Part, empty: Option<Machine>) -> Seeded {
     let mut engine = paxos::Config { timing: config.timing(), ..paxos::Config::of(part, Sound) };
-    engine.bounds.snapshot_every = config.snapshot_every;
+    engine.bounds = config.bounds(engine.bounds, empty.as_ref());
     engine.check()?;
-    Ok(AnySeed::new::<MultiPaxos, _, Oneshot<_>>(Seed { group: GROUP, engine, empty }))
+    Ok(empty.map(|empty| {
+        AnySeed::new::<MultiPaxos, _, Oneshot<_>>(Seed { group: GROUP, engine, empty })
+    }))
 }
 
 #[inline]
-fn zab(config: &Config, part: Part, empty: Machine) -> Result<AnySeed, ConfigError> {
+fn zab(config: &Config, part: Part, empty: Option<Machine>) -> Seeded {
     let mut engine = zab::Config::of(part, Sound);
     engine.sync_limit_ms = config.leader_timeout_ms;
     engine.init_limit_ms = engine.init_limit_ms.max(config.leader_timeout_ms.saturating_mul(2));
     // Clients follow redirects, which saves a hop for each later write.
     engine.forward_proposals = false;
-    engine.bounds.snapshot_every = config.snapshot_every;
+    engine.bounds = config.bounds(engine.bounds, empty.as_ref());
     engine.check()?;
-    Ok(AnySeed::new::<Zab, _, Oneshot<_>>(Seed { group: GROUP, engine, empty }))
+    Ok(empty.map(|empty| AnySeed::new::<Zab, _, Oneshot<_>>(Seed { group: GROUP, engine, empty })))
 }

@@ -1,8 +1,8 @@
-//! Delivers a request to the leader, over pooled connections.
+//! Delivers a request to the leader, over pooled connections or within the process.
 
 use std::io;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -11,8 +11,11 @@ use synod_net::{Error, Failover, Outcome, Retry};
 use synod_tls::Connector;
 use tokio::time::{Instant, timeout_at};
 
-use super::machine::MAX_RESULT_BYTES;
-use super::wire::{Connection, Declined, Hello, Reply, Request, Welcome, framed, receive};
+use super::messages::MAX_RESULT_BYTES;
+use super::replica::Replica;
+use super::wire::{
+    Connection, Declined, Group, Hello, Protocol, Reply, Request, Welcome, framed, receive,
+};
 use crate::Cluster;
 
 /// Pause after all nodes have been tried, for example during an election.
@@ -20,14 +23,103 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Timeout for a connection and its hello.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Opens connections to the nodes of one group.
+#[derive(Clone)]
+pub(super) struct Dialler {
+    pub(super) name: String,
+    pub(super) connector: Connector,
+}
+
+/// A connection after its hello.
+pub(super) struct Link {
+    connection: Connection,
+    pub(super) welcome: Welcome,
+    /// Absent if the node has an earlier release.
+    pub(super) group: Option<Group>,
+}
+
+impl Dialler {
+    pub(super) async fn open(&self, address: &str, deadline: Instant) -> Result<Link, Error> {
+        if self.connector.credential().is_some() {
+            let reason =
+                "a replicated service takes a client certificate, and no password or token";
+            return Err(Error::new(Outcome::Refused, "", reason));
+        }
+        let greeting = within(CONNECT_TIMEOUT, deadline, async {
+            if let (connection, Ok((welcome, group))) = self.greet(address, Protocol::Named).await?
+            {
+                return Ok(Ok(Link { connection, welcome, group: Some(group) }));
+            }
+
+            // An earlier release takes the new protocol for another group's name.
+            let (connection, welcome) = self.greet(address, Protocol::Released).await?;
+            Ok(welcome.map(|welcome| Link { connection, welcome, group: None }))
+        });
+        let link = greeting.await.map_err(|error| match error.kind() {
+            io::ErrorKind::PermissionDenied => Error::new(Outcome::Denied, address, error),
+            _ => Error::new(Outcome::NotSent, address, error),
+        })?;
+        link.map_err(|declined| declined_by(address, declined))
+    }
+
+    async fn greet<T: DeserializeOwned>(
+        &self,
+        address: &str,
+        protocol: Protocol,
+    ) -> io::Result<(Connection, Result<T, Declined>)> {
+        let mut connection = Connection::new(self.connector.connect(address).await?);
+        connection.send(&framed(&Hello::new(&self.name, protocol))).await?;
+        let welcome = receive(&mut connection, MAX_RESULT_BYTES).await?;
+        Ok((connection, welcome))
+    }
+}
+
+impl Link {
+    pub(super) fn if_idle(mut self) -> Option<Self> {
+        self.connection.is_idle().then_some(self)
+    }
+
+    /// Sends a request, and waits for its reply while the node is never silent for `silence`.
+    pub(super) async fn call(
+        &mut self,
+        request: &[u8],
+        silence: Duration,
+        deadline: Instant,
+    ) -> io::Result<Result<Reply, Declined>> {
+        let connection = &mut self.connection;
+        let first = async {
+            connection.send(request).await?;
+            receive(connection, MAX_RESULT_BYTES).await
+        };
+        let mut reply = within(silence, deadline, first).await?;
+        while let Ok(Reply::Working) = reply {
+            reply = within(silence, deadline, receive(connection, MAX_RESULT_BYTES)).await?;
+        }
+        Ok(reply)
+    }
+}
+
+/// A request, and its form for nodes of an earlier release, if they know it.
+pub(super) struct Call {
+    pub(super) request: Request,
+    pub(super) released: Option<Request>,
+}
+
+impl From<Request> for Call {
+    fn from(request: Request) -> Self {
+        Self { released: Some(request.clone()), request }
+    }
+}
+
 pub(super) struct Connections {
-    connector: Connector,
-    hello: Hello,
+    dialler: Dialler,
     nodes: Failover,
+    /// The node in this process, which needs no connection.
+    own: Option<Arc<Replica>>,
     /// Timeout for one node's reply. It leaves time to try others after a silent leader.
-    reply_timeout: Duration,
+    pub(super) reply_timeout: Duration,
     /// Unused connections with their addresses, at most one for each concurrent call.
-    idle: Mutex<Vec<(String, Connection)>>,
+    idle: Mutex<Vec<(String, Link)>>,
 }
 
 pub(super) struct Delivered {
@@ -37,11 +129,11 @@ pub(super) struct Delivered {
 }
 
 impl Connections {
-    pub(super) fn new(name: &str, cluster: &Cluster) -> Self {
+    pub(super) fn new(name: &str, cluster: &Cluster, own: Option<Arc<Replica>>) -> Self {
         Self {
-            connector: cluster.connector.clone(),
-            hello: Hello::new(name),
+            dialler: Dialler { name: name.into(), connector: cluster.connector.clone() },
             nodes: Failover::new(cluster.addresses.clone()),
+            own,
             reply_timeout: cluster.timeout / 4,
             idle: Mutex::default(),
         }
@@ -49,20 +141,20 @@ impl Connections {
 
     /// Repeats a request until a node serves it. If any attempt had an unknown outcome, so has the
     /// error.
-    pub(super) async fn deliver(
-        &self,
-        request: &Request,
-        deadline: Instant,
-    ) -> Result<Delivered, Error> {
-        let request = &framed(request);
+    pub(super) async fn deliver(&self, call: &Call, deadline: Instant) -> Result<Delivered, Error> {
         let is_repeated = &AtomicBool::new(false);
+
+        // Any member serves a read, so it stays in the process after writes have found another leader.
+        let is_read = matches!(call.request, Request::ReadNamed { .. });
+        let own = self.own.as_ref().filter(|_| is_read);
+        let own = own.map(|own| Failover::new(vec![own.welcome.contact.address.clone()]));
 
         // No attempt starts in the last tenth of the time. If the deadline interrupted it, a series
         // of clear refusals, such as those of a full disk, would end as an unknown outcome.
         let retry =
             Retry::within((deadline - Instant::now()) * 9 / 10, RETRY_PAUSE).repeatable(true);
-        let attempts = self.nodes.run(retry, |address| async move {
-            self.attempt(&address, request, deadline).await.inspect_err(|error| {
+        let attempts = own.as_ref().unwrap_or(&self.nodes).run(retry, |address| async move {
+            self.attempt(&address, call, deadline).await.inspect_err(|error| {
                 is_repeated.fetch_or(error.outcome == Outcome::Unknown, Ordering::Relaxed);
             })
         });
@@ -70,67 +162,58 @@ impl Connections {
         Ok(Delivered { reply, is_repeated: is_repeated.load(Ordering::Relaxed) })
     }
 
-    async fn attempt(
-        &self,
-        address: &str,
-        request: &[u8],
-        deadline: Instant,
-    ) -> Result<Reply, Error> {
-        let mut connection = match self.take_idle(address) {
-            Some(connection) => connection,
-            None => self.open(address, deadline).await?.0,
+    async fn attempt(&self, address: &str, call: &Call, deadline: Instant) -> Result<Reply, Error> {
+        let reply = match self.own.as_ref().filter(|own| own.welcome.contact.address == address) {
+            Some(own) => {
+                timeout_at(deadline, own.execute(call.request.clone())).await.map_err(Into::into)
+            }
+            None => self.send(address, call, deadline).await?,
         };
-        let reply = within(self.reply_timeout, deadline, exchange(&mut connection, request)).await;
         let reply = reply.map_err(|error| match error.kind() {
             io::ErrorKind::TimedOut => Error::new(Outcome::Unknown, address, error).without_crash(),
             _ => Error::new(Outcome::Unknown, address, error),
         })?;
-        lock(&self.idle).push((address.into(), connection));
         reply.map_err(|declined| declined_by(address, declined))
+    }
+
+    /// The outer error means that nothing was sent.
+    async fn send(
+        &self,
+        address: &str,
+        call: &Call,
+        deadline: Instant,
+    ) -> Result<io::Result<Result<Reply, Declined>>, Error> {
+        let mut link = match self.take_idle(address) {
+            Some(link) => link,
+            None => self.open(address, deadline).await?,
+        };
+        let request =
+            if link.group.is_some() { Some(&call.request) } else { call.released.as_ref() };
+        let too_old = "the node has an earlier release of synod-sdk, which lacks this request";
+        let request = request.ok_or_else(|| Error::new(Outcome::Refused, address, too_old))?;
+
+        let reply = link.call(&framed(request), self.reply_timeout, deadline).await;
+        if reply.is_ok() {
+            lock(&self.idle).push((address.into(), link));
+        }
+        Ok(reply)
     }
 
     /// Takes an open connection to `address`. Failing that, it closes another one, which keeps the
     /// pool bounded.
-    fn take_idle(&self, address: &str) -> Option<Connection> {
+    fn take_idle(&self, address: &str) -> Option<Link> {
         let mut idle = lock(&self.idle);
         let position = idle.iter().rposition(|(other, _)| other == address);
         let Some(position) = position else {
             idle.pop();
             return None;
         };
-        let (_, mut connection) = idle.swap_remove(position);
-        connection.is_idle().then_some(connection)
+        idle.swap_remove(position).1.if_idle()
     }
 
-    pub(super) async fn open(
-        &self,
-        address: &str,
-        deadline: Instant,
-    ) -> Result<(Connection, Welcome), Error> {
-        if self.connector.credential().is_some() {
-            let reason =
-                "a replicated service takes a client certificate, and no password or token";
-            return Err(Error::new(Outcome::Refused, "", reason));
-        }
-        let greeting = within(CONNECT_TIMEOUT.min(self.reply_timeout), deadline, async {
-            let mut connection = Connection::new(self.connector.connect(address).await?);
-            let welcome = exchange(&mut connection, &framed(&self.hello)).await?;
-            Ok((connection, welcome))
-        });
-        let (connection, welcome) = greeting.await.map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => Error::new(Outcome::Denied, address, error),
-            _ => Error::new(Outcome::NotSent, address, error),
-        })?;
-        Ok((connection, welcome.map_err(|declined| declined_by(address, declined))?))
+    pub(super) async fn open(&self, address: &str, deadline: Instant) -> Result<Link, Error> {
+        self.dialler.open(address, deadline.min(Instant::now() + self.reply_timeout)).await
     }
-}
-
-async fn exchange<T: DeserializeOwned>(
-    connection: &mut Connection,
-    message: &[u8],
-) -> io::Result<Result<T, Declined>> {
-    connection.send(message).await?;
-    receive(connection, MAX_RESULT_BYTES).await
 }
 
 async fn within<T>(

@@ -228,7 +228,7 @@ mod tests {
                 .map(|key| (key, Value::Set { members: (0..key).collect(), limit: None }))
                 .collect()
         };
-        let encoded = |state| crate::replicate::service::encode(&state);
+        let encoded = |state| crate::replicate::encoding::postcard(&state);
         assert_ne!(encoded(state()), encoded(state()), "their orders differ");
         assert_eq!(hash(&state()).unwrap(), hash(&state()).unwrap());
     }

@@ -1,198 +1,330 @@
-//! The replicated state: a service, and the sessions that make its commands take effect once.
-//!
-//! The types and limits here are part of the stored format. Nodes with different limits would drop
-//! different sessions, and then apply different commands.
+//! The replicated state: a service, its sessions, and the table of the members' programs.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
-use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use synod_codec::{Malformed, decode};
+use synod_codec::decode;
 use synod_consensus::{Index, RestoreError, StateMachine};
+use synod_io::sync::lock;
 
-use super::service::{AnyService, encode};
-
-const MAX_SESSIONS: usize = 16_384;
-/// Maximum total size of the responses in all sessions.
-const MAX_KEPT_BYTES: usize = 64 << 20;
-/// Maximum size of one response or answer.
-pub(crate) const MAX_RESULT_BYTES: usize = 8 << 20;
-const CHUNK_BYTES: usize = 256 << 10;
+use super::description::{Description, Programs};
+use super::disk::{Disk, Job};
+use super::encoding::{Mismatch, postcard};
+use super::messages::{Encoded, Types};
+use super::service::AnyService;
+use super::sessions::{Applied, Eviction, Session, Sessions};
+use super::snapshot::{self, Frozen};
+use super::{Messages, Service};
 
 /// A command in the log.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Entry {
     /// Opens a session. Its id is the index of this entry, so a dropped session never returns.
     Open,
     /// The commands of a session have rising numbers above 0, and are sent one at a time.
     Write { session: Index, number: u64, command: Bytes },
+    /// Like `Write`, for a command with names.
+    WriteNamed { session: Index, number: u64, command: Bytes },
+    /// Replaces the table of programs. Only the leader proposes this.
+    Programs(Box<Programs>),
 }
 
-/// The result of an [`Entry`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Applied {
-    Opened(Index),
-    /// The command was applied at `index`. The response is absent if it was too large.
-    Done {
-        index: Index,
-        response: Option<Bytes>,
-    },
-    /// This copy of the command had no effect. Whether an earlier copy had one is no longer known.
-    Forgotten,
-}
-
-/// The last entry that a session has applied.
-#[derive(Clone, Serialize, Deserialize)]
-struct Session {
-    number: u64,
-    index: Index,
-    response: Option<Bytes>,
-}
-
-impl Session {
-    fn size_bytes(&self) -> usize {
-        self.response.as_ref().map_or(0, Bytes::len)
-    }
-}
-
-#[derive(Clone, Default)]
-struct Sessions {
-    by_id: OrdMap<Index, Session>,
-    /// Session ids by the index of their last entry.
-    by_use: OrdMap<Index, Index>,
-    kept_bytes: usize,
-}
-
-impl Sessions {
-    /// Adds or replaces a session, and drops the least recently used ones beyond the limits.
-    fn insert(&mut self, id: Index, session: Session) {
-        self.remove(id);
-        self.kept_bytes += session.size_bytes();
-        self.by_use.insert(session.index, id);
-        self.by_id.insert(id, session);
-
-        while self.by_id.len() > MAX_SESSIONS || self.kept_bytes > MAX_KEPT_BYTES {
-            let &(_, oldest) = self.by_use.get_min().expect("an empty table is within the limits");
-            self.remove(oldest);
-        }
-    }
-
-    fn remove(&mut self, id: Index) {
-        if let Some(session) = self.by_id.remove(&id) {
-            self.by_use.remove(&session.index);
-            self.kept_bytes -= session.size_bytes();
+impl Entry {
+    pub(super) fn command(&self) -> Option<Encoded> {
+        match self {
+            Self::Write { command, .. } => Some(Encoded::Released(command.clone())),
+            Self::WriteNamed { command, .. } => Some(Encoded::Named(command.clone())),
+            Self::Open | Self::Programs(_) => None,
         }
     }
 }
 
-#[derive(Serialize, Deserialize)]
-enum Snapshot {
-    Version1 { sessions: Vec<(Index, Session)>, service: Bytes },
+/// The facts about this node's program, which the machine shares with the server.
+pub(crate) struct Program {
+    pub(super) own: Description,
+    /// The first types that the directory has recorded.
+    pub(super) recorded: Description,
+    /// The types that the leader has sent before it added this node.
+    pub(super) inherited: OnceLock<Description>,
+    pub(super) check_command: fn(Types<'_>, &Encoded) -> Result<(), Mismatch>,
+    pub(super) released_command: fn(Types<'_>, &Bytes) -> Result<Bytes, Mismatch>,
+    /// The table as this node has applied it.
+    pub(super) programs: Mutex<Option<Arc<Programs>>>,
+    /// The reason why the machine has stopped.
+    pub(super) failure: Mutex<Option<String>>,
+    /// The reason why the last snapshot has failed.
+    pub(super) snapshot_failure: Mutex<Option<String>>,
+    pub(super) running_queries: AtomicUsize,
+}
+
+impl Program {
+    pub(super) fn new<M: Messages>(own: Description) -> Self {
+        Self {
+            recorded: own.clone(),
+            inherited: OnceLock::new(),
+            own,
+            check_command: |types, command| types.command::<M>(command).map(drop),
+            released_command: |types, named| types.released_command::<M>(named),
+            programs: Mutex::default(),
+            failure: Mutex::default(),
+            snapshot_failure: Mutex::default(),
+            running_queries: AtomicUsize::new(0),
+        }
+    }
+
+    /// The types of values without names, until the group has a table.
+    pub(super) fn first(&self) -> &Description {
+        self.inherited.get().unwrap_or(&self.recorded)
+    }
+
+    pub(super) fn types<'a>(&'a self, programs: Option<&'a Programs>) -> Types<'a> {
+        Types { own: &self.own, released: programs.map_or(self.first(), |table| &table.released) }
+    }
+
+    /// Stops the node. The runtime can learn of a failed state machine only through a panic.
+    pub(super) fn stop(&self, why: String) -> ! {
+        tracing::error!("{why}");
+        lock(&self.failure).get_or_insert(why);
+        resume_unwind(Box::new(()))
+    }
+
+    /// Runs a query. It changes nothing, so the node continues after a panic. If it stopped, the client
+    /// would repeat the query at each new leader, until no majority is left.
+    pub(super) fn run_query(&self, read: impl FnOnce() -> Answered) -> Answered {
+        self.running_queries.fetch_add(1, Relaxed);
+        let answered = catch_unwind(AssertUnwindSafe(read));
+        self.running_queries.fetch_sub(1, Relaxed);
+        answered.unwrap_or_else(|_| {
+            Err(Unanswered::Refused("the service panicked on this query".into()))
+        })
+    }
+}
+
+/// The answer is absent if it is too large.
+pub(crate) type Answered = Result<Option<Bytes>, Unanswered>;
+
+pub(crate) enum Unanswered {
+    Refused(String),
+    /// This node's disk has failed, and another node may answer.
+    Unavailable(String),
+}
+
+impl From<Mismatch> for Unanswered {
+    fn from(error: Mismatch) -> Self {
+        Self::Refused(format!("not a query of this service: {error}"))
+    }
+}
+
+pub(crate) enum Answer {
+    Ready(Answered),
+    /// A query on a view of the disk, which runs beside later commands.
+    Later(Job),
+}
+
+pub(crate) enum State {
+    Memory(Box<dyn AnyService>),
+    Disk(Disk),
 }
 
 pub(crate) struct Machine {
-    pub(crate) service: Box<dyn AnyService>,
-    sessions: Sessions,
+    pub(crate) state: State,
+    pub(super) sessions: Sessions,
+    pub(super) programs: Option<Arc<Programs>>,
+    pub(super) program: Arc<Program>,
 }
 
 impl Machine {
-    pub(crate) fn new(service: Box<dyn AnyService>) -> Self {
-        Self { service, sessions: Sessions::default() }
+    pub(super) fn new(state: State, program: Arc<Program>) -> Self {
+        Self { state, sessions: Sessions::default(), programs: None, program }
     }
 
-    fn try_apply(&mut self, index: Index, entry: &[u8]) -> Result<Applied, Malformed> {
-        let Entry::Write { session: id, number, command } = decode(entry)? else {
-            self.sessions.insert(index, Session { number: 0, index, response: None });
-            return Ok(Applied::Opened(index));
+    /// An empty machine in a group whose members all run this program.
+    pub(crate) fn of_one_program<S: Service>() -> Self {
+        let own = Description::in_memory::<S>();
+        let programs = Programs { released: own.clone(), commands: Vec::new() };
+        let empty = Self::new(State::Memory(Box::new(S::default())), Program::new::<S>(own).into());
+        Self { programs: Some(programs.into()), ..empty }
+    }
+
+    pub(crate) fn types(&self) -> Types<'_> {
+        self.program.types(self.programs.as_deref())
+    }
+
+    /// Checks that an entry could be applied after those that were checked before.
+    pub(super) fn check(&mut self, entry: &[u8]) -> Result<(), Mismatch> {
+        let entry: Entry = decode(entry).map_err(Mismatch::new)?;
+        let command = entry.command();
+        if let Entry::Programs(programs) = entry {
+            self.programs = Some(programs.into());
+        }
+        command.map_or(Ok(()), |command| (self.program.check_command)(self.types(), &command))
+    }
+
+    fn try_apply(&mut self, index: Index, entry: &[u8]) -> Result<Applied, Mismatch> {
+        let (id, number, command) = match decode(entry).map_err(Mismatch::new)? {
+            Entry::Open => {
+                let result = Applied::Done { index, response: None };
+                self.remember(index, Session { number: 0, index, result });
+                return Ok(Applied::Opened(index));
+            }
+            Entry::Programs(programs) => {
+                self.set_programs(*programs);
+                return Ok(Applied::Forgotten);
+            }
+            Entry::Write { session, number, command } => {
+                (session, number, Encoded::Released(command))
+            }
+            Entry::WriteNamed { session, number, command } => {
+                (session, number, Encoded::Named(command))
+            }
         };
-        Ok(match self.sessions.by_id.get(&id) {
-            Some(last) if number == last.number => {
-                Applied::Done { index: last.index, response: last.response.clone() }
+        match self.sessions.get(id) {
+            Some(last) if number == last.number => return Ok(last.result.clone()),
+            Some(last) if number > last.number => {}
+            Some(_) | None => return Ok(Applied::Forgotten),
+        }
+
+        let types = self.program.types(self.programs.as_deref());
+        let response = match &mut self.state {
+            State::Memory(service) => service.apply_encoded(types, &command)?,
+            State::Disk(disk) => disk.apply(types, &command)?,
+        };
+        let result = match command {
+            Encoded::Released(_) => Applied::Done { index, response },
+            Encoded::Named(_) => Applied::DoneNamed { index, response },
+        };
+        self.remember(id, Session { number, index, result: result.clone() });
+        Ok(result)
+    }
+
+    fn remember(&mut self, id: Index, session: Session) {
+        let eviction = if self.programs.is_some() { Eviction::Response } else { Eviction::Session };
+        let evicted = self.sessions.insert(id, session, eviction);
+        if let State::Disk(disk) = &self.state {
+            for id in evicted.into_iter().chain([id]) {
+                disk.set_session(id, self.sessions.get(id));
             }
-            Some(last) if number > last.number => {
-                let response = self.service.apply_encoded(&command)?;
-                let response = (response.len() <= MAX_RESULT_BYTES).then_some(response);
-                self.sessions.insert(id, Session { number, index, response: response.clone() });
-                Applied::Done { index, response }
-            }
-            Some(_) | None => Applied::Forgotten,
-        })
+        }
+    }
+
+    fn set_programs(&mut self, mut programs: Programs) {
+        // A leader that has not applied the first table yet may propose another first one.
+        if let Some(earlier) = &self.programs {
+            programs.released = earlier.released.clone();
+        }
+        if let State::Disk(disk) = &self.state {
+            disk.set_programs(&programs);
+        }
+        self.programs = Some(programs.into());
+        self.installed();
     }
 }
 
 impl Clone for Machine {
     fn clone(&self) -> Self {
-        Self { service: self.service.boxed_clone(), sessions: self.sessions.clone() }
+        let state = match &self.state {
+            State::Memory(service) => State::Memory(service.boxed_clone()),
+            State::Disk(disk) => State::Disk(disk.clone()),
+        };
+        let Self { sessions, programs, program, .. } = self;
+        Self {
+            state,
+            sessions: sessions.clone(),
+            programs: programs.clone(),
+            program: program.clone(),
+        }
     }
 }
 
 impl StateMachine for Machine {
     type Response = Applied;
-    type Query = Bytes;
-    /// Absent if the service panicked.
-    type Answer = Option<Result<Bytes, Malformed>>;
-    type Frozen = Self;
+    /// Absent for a read that only waits until the node is up to date.
+    type Query = Option<Encoded>;
+    type Answer = Answer;
+    type Frozen = Frozen;
 
     fn apply(&mut self, index: Index, entry: &[u8]) -> Applied {
+        // After a restart, the log repeats entries that the disk has. Their callers are gone.
+        if let State::Disk(disk) = &self.state
+            && !disk.begin(index, entry.len())
+        {
+            return Applied::Forgotten;
+        }
+
         // The proposing node has decoded this command and applies it. Skipping it here would let
         // the replicas diverge.
         self.try_apply(index, entry).unwrap_or_else(|error| {
-            panic!(
+            self.program.stop(format!(
                 "entry {index} is from another version of the service ({error}); upgrade this node"
-            )
+            ))
         })
     }
 
-    fn read(&self, query: &Bytes) -> Self::Answer {
-        // A query changes nothing, so the node can continue. If it stopped, the client would repeat
-        // the query at each new leader, until no majority is left.
-        catch_unwind(AssertUnwindSafe(|| self.service.read_encoded(query))).ok()
-    }
-
-    fn freeze(&self) -> Self {
-        self.clone()
-    }
-
-    fn chunks(frozen: &Self) -> impl Iterator<Item = Bytes> {
-        let sessions = frozen.sessions.by_id.clone().into_iter().collect();
-        let service = frozen.service.save();
-
-        // Some types can be encoded but not decoded. Such a snapshot would replace the log, and no
-        // node could restart. The runtime treats the panic as a failed snapshot, and keeps the log.
-        if let Err(error) = frozen.service.load(&service) {
-            panic!("the state cannot be read from its own snapshot: {error}");
+    fn settle(&mut self) {
+        if let State::Disk(disk) = &self.state {
+            disk.commit();
         }
-
-        let snapshot = Snapshot::Version1 { sessions, service };
-        let mut rest = encode(&snapshot);
-        std::iter::from_fn(move || {
-            (!rest.is_empty()).then(|| rest.split_to(rest.len().min(CHUNK_BYTES)))
-        })
     }
 
-    fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
-        let invalid = |error: Malformed| RestoreError(error.to_string());
-        let mut bytes = Vec::new();
-        chunks.for_each(|chunk| bytes.extend_from_slice(&chunk));
-        let Snapshot::Version1 { sessions, service } = decode(&bytes).map_err(invalid)?;
-        drop(bytes);
-
-        let mut machine = Self::new(self.service.load(&service).map_err(invalid)?);
-        for (id, session) in sessions {
-            machine.sessions.insert(id, session);
+    fn read(&self, query: &Option<Encoded>) -> Answer {
+        match (query, &self.state) {
+            (None, _) => Answer::Ready(Ok(None)),
+            (Some(query), State::Memory(service)) => {
+                let read = || Ok(service.read_encoded(self.types(), query)?);
+                Answer::Ready(self.program.run_query(read))
+            }
+            (Some(query), State::Disk(disk)) => disk.read(self.programs.clone(), query.clone()),
         }
-        Ok(machine)
+    }
+
+    fn freeze(&self) -> Frozen {
+        match &self.state {
+            State::Memory(_) => Frozen::Memory(self.clone()),
+            State::Disk(disk) => Frozen::Disk(Mutex::new(Some(disk.view())), self.program.clone()),
+        }
+    }
+
+    fn chunks(frozen: &Frozen) -> impl Iterator<Item = Bytes> {
+        snapshot::chunks(frozen)
+    }
+
+    fn restore(&self, mut chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
+        snapshot::restore(self, &mut chunks).map_err(RestoreError)
+    }
+
+    fn installed(&mut self) {
+        lock(&self.program.programs).clone_from(&self.programs);
+    }
+
+    fn is_on_disk(&self) -> bool {
+        matches!(self.state, State::Disk(_))
+    }
+
+    fn persist(&self, index: Index) {
+        if let State::Disk(disk) = &self.state {
+            disk.persist(index);
+        }
+    }
+
+    fn resume(&self, index: Index) -> Option<Self> {
+        matches!(&self.state, State::Disk(disk) if disk.resume(index)).then(|| self.clone())
     }
 
     fn digest_version(&self) -> Option<u64> {
-        super::digest::program()
+        super::digest::program().filter(|_| !self.is_on_disk())
     }
 
-    fn digest_chunks(frozen: &Self) -> impl Iterator<Item = Option<Bytes>> {
+    fn digest_chunks(frozen: &Frozen) -> impl Iterator<Item = Option<Bytes>> {
+        let Frozen::Memory(Self { state: State::Memory(service), sessions, .. }) = frozen else {
+            unreachable!("a state on disk has no digest");
+        };
+
         // Responses are left out. They are kept encoded, and equal hash maps have different encodings.
-        let sessions = frozen.sessions.by_id.iter();
-        let sessions = sessions.map(|(id, last)| Some(encode(&(id, last.number, last.index))));
-        sessions.chain([frozen.service.digest().map(|hash| encode(&hash))])
+        let sessions =
+            sessions.iter().map(|(id, last)| Some(postcard(&(id, last.number, last.index))));
+        sessions.chain([service.digest().map(|hash| postcard(&hash))])
     }
 }

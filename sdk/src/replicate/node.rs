@@ -1,138 +1,181 @@
-//! Starts and stops one replica.
+//! One replica, as its program operates it.
 
-use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use synod_consensus::{Contact, Role, Status};
-use synod_log::Part;
-use synod_net::{Port, SharedPorts};
-use synod_runtime::{AnyNode, Endpoints, NodeConfig, Resolver, Standing, StopReason, start_mixed};
-use synod_tls::{Connector, Mode};
+use synod_io::sync::lock;
+use synod_runtime::{AnyNode, StopReason};
 use tokio::task::coop::unconstrained;
 
-use super::config::GROUP;
-use super::machine::Machine;
-use super::server::{CheckCommand, Server};
-use super::wire::{Hello, Welcome, cluster_id};
-use super::{Config, Service};
-use crate::peers::{self, invalid};
+use super::description::Description;
+use super::disk::{self, Disk};
+use super::machine::Program;
+use super::replica::Replica;
+use super::start::{Source, start};
+use super::{
+    Client, Config, DiskService, Messages, Role, Service, Status, Watch, backup, recovery,
+};
+use crate::Cluster;
 
-/// Interval between reads of the certificates and the revocation list.
-const TLS_REFRESH: Duration = Duration::from_secs(1);
+/// Interval at which a snapshot is asked for again, because an earlier one may have been under way.
+const SNAPSHOT_POLL: Duration = Duration::from_millis(100);
 
 /// One replica, which serves peers and clients at one port, on its own threads. Dropping it stops
 /// it as a crash would.
 pub struct Node {
     node: AnyNode,
-    server: Arc<Server>,
+    replica: Arc<Replica>,
+    /// It comes after `node`, so that the service is closed once its threads have ended.
+    _disk: Closing,
+}
+
+struct Closing(Option<Disk>);
+
+impl Drop for Closing {
+    fn drop(&mut self) {
+        self.0.iter().for_each(Disk::close);
+    }
 }
 
 impl Node {
     /// Starts a replica of `S`. Blocks while the directory is read.
     ///
     /// # Errors
-    /// If the settings are invalid, or the address or the directory cannot be used.
+    /// If the settings are invalid, the address or the directory cannot be used, or the types of `S`
+    /// [cannot read its data](super#changing-types).
     pub fn start<S: Service>(config: &Config) -> io::Result<Self> {
-        let empty = Machine::new(Box::new(S::default()));
-        Self::start_any(config, empty, |command| {
-            synod_codec::decode::<S::Command>(command).map(drop)
-        })
+        let program = Program::new::<S>(Description::in_memory::<S>());
+        start(config, Source::Memory(Box::new(S::default())), program)
     }
 
-    fn start_any(config: &Config, empty: Machine, check_command: CheckCommand) -> io::Result<Self> {
-        // Check everything before the directory is created, which fixes some of the settings.
-        let address = peers::check(config.id.0, &config.peers)?.to_owned();
-        let peers = config.addresses();
-        let part = Part::founder(config.id, peers.keys().copied());
-        (config.log.seed)(config, part.clone(), empty.clone()).map_err(invalid)?;
-        if let Err(error) = empty.service.load(&empty.service.save()) {
-            return Err(invalid(format!(
-                "the state cannot be read from its own snapshot: {error}"
-            )));
-        }
-        let tls = load_tls(config)?;
-        let listen = match config.listen {
-            Some(listen) => listen,
-            None => Resolver::default().find(&address)?[0],
-        };
+    /// Like [`start`](Self::start), for a state on disk. Its folder is `state` in the node's directory.
+    pub fn start_on_disk<S: DiskService>(config: &Config) -> io::Result<Self> {
+        start(config, Source::Disk(disk::open::<S>), Program::new::<S>(Description::on_disk::<S>()))
+    }
 
-        let cluster = cluster_id(&config.name);
-        let settings = NodeConfig {
-            engine: config.log.name,
-            joins: config.joins,
-            ..NodeConfig::new(config.id, cluster, &config.dir, listen, BTreeMap::new())
-        };
-        let connector = tls.clone().map(Connector::new).unwrap_or_default();
-        let endpoints =
-            Endpoints::default().peers(peers).advertise(&address, &address).connector(connector);
-        let node = start_mixed(&settings, endpoints.with_founding(), |identity| {
-            let mut part = Part { incarnation: Some(identity.incarnation), ..part };
-            // The directory records whether it joined. A founder that obeyed a later `joins` would
-            // not find itself among the members, and could never lead again.
-            // A repaired node may have lost its promises, and must not vote as a founder.
-            if identity.incarnation.is_newcomer() || identity.is_repaired() {
-                part = part.reborn(identity.incarnation);
-            }
-            let seed = (config.log.seed)(config, part, empty).expect("the settings were checked");
-            vec![seed.compared(config.compare_schedule())]
-        });
-        let node = node.map_err(io::Error::other)?;
+    pub(super) fn new(node: AnyNode, replica: Arc<Replica>, disk: Option<Disk>) -> Self {
+        Self { node, replica, _disk: Closing(disk) }
+    }
 
-        let incarnation = node.identity().incarnation;
-        let contact = Contact { incarnation, client_address: address.clone(), address };
-        let server = Arc::new(Server {
-            handle: node.group(GROUP).expect("the node was started with this group"),
-            hello: Hello::new(&config.name),
-            welcome: Welcome { node: config.id, contact },
-            check_command,
-        });
-        let ports = Arc::new(SharedPorts::default());
-        node.runtime().spawn(server.clone().run(ports.register(Port::Client, listen.ip())));
-        node.share_peer_port(ports);
-        if let Some(tls) = tls {
-            node.runtime().spawn(refresh(tls));
+    /// A client that calls this node within the process, with this timeout for each call. It reads here, and
+    /// connects only to pass a write on to another node that leads. It may change the members.
+    #[must_use]
+    pub fn client<S: Messages>(&self, timeout: Duration) -> Client<S> {
+        let mut cluster =
+            Cluster::new([&self.replica.welcome.contact.address]).with_timeout(timeout);
+        cluster.connector = self.replica.dialler.connector.clone();
+        Client::with(&self.replica.name, &cluster, Some(self.replica.clone()))
+    }
+
+    /// The node's role, its leader, the members and its health.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        // Without `unconstrained`, a task that has used up Tokio's budget would always see `Pending`.
+        let stopped = pin!(unconstrained(self.node.stopped()));
+        if stopped.poll(&mut Context::from_waker(Waker::noop())).is_ready() {
+            self.replica.has_stopped.store(true, std::sync::atomic::Ordering::Relaxed);
         }
-        Ok(Self { node, server })
+        Status::of(&self.replica)
+    }
+
+    /// Follows the changes of the [status](Self::status).
+    #[must_use]
+    pub fn watch(&self) -> Watch {
+        Watch { replica: self.replica.clone(), last: None }
     }
 
     /// Whether this node considers itself the leader. Another may already have replaced it.
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.status().is_some_and(|status| status.role == Role::Leader)
+        self.status().role == Role::Leader
     }
 
-    /// The id of the leader, as far as this node knows. Use it in a health check: it stays `None`
-    /// on a node that has failed, or that its peers refuse because it lost its directory.
+    /// The id of the leader, as far as this node knows. It stays `None` on a node that has failed, or that
+    /// its peers refuse because it lost its directory.
     #[must_use]
     pub fn leader(&self) -> Option<u64> {
-        self.status()?.leader.map(|leader| leader.0)
+        self.status().leader
     }
 
     /// The ids of the nodes whose states [differ](super#comparison-of-replicas) from this node's
     /// while no majority agrees. Alert if there are any: answers then depend on which node leads.
     #[must_use]
     pub fn disputed_with(&self) -> Vec<u64> {
-        match self.server.handle.comparison().map(|comparison| comparison.standing) {
-            Some(Standing::Disputed(others)) => others.iter().map(|other| other.0).collect(),
-            Some(Standing::Unknown | Standing::Agrees | Standing::Differs) | None => Vec::new(),
+        self.status().disputed_with
+    }
+
+    /// Takes a snapshot of all that this node has applied, and cuts its log. A member that lacks one of
+    /// those entries may then need the whole state.
+    ///
+    /// # Errors
+    /// If the state cannot be encoded, the disk is nearly full, or the node has stopped.
+    pub async fn snapshot(&self) -> io::Result<()> {
+        let Replica { handle, freezer, program, .. } = &*self.replica;
+        let last_write = handle.look(|machine| machine.sessions.last_index()).await.flatten();
+        let goal = handle.status().log.applied.max(last_write.unwrap_or_default());
+        *lock(&program.snapshot_failure) = None;
+        loop {
+            freezer.compact_log();
+            tokio::select! {
+                error = self.failed() => return Err(error),
+                () = tokio::time::sleep(SNAPSHOT_POLL) => {}
+            }
+            let status = handle.status();
+            match lock(&program.snapshot_failure).take() {
+                _ if status.log.snapshot >= goal => return Ok(()),
+                Some(why) => return Err(io::Error::other(why)),
+                None if status.disk == synod_runtime::Disk::Low => {
+                    return Err(io::ErrorKind::StorageFull.into());
+                }
+                None => {}
+            }
         }
     }
 
-    /// `None` once the node has stopped, because its last status stays published.
-    fn status(&self) -> Option<Status> {
-        // Without `unconstrained`, a task that has used up Tokio's budget would always see `Pending`.
-        let stopped = pin!(unconstrained(self.node.stopped()));
-        let is_running = stopped.poll(&mut Context::from_waker(Waker::noop())).is_pending();
-        is_running.then(|| self.server.handle.status().log)
+    /// Writes the state to `file`, with every write that completed before this call. Commands go on
+    /// meanwhile. An existing file is replaced only by a whole backup.
+    ///
+    /// # Errors
+    /// If the node reaches no majority, or the file cannot be written.
+    pub async fn backup(&self, file: impl AsRef<Path>) -> io::Result<()> {
+        tokio::select! {
+            error = self.failed() => Err(error),
+            written = backup::write(&self.replica, file.as_ref()) => written,
+        }
+    }
+
+    /// Creates the directory of `config` from a backup. The node is then the only member of a new group,
+    /// which refuses the nodes of the old one. Start it, and [add](Client::add_member) the others.
+    ///
+    /// # Errors
+    /// If the directory is not empty, or the file is no whole backup of this group. Nothing was changed.
+    pub fn restore(config: &Config, file: impl AsRef<Path>) -> io::Result<()> {
+        backup::restore(config, file.as_ref())
+    }
+
+    /// Makes a stopped node the only member of a new group, when a majority is lost for good. The new group
+    /// refuses the nodes of the old one. Start the node, and [add](Client::add_member) the others.
+    ///
+    /// **Writes that have not reached this node are lost, even acknowledged ones.**
+    ///
+    /// # Errors
+    /// If the node runs, or its directory is damaged. An interrupted recovery can be repeated.
+    pub fn recover(config: &Config) -> io::Result<()> {
+        recovery::recover(config, None)
+    }
+
+    /// Like [`recover`](Self::recover), for a state on disk.
+    pub fn recover_on_disk<S: DiskService>(config: &Config) -> io::Result<()> {
+        recovery::recover(config, Some(disk::open::<S>))
     }
 
     /// Waits until the node stops by itself, for example after a disk error, and returns the cause.
     pub async fn failed(&self) -> io::Error {
-        let stopped = into_result(self.node.stopped().await);
+        let stopped = into_result(self.node.stopped().await, &self.replica);
         stopped.err().unwrap_or_else(|| io::Error::other("the node was shut down"))
     }
 
@@ -141,32 +184,15 @@ impl Node {
     /// # Errors
     /// If the node had failed before.
     pub async fn shutdown(self) -> io::Result<()> {
-        into_result(self.node.shutdown().await)
+        into_result(self.node.shutdown().await, &self.replica)
     }
 }
 
-fn into_result(reason: StopReason) -> io::Result<()> {
+fn into_result(reason: StopReason, replica: &Replica) -> io::Result<()> {
     match reason {
         StopReason::Shutdown => Ok(()),
-        StopReason::Damaged(cause) | StopReason::Fatal(cause) => Err(io::Error::other(cause)),
-    }
-}
-
-fn load_tls(config: &Config) -> io::Result<Option<synod_tls::Tls>> {
-    let Some(tls) = &config.tls else { return Ok(None) };
-    if tls.credential.is_some() {
-        return Err(invalid("a node takes a certificate, and no password or token"));
-    }
-    synod_tls::Tls::node(tls.files.clone(), Mode::Require).map(Some)
-}
-
-/// Applies renewed certificates, and ends the connections of revoked ones.
-async fn refresh(tls: synod_tls::Tls) {
-    loop {
-        tokio::time::sleep(TLS_REFRESH).await;
-        let tls = tls.clone();
-        if let Ok(Some(Err(error))) = tokio::task::spawn_blocking(move || tls.refresh()).await {
-            tracing::warn!(%error, "cannot reload the TLS files; the old ones stay in use");
+        StopReason::Damaged(cause) | StopReason::Fatal(cause) => {
+            Err(io::Error::other(lock(&replica.program.failure).clone().unwrap_or(cause)))
         }
     }
 }

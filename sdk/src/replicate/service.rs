@@ -1,23 +1,24 @@
-//! The trait that users implement, and its untyped form, for which the rest is compiled once.
+//! The trait for a state in memory, and its untyped form, for which the rest is compiled once.
 
 use std::any::Any;
+use std::io;
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use synod_codec::{Malformed, decode};
 
-/// A deterministic state machine, which starts as its `Default`.
+use super::encoding::{self, Mismatch, Stored};
+use super::messages::{Encoded, Types, no_migration, read_version};
+
+/// A deterministic state machine in memory, which starts as its `Default`.
 ///
 /// A snapshot clones the state and then serializes the clone. Commands wait during the clone, so a
-/// large state should use persistent collections, such as those of the crate `imbl`.
+/// large state should use persistent collections, such as those of the crate `imbl`. Commands also
+/// wait during a query. A [`DiskService`](super::DiskService) has neither limit.
 ///
-/// All types are encoded with postcard, which stores no names. `serde_json::Value` and serde's
-/// `flatten`, `tag`, `untagged` and `skip_serializing_if` do not work. A snapshot that cannot be
-/// decoded is discarded, so the log grows until writes are refused.
-///
-/// To change a stored type, add a variant at the end of an enum, and use it only after all nodes
-/// are upgraded. A node stops at a committed command that it cannot decode.
+/// `serde_json::Value` and serde's `flatten`, `tag` and `untagged` do not work. A snapshot that cannot
+/// be decoded is discarded, so the log grows until writes are refused. The types
+/// [may change](super#changing-types) between releases of your program.
 pub trait Service: Clone + Default + Serialize + DeserializeOwned + Send + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned;
@@ -34,47 +35,89 @@ pub trait Service: Clone + Default + Serialize + DeserializeOwned + Send + 'stat
 
     /// Answers a query. If it panics, the query is refused.
     fn read(&self, query: Self::Query) -> Self::Answer;
+
+    /// The version of this type. Raise it for a change that needs [`migrate_state`](Self::migrate_state).
+    #[must_use]
+    fn state_version() -> u32 {
+        0
+    }
+
+    /// Converts a state of an earlier version.
+    ///
+    /// # Errors
+    /// By default, always. The node then does not start.
+    fn migrate_state(old: Stored<'_>) -> io::Result<Self> {
+        Err(no_migration("migrate_state", old))
+    }
+
+    /// The version of `Command`. Raise it for a change that needs [`migrate_command`](Self::migrate_command).
+    #[must_use]
+    fn command_version() -> u32 {
+        0
+    }
+
+    /// Converts a command of an earlier version, from the log or from a client. The result must have the
+    /// effect that the command had in that version.
+    ///
+    /// # Errors
+    /// By default, always.
+    fn migrate_command(old: Stored<'_>) -> io::Result<Self::Command> {
+        Err(no_migration("migrate_command", old))
+    }
 }
 
-/// A [`Service`] whose requests and results are encoded.
+/// A [`Service`] whose requests and results are encoded. A result is absent if it is too large.
 pub(crate) trait AnyService: Any + Send {
-    fn apply_encoded(&mut self, command: &[u8]) -> Result<Bytes, Malformed>;
-    fn read_encoded(&self, query: &[u8]) -> Result<Bytes, Malformed>;
+    fn apply_encoded(
+        &mut self,
+        types: Types<'_>,
+        command: &Encoded,
+    ) -> Result<Option<Bytes>, Mismatch>;
+    fn read_encoded(&self, types: Types<'_>, query: &Encoded) -> Result<Option<Bytes>, Mismatch>;
     fn boxed_clone(&self) -> Box<dyn AnyService>;
-    fn save(&self) -> Bytes;
+    /// Some types can be encoded but not decoded. Their snapshot would replace the log, and no node
+    /// could restart.
+    fn save(&self) -> Result<Bytes, Mismatch>;
+    /// The state as earlier releases encode it, if it can be decoded from that.
+    fn save_released(&self) -> Option<Bytes>;
     fn digest(&self) -> Option<u64>;
-    fn load(&self, saved: &[u8]) -> Result<Box<dyn AnyService>, Malformed>;
+    fn load(&self, types: Types<'_>, saved: &Encoded) -> Result<Box<dyn AnyService>, Mismatch>;
 }
 
 impl<S: Service> AnyService for S {
-    fn apply_encoded(&mut self, command: &[u8]) -> Result<Bytes, Malformed> {
-        Ok(encode(&self.apply(decode(command)?)))
+    fn apply_encoded(
+        &mut self,
+        types: Types<'_>,
+        command: &Encoded,
+    ) -> Result<Option<Bytes>, Mismatch> {
+        let response = self.apply(types.command::<S>(command)?);
+        Ok(types.response(&response, command.is_named()))
     }
 
-    fn read_encoded(&self, query: &[u8]) -> Result<Bytes, Malformed> {
-        Ok(encode(&self.read(decode(query)?)))
+    fn read_encoded(&self, types: Types<'_>, query: &Encoded) -> Result<Option<Bytes>, Mismatch> {
+        Ok(types.answer(&self.read(types.query(query)?), query.is_named()))
     }
 
     fn boxed_clone(&self) -> Box<dyn AnyService> {
         Box::new(self.clone())
     }
 
-    fn save(&self) -> Bytes {
-        encode(self)
+    fn save(&self) -> Result<Bytes, Mismatch> {
+        encoding::encode_checked(self, S::state_version())
+    }
+
+    fn save_released(&self) -> Option<Bytes> {
+        encoding::released(self)
     }
 
     fn digest(&self) -> Option<u64> {
         super::digest::hash(self)
     }
 
-    fn load(&self, saved: &[u8]) -> Result<Box<dyn AnyService>, Malformed> {
-        Ok(Box::new(decode::<S>(saved)?))
+    fn load(&self, types: Types<'_>, saved: &Encoded) -> Result<Box<dyn AnyService>, Mismatch> {
+        let (Some(own), Some(released)) = (&types.own.state, &types.released.state) else {
+            return Err(Mismatch::new("the group keeps its state on disk"));
+        };
+        Ok(Box::new(read_version(own, released, saved, S::migrate_state)?))
     }
-}
-
-pub(crate) fn encode(value: &impl Serialize) -> Bytes {
-    let mut bytes = Vec::new();
-    synod_codec::encode(value, &mut bytes);
-    // The log and the sessions keep these bytes, and account only for their length.
-    bytes.into_boxed_slice().into()
 }

@@ -13,10 +13,10 @@ use synod_engine::{ClusterId, NodeId};
 use synod_net::Framed;
 use synod_tls::Stream;
 
-use super::machine::{Applied, Entry};
+use super::description::Description;
+use super::machine::Entry;
+use super::sessions::Applied;
 
-/// Maximum size of an encoded command or query.
-pub(super) const MAX_REQUEST_BYTES: usize = 1 << 20;
 /// Room for the fields around a command, query or result.
 const ENVELOPE_BYTES: usize = 64;
 const FRAME_KIND: u8 = 1;
@@ -31,9 +31,27 @@ pub(super) struct Hello {
     group: [u8; 8],
 }
 
+#[derive(Clone, Copy)]
+pub(super) enum Protocol {
+    /// That of the releases up to 0.1.4, whose values have no names.
+    Released,
+    Named,
+}
+
 impl Hello {
-    pub(super) fn new(name: &str) -> Self {
-        Self { protocol: *b"Rep1", group: cluster_id(name).0.to_le_bytes() }
+    pub(super) fn new(name: &str, protocol: Protocol) -> Self {
+        let protocol = match protocol {
+            Protocol::Released => *b"Rep1",
+            Protocol::Named => *b"Rep2",
+        };
+        Self { protocol, group: cluster_id(name).0.to_le_bytes() }
+    }
+
+    /// The client's protocol, if it calls the group `name`.
+    pub(super) fn protocol(self, name: &str) -> Option<Protocol> {
+        [Protocol::Named, Protocol::Released]
+            .into_iter()
+            .find(|known| self == Self::new(name, *known))
     }
 }
 
@@ -41,18 +59,34 @@ pub(super) fn cluster_id(name: &str) -> ClusterId {
     ClusterId(synod_codec::hash(format!("replicate {name}").as_bytes()))
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Request {
     Propose(Entry),
     Read(Bytes),
     Change(Change),
+    /// The node sends [`Reply::Working`] at the interval `notice_ms` while it runs a query.
+    ReadNamed {
+        query: Bytes,
+        is_local: bool,
+        notice_ms: u64,
+    },
+    Transfer(NodeId),
+    Describe,
+    /// Gives a node that is about to be added the types of the group's values without names.
+    Inherit(Box<Description>),
 }
 
-/// The response to a hello is `Result<Welcome, Declined>`.
+/// The response to a hello is `Result<(Welcome, Group), Declined>`. The released protocol has no `Group`.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Welcome {
     pub(super) node: NodeId,
     pub(super) contact: Contact,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Group {
+    pub(super) cluster: u64,
+    pub(super) has_leader: bool,
 }
 
 /// The response to a request is `Result<Reply, Declined>`.
@@ -62,6 +96,10 @@ pub(super) enum Reply {
     /// Absent if the answer is too large.
     Answer(Option<Bytes>),
     Changed,
+    AnswerNamed(Option<Bytes>),
+    /// Another reply follows.
+    Working,
+    Description(Box<Description>),
 }
 
 #[derive(Serialize, Deserialize)]

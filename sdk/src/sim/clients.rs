@@ -11,8 +11,10 @@ use synod_sim::replicated::{Answer, Call, Replica, Replicated};
 use synod_sim::{App, ClientId, Mix, Outside, Plan, Sim, Workload};
 
 use super::{Failure, check};
-use crate::replicate::machine::{Applied, Entry, Machine};
-use crate::replicate::service::{AnyService, encode};
+use crate::replicate::encoding::postcard;
+use crate::replicate::machine::{Entry, Machine, State};
+use crate::replicate::service::AnyService;
+use crate::replicate::sessions::Applied;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const CLIENTS: usize = 4;
@@ -48,11 +50,7 @@ struct Client {
     calls: Vec<u64>,
 }
 
-pub(super) fn run(
-    seed: u64,
-    empty: Box<dyn AnyService>,
-    commands: &[Bytes],
-) -> Result<Finished, Failure> {
+pub(super) fn run(seed: u64, empty: Machine, commands: &[Bytes]) -> Result<Finished, Failure> {
     let mix = [Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY][(seed % 3) as usize].clone();
     // The faults last about twice as long as the commands would take without them.
     let max_time = Duration::from_secs(2) + SEND_INTERVAL * 3 / 2 * commands.len() as u32;
@@ -66,7 +64,7 @@ pub(super) fn run(
     let clients = std::array::from_fn(|position| Client { position, ..Client::default() });
     let clients = Clients { commands, clients, completed: BTreeMap::new() };
     let mut sim: Sim<Raft, Replica<Machine>, _, _> =
-        Sim::new(plan, nodes, Replicated::new(Machine::new(empty)), Unchecked, clients);
+        Sim::new(plan, nodes, Replicated::new(empty), Unchecked, clients);
 
     sim.run_events();
     check(seed, sim.verdict())?;
@@ -82,7 +80,11 @@ pub(super) fn run(
     check(seed, sim.verdict())?;
 
     let replicas = NODES.iter().filter_map(|node| sim.app(*node));
-    let replicas = replicas.map(|replica| replica.state().service.boxed_clone()).collect();
+    let replicas = replicas.map(|replica| match &replica.state().state {
+        State::Memory(service) => service.boxed_clone(),
+        State::Disk(_) => unreachable!("only a state in memory is simulated"),
+    });
+    let replicas = replicas.collect();
     Ok(Finished { replicas, completed: std::mem::take(&mut sim.workload_mut().completed) })
 }
 
@@ -97,11 +99,13 @@ impl Workload<Raft, Replica<Machine>> for Clients<'_> {
         let client = &mut self.clients[id.0 as usize];
         let Some(command) = self.commands.get(client.position).cloned() else { return };
         let entry = match client.session {
-            Some(session) => Entry::Write { session, number: client.position as u64 + 1, command },
+            Some(session) => {
+                Entry::WriteNamed { session, number: client.position as u64 + 1, command }
+            }
             None => Entry::Open,
         };
         let node = NODES[world.rng().below(NODES.len() as u64) as usize];
-        client.calls.push(world.call(id, node, Call::Write(encode(&entry))));
+        client.calls.push(world.call(id, node, Call::Write(postcard(&entry))));
         world.wake(id, SEND_INTERVAL);
     }
 
@@ -121,7 +125,7 @@ impl Workload<Raft, Replica<Machine>> for Clients<'_> {
         client.calls.clear();
         match applied {
             Applied::Opened(session) => client.session = Some(session),
-            Applied::Done { index, response } => {
+            Applied::Done { index, response } | Applied::DoneNamed { index, response } => {
                 self.completed.insert(index, Completed { position: client.position, response });
                 client.position += CLIENTS;
             }

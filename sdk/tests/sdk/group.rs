@@ -1,16 +1,18 @@
 //! A service for tests, a group of its nodes, and a proxy that loses replies.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_sdk::Cluster;
-use synod_sdk::replicate::{Client, Config, Node, Service};
+use synod_sdk::replicate::{Client, Config, Log, Messages, Node, Service};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::task::JoinSet;
 
 /// Timeout of anything that must succeed, on a machine that may stall.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(240);
@@ -52,7 +54,13 @@ pub(crate) struct Group {
     pub(crate) configs: BTreeMap<u64, Config>,
     pub(crate) peers: BTreeMap<u64, String>,
     pub(crate) dir: TempDir,
+    /// The program with which nodes are started.
+    pub(crate) program: Program,
 }
+
+pub(crate) type Program = fn(&Config) -> io::Result<Node>;
+
+pub(crate) const LOGS: [Log; 3] = [Log::RAFT, Log::PAXOS, Log::ZAB];
 
 /// An address on a random loopback IP, so that no other test takes its port during a restart.
 pub(crate) fn free_address() -> String {
@@ -65,9 +73,14 @@ pub(crate) fn free_address() -> String {
 
 impl Group {
     pub(crate) fn start(count: u64, tune: impl Fn(&mut Config, &str)) -> Self {
+        Self::of(Node::start::<Ledger>, count, tune)
+    }
+
+    pub(crate) fn of(program: Program, count: u64, tune: impl Fn(&mut Config, &str)) -> Self {
         let peers: BTreeMap<_, _> = (1..=count).map(|id| (id, free_address())).collect();
         let dir = tempfile::tempdir().unwrap();
-        let mut group = Self { nodes: BTreeMap::new(), configs: BTreeMap::new(), peers, dir };
+        let mut group =
+            Self { nodes: BTreeMap::new(), configs: BTreeMap::new(), peers, dir, program };
         for id in 1..=count {
             let dir = group.dir.path().join(id.to_string());
             let mut config = Config::new("ledger", id, group.peers.clone(), dir);
@@ -80,7 +93,33 @@ impl Group {
 
     pub(crate) fn restart(&mut self, id: u64) {
         self.nodes.remove(&id);
-        self.nodes.insert(id, Node::start::<Ledger>(&self.configs[&id]).unwrap());
+        self.nodes.insert(id, (self.program)(&self.configs[&id]).unwrap());
+    }
+
+    /// Starts a new node that waits to be added, and returns its address.
+    pub(crate) fn newcomer(&mut self, id: u64) -> String {
+        self.peers.insert(id, free_address());
+        let mut config =
+            Config::new("ledger", id, self.peers.clone(), self.dir.path().join(id.to_string()));
+        config.log = self.configs[&1].log;
+        config.snapshot_every = self.configs[&1].snapshot_every;
+        config.joins = true;
+        self.configs.insert(id, config);
+        self.restart(id);
+        self.peers[&id].clone()
+    }
+
+    pub(crate) fn client<S: Messages>(&self) -> Client<S> {
+        Client::new("ledger", &self.cluster())
+    }
+
+    /// The client within the process of a node.
+    pub(crate) fn at<S: Messages>(&self, id: u64) -> Client<S> {
+        self.nodes[&id].client(TIMEOUT)
+    }
+
+    pub(crate) async fn stop(&mut self, id: u64) {
+        self.nodes.remove(&id).unwrap().shutdown().await.unwrap();
     }
 
     /// Stops a node, and deletes its directory.
@@ -113,6 +152,45 @@ pub(crate) async fn until<T>(found: impl Fn() -> Option<T>) -> T {
     }
 }
 
+/// Writes rising numbers from several tasks.
+pub(crate) struct Load {
+    next: Arc<AtomicU64>,
+    is_over: Arc<AtomicBool>,
+    writers: JoinSet<()>,
+}
+
+impl Load {
+    pub(crate) fn start<F>(write: impl Fn(u64) -> F + Clone + Send + 'static) -> Self
+    where
+        F: Future<Output = ()> + Send,
+    {
+        let mut load =
+            Self { next: Arc::default(), is_over: Arc::default(), writers: JoinSet::new() };
+        for _ in 0..4 {
+            let (next, is_over, write) = (load.next.clone(), load.is_over.clone(), write.clone());
+            load.writers.spawn(async move {
+                while !is_over.load(Ordering::SeqCst) {
+                    write(next.fetch_add(1, Ordering::SeqCst)).await;
+                    tokio::time::sleep(Duration::from_millis(2)).await;
+                }
+            });
+        }
+        load
+    }
+
+    pub(crate) async fn progress(&self) {
+        let goal = self.next.load(Ordering::SeqCst) + 60;
+        until(|| (self.next.load(Ordering::SeqCst) >= goal).then_some(())).await;
+    }
+
+    /// Returns all numbers, each of which was acknowledged.
+    pub(crate) async fn finish(self) -> Vec<u64> {
+        self.is_over.store(true, Ordering::SeqCst);
+        self.writers.join_all().await;
+        Vec::from_iter(0..self.next.load(Ordering::SeqCst))
+    }
+}
+
 /// Forwards connections to a node. While it is cut, it closes each in place of the next reply.
 pub(crate) struct Proxy {
     pub(crate) cluster: Cluster,
@@ -133,11 +211,7 @@ impl Proxy {
     }
 }
 
-async fn forward(
-    client: TcpStream,
-    target: String,
-    is_cut: Arc<AtomicBool>,
-) -> std::io::Result<()> {
+async fn forward(client: TcpStream, target: String, is_cut: Arc<AtomicBool>) -> io::Result<()> {
     let (mut replies, mut to_node) = TcpStream::connect(target).await?.into_split();
     let (mut requests, mut to_client) = client.into_split();
     tokio::spawn(async move { tokio::io::copy(&mut requests, &mut to_node).await });

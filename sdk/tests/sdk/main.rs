@@ -5,7 +5,11 @@
 
 mod compare;
 mod connect;
+mod disk;
 mod group;
+mod operate;
+mod released;
 mod replicate;
 mod secure;
 mod sim;
+mod upgrade;

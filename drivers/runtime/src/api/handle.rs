@@ -267,8 +267,21 @@ where
     /// Asks `query` and waits for the answer. Never unknown: a read that was not answered changed
     /// nothing, and is refused. A read that panics is [cancelled](Refusal::Cancelled).
     pub async fn query(&self, query: S::Query) -> Outcome<S::Answer> {
+        self.ask(|reply| Call::Read { query, reply }).await
+    }
+
+    /// Like [`query`](Self::query), for a [local](Call::Local) read.
+    #[doc(hidden)]
+    pub async fn query_local(&self, query: S::Query) -> Outcome<S::Answer> {
+        self.ask(|reply| Call::Local { query, reply }).await
+    }
+
+    async fn ask(
+        &self,
+        read: impl FnOnce(Oneshot<S>) -> Call<S, Oneshot<S>>,
+    ) -> Outcome<S::Answer> {
         let (reply, answer) = Oneshot::new();
-        self.read(query, reply);
+        self.call(read(reply));
         match answer.await {
             Ok(Answer::Read(outcome)) => outcome,
             Ok(Answer::Written(_) | Answer::Operated(_)) | Err(_) => {

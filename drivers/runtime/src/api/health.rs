@@ -194,7 +194,9 @@ impl Health {
 
 impl NodeStatus {
     /// The role of this node's directory in the group, if it has one.
-    pub(crate) fn role(&self) -> Option<MemberRole> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn role(&self) -> Option<MemberRole> {
         let member = self.log.members.member(self.log.node)?;
 
         // The member with this id may still be the directory that this one replaces.

@@ -10,8 +10,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Instant;
 
-use synod_consensus::{Batch, Epoch, Index, Outcome, Refusal, Snapshot, StateMachine};
-use synod_engine::Violation;
+use synod_consensus::{Batch, Epoch, Index, Outcome, Refusal, Snapshot, StateMachine, Task};
+use synod_engine::{TaskId, Violation};
 use synod_io::panic::{Explained, explain, tolerate};
 use synod_replica::Duties;
 use synod_replica::Work::{Commit, Install, Lead, Read};
@@ -21,7 +21,7 @@ use crate::api::duties::Waker;
 use crate::api::freeze::{self, Frozen};
 use crate::api::groups::GroupSlot;
 use crate::apply::duties_port::{DutyRequests, Port};
-use crate::apply::snapshots::GroupSnapshots;
+use crate::apply::snapshots::{Contents, GroupSnapshots};
 use crate::apply::work::Work;
 use crate::blobs::file;
 use crate::compare::lane::CompareLane;
@@ -151,23 +151,16 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                 // The new state is built beside the old one, and replaces it only if the whole file
                 // is intact.
                 let stopped = self.snapshots.stopped();
-                let state = file::read(self.machine.state(), &claim, snapshot.blob, stopped)
-                    .map_err(|why| Stop::Damaged(why.to_string()))?;
+                let state = match self.machine.state().resume(snapshot.index) {
+                    Some(state) => state,
+                    None => file::read(self.machine.state(), &claim, snapshot.blob, stopped)
+                        .map_err(|why| Stop::Damaged(why.to_string()))?,
+                };
                 self.install(snapshot, state);
             }
             Work::Compare(step) => self.compare(step),
             Work::Log(Lead(epoch), _) => self.machine.lead(epoch),
-            Work::Snapshot(id) => {
-                // Only the freeze delays later work. Another thread encodes and writes the copy.
-                let freeze =
-                    || Frozen::of(self.machine.state(), self.machine.applied(), self.epoch);
-                let frozen = catch_unwind(AssertUnwindSafe(freeze)).unwrap_or_else(|panic| {
-                    // The task must end, or it would keep the place of another group's snapshot.
-                    self.snapshots.refuse(id);
-                    resume_unwind(panic)
-                });
-                self.snapshots.write(id, frozen);
-            }
+            Work::Snapshot(id) => self.snapshot(id),
             Work::Freeze(freeze_reply) => {
                 // A state that rejects the duties of earlier epochs needs a restored log to start
                 // above its epoch. Any other state can be restored in any epoch.
@@ -186,6 +179,31 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             }
         }
         Ok(())
+    }
+
+    fn snapshot(&mut self, id: TaskId) {
+        let state = self.machine.state();
+        let applied = self.machine.applied();
+        let contents = match (state.is_on_disk(), id) {
+            (false, _) => Contents::State,
+            (true, Task::REWRITE) => Contents::StateForPeer,
+            (true, _) => Contents::Empty,
+        };
+
+        // Only the freeze delays later work. Another thread encodes and writes the copy.
+        let freeze = || {
+            state.persist(applied);
+            match contents {
+                Contents::Empty => Frozen::of(&(), applied, self.epoch),
+                Contents::State | Contents::StateForPeer => Frozen::of(state, applied, self.epoch),
+            }
+        };
+        let frozen = catch_unwind(AssertUnwindSafe(freeze)).unwrap_or_else(|panic| {
+            // The task must end, or it would keep the place of another group's snapshot.
+            self.snapshots.refuse(id);
+            resume_unwind(panic)
+        });
+        self.snapshots.write(id, frozen, contents);
     }
 
     /// Applies a batch and answers the callers in `own`.

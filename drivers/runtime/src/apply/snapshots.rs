@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use synod_consensus::{Output, Snapshot};
 use synod_engine::TaskId;
@@ -33,6 +33,21 @@ const SNAPSHOT_NICENESS: i32 = 5;
 
 /// Snapshots that are written at the same time.
 const AT_A_TIME: usize = 2;
+
+/// Time for which a snapshot for a peer stays the newest. Within it, the engine offers it to the peer again.
+const OFFER_TIME: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(20);
+
+/// What a snapshot holds.
+#[derive(Clone, Copy)]
+pub(crate) enum Contents {
+    /// A state in memory.
+    State,
+    /// Nothing, because the state on disk is durable up to the snapshot's index.
+    Empty,
+    /// A state on disk, which a peer needs.
+    StateForPeer,
+}
 
 /// The queue of groups that want to write a snapshot.
 #[derive(Default)]
@@ -88,6 +103,8 @@ struct Writer {
     log_activity: Activity,
     /// Set when the node stops, to abort a running snapshot.
     stopped: Arc<AtomicBool>,
+    /// Number of snapshots for peers that are being written or offered.
+    offers: Arc<AtomicUsize>,
 }
 
 impl GroupSnapshots {
@@ -100,16 +117,33 @@ impl GroupSnapshots {
             metrics: resources.common.metrics.clone(),
             log_activity: resources.log_activity.clone(),
             stopped: resources.stopped.clone(),
+            offers: Arc::default(),
         };
         Self { writer, threads: Vec::new() }
     }
 
     /// Writes `frozen` on a new thread, which reports the result of task `id` to the core.
-    pub(crate) fn write(&mut self, id: TaskId, frozen: Frozen) {
+    pub(crate) fn write(&mut self, id: TaskId, frozen: Frozen, contents: Contents) {
         let writer = self.writer.clone();
         let state = writer.memory.account().state();
         self.threads.retain(|thread| !thread.is_finished());
-        match spawn("synod-snapshot", move || writer.run(id, &frozen, state)) {
+        let run = move || match contents {
+            Contents::State => writer.run(id, &frozen, state),
+            Contents::StateForPeer => {
+                writer.offers.fetch_add(1, Relaxed);
+                writer.run(id, &frozen, state);
+                drop(frozen);
+                let end = Instant::now() + OFFER_TIME;
+                writer.wait_while(|| Instant::now() < end);
+                writer.offers.fetch_sub(1, Relaxed);
+            }
+            // An empty snapshot would overtake the one for a peer each time, and make it obsolete.
+            Contents::Empty => {
+                writer.wait_while(|| writer.offers.load(Relaxed) > 0);
+                writer.run(id, &frozen, state);
+            }
+        };
+        match spawn("synod-snapshot", run) {
             Ok(thread) => self.threads.push(thread),
             Err(error) => {
                 // The task must still end, or it would count against `AT_A_TIME` forever.
@@ -144,6 +178,12 @@ impl GroupSnapshots {
 }
 
 impl Writer {
+    fn wait_while(&self, holds: impl Fn() -> bool) {
+        while holds() && !self.stopped.load(Relaxed) {
+            thread::sleep(POLL);
+        }
+    }
+
     fn run(&self, id: TaskId, frozen: &Frozen, state: StateSize) {
         yield_to_others();
 

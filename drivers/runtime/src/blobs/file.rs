@@ -23,6 +23,8 @@ use crate::Frozen;
 
 pub(crate) const MAGIC: &[u8; 8] = b"synodsnp";
 pub(crate) const VERSION: u32 = 1;
+/// The size of a snapshot without chunks.
+pub(crate) const EMPTY_BYTES: u64 = 16;
 pub(crate) const MAX_CHUNK_BYTES: usize = 64 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 

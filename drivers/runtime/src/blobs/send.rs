@@ -14,7 +14,17 @@ use tracing::{debug, error, info};
 
 use super::stream::{CHUNK_BYTES, Stream};
 use super::{Claim, Direction, Transfer, call};
+use crate::core::inbox::Control;
 use crate::transport::{Net, kind};
+
+/// Has the whole state of `group` written in place of its empty snapshot. The engine then sends that.
+pub(crate) fn prepare(net: &Arc<Net>, group: GroupId, to: NodeId) {
+    // A peer that is away may stay so for long, and one that receives a state needs no second.
+    let is_connected = net.peers.get(to).is_some_and(|peer| peer.outbox.version().is_some());
+    if is_connected && net.transfers.begin(Direction::Out, to).is_some() {
+        net.inbox.control(Control::RewriteSnapshot { group });
+    }
+}
 
 /// Sends the message of `group` that `write` appends, with its attachment `blob`, unless another
 /// blob is being sent to this peer. `offer` is the kind of the first frame.

@@ -23,7 +23,7 @@ use crate::api::groups::GroupSlot;
 use crate::apply::pool::Pool;
 use crate::apply::snapshots::Snapshots;
 use crate::blobs::ledger::{Ledger, Missing};
-use crate::blobs::send;
+use crate::blobs::{file, send};
 use crate::compare::Trust;
 use crate::core::followers::Freshness;
 use crate::core::inbox::{Control, Stop};
@@ -85,6 +85,8 @@ pub(crate) struct GroupState {
     pub(crate) follows: bool,
     /// Whether its leadership is transferred only on request.
     pub(crate) keeps_leadership: bool,
+    /// Whether its state keeps itself on disk, so that most of its snapshots are empty.
+    pub(crate) is_on_disk: bool,
     /// Freshness of this membership, for the groups that follow it.
     pub(crate) freshness: Freshness,
 }
@@ -274,6 +276,9 @@ impl GroupOutlets<'_> {
 
         // A blob has its own connection, so that it does not delay heartbeats and entries.
         if let Some(blob) = attachment {
+            if own.is_on_disk && blob.size_bytes == file::EMPTY_BYTES {
+                return send::prepare(&shared.net, own.group, to);
+            }
             let version = shared.links.get(&to).and_then(|link| link.outbox.version());
             if let Some(offer) = own.trust.snapshot_offer(version) {
                 send::send(&shared.net, own.group, to, offer, write, blob);

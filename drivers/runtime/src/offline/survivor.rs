@@ -32,6 +32,25 @@ const WORK_DIR: &str = "recovering";
 const OLD_LOG: &str = "recovering/old";
 /// The id of the lost cluster, which the other survivors still have.
 const OLD_CLUSTER: &str = "recovering/cluster";
+/// The id that a directory had before its first recovery. A program of `synod-sdk` derives it from its name.
+const FIRST_CLUSTER: &str = "first-cluster";
+
+/// The cluster that `dir` belonged to before its first recovery, if it names no service.
+#[doc(hidden)]
+#[must_use]
+pub fn first_cluster(dir: &Path) -> Option<ClusterId> {
+    fs::read_to_string(dir.join(FIRST_CLUSTER)).ok()?.parse().ok().map(ClusterId)
+}
+
+/// The file in `dir` that marks a replica as differing from the majority. Its snapshot may hold a wrong state.
+#[doc(hidden)]
+#[must_use]
+pub fn rejection_marker(dir: &Path) -> Option<PathBuf> {
+    let mut entries = dir.read_dir().into_iter().flatten().flatten();
+    entries
+        .find(|entry| entry.file_name().to_string_lossy().starts_with("rejected-"))
+        .map(|entry| entry.path())
+}
 
 /// The locked directory of a stopped node, with its live records.
 #[derive(Debug)]
@@ -155,6 +174,10 @@ impl Survivor {
         create_dir_durably(&dir.join(NEW_LOG))?;
         create_dir_durably(&dir.join(WORK_DIR))?;
         write_durably(&dir.join(OLD_CLUSTER), self.cluster().0.to_string().as_bytes())?;
+        if self.kinds.is_empty() && first_cluster(dir).is_none() {
+            write_durably(&dir.join(FIRST_CLUSTER), self.cluster().0.to_string().as_bytes())?;
+            self.give_to_node(&dir.join(FIRST_CLUSTER))?;
+        }
 
         for NewLog { source, blob, .. } in logs.iter().filter(|log| log.source.dir() != dir) {
             let Some(blob) = *blob else { continue };

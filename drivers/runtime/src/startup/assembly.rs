@@ -282,6 +282,7 @@ impl NodeParts {
                 self.metrics.update_gauges(GroupSlot(slot), None, &log);
                 NodeStatus { log, incarnation, disk, peers: Vec::new(), lease: None }
             });
+            let is_on_disk = service.is_on_disk();
             let opened = service.open(GroupSlot(slot), status.clone(), resources);
             built.lanes.push(opened.lane);
             built.handles.push(opened.handle);
@@ -291,8 +292,12 @@ impl NodeParts {
                 status.as_ref(),
                 opened.published_state,
             );
-            let group_state =
-                GroupState { follows: follows.is_some(), keeps_leadership, ..group_state };
+            let group_state = GroupState {
+                follows: follows.is_some(),
+                keeps_leadership,
+                is_on_disk,
+                ..group_state
+            };
 
             // A group without members can only address the configured peers.
             let others = match group_state.members.is_empty() {
@@ -331,6 +336,7 @@ impl NodeParts {
             is_urgent: false,
             follows: false,
             keeps_leadership: false,
+            is_on_disk: false,
             freshness: Freshness::default(),
         };
         (group_state, position)

@@ -61,6 +61,11 @@ pub(crate) trait Service: Any + Send {
         false
     }
 
+    /// Whether the state machine keeps itself on disk.
+    fn is_on_disk(&self) -> bool {
+        false
+    }
+
     /// Makes a panic of the state machine stop only its group.
     fn contain_panics(&mut self) {}
 
@@ -92,6 +97,10 @@ impl<S: StateMachine, R, D: Duties<S>> Empty<S, R, D> {
 impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D> {
     fn is_compared(&self) -> bool {
         self.state.digest_version().is_some()
+    }
+
+    fn is_on_disk(&self) -> bool {
+        self.state.is_on_disk()
     }
 
     fn contain_panics(&mut self) {

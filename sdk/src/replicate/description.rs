@@ -1,0 +1,113 @@
+//! The description of a program's types, and the replicated table of the commands that each member reads.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use synod_engine::NodeId;
+
+use super::encoding::{Mismatch, Schema, Stored};
+use super::messages::newer;
+use super::{Messages, Service};
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Versioned {
+    pub(crate) version: u32,
+    pub(crate) schema: Schema,
+}
+
+impl Versioned {
+    fn of<T: DeserializeOwned>(version: u32) -> Self {
+        Self { version, schema: Schema::of::<T>() }
+    }
+
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        (self.version, self.schema.fingerprint()) == (other.version, other.schema.fingerprint())
+    }
+
+    /// Checks that this type reads all values of `old`. An earlier version is left to the migration.
+    fn reads(&self, old: &Self) -> Result<(), Mismatch> {
+        match old.version {
+            version if version == self.version => self.schema.reads(&old.schema),
+            version if version < self.version => Ok(()),
+            version => Err(newer(version, self.version)),
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Description {
+    /// Absent for a state on disk, whose format is its own.
+    pub(crate) state: Option<Versioned>,
+    pub(crate) command: Versioned,
+    pub(crate) response: Schema,
+    pub(crate) query: Versioned,
+    pub(crate) answer: Schema,
+}
+
+impl Description {
+    pub(crate) fn on_disk<M: Messages>() -> Self {
+        Self {
+            state: None,
+            command: Versioned::of::<M::Command>(M::command_version()),
+            response: Schema::of::<M::Response>(),
+            query: Versioned::of::<M::Query>(0),
+            answer: Schema::of::<M::Answer>(),
+        }
+    }
+
+    pub(crate) fn in_memory<S: Service>() -> Self {
+        Self { state: Some(Versioned::of::<S>(S::state_version())), ..Self::on_disk::<S>() }
+    }
+
+    /// Checks that this program reads the states and the commands of `old`.
+    pub(crate) fn reads(&self, old: &Self) -> Result<(), Mismatch> {
+        match (&self.state, &old.state) {
+            (Some(own), Some(old)) => own.reads(old).map_err(|error| error.within(|| "Self"))?,
+            (None, None) => {}
+            (Some(_), None) => return Err(Mismatch::new("the state is that of a `DiskService`")),
+            (None, Some(_)) => return Err(Mismatch::new("the state is that of a `Service`")),
+        }
+        self.command.reads(&old.command).map_err(|error| error.within(|| "Command"))
+    }
+}
+
+/// The group's knowledge of its members' programs. It exists once none of them has an earlier release of the
+/// SDK, and only then do entries and snapshots have names.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Programs {
+    /// The types of all values without names, which includes the requests of released clients.
+    pub(crate) released: Description,
+    /// Each type of commands, with the members that have it. A member that is down keeps its last.
+    pub(crate) commands: Vec<(Versioned, Vec<NodeId>)>,
+}
+
+impl Programs {
+    pub(crate) fn command_of(&self, member: NodeId) -> Option<&Versioned> {
+        let found = self.commands.iter().find(|(_, members)| members.contains(&member));
+        found.map(|(command, _)| command)
+    }
+
+    pub(crate) fn add(&mut self, member: NodeId, command: &Versioned) {
+        match self.commands.iter_mut().find(|(known, _)| known.is_same(command)) {
+            Some((_, members)) => members.push(member),
+            None => self.commands.push((command.clone(), vec![member])),
+        }
+    }
+
+    /// Checks that all members read a command. The node `me`, whose type is `own`, has read it.
+    pub(crate) fn check(
+        &self,
+        (me, own): (NodeId, &Versioned),
+        stored: Stored<'_>,
+    ) -> Result<(), (NodeId, Mismatch)> {
+        for (command, members) in self.commands.iter().filter(|(other, _)| !other.is_same(own)) {
+            let Some(&member) = members.iter().find(|member| **member != me) else { continue };
+            let read = match stored.version() {
+                version if version == command.version => stored.check(&command.schema),
+                version if version < command.version => Ok(()),
+                version => Err(newer(version, command.version)),
+            };
+            read.map_err(|error| (member, error))?;
+        }
+        Ok(())
+    }
+}

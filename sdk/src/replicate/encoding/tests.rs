@@ -1,0 +1,252 @@
+//! Values keep their meaning across changes of their types, or are refused.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
+use std::time::{Duration, SystemTime};
+
+use serde::Deserialize;
+use synod_engine::Random;
+
+use super::*;
+
+trait Value: Serialize + DeserializeOwned + PartialEq + Debug {}
+impl<T: Serialize + DeserializeOwned + PartialEq + Debug> Value for T {}
+
+/// Defines each type in a module of the given name.
+macro_rules! types {
+    ($($module:ident { $($item:item)* })*) => {$(
+        mod $module {
+            $(#[derive(Clone, PartialEq, Debug, serde::Serialize, serde::Deserialize)] $item)*
+        }
+    )*};
+}
+
+fn read<T: Value>(bytes: &[u8]) -> Result<T, String> {
+    Stored::parse(bytes)
+        .and_then(|stored| stored.read(Unknown::Refuse))
+        .map_err(|error| error.to_string())
+}
+
+fn bytes(value: &impl Value) -> Bytes {
+    encode(value, 0, usize::MAX).unwrap()
+}
+
+fn reads<New: Value, Old: Value>() -> Result<(), String> {
+    Schema::of::<New>().reads(&Schema::of::<Old>()).map_err(|error| error.to_string())
+}
+
+#[derive(PartialEq, Debug, Serialize, Deserialize)]
+enum Tree {
+    Pair(Box<Tree>, Box<Tree>),
+    #[serde(alias = "Nil")]
+    Empty,
+    Small(i8, u8, bool, char, f32, f64, ()),
+    Wide {
+        #[serde(alias = "a", alias = "z")]
+        signed: i128,
+        unsigned: u128,
+        nested: Option<Option<()>>,
+    },
+    Bytes(Vec<u8>, Bytes, Vec<Id>, [u8; 3], Vec<Vec<u8>>),
+    Library(Duration, SystemTime, SocketAddr, NonZeroU32, Result<u16, String>),
+    Maps(BTreeMap<(Id, IpAddr), Tree>, BTreeSet<i64>),
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+struct Id(u8);
+
+fn tree(random: &mut Random, depth: u64) -> Tree {
+    let number = random.below(u64::MAX) >> random.below(64);
+    let list = Vec::from_iter((0..number % 5).map(|step| (number >> step) as u8));
+    let ip = IpAddr::from((number as u32).to_le_bytes());
+    match random.below(if depth == 0 { 5 } else { 8 }) {
+        0 => Tree::Empty,
+        1 => Tree::Small(number as i8, number as u8, number % 2 == 0, 'ß', 0.1, number as f64, ()),
+        2 => Tree::Wide {
+            signed: [i128::MIN, i128::MAX, -i128::from(number)][number as usize % 3],
+            unsigned: u128::MAX >> (number % 128),
+            nested: [None, Some(None), Some(Some(()))][number as usize % 3],
+        },
+        3 => {
+            let ids = list.iter().copied().map(Id).collect();
+            Tree::Bytes(list.clone(), list.clone().into(), ids, [0, 4, number as u8], vec![list])
+        }
+        4 => {
+            let time = Duration::from_micros(number >> 8);
+            let result = if number % 2 == 0 { Ok(number as u16) } else { Err(number.to_string()) };
+            Tree::Library(
+                time,
+                SystemTime::UNIX_EPOCH + time,
+                (ip, 80).into(),
+                NonZeroU32::MAX,
+                result,
+            )
+        }
+        5 => {
+            Tree::Maps([((Id(4), ip), tree(random, depth - 1))].into(), [number as i64, -1].into())
+        }
+        _ => Tree::Pair(tree(random, depth - 1).into(), tree(random, depth - 1).into()),
+    }
+}
+
+#[test]
+fn random_values_survive_both_encodings_and_their_translations() {
+    let schema = Schema::of::<Tree>();
+    let mut random = Random::new(1);
+    for _ in 0..500 {
+        let value = tree(&mut random, 4);
+        let named = bytes(&value);
+        let stored = Stored::parse(&named).unwrap();
+        assert_eq!(named[0], NAMED);
+        assert_eq!(stored.check(&schema), Ok(()));
+        assert_eq!(stored.to_released(&schema, Unknown::Refuse), Ok(postcard(&value)));
+        assert_eq!(
+            read::<Tree>(&positional::add_names(&schema, &postcard(&value)).unwrap()).as_ref(),
+            Ok(&value)
+        );
+        assert_eq!(read(&named), Ok(value));
+    }
+}
+
+#[test]
+fn the_check_by_schema_accepts_all_damaged_values_that_the_type_reads() {
+    let schema = Schema::of::<Tree>();
+    let mut random = Random::new(2);
+    for _ in 0..3_000 {
+        let value = tree(&mut random, 2);
+        let [named, released] = [bytes(&value), postcard(&value)].map(|bytes| {
+            let mut bytes = bytes.to_vec();
+            let position = random.below(bytes.len() as u64) as usize;
+            bytes[position] = random.below(20) as u8;
+            bytes
+        });
+        if read::<Tree>(&named).is_ok() {
+            assert_eq!(Stored::parse(&named).unwrap().check(&schema), Ok(()));
+        }
+        if let Ok(value) = synod_codec::decode::<Tree>(&released) {
+            let translated =
+                read::<Tree>(&positional::add_names(&schema, &released).unwrap()).unwrap();
+            assert_eq!(postcard(&translated), postcard(&value));
+        }
+    }
+}
+
+#[test]
+fn the_stored_format_is_fixed() {
+    let value = Tree::Wide { signed: -2, unsigned: 300, nested: Some(None) };
+    let expected = b"\x01\x07\x10\x01\x04Wide\x0f\x01\x06signed\x06\x03\x01\x08unsigned\x05\xac\x02\x01\x06nested\x0c\x0b\x00";
+    assert_eq!(encode(&value, 7, usize::MAX).unwrap(), expected[..]);
+    assert_eq!(Schema::of::<Tree>().fingerprint(), 17_167_481_957_187_973_906);
+    assert_eq!(bytes(&vec![9u8; 100]).len(), 104);
+}
+
+types! {
+    old { pub(super) struct Account { pub(super) payments: u32, pub(super) balance: u64 } pub(super) enum Order { Pay(Account), Close } }
+    grown {
+        pub(super) struct Renamed {
+            #[serde(alias = "balance")] pub(super) cents: u64,
+            #[serde(default)] pub(super) limit: u8,
+            pub(super) payments: i64,
+            pub(super) note: Option<String>,
+        }
+        pub(super) enum Order { Open, Close, Pay(Renamed) }
+    }
+    shrunk { pub(super) struct Account { balance: u64 } pub(super) enum Order { Close, #[serde(other)] Other } }
+    required { pub(super) struct Account { payments: u32, balance: u64, owner: String } }
+    narrow { pub(super) struct Account { payments: u32, balance: u8 } }
+}
+
+const ACCOUNT: old::Account = old::Account { payments: 30, balance: 3_000 };
+
+#[test]
+fn compatible_changes_keep_every_value() {
+    let grown =
+        grown::Order::Pay(grown::Renamed { cents: 3_000, limit: 0, payments: 30, note: None });
+    let old = old::Order::Pay(ACCOUNT);
+    assert_eq!(reads::<grown::Order, old::Order>(), Ok(()));
+    assert_eq!(read(&bytes(&old)).as_ref(), Ok(&grown));
+    assert_eq!(
+        read(&positional::add_names(&Schema::of::<old::Order>(), &postcard(&old)).unwrap()),
+        Ok(grown)
+    );
+}
+
+#[test]
+fn other_changes_are_refused_by_name_with_and_without_a_value() {
+    fn refusals<New: Value, Old: Value>(value: &Old, names: [&str; 2]) {
+        let named = bytes(value);
+        let checked = Stored::parse(&named).unwrap().check(&Schema::of::<New>());
+        let nested = reads::<BTreeMap<String, Vec<New>>, BTreeMap<String, Vec<Old>>>();
+        for error in [
+            nested.unwrap_err(),
+            read::<New>(&named).unwrap_err(),
+            checked.unwrap_err().to_string(),
+        ] {
+            assert!(names.iter().all(|name| error.contains(name)), "{error}");
+        }
+    }
+    refusals::<shrunk::Account, _>(&ACCOUNT, ["Account", "payments"]);
+    refusals::<required::Account, _>(&ACCOUNT, ["Account", "owner"]);
+    refusals::<narrow::Account, _>(&ACCOUNT, ["Account", "type"]);
+    refusals::<shrunk::Order, _>(&old::Order::Pay(ACCOUNT), ["Order", "Pay"]);
+}
+
+#[test]
+fn a_client_skips_the_new_fields_of_a_result() {
+    let named = bytes(&ACCOUNT);
+    let stored = Stored::parse(&named).unwrap();
+    let skipped = stored.read::<shrunk::Account>(Unknown::Skip).unwrap();
+    assert_eq!(postcard(&skipped), postcard(&3_000u64));
+    assert_eq!(
+        stored.to_released(&Schema::of::<shrunk::Account>(), Unknown::Skip),
+        Ok(postcard(&skipped))
+    );
+}
+
+/// Rejects every made-up value.
+#[derive(PartialEq, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+struct Email(String);
+
+impl TryFrom<String> for Email {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.contains('@').then_some(Self(text)).ok_or("no address")
+    }
+}
+
+#[test]
+fn a_field_that_validates_its_value_hides_no_other() {
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    struct User<A> {
+        email: Email,
+        account: A,
+    }
+    assert!(
+        reads::<User<narrow::Account>, User<old::Account>>()
+            .unwrap_err()
+            .contains("Account.balance")
+    );
+}
+
+#[test]
+fn a_value_that_names_do_not_suit_is_read_only_by_its_own_type() {
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    #[serde(rename_all(serialize = "UPPERCASE"))]
+    struct Loud {
+        balance: u64,
+        payments: u32,
+    }
+    let loud = Loud { balance: 3_000, payments: 30 };
+    assert!(read::<old::Account>(&bytes(&loud)).unwrap_err().contains("without names"));
+    assert_eq!(read(&bytes(&loud)), Ok(loud));
+
+    // Earlier releases accepted these within the limit.
+    assert_eq!(read(&encode(&vec![7u32; 100], 0, 101).unwrap()), Ok(vec![7u32; 100]));
+    assert_eq!(encode(&vec![7u32; 100], 0, 100), None);
+    let deep = (0..200).fold(Tree::Empty, |tree, _| Tree::Pair(tree.into(), Tree::Empty.into()));
+    assert_eq!(read(&bytes(&deep)), Ok(deep));
+}

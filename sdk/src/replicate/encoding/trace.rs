@@ -1,0 +1,138 @@
+//! Gets the shapes of a type by watching what its `Deserialize` asks for.
+//!
+//! Each run follows one path into the type, notes the request at its end, and fails. No whole value is
+//! built, so a part that rejects made-up values hides no other field.
+
+mod filler;
+mod probe;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::panic::AssertUnwindSafe;
+use std::sync::Mutex;
+
+use serde::de::DeserializeOwned;
+use synod_io::sync::lock;
+
+use super::schema::{Part, Schema, Shape, ShapeId};
+use probe::{Names, Notes, Probe, Request};
+
+/// Maximum number of shapes of a type. Further parts are opaque.
+const MAX_SHAPES: usize = 20_000;
+
+pub(super) fn shapes<T: DeserializeOwned>() -> Vec<Shape> {
+    let mut tracer = Tracer {
+        run: |probe| drop(T::deserialize(probe)),
+        shapes: Vec::new(),
+        known: Vec::new(),
+        waiting: VecDeque::new(),
+    };
+    tracer.visit(Vec::new());
+    while let Some((id, path, request)) = tracer.waiting.pop_front() {
+        tracer.shapes[id] = tracer.expand(&path, request);
+    }
+    tracer.shapes
+}
+
+/// The fingerprint of a type's schema, which is traced once.
+pub(super) fn fingerprint<T: DeserializeOwned>() -> u64 {
+    static KNOWN: Mutex<BTreeMap<usize, u64>> = Mutex::new(BTreeMap::new());
+
+    // `T` may have no `TypeId`. Two types share this address only if their code is the same.
+    let of: fn() -> Schema = Schema::of::<T>;
+    *lock(&KNOWN).entry(of as usize).or_insert_with(|| of().fingerprint())
+}
+
+struct Tracer {
+    run: fn(Probe<'_>),
+    shapes: Vec<Shape>,
+    /// The shapes by their visitors. A recursive type reaches one again.
+    known: Vec<([&'static str; 2], Request, ShapeId)>,
+    /// The shapes whose parts are not traced yet, with their paths.
+    waiting: VecDeque<(ShapeId, Vec<usize>, Request)>,
+}
+
+impl Tracer {
+    /// Follows `path` with other made-up values until its end is reached. `supplied` has the fields for a struct at its end.
+    fn follow(&self, path: &[usize], supplied: Option<&[&'static str]>) -> Notes {
+        let mut found = Notes::default();
+        for attempt in 0..filler::ATTEMPTS {
+            let notes = RefCell::default();
+            let probe = Probe { path, supplied, attempt, notes: &notes, variant: None };
+
+            // A hand-written `Deserialize` may unwrap the error with which each run ends.
+            synod_io::panic::tolerate(AssertUnwindSafe(|| (self.run)(probe))).ok();
+            found = notes.into_inner();
+            if found.request.is_some() {
+                break;
+            }
+        }
+        found
+    }
+
+    /// The shape at the end of a path, and the identity of the field or variant that leads there.
+    fn visit(&mut self, path: Vec<usize>) -> (ShapeId, Option<u64>) {
+        let Notes { request, visitor, part, .. } = self.follow(&path, None);
+        let request = request.filter(|_| self.shapes.len() < MAX_SHAPES);
+        let request = request.unwrap_or(Request::Leaf(Shape::Opaque));
+        let id = self.shapes.len();
+        if let Some(visitor) = visitor {
+            let mut known = self.known.iter();
+            match known.find(|(other, asked, _)| *other == visitor && *asked == request) {
+                Some((.., id)) => return (*id, part),
+                None => self.known.push((visitor, request.clone(), id)),
+            }
+        }
+        self.shapes.push(Shape::Opaque);
+        self.waiting.push_back((id, path, request));
+        (id, part)
+    }
+
+    fn expand(&mut self, path: &[usize], request: Request) -> Shape {
+        let mut child = |position| self.visit([path, &[position]].concat()).0;
+        match request {
+            Request::Leaf(shape) => shape,
+            Request::Option => Shape::Option(child(0)),
+            Request::Newtype => Shape::Newtype(child(0)),
+            Request::List => Shape::List(child(0)),
+            Request::Map => Shape::Map(child(0), child(1)),
+            Request::Tuple(length) => Shape::Tuple((0..length).map(child).collect()),
+            Request::Enum(name, variants) => Shape::Enum(name.into(), self.parts(path, variants)),
+            Request::Struct(name, names) => {
+                let mut fields = self.parts(path, names);
+                let required = self.required(path, names.len());
+                for field in &mut fields {
+                    field.is_required = required.iter().any(|name| field.is_named(name));
+                }
+                Shape::Struct(name.into(), fields)
+            }
+        }
+    }
+
+    fn parts(&mut self, path: &[usize], names: Names) -> Vec<Part> {
+        let mut parts: Vec<Part> = Vec::new();
+        let mut previous = None;
+        for (position, name) in names.iter().enumerate() {
+            let (shape, identity) = self.visit([path, &[position]].concat());
+
+            // Serde lists the aliases of a part next to its name.
+            match parts.last_mut().filter(|_| identity.is_some() && identity == previous) {
+                Some(part) => part.names.push((*name).into()),
+                None => parts.push(Part { names: vec![(*name).into()], shape, is_required: false }),
+            }
+            previous = identity;
+        }
+        parts
+    }
+
+    /// The fields that a struct misses, one after another, as far as values for them can be made up.
+    fn required(&self, path: &[usize], count: usize) -> Vec<&'static str> {
+        let mut required = Vec::new();
+        while required.len() < count
+            && let Some(missing) = self.follow(path, Some(&required)).missing
+        {
+            required.push(missing);
+        }
+        required
+    }
+}

@@ -1,0 +1,209 @@
+//! A deserializer that makes up a small value, for the parts of a type that a probe must pass.
+
+use std::fmt::{self, Display};
+
+use serde::de::value::{BorrowedStrDeserializer, U32Deserializer};
+use serde::de::{self, DeserializeSeed, Visitor};
+
+use crate::replicate::encoding::reader::like;
+
+/// The text of each attempt. Times and dates are common keys of maps.
+const TEXTS: [&str; 4] = ["1", "", "2000-01-01T00:00:00Z", "2000-01-01"];
+pub(super) const ATTEMPTS: usize = TEXTS.len();
+/// Maximum nesting of a value. The first variant of a recursive type may have no end.
+const MAX_DEPTH: usize = 32;
+
+pub(super) type Filled<T> = Result<T, Stop>;
+
+/// The end of a run.
+#[derive(Debug)]
+pub(super) enum Stop {
+    Missing(&'static str),
+    Failed,
+}
+
+impl Display for Stop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("synod-sdk traces this type, and has no value for it")
+    }
+}
+
+impl std::error::Error for Stop {}
+
+impl de::Error for Stop {
+    fn custom<T: Display>(_: T) -> Self {
+        Self::Failed
+    }
+
+    fn missing_field(field: &'static str) -> Self {
+        Self::Missing(field)
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Filler {
+    attempt: usize,
+    depth: usize,
+    /// The number of further items of a tuple, or the number of an enum's variants.
+    count: usize,
+}
+
+impl Filler {
+    pub(super) fn new(attempt: usize) -> Self {
+        Self { attempt, depth: 0, count: 0 }
+    }
+
+    /// The fields of a struct that has only these.
+    pub(super) fn fields<'a>(self, names: &'a [&'static str]) -> Fields<'a> {
+        Fields { filler: self, names }
+    }
+
+    fn with(self, count: usize) -> Filled<Self> {
+        let deeper = Self { depth: self.depth + 1, count, ..self };
+        (self.depth < MAX_DEPTH).then_some(deeper).ok_or(Stop::Failed)
+    }
+}
+
+macro_rules! values {
+    ($filler:ident: $($method:ident: $visit:ident($($value:expr)?);)*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Filled<V::Value> {
+            let $filler = self;
+            let _ = $filler;
+            visitor.$visit($($value)?)
+        }
+    )*};
+}
+
+impl<'de> de::Deserializer<'de> for Filler {
+    type Error = Stop;
+
+    values! { filler:
+        deserialize_unit: visit_unit();
+        deserialize_option: visit_none();
+        deserialize_bool: visit_bool(false);
+        deserialize_u8: visit_u8(1);
+        deserialize_u16: visit_u16(1);
+        deserialize_u32: visit_u32(1);
+        deserialize_u64: visit_u64(1);
+        deserialize_u128: visit_u128(1);
+        deserialize_i8: visit_i8(1);
+        deserialize_i16: visit_i16(1);
+        deserialize_i32: visit_i32(1);
+        deserialize_i64: visit_i64(1);
+        deserialize_i128: visit_i128(1);
+        deserialize_f32: visit_f32(1.0);
+        deserialize_f64: visit_f64(1.0);
+        deserialize_char: visit_char('1');
+        deserialize_str: visit_borrowed_str(TEXTS[filler.attempt]);
+        // A UUID has 16 bytes, and many hashes have 32.
+        deserialize_bytes: visit_borrowed_bytes(&[0; 32][..16 << (filler.attempt % 2)]);
+        deserialize_seq: visit_seq(filler.with(0)?);
+        deserialize_map: visit_map(filler.fields(&[]));
+    }
+    like! {
+        deserialize_any() => deserialize_unit;
+        deserialize_ignored_any() => deserialize_unit;
+        deserialize_unit_struct(&str) => deserialize_unit;
+        deserialize_string() => deserialize_str;
+        deserialize_identifier() => deserialize_str;
+        deserialize_byte_buf() => deserialize_bytes;
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Filled<V::Value> {
+        visitor.visit_newtype_struct(self.with(0)?)
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Filled<V::Value> {
+        visitor.visit_seq(self.with(length)?)
+    }
+
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        length: usize,
+        visitor: V,
+    ) -> Filled<V::Value> {
+        self.deserialize_tuple(length, visitor)
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        fields: &[&str],
+        visitor: V,
+    ) -> Filled<V::Value> {
+        self.deserialize_tuple(fields.len(), visitor)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &str,
+        variants: &[&str],
+        visitor: V,
+    ) -> Filled<V::Value> {
+        visitor.visit_enum(self.with(variants.len())?)
+    }
+}
+
+impl<'de> de::SeqAccess<'de> for Filler {
+    type Error = Stop;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Filled<Option<S::Value>> {
+        let Some(left) = self.count.checked_sub(1) else { return Ok(None) };
+        self.count = left;
+        seed.deserialize(*self).map(Some)
+    }
+}
+
+impl<'de> de::EnumAccess<'de> for Filler {
+    type Error = Stop;
+    type Variant = Self;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Filled<(S::Value, Self)> {
+        let position = self.attempt.checked_rem(self.count).ok_or(Stop::Failed)?;
+        Ok((seed.deserialize(U32Deserializer::new(position as u32))?, self))
+    }
+}
+
+impl<'de> de::VariantAccess<'de> for Filler {
+    type Error = Stop;
+
+    fn unit_variant(self) -> Filled<()> {
+        Ok(())
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Filled<S::Value> {
+        seed.deserialize(self)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Filled<V::Value> {
+        visitor.visit_seq(self.with(length)?)
+    }
+
+    fn struct_variant<V: Visitor<'de>>(self, fields: &[&str], visitor: V) -> Filled<V::Value> {
+        visitor.visit_seq(self.with(fields.len())?)
+    }
+}
+
+pub(super) struct Fields<'a> {
+    filler: Filler,
+    names: &'a [&'static str],
+}
+
+impl<'de> de::MapAccess<'de> for Fields<'_> {
+    type Error = Stop;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Filled<Option<S::Value>> {
+        let name = self.names.split_off_first();
+        name.map(|name| seed.deserialize(BorrowedStrDeserializer::new(name))).transpose()
+    }
+
+    // A field that is missing further inside is not one of this struct.
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Filled<S::Value> {
+        seed.deserialize(self.filler).or(Err(Stop::Failed))
+    }
+}

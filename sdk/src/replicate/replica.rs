@@ -1,0 +1,242 @@
+//! Executes requests on this node, for clients at its port and in its process.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use synod_consensus::{BadChange, Change, Index, MemberRole, Outcome, Refusal, Role};
+use synod_engine::{ClusterId, NodeId};
+use synod_io::sync::lock;
+use synod_runtime::{Freezer, Handle, Oneshot, Operation};
+use tokio::sync::{Semaphore, watch};
+
+use super::connections::Dialler;
+use super::description::{Description, Programs};
+use super::directory::Record;
+use super::encoding::{Stored, positional, postcard};
+use super::machine::{Answer, Entry, Machine, Program, Unanswered};
+use super::messages::{Encoded, MAX_RESULT_BYTES};
+use super::sessions::Applied;
+use super::survey;
+use super::wire::{Declined, Group, Reply, Request, Welcome};
+
+/// Maximum number of views of a disk for queries. Each may take a thread and a file.
+pub(super) const MAX_VIEWS: usize = 64;
+
+pub(super) struct Replica {
+    pub(super) name: String,
+    pub(super) cluster: ClusterId,
+    pub(super) welcome: Welcome,
+    /// The configured addresses.
+    pub(super) peers: BTreeMap<NodeId, String>,
+    pub(super) dialler: Dialler,
+    pub(super) handle: Handle<Machine, Oneshot<Machine>>,
+    pub(super) freezer: Freezer,
+    pub(super) program: Arc<Program>,
+    pub(super) dir: PathBuf,
+    pub(super) record: Mutex<Record>,
+    /// Whether this node has led, and has settled the format of a new group's first entries.
+    pub(super) has_surveyed: watch::Sender<bool>,
+    pub(super) views: Arc<Semaphore>,
+    pub(super) has_stopped: AtomicBool,
+}
+
+impl Replica {
+    pub(super) fn group(&self) -> Group {
+        Group { cluster: self.cluster.0, has_leader: self.handle.status().log.leader.is_some() }
+    }
+
+    pub(super) fn address_of(&self, node: NodeId) -> Option<String> {
+        let members = self.handle.status().log.members;
+        let added = || Some(members.member(node)?.contact.as_ref()?.address.clone());
+        self.handle.peer_address(node).or_else(|| self.peers.get(&node).cloned()).or_else(added)
+    }
+
+    pub(super) fn programs(&self) -> Option<Arc<Programs>> {
+        lock(&self.program.programs).clone()
+    }
+
+    pub(super) async fn execute(&self, request: Request) -> Result<Reply, Declined> {
+        match request {
+            Request::Propose(entry) => self.propose(entry).await.map(Reply::Applied),
+            Request::Read(query) => {
+                self.read(Encoded::Released(query), false).await.map(Reply::Answer)
+            }
+            Request::ReadNamed { query, is_local, .. } => {
+                self.read(Encoded::Named(query), is_local).await.map(Reply::AnswerNamed)
+            }
+            Request::Change(change) => self.change(change).await.map(|()| Reply::Changed),
+            Request::Transfer(node) => self.transfer(node).await.map(|()| Reply::Changed),
+            Request::Describe => Ok(Reply::Description(Box::new(self.program.own.clone()))),
+            Request::Inherit(first) => self.inherit(*first).map(|()| Reply::Changed),
+        }
+    }
+
+    /// Without the group's first types, a newcomer would read the oldest entries by its own.
+    fn inherit(&self, first: Description) -> Result<(), Declined> {
+        let mut record = lock(&self.record);
+        if record.first == first || self.handle.status().log.last > Index::ZERO {
+            return Ok(());
+        }
+        if self.program.inherited.get().is_some() {
+            return Err(Declined::Refused("another group has begun to add it".into()));
+        }
+
+        // This blocks the port briefly, while the node has nothing else to do.
+        let mut changed = record.clone();
+        changed.first = first;
+        changed.write(&self.dir).map_err(|error| Declined::Refused(error.to_string()))?;
+        self.program.inherited.get_or_init(|| changed.first.clone());
+        *record = changed;
+        Ok(())
+    }
+
+    /// Only the leader judges a request, because a follower's table or program may be out of date.
+    async fn lead(&self) -> Result<(), Declined> {
+        let mut changes = self.handle.leader_changes();
+        loop {
+            let status = self.handle.status().log;
+            if status.role != Role::Leader {
+                return self.result(Outcome::Refused(Refusal::NotLeader { leader: status.leader }));
+            }
+            let mut has_surveyed = self.has_surveyed.subscribe();
+            tokio::select! {
+                biased;
+                _ = has_surveyed.wait_for(|has_surveyed| *has_surveyed) => return Ok(()),
+                changed = changes.changed() => changed.map_err(|_| Declined::NotLeader(None))?,
+            }
+        }
+    }
+
+    async fn propose(&self, entry: Entry) -> Result<Applied, Declined> {
+        self.lead().await?;
+        let programs = self.programs();
+        let wants_names = matches!(entry, Entry::WriteNamed { .. });
+        let entry = self.admit(entry, programs.as_deref())?;
+        let applied = self.result(self.handle.write(postcard(&entry)).await)?;
+
+        // The client's types may differ from those by which the response was encoded.
+        let released = &self.program.types(programs.as_deref()).released.response;
+        if let Applied::Done { index, response: Some(response) } = &applied
+            && wants_names
+            && let Ok(named) = positional::add_names(released, response)
+            && named.len() <= MAX_RESULT_BYTES
+        {
+            return Ok(Applied::DoneNamed { index: *index, response: Some(named) });
+        }
+        Ok(applied)
+    }
+
+    /// The entry in a form that every member reads. Any other in the log would stop a node.
+    fn admit(&self, entry: Entry, programs: Option<&Programs>) -> Result<Entry, Declined> {
+        let refused = |why: &dyn Display| {
+            Declined::Refused(format!("not a command of this node's program: {why}"))
+        };
+        let types = self.program.types(programs);
+        if let Some(command) = entry.command() {
+            (self.program.check_command)(types, &command).map_err(|error| refused(&error))?;
+        }
+        match (entry, programs) {
+            (Entry::Programs(_), _) => Err(refused(&"it is for nodes")),
+            (Entry::WriteNamed { session, number, command }, None) => {
+                let command = (self.program.released_command)(types, &command).map_err(|error| {
+                    Declined::Refused(format!(
+                        "a member may have an earlier release of synod-sdk, which cannot read this command \
+                         ({error}); upgrade and start all members, or remove it"
+                    ))
+                })?;
+                Ok(Entry::Write { session, number, command })
+            }
+            (Entry::WriteNamed { session, number, command }, Some(programs)) => {
+                let stored = Stored::parse(&command).map_err(|error| refused(&error))?;
+                programs.check((self.welcome.node, &types.own.command), stored).map_err(|(NodeId(node), error)| {
+                    Declined::Refused(format!(
+                        "node {node} cannot read this command ({error}); upgrade that node, or remove it"
+                    ))
+                })?;
+                Ok(Entry::WriteNamed { session, number, command })
+            }
+            (entry, _) => Ok(entry),
+        }
+    }
+
+    async fn read(&self, query: Encoded, is_local: bool) -> Result<Option<Bytes>, Declined> {
+        let view = match self.program.own.state {
+            None => self.views.clone().acquire_owned().await.ok(),
+            Some(_) => None,
+        };
+        let outcome = match is_local {
+            true => self.handle.query_local(Some(query)).await,
+            false => self.handle.query(Some(query)).await,
+        };
+        let answered = match self.result(outcome)? {
+            Answer::Ready(answered) => answered,
+            // The query keeps its permit, even if its client has left.
+            Answer::Later(job) => {
+                let answered = synod_io::task::spawn_blocking(move || (job(), view).0).await;
+                answered.map_err(|_| Declined::Unavailable("the node stops".into()))?
+            }
+        };
+        answered.map_err(|unanswered| match unanswered {
+            Unanswered::Refused(why) => Declined::Refused(why),
+            Unanswered::Unavailable(why) => Declined::Unavailable(why),
+        })
+    }
+
+    async fn change(&self, change: Change) -> Result<(), Declined> {
+        self.lead().await?;
+        match &change {
+            Change::Add { node, contact } => {
+                survey::prepare_newcomer(self, *node, &contact.address).await?
+            }
+            Change::AddArbiter { .. } => {
+                return Err(Declined::Refused("a group has no arbiters".into()));
+            }
+            Change::Promote(_)
+            | Change::Demote(_)
+            | Change::Remove(_)
+            | Change::Prioritise { .. } => {}
+        }
+        match self.handle.operate(Operation::Change(vec![change])).await {
+            // An earlier attempt may have made the change.
+            Outcome::Refused(Refusal::BadChange(BadChange::Unchanged)) => Ok(()),
+            outcome => self.result(outcome),
+        }
+    }
+
+    async fn transfer(&self, to: NodeId) -> Result<(), Declined> {
+        self.lead().await?;
+        if to == self.welcome.node {
+            return self.result(self.handle.query(None).await).map(drop);
+        }
+        let members = self.handle.status().log.members;
+        if members.member(to).is_none_or(|member| member.seat == MemberRole::Learner) {
+            return Err(Declined::Refused(format!("node {} is no voter", to.0)));
+        }
+        self.result(self.handle.operate(Operation::Transfer(Some(to))).await)
+    }
+
+    fn result<T>(&self, outcome: Outcome<T>) -> Result<T, Declined> {
+        match outcome {
+            Outcome::Done(value) => Ok(value),
+            Outcome::Unknown => Err(Declined::Unknown),
+            Outcome::Refused(Refusal::NotLeader { leader }) => {
+                Err(Declined::NotLeader(leader.and_then(|node| self.handle.client_address(node))))
+            }
+            // The text of this refusal names a command that works only on the nodes of `synod`.
+            Outcome::Refused(Refusal::BadChange(BadChange::Founder(node))) => {
+                Err(Declined::Refused(format!(
+                    "{node} created its directory without `joins`: remove the member, and start \
+                     it with `joins` and an empty directory"
+                )))
+            }
+            Outcome::Refused(refusal @ (Refusal::TooLarge { .. } | Refusal::BadChange(_))) => {
+                Err(Declined::Refused(refusal.to_string()))
+            }
+            Outcome::Refused(refusal) => Err(Declined::Unavailable(refusal.to_string())),
+        }
+    }
+}

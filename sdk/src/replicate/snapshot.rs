@@ -1,0 +1,164 @@
+//! The formats of snapshots.
+//!
+//! A state in memory is one [`Snapshot`], cut into chunks. A state on disk is the service's own stream.
+//! Each of its chunks begins with [`MORE`], and a last chunk is [`END`].
+
+use std::io::{self, Read};
+use std::iter;
+use std::panic::resume_unwind;
+use std::sync::{Arc, Mutex};
+
+use bytes::{Buf, Bytes};
+use serde::{Deserialize, Serialize};
+use synod_consensus::Index;
+use synod_io::sync::lock;
+
+use super::description::Programs;
+use super::disk::AnyView;
+use super::encoding::{Mismatch, postcard};
+use super::machine::{Machine, Program, State};
+use super::messages::Encoded;
+use super::sessions::{Applied, Session, Sessions};
+
+const CHUNK_BYTES: usize = 256 << 10;
+const MORE: u8 = 0x7e;
+const END: u8 = 0x7f;
+
+pub(crate) enum Frozen {
+    Memory(Machine),
+    Disk(Mutex<Option<io::Result<Box<dyn AnyView>>>>, Arc<Program>),
+}
+
+#[derive(Serialize, Deserialize)]
+enum Snapshot {
+    /// Each session has its id, its last number and index, and its response.
+    Version1 {
+        sessions: Vec<(Index, u64, Index, Option<Bytes>)>,
+        service: Bytes,
+    },
+    Version2 {
+        programs: Option<Programs>,
+        sessions: Vec<(Index, Session)>,
+        service: Bytes,
+    },
+}
+
+/// Ends a snapshot without a result. The runtime treats the panic as a failure, and keeps the log.
+fn abandon(program: &Program, why: String) -> ! {
+    tracing::error!("{why}");
+    *lock(&program.snapshot_failure) = Some(why);
+    resume_unwind(Box::new(()))
+}
+
+pub(super) fn chunks(frozen: &Frozen) -> Box<dyn Iterator<Item = Bytes> + '_> {
+    match frozen {
+        Frozen::Memory(machine) => {
+            let mut rest = encode(machine)
+                .unwrap_or_else(|error| abandon(&machine.program, unreadable(&error)));
+            Box::new(iter::from_fn(move || {
+                (!rest.is_empty()).then(|| rest.split_to(rest.len().min(CHUNK_BYTES)))
+            }))
+        }
+        Frozen::Disk(view, program) => {
+            let failed =
+                |error| -> ! { abandon(program, format!("cannot take a snapshot: {error}")) };
+            let view = lock(view).take().expect("a frozen state is written once");
+            let mut stream = view.and_then(AnyView::snapshot).unwrap_or_else(|error| failed(error));
+            let data = iter::from_fn(move || {
+                let mut chunk = Vec::with_capacity(1 + CHUNK_BYTES);
+                chunk.push(MORE);
+                let read = stream.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
+                (read.unwrap_or_else(|error| failed(error)) > 0).then(|| chunk.into())
+            });
+            Box::new(data.chain([Bytes::from_static(&[END])]))
+        }
+    }
+}
+
+pub(super) fn unreadable(error: &Mismatch) -> String {
+    format!("the state cannot be read from its own snapshot: {error}")
+}
+
+fn encode(machine: &Machine) -> Result<Bytes, Mismatch> {
+    let State::Memory(service) = &machine.state else { unreachable!("a disk is frozen as a view") };
+    let (own, first) = (&machine.program.own, machine.program.first());
+
+    // Until the group has a table, a member may have an earlier release, and this node may return to one.
+    let is_unchanged =
+        own.state.as_ref().is_some_and(|state| state.version == 0) && own.state == first.state;
+    if machine.programs.is_none()
+        && is_unchanged
+        && let Some(service) = service.save_released()
+    {
+        let sessions = machine.sessions.iter();
+        let sessions =
+            sessions.map(|(id, last)| (id, last.number, last.index, last.response().cloned()));
+        return Ok(postcard(&Snapshot::Version1 { sessions: sessions.collect(), service }));
+    }
+    Ok(postcard(&Snapshot::Version2 {
+        programs: machine.programs.as_deref().cloned(),
+        sessions: machine.sessions.iter().map(|(id, session)| (id, session.clone())).collect(),
+        service: service.save()?,
+    }))
+}
+
+/// A machine like `old` with the state of a snapshot. A state on disk is replaced in place.
+pub(super) fn restore(
+    old: &Machine,
+    chunks: &mut dyn Iterator<Item = Bytes>,
+) -> Result<Machine, String> {
+    let service = match &old.state {
+        State::Memory(service) => service,
+        State::Disk(disk) => {
+            let Some(first) = chunks.next() else { return Err(disk.lost_entries()) };
+            let mut chunks = iter::once(first).chain(chunks);
+            let mut stream = Stream { chunks: &mut chunks, rest: Bytes::new(), has_ended: false };
+            return disk.restore(&mut stream).map_err(|error| error.to_string());
+        }
+    };
+
+    let mut bytes = Vec::new();
+    chunks.for_each(|chunk| bytes.extend_from_slice(&chunk));
+    let (programs, sessions, saved) =
+        match synod_codec::decode(&bytes).map_err(|error| error.to_string())? {
+            Snapshot::Version1 { sessions, service } => {
+                let sessions = sessions.into_iter().map(|(id, number, index, response)| {
+                    (id, Session { number, index, result: Applied::Done { index, response } })
+                });
+                (None, Sessions::of(sessions), Encoded::Released(service))
+            }
+            Snapshot::Version2 { programs, sessions, service } => {
+                (programs.map(Arc::new), Sessions::of(sessions), Encoded::Named(service))
+            }
+        };
+    drop(bytes);
+
+    let service = service.load(old.types(), &saved);
+    let service = service.map_err(|error| format!("it is of another version ({error})"))?;
+    Ok(Machine { state: State::Memory(service), sessions, programs, program: old.program.clone() })
+}
+
+/// The service's own stream. A damaged snapshot ends early, which must not look like the stream's end.
+struct Stream<'a> {
+    chunks: &'a mut dyn Iterator<Item = Bytes>,
+    rest: Bytes,
+    has_ended: bool,
+}
+
+impl Read for Stream<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.rest.is_empty() && !self.has_ended {
+            let chunk = self.chunks.next().unwrap_or_default();
+            match chunk.first() {
+                Some(&MORE) => self.rest = chunk.slice(1..),
+                Some(&END) => self.has_ended = true,
+                _ => {
+                    return Err(io::Error::other(
+                        "the snapshot is incomplete, or not one of a disk",
+                    ));
+                }
+            }
+        }
+        (&mut self.rest).reader().read(buffer)
+    }
+}

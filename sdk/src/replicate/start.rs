@@ -1,0 +1,227 @@
+//! Checks a node's settings and its directory, and starts it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_consensus::Contact;
+use synod_engine::ClusterId;
+use synod_io::file::create_dir_durably;
+use synod_log::Part;
+use synod_net::{Port, SharedPorts};
+use synod_runtime::{AnyNode, Endpoints, Lock, NodeConfig, Resolver, start_mixed};
+use synod_tls::{Connector, Mode};
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::config::GROUP;
+use super::connections::Dialler;
+use super::directory::{self, Record, STATE_DIR};
+use super::disk::{Disk, Open};
+use super::machine::{Machine, Program, State};
+use super::replica::{MAX_VIEWS, Replica};
+use super::service::AnyService;
+use super::snapshot::unreadable;
+use super::wire::{Welcome, cluster_id};
+use super::{Config, Node, server, survey};
+use crate::peers::{self, invalid};
+
+/// Interval between reads of the certificates and the revocation list.
+const TLS_REFRESH: Duration = Duration::from_secs(1);
+/// Time that the peers of a new directory have to name their group.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The source of a service's first state.
+pub(super) enum Source {
+    Memory(Box<dyn AnyService>),
+    Disk(Open),
+}
+
+pub(super) fn start(config: &Config, source: Source, program: Program) -> io::Result<Node> {
+    // Check everything before the directory is created, which fixes some of the settings.
+    let address = peers::check(config.id.0, &config.peers)?.to_owned();
+    let peers = config.addresses();
+    let part = Part::founder(config.id, peers.keys().copied());
+    (config.log.seed)(config, part.clone(), None).map_err(invalid)?;
+    let sample = match &source {
+        Source::Memory(service) => {
+            Some(service.save().map_err(|error| invalid(unreadable(&error)))?)
+        }
+        Source::Disk(_) => None,
+    };
+    let tls = load_tls(config)?;
+    let connector = tls.clone().map(Connector::new).unwrap_or_default();
+    let dialler = Dialler { name: config.name.clone(), connector: connector.clone() };
+
+    let (settings, empty, record) = open(config, &address, &dialler, source, program, sample)?;
+    let program = empty.program.clone();
+    let disk = match &empty.state {
+        State::Disk(disk) => Some(disk.clone()),
+        State::Memory(_) => None,
+    };
+    let endpoints = Endpoints::default()
+        .peers(peers.clone())
+        .advertise(&address, &address)
+        .connector(connector);
+    let node = start_mixed(&settings, endpoints.with_founding(), |identity| {
+        let mut part = Part { incarnation: Some(identity.incarnation), ..part };
+        // The directory records whether it joined. A founder that obeyed a later `joins` would
+        // not find itself among the members, and could never lead again.
+        // A repaired node may have lost its promises, and must not vote as a founder.
+        if identity.incarnation.is_newcomer() || identity.is_repaired() {
+            part = part.reborn(identity.incarnation);
+        }
+        let seed = (config.log.seed)(config, part, Some(empty)).expect("the settings were checked");
+        Vec::from_iter(seed.map(|seed| seed.compared(config.compare_schedule())))
+    });
+    let node = node.map_err(io::Error::other)?;
+
+    let incarnation = node.identity().incarnation;
+    let contact = Contact { incarnation, client_address: address.clone(), address };
+    let replica = Arc::new(Replica {
+        name: config.name.clone(),
+        cluster: settings.cluster,
+        welcome: Welcome { node: config.id, contact },
+        peers,
+        dialler,
+        handle: node.group(GROUP).expect("the node was started with this group"),
+        freezer: node.freezer(GROUP).expect("the node was started with this group"),
+        program,
+        dir: config.dir.clone(),
+        record: record.into(),
+        has_surveyed: watch::Sender::new(false),
+        views: Arc::new(Semaphore::new(MAX_VIEWS)),
+        has_stopped: false.into(),
+    });
+    serve(&node, &settings, &replica, tls);
+    Ok(Node::new(node, replica, disk))
+}
+
+/// Checks the directory, records the program's types there, and opens the state.
+fn open(
+    config: &Config,
+    address: &str,
+    dialler: &Dialler,
+    source: Source,
+    mut program: Program,
+    sample: Option<Bytes>,
+) -> io::Result<(NodeConfig, Machine, Record)> {
+    let (identity, stored) = directory::inspect(config)?.unzip();
+    let stored = stored.flatten();
+    let cluster = identity
+        .as_ref()
+        .map_or_else(|| discover(config, dialler), |identity| Ok(identity.cluster))?;
+    let listen = config
+        .listen
+        .map_or_else(|| Resolver::default().find(address).map(|found| found[0]), Ok)?;
+    let settings = NodeConfig {
+        engine: config.log.engine.written(),
+        joins: config.joins,
+        ..NodeConfig::new(config.id, cluster, &config.dir, listen, BTreeMap::new())
+    };
+    settings.check().map_err(io::Error::other)?;
+
+    let own = Record::new(&config.name, &program.own, sample);
+    let record = stored.as_ref().map_or(own.clone(), |stored| stored.followed_by(own));
+    program.recorded.clone_from(&record.first);
+
+    let lock = Lock::take(&config.dir).map_err(io::Error::other)?;
+    let state_dir = config.dir.join(STATE_DIR);
+    let refused = |why: &str| invalid(format!("{} {why}", config.dir.display()));
+    let mut empty = match source {
+        Source::Memory(service) => Machine::new(State::Memory(service), program.into()),
+        Source::Disk(_)
+            if identity.is_some()
+                && stored.as_ref().is_none_or(|stored| stored.last.state.is_some()) =>
+        {
+            return Err(refused("has the state of a `Service`, and not of a `DiskService`"));
+        }
+        Source::Disk(open) => {
+            create_dir_durably(&state_dir)?;
+            let opened = Disk::open(open, state_dir.clone(), program.into());
+            opened.map_err(|error| {
+                io::Error::new(error.kind(), format!("{}: {error}", state_dir.display()))
+            })?
+        }
+    };
+    match (&identity, &empty.state) {
+        (Some(_), _) => directory::check_types(config, &lock, stored.as_ref(), &empty)?,
+        // The entries of a new log would be taken for those that the state has.
+        (None, State::Disk(disk)) if disk.applied().0 > 0 => {
+            return Err(refused("has a state without its log; empty the whole directory"));
+        }
+        (None, _) => {}
+    }
+    if stored.as_ref() != Some(&record) {
+        record.write(&config.dir)?;
+    }
+    synod_consensus::StateMachine::installed(&mut empty);
+    Ok((settings, empty, record))
+}
+
+/// The id for a new directory. After a recovery or a restore, only the running members know it.
+fn discover(config: &Config, dialler: &Dialler) -> io::Result<ClusterId> {
+    let of_name = cluster_id(&config.name);
+    let ask_all = async {
+        let deadline = Instant::now() + DISCOVERY_TIMEOUT;
+        let mut asking = JoinSet::new();
+        for (_, address) in config.peers.iter().filter(|(id, _)| *id != config.id.0).cloned() {
+            let dialler = dialler.clone();
+            asking.spawn(async move { dialler.open(&address, deadline).await.ok()?.group });
+        }
+
+        // A survivor of the lost group may still run, but it has no leader.
+        let groups = asking.join_all().await.into_iter().flatten();
+        let best = groups.max_by_key(|group| (group.has_leader, group.cluster != of_name.0));
+        best.map_or(of_name, |group| ClusterId(group.cluster))
+    };
+
+    // The caller may be within a runtime, which cannot be blocked on.
+    std::thread::scope(|scope| {
+        let asking = scope.spawn(|| {
+            let runtime = synod_io::task::runtime()?;
+            let cluster = synod_io::task::block_on(&runtime, ask_all);
+            runtime.shutdown_background();
+            Ok(cluster)
+        });
+        asking.join().expect("asking does not panic")
+    })
+}
+
+fn serve(
+    node: &AnyNode,
+    settings: &NodeConfig,
+    replica: &Arc<Replica>,
+    tls: Option<synod_tls::Tls>,
+) {
+    let ports = Arc::new(SharedPorts::default());
+    let arrivals = ports.register(Port::Client, settings.listen.ip());
+    node.runtime().spawn(server::run(replica.clone(), arrivals));
+    node.runtime().spawn(survey::run(replica.clone()));
+    node.share_peer_port(ports);
+    if let Some(tls) = tls {
+        node.runtime().spawn(refresh(tls));
+    }
+}
+
+fn load_tls(config: &Config) -> io::Result<Option<synod_tls::Tls>> {
+    let Some(tls) = &config.tls else { return Ok(None) };
+    if tls.credential.is_some() {
+        return Err(invalid("a node takes a certificate, and no password or token"));
+    }
+    synod_tls::Tls::node(tls.files.clone(), Mode::Require).map(Some)
+}
+
+/// Applies renewed certificates, and ends the connections of revoked ones.
+async fn refresh(tls: synod_tls::Tls) {
+    loop {
+        tokio::time::sleep(TLS_REFRESH).await;
+        let tls = tls.clone();
+        if let Ok(Some(Err(error))) = tokio::task::spawn_blocking(move || tls.refresh()).await {
+            tracing::warn!(%error, "cannot reload the TLS files; the old ones stay in use");
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The state of a node as its program sees it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use synod_consensus::MemberRole;
+use synod_runtime::{Disk, Standing};
+
+use super::replica::Replica;
+
+/// Interval at which a watch looks for changes other than those of the leader.
+const POLL: Duration = Duration::from_millis(50);
+
+/// A node's view of itself and of its group. A node that is cut off has an outdated one.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Status {
+    /// The node's own role.
+    pub role: Role,
+    /// The id of the leader, if the node knows one.
+    pub leader: Option<u64>,
+    /// The members, in the order of their ids.
+    pub members: Vec<Member>,
+    /// The reason why the node is not healthy, if there is one. Use it for a health check.
+    pub problem: Option<String>,
+    /// See [`Node::disputed_with`](super::Node::disputed_with).
+    pub disputed_with: Vec<u64>,
+}
+
+/// The part that a node has in its group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Role {
+    /// It orders the commands. Another node may already have replaced it.
+    Leader,
+    /// It votes, and does not lead.
+    Follower,
+    /// It has the state, and no vote.
+    Learner,
+    /// It waits to be added.
+    Joining,
+    /// It is no longer a member, and can be shut down.
+    Removed,
+    /// It has failed, or was shut down.
+    Stopped,
+}
+
+/// A member of a group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Member {
+    /// Its id.
+    pub id: u64,
+    /// Its `host:port`, if this node knows it.
+    pub address: Option<String>,
+    /// Whether it votes. If not, it is a learner.
+    pub is_voter: bool,
+}
+
+impl Status {
+    pub(super) fn of(replica: &Replica) -> Self {
+        let handle = &replica.handle;
+        let status = handle.status();
+        let is_stopped = replica.has_stopped.load(Relaxed);
+        let verdict = handle.health().verdict();
+        let role = match status.role() {
+            _ if is_stopped => Role::Stopped,
+            _ if verdict == Some(synod_runtime::Unfit::Removed) => Role::Removed,
+            None => Role::Joining,
+            Some(MemberRole::Learner) => Role::Learner,
+            Some(_) if status.log.role == synod_consensus::Role::Leader => Role::Leader,
+            Some(_) => Role::Follower,
+        };
+        let members = status.log.members.iter().map(|member| Member {
+            id: member.node.0,
+            address: replica.address_of(member.node),
+            is_voter: member.seat != MemberRole::Learner,
+        });
+        let disputed_with = match handle.comparison().map(|comparison| comparison.standing) {
+            Some(Standing::Disputed(others)) => others.iter().map(|other| other.0).collect(),
+            Some(Standing::Unknown | Standing::Agrees | Standing::Differs) | None => Vec::new(),
+        };
+
+        let leader = status.log.leader.filter(|_| !is_stopped).map(|leader| leader.0);
+        let problem = match verdict {
+            _ if is_stopped => Some("it has stopped".into()),
+            Some(unfit) => Some(unfit.to_string()),
+            None if leader.is_none() => Some(synod_runtime::Unfit::NoLeader.to_string()),
+            None if status.disk == Disk::Low => Some("its disk is nearly full".into()),
+            None => (!disputed_with.is_empty())
+                .then(|| "its state differs from that of other nodes".into()),
+        };
+        Self { role, leader, members: members.collect(), problem, disputed_with }
+    }
+}
+
+/// Follows the [`Status`] of a node. It does not keep the node running.
+pub struct Watch {
+    pub(super) replica: Arc<Replica>,
+    pub(super) last: Option<Status>,
+}
+
+impl Watch {
+    /// Returns the status at once the first time, and then when it has changed. Brief states may be
+    /// skipped. After [`Role::Stopped`], it returns `None`.
+    pub async fn next(&mut self) -> Option<Status> {
+        if self.last.as_ref().is_some_and(|last| last.role == Role::Stopped) {
+            return None;
+        }
+        let mut leaders = self.replica.handle.leader_changes();
+        loop {
+            let status = Status::of(&self.replica);
+            if self.last.as_ref() != Some(&status) {
+                return Some(self.last.insert(status).clone());
+            }
+            tokio::select! {
+                Ok(()) = leaders.changed() => {}
+                () = tokio::time::sleep(POLL) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! The leader asks the members for the types of their programs, and keeps them in the replicated table.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use synod_consensus::{Outcome, Role};
+use synod_engine::NodeId;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::connections::Link;
+use super::description::{Description, Programs};
+use super::encoding::postcard;
+use super::machine::Entry;
+use super::replica::Replica;
+use super::wire::{Declined, Reply, Request, framed};
+
+/// Interval between two surveys.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Timeout for a member's answer.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+enum Found {
+    Silent,
+    /// The node has a release of the SDK that knows no names.
+    Released,
+    OtherGroup,
+    Program(Box<Description>),
+}
+
+/// Marks the node as stopped when its runtime drops the task.
+struct Running(Arc<Replica>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.has_stopped.store(true, Relaxed);
+    }
+}
+
+pub(super) fn run(replica: Arc<Replica>) -> impl Future<Output = ()> {
+    let running = Running(replica);
+    async move {
+        let Running(replica) = &running;
+        let mut changes = replica.handle.leader_changes();
+        let mut links = BTreeMap::new();
+        loop {
+            if replica.handle.status().log.role == Role::Leader {
+                survey(replica, &mut links).await;
+            }
+            timeout(INTERVAL, changes.changed()).await.ok();
+        }
+    }
+}
+
+async fn survey(replica: &Arc<Replica>, links: &mut BTreeMap<NodeId, Link>) -> Option<()> {
+    let mut is_new = false;
+    if !*replica.has_surveyed.borrow() {
+        let Outcome::Done(_) = replica.handle.query(None).await else { return None };
+        is_new = replica.handle.look(|machine| machine.sessions.last_index().is_none()).await?;
+
+        // Only a new group holds its first writes back, so that all of its entries have names.
+        replica.has_surveyed.send_replace(!is_new);
+    }
+
+    let found = ask_members(replica, links).await;
+    let old = replica.programs();
+    let new = table(replica, old.as_deref(), &found, is_new);
+    if let Some(new) = new.filter(|new| Some(new) != old.as_deref()) {
+        // The next survey repeats a write that has failed. Meanwhile, a full disk gives the clients its own error.
+        replica.handle.write(postcard(&Entry::Programs(Box::new(new)))).await;
+    }
+    replica.has_surveyed.send_replace(true);
+    Some(())
+}
+
+async fn ask_members(
+    replica: &Arc<Replica>,
+    links: &mut BTreeMap<NodeId, Link>,
+) -> BTreeMap<NodeId, Found> {
+    let mut asking = JoinSet::new();
+    for node in replica.handle.status().log.members.iter().map(|member| member.node) {
+        let replica = replica.clone();
+        let mut link = links.remove(&node);
+        asking.spawn(async move {
+            let found = match replica.address_of(node) {
+                _ if node == replica.welcome.node => {
+                    Found::Program(replica.program.own.clone().into())
+                }
+                Some(address) => ask(&replica, node, &address, &mut link).await,
+                None => Found::Silent,
+            };
+            (node, found, link)
+        });
+    }
+
+    links.clear();
+    let mut answers = BTreeMap::new();
+    for (node, found, link) in asking.join_all().await {
+        answers.insert(node, found);
+        links.extend(link.map(|link| (node, link)));
+    }
+    answers
+}
+
+/// `kept` holds the connection between two surveys.
+async fn ask(replica: &Replica, node: NodeId, address: &str, kept: &mut Option<Link>) -> Found {
+    let deadline = Instant::now() + TIMEOUT;
+    let mut link = match kept.take().and_then(Link::if_idle) {
+        Some(link) => link,
+        None => match replica.dialler.open(address, deadline).await {
+            Ok(link) if link.welcome.node == node => link,
+            Ok(_) | Err(_) => return Found::Silent,
+        },
+    };
+    let found = match link.group {
+        None => Found::Released,
+        Some(group) if group.cluster != replica.cluster.0 => Found::OtherGroup,
+        Some(_) => match link.call(&framed(&Request::Describe), TIMEOUT, deadline).await {
+            Ok(Ok(Reply::Description(description))) => Found::Program(description),
+            _ => return Found::Silent,
+        },
+    };
+    *kept = Some(link);
+    found
+}
+
+/// The table after a survey. `None` while a member may have an earlier release.
+fn table(
+    replica: &Replica,
+    old: Option<&Programs>,
+    found: &BTreeMap<NodeId, Found>,
+    is_new: bool,
+) -> Option<Programs> {
+    let released = replica.program.types(old).released.clone();
+    let mut new = Programs { released, commands: Vec::new() };
+    for (node, found) in found {
+        let command = match (found, old) {
+            (Found::Program(description), _) => Some(&description.command),
+            (_, Some(old)) => old.command_of(*node),
+            // The last founder of a new group may start much later.
+            (Found::Silent | Found::OtherGroup, None) if is_new => {
+                Some(&replica.program.own.command)
+            }
+            (_, None) => return None,
+        };
+        command.inspect(|command| new.add(*node, command));
+    }
+    Some(new)
+}
+
+/// Refuses a new member that could not read the group's data, and gives any other the group's first types.
+pub(super) async fn prepare_newcomer(
+    replica: &Replica,
+    node: NodeId,
+    address: &str,
+) -> Result<(), Declined> {
+    let refused = |why: &str| Err(Declined::Refused(format!("node {} {why}", node.0)));
+    let programs = replica.programs();
+    let types = replica.program.types(programs.as_deref());
+    let silent =
+        || Declined::Unavailable(format!("the leader does not reach node {} at {address}", node.0));
+    let mut link = None;
+    let newcomer = match ask(replica, node, address, &mut link).await {
+        Found::Program(description) => description,
+        Found::Silent => return Err(silent()),
+        Found::Released if programs.is_none() && types.own == types.released => return Ok(()),
+        Found::Released => return refused("has an earlier release of synod-sdk; upgrade it"),
+        Found::OtherGroup => {
+            return refused(
+                "belongs to the group from before a recovery or a restore; start it with an empty \
+                 directory, while a member among its peers runs",
+            );
+        }
+    };
+    if let Err(error) = newcomer.reads(types.own) {
+        return refused(&format!(
+            "cannot read the leader's data ({error}); start it with the leader's program"
+        ));
+    }
+
+    let request = framed(&Request::Inherit(Box::new(types.released.clone())));
+    match link.ok_or_else(silent)?.call(&request, TIMEOUT, Instant::now() + TIMEOUT).await {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(Declined::Refused(why))) => refused(&format!("cannot join: {why}")),
+        Ok(Err(_)) | Err(_) => Err(silent()),
+    }
+}
