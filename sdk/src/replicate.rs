@@ -79,3 +79,8 @@ pub use messages::Messages;
 pub use node::Node;
 pub use service::Service;
 pub use status::{Member, Role, Status, Watch};
+
+/// Runs the programs of the guide as tests.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/use/rust-service.md")]
+struct Guide;

@@ -255,11 +255,10 @@ fn is_permitted(context: AuthContext<'_>) -> bool {
         !["synod_", "pragma_", "dbstat"].iter().any(|prefix| table.starts_with(prefix))
     };
     match context.action {
-        _ if context.database_name == Some("temp")
-            && !matches!(context.action, AuthAction::Read { .. }) =>
-        {
-            false
-        }
+        // Renaming a table updates the empty temporary schema.
+        AuthAction::Read { table_name: "sqlite_temp_master", .. } => true,
+        AuthAction::Update { table_name: "sqlite_temp_master", .. } => true,
+        _ if context.database_name == Some("temp") => false,
         // The pages of a table differ between the nodes, because their batches do.
         AuthAction::Read { column_name: "rootpage", .. } => false,
         AuthAction::Select

@@ -142,6 +142,7 @@ impl Machine {
     }
 
     /// An empty machine in a group whose members all run this program.
+    #[cfg(feature = "sim")]
     pub(crate) fn of_one_program<S: Service>() -> Self {
         let own = Description::in_memory::<S>();
         let programs = Programs { released: own.clone(), commands: Vec::new() };

@@ -36,6 +36,8 @@ const CALLS: [&str; 15] = [
 /// The source files of the Rust code on the pages.
 const SOURCES: &[&str] = &[
     "sdk/examples/tickets.rs",
+    // The SDK includes this page as a doctest.
+    "docs/use/rust-service.md",
     "sdk/src/client.rs",
     "sdk/src/client/cache.rs",
     "sdk/src/client/fs.rs",

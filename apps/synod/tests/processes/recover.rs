@@ -1,6 +1,7 @@
 //! Recovery from the permanent loss of a majority: one survivor becomes the whole cluster, and the
 //! other nodes are fenced off.
 
+mod library;
 mod merge;
 mod survivors;
 
