@@ -25,7 +25,7 @@
 //!
 //! No node ignores a field or a variant that it lacks. A command that has one is [refused](crate::ErrorKind::Refused)
 //! until every member reads it, and so is a command of a later version. A node that gets such a snapshot stops
-//! until it is upgraded. A client does ignore the new fields of a result.
+//! until it is upgraded. A client does ignore the new fields of a result, and follows its aliases.
 //!
 //! A value has no names if it is from release 0.1.4 or earlier, if its names would exceed a limit, or if its type's
 //! `Serialize` and `Deserialize` do not agree on them. The first kind is read by the types with which this release
@@ -60,6 +60,7 @@ pub(crate) mod encoding;
 pub(crate) mod machine;
 pub(crate) mod messages;
 mod node;
+mod readers;
 mod recovery;
 mod replica;
 mod server;

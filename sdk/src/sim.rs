@@ -78,8 +78,8 @@ pub fn service<S: Service + PartialEq>(
     let commands: Vec<_> = commands
         .into_iter()
         .map(encode)
-        .collect::<Option<_>>()
-        .ok_or_else(|| Failure::new(seed, "a command exceeds the limit of 1 MiB"))?;
+        .collect::<Result<_, _>>()
+        .map_err(|why| Failure::new(seed, format!("a command cannot be encoded: {why}")))?;
     let empty = Machine::of_one_program::<S>();
     let outcome = clients::run(seed, empty.clone(), &commands)?;
     let types = empty.types();

@@ -124,6 +124,15 @@ impl Founding {
         file::write(dir, State::new(Stage::Founded(id)))
     }
 
+    /// Lets the restored only member in `dir` start although its configured peers belong to the lost cluster.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    #[doc(hidden)]
+    pub fn waive(dir: &Path) -> io::Result<()> {
+        file::write(dir, State::new(Stage::Unnamed))
+    }
+
     /// Removes the founding of the stopped node in `dir`.
     pub(crate) fn forget(dir: &Path) -> io::Result<()> {
         SealedFile::of_log(dir, file::NAME).remove()

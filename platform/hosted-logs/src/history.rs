@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use synod_codec::{Malformed, decode, encode};
 use synod_consensus::{Batch, Epoch, Index, Member, Membership, Payload, Snapshot};
+use synod_engine::Blob;
 use synod_engines::EngineName;
 use synod_paxos::{Ballot, multi as paxos};
 use {synod_raft as raft, synod_zab as zab};
@@ -133,7 +134,7 @@ impl History {
         self.snapshot = snapshot;
     }
 
-    fn base(&self) -> Index {
+    pub(crate) fn base(&self) -> Index {
         self.snapshot.map_or(Index::ZERO, |snapshot| snapshot.index)
     }
 
@@ -146,15 +147,20 @@ impl History {
         })
     }
 
-    /// Adds empty entries until the log reaches `last`.
-    pub(crate) fn extend_to(&mut self, last: Index) {
-        let (epoch, end) = self.end();
-        for index in (end.0 + 1..=last.0).map(Index) {
-            self.entries.insert(index, (epoch, Payload::Noop));
+    /// Replaces the entries up to `index` with a snapshot, even if the log ends before that.
+    pub(crate) fn cut(&mut self, index: Index, blob: Blob) {
+        let mut epoch = self.snapshot.map_or(Epoch(0), |snapshot| snapshot.epoch);
+        let mut began = self.began;
+        for (at, later, _) in self.tail().take_while(|(at, ..)| *at <= index) {
+            if later != epoch {
+                (epoch, began) = (later, Index(at.0 - 1));
+            }
         }
 
-        // Entries behind a gap of Multi-Paxos must not take effect because the gap is now filled.
-        drop(self.entries.split_off(&end.max(last).next()));
+        // Entries behind a gap of Multi-Paxos must not take effect because the snapshot covers the gap.
+        drop(self.entries.split_off(&self.end().1.next()));
+        self.began = began;
+        self.snapshot = Some(Snapshot { index, epoch, blob });
     }
 
     /// The membership after the last entry.

@@ -61,8 +61,8 @@ impl<'a> Recovery<'a> {
         Self::plan_up_to(founder, others, Index::ZERO)
     }
 
-    /// Like [`plan`](Self::plan), for a state on disk that holds the entries up to `applied`. It may be ahead
-    /// of its own log, and would skip new entries with those indexes.
+    /// Like [`plan`](Self::plan), for a state on disk that holds the entries up to `applied`. The log may
+    /// lack some of them, so it is cut there, and each new member gets the whole state.
     ///
     /// # Errors
     /// As [`plan`](Self::plan).
@@ -93,7 +93,9 @@ impl<'a> Recovery<'a> {
             let ends = holders.iter().zip(&copies).map(|(holder, copy)| LogEnd::of(holder, copy));
             let ends = ends.collect();
             let (position, mut history) = History::newest(engine, copies);
-            history.extend_to(applied);
+            if applied > history.base() {
+                history.cut(applied, founder.write_empty_snapshot()?);
+            }
             let source = holders[position];
             recovery.choices.push(Choice {
                 service: source.kind(group).map(|kind| kind.service.clone()),

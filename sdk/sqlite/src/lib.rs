@@ -7,8 +7,10 @@
 //! - Each transaction has a savepoint, so its result does not depend on the batch. Foreign keys are off,
 //!   because a deferred one would fail the whole batch.
 //! - Only errors of the statement become responses. Those of the disk stop the node.
-//! - All nodes have one version of SQLite, and so one order of rows. Never use the largest rowid: SQLite
-//!   chooses the next ones at random.
+//! - A write cannot name the tables that differ between nodes, nor use `AUTOINCREMENT` or the largest rowid,
+//!   after which SQLite chooses at random.
+//! - All nodes have one version of SQLite, and so one order of rows and one count of steps. A statement fails
+//!   after 200 million steps, and not after some time.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -17,10 +19,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use rusqlite::backup::{Backup, StepResult};
-use rusqlite::functions::FunctionFlags;
+use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
-use rusqlite::types::Value as Sql;
-use rusqlite::{Connection, ErrorCode, OpenFlags, params_from_iter};
+use rusqlite::types::{Value as Sql, ValueRef};
+use rusqlite::{Connection, Error, ErrorCode::*, OpenFlags, params_from_iter};
 use serde::{Deserialize, Serialize};
 use synod_sdk::replicate::{DiskService, Messages, Progress};
 
@@ -34,6 +36,9 @@ const SCHEMA: &str = "
 
 const FORBIDDEN_FUNCTIONS: &str = "random randomblob changes total_changes last_insert_rowid current_date \
     current_time current_timestamp date time datetime julianday unixepoch strftime timediff";
+const FORBIDDEN_WORDS: [&str; 5] = ["synod_", "sqlite_", "pragma", "dbstat", "autoincrement"];
+const MAX_STEPS: i32 = 200_000_000;
+const MAX_RESULT_BYTES: usize = 8 << 20;
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Value {
@@ -84,10 +89,8 @@ impl DiskService for Sqlite {
 
         // The default of a column can call a function without being authorised, so they are replaced.
         for name in FORBIDDEN_FUNCTIONS.split_whitespace() {
-            let fail = move |_: &rusqlite::functions::Context<'_>| -> rusqlite::Result<i64> {
-                Err(rusqlite::Error::UserFunctionError(
-                    format!("{name}() is not deterministic").into(),
-                ))
+            let fail = move |_: &Context<'_>| {
+                Err::<i64, _>(failure(&format!("{name}() is not deterministic")))
             };
             sql(|| {
                 connection.own.create_scalar_function(name, -1, FunctionFlags::SQLITE_UTF8, fail)
@@ -109,6 +112,12 @@ impl DiskService for Sqlite {
     }
 
     fn apply(&mut self, statements: Vec<Statement>) -> io::Result<Rows> {
+        let texts = Vec::from_iter(statements.iter().map(|statement| statement.0.to_lowercase()));
+        if let Some(word) =
+            FORBIDDEN_WORDS.iter().find(|word| texts.iter().any(|text| text.contains(*word)))
+        {
+            return Ok(Err(format!("a write must not contain `{word}`, except in a parameter")));
+        }
         sql(|| {
             self.begin()?;
             self.connection.own.execute_batch("SAVEPOINT command")?;
@@ -177,7 +186,7 @@ impl DiskService for Sqlite {
 }
 
 impl Sqlite {
-    /// Begins the batch. If a statement with `OR ROLLBACK` has undone it, its transactions run again.
+    /// Begins the batch. If `OR ROLLBACK` or too many steps have undone it, its transactions run again.
     fn begin(&self) -> rusqlite::Result<()> {
         if self.connection.own.is_autocommit() {
             self.connection.own.execute_batch("BEGIN")?;
@@ -194,20 +203,27 @@ pub struct Guarded {
     own: Connection,
     dir: PathBuf,
     is_for_client: Arc<AtomicBool>,
+    has_largest_rowid: Arc<AtomicBool>,
 }
 
 impl Guarded {
     fn open(file: &Path, flags: OpenFlags) -> rusqlite::Result<Self> {
         let own = Connection::open_with_flags(file, flags)?;
-        let is_for_client = Arc::new(AtomicBool::new(false));
-        let is_checked = is_for_client.clone();
+        let (is_for_client, has_largest_rowid) = <(Arc<AtomicBool>, Arc<AtomicBool>)>::default();
+        let (is_checked, is_limited, noted) =
+            (is_for_client.clone(), is_for_client.clone(), has_largest_rowid.clone());
         own.authorizer(Some(move |context: AuthContext<'_>| {
-            match !is_checked.load(Relaxed) || is_permitted(context) {
-                true => Authorization::Allow,
-                false => Authorization::Deny,
+            if is_checked.load(Relaxed) && is_forbidden(context) {
+                Authorization::Deny
+            } else {
+                Authorization::Allow
             }
         }));
-        Ok(Self { own, dir: file.with_file_name(""), is_for_client })
+        own.progress_handler(MAX_STEPS, Some(move || is_limited.load(Relaxed)));
+        own.update_hook(Some(move |_, _: &str, _: &str, rowid| {
+            _ = noted.fetch_or(rowid == i64::MAX, Relaxed)
+        }));
+        Ok(Self { own, dir: file.with_file_name(""), is_for_client, has_largest_rowid })
     }
 
     /// The outer error is one that another node might not have.
@@ -215,12 +231,16 @@ impl Guarded {
         self.is_for_client.store(true, Relaxed);
         let rows = statements.iter().try_fold(Vec::new(), |_, statement| self.rows(statement));
         self.is_for_client.store(false, Relaxed);
-        match rows.as_ref().err().and_then(rusqlite::Error::sqlite_error_code) {
-            None
-            | Some(ErrorCode::Unknown | ErrorCode::ConstraintViolation | ErrorCode::TypeMismatch)
-            | Some(ErrorCode::TooBig | ErrorCode::AuthorizationForStatementDenied) => {}
-            Some(ErrorCode::ReadOnly) if self.own.is_readonly("main")? => {}
+        let has_largest_rowid = self.has_largest_rowid.swap(false, Relaxed);
+        match rows.as_ref().err().and_then(Error::sqlite_error_code) {
+            // SQLite takes an empty statement for a misuse.
+            None | Some(Unknown | ConstraintViolation | TypeMismatch | TooBig | ApiMisuse) => {}
+            Some(AuthorizationForStatementDenied | OperationInterrupted) => {}
+            Some(ReadOnly) if self.own.is_readonly("main")? => {}
             Some(_) => return rows.map(Ok),
+        }
+        if has_largest_rowid {
+            return Ok(Err("the largest rowid must not be used".into()));
         }
         Ok(rows.map_err(|error| error.to_string()))
     }
@@ -233,52 +253,46 @@ impl Guarded {
             Value::Text(text) => Sql::Text(text),
             Value::Blob(bytes) => Sql::Blob(bytes),
         });
-        let value = |value| match value {
-            Sql::Null => Value::Null,
-            Sql::Integer(number) => Value::Integer(number),
-            Sql::Real(number) => Value::Real(number),
-            Sql::Text(text) => Value::Text(text),
-            Sql::Blob(bytes) => Value::Blob(bytes),
+        let mut size_bytes = 0;
+        let mut value = |value: ValueRef<'_>| {
+            size_bytes += 8 + value.as_bytes().map_or(0, <[u8]>::len);
+            Ok(match value {
+                _ if size_bytes > MAX_RESULT_BYTES => {
+                    return Err(failure("the result exceeds 8 MiB"));
+                }
+                ValueRef::Null => Value::Null,
+                ValueRef::Integer(number) => Value::Integer(number),
+                ValueRef::Real(number) => Value::Real(number),
+                ValueRef::Text(text) => Value::Text(String::from_utf8_lossy(text).into()),
+                ValueRef::Blob(bytes) => Value::Blob(bytes.into()),
+            })
         };
         let mut statement = self.own.prepare(text)?;
         let columns = statement.column_count();
         let row = |row: &rusqlite::Row<'_>| {
-            (0..columns).map(|column| row.get(column).map(value)).collect()
+            (0..columns).map(|column| value(row.get_ref(column)?)).collect()
         };
         statement.query_map(params_from_iter(parameters), row)?.collect()
     }
 }
 
-fn is_permitted(context: AuthContext<'_>) -> bool {
-    let is_of_client = |table: &str| {
-        let table = table.to_lowercase();
-        !["synod_", "pragma_", "dbstat"].iter().any(|prefix| table.starts_with(prefix))
-    };
+fn is_forbidden(context: AuthContext<'_>) -> bool {
+    use AuthAction::*;
     match context.action {
-        // Renaming a table updates the empty temporary schema.
-        AuthAction::Read { table_name: "sqlite_temp_master", .. } => true,
-        AuthAction::Update { table_name: "sqlite_temp_master", .. } => true,
-        _ if context.database_name == Some("temp") => false,
-        // The pages of a table differ between the nodes, because their batches do.
-        AuthAction::Read { column_name: "rootpage", .. } => false,
-        AuthAction::Select
-        | AuthAction::Function { .. }
-        | AuthAction::Recursive
-        | AuthAction::Reindex { .. } => true,
-        AuthAction::CreateView { .. } | AuthAction::DropView { .. } => true,
-        AuthAction::Read { table_name, .. }
-        | AuthAction::Insert { table_name }
-        | AuthAction::Update { table_name, .. }
-        | AuthAction::Delete { table_name }
-        | AuthAction::CreateTable { table_name }
-        | AuthAction::AlterTable { table_name, .. }
-        | AuthAction::DropTable { table_name }
-        | AuthAction::CreateIndex { table_name, .. }
-        | AuthAction::DropIndex { table_name, .. }
-        | AuthAction::CreateTrigger { table_name, .. }
-        | AuthAction::DropTrigger { table_name, .. } => is_of_client(table_name),
+        Attach { .. }
+        | Transaction { .. }
+        | Savepoint { .. }
+        | CreateVtable { .. }
+        | Analyze { .. } => true,
+        // `ALTER TABLE` runs this one.
+        Pragma { pragma_name, .. } => pragma_name != "quick_check",
+        Insert { .. } => context.database_name == Some("temp"),
         _ => false,
     }
+}
+
+fn failure(why: &str) -> Error {
+    Error::UserFunctionError(why.into())
 }
 
 fn copy(from: &Connection, to: &mut Connection) -> io::Result<()> {

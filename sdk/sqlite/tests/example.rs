@@ -98,6 +98,8 @@ fn statements_that_could_differ_between_nodes_fail_and_spare_their_batch() {
         "CREATE INDEX by_id ON other(id)",
         "ALTER TABLE other ADD COLUMN more",
         "ALTER TABLE other RENAME TO renamed",
+        "ALTER TABLE renamed ADD COLUMN checked CHECK (checked > 0)",
+        "CREATE TABLE numbers(id)",
         "DROP TABLE renamed",
         "INSERT INTO t VALUES (1, 0)",
     ] {
@@ -115,10 +117,18 @@ fn statements_that_could_differ_between_nodes_fail_and_spare_their_batch() {
         "DELETE FROM synod_rows",
         "PRAGMA foreign_keys = ON",
         "COMMIT",
+        "",
+        "-- a comment",
+        "INSERT INTO t SELECT * FROM synod_applied",
+        "CREATE TABLE counted(id INTEGER PRIMARY KEY AUTOINCREMENT)",
+        "INSERT INTO numbers(rowid) VALUES (9223372036854775807)",
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT i FROM n",
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) INSERT INTO numbers SELECT max(i) FROM n",
         "no SQL",
     ] {
         assert!(run(text).is_err(), "{text}");
     }
+    assert_eq!(run("SELECT CAST(x'ff' AS TEXT)"), Ok(vec![vec![Value::Text("\u{fffd}".into())]]));
     sqlite.commit(&Progress::default()).unwrap();
 
     // A view is not changed by later batches.

@@ -20,7 +20,7 @@ use synod_io::file::{Replacement, create_dir_durably, rename_durably};
 use synod_io::sync::lock;
 use synod_net::Framed;
 use synod_runtime::restore::Restored;
-use synod_runtime::{Frozen, NodeConfig};
+use synod_runtime::{Founding, Frozen, NodeConfig};
 
 use super::Config;
 use super::config::GROUP;
@@ -60,7 +60,7 @@ pub(super) async fn write(replica: &Replica, path: &Path) -> io::Result<()> {
     };
     let written = synod_io::task::spawn_blocking(write_all).await.map_err(|panic| {
         io::Error::other(
-            lock(&replica.program.snapshot_failure).take().unwrap_or(panic.to_string()),
+            lock(&replica.program.snapshot_failure).clone().unwrap_or(panic.to_string()),
         )
     })?;
     written.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
@@ -128,16 +128,16 @@ pub(super) fn restore(config: &Config, path: &Path) -> io::Result<()> {
     let groups = [Restored { group: GROUP, service: "sdk", state: &state }];
     let restored =
         synod_hosted_logs::restore_founder(config.log.engine, &settings, &founders, &groups);
-    let moved =
-        restored.map_err(io::Error::other).and_then(|()| record.write(&partial)).and_then(|()| {
-            rename_durably(&partial, &dir).map_err(|error| {
-                invalid(format!(
-                    "cannot replace {}: {error}; if it is a mount point, use a folder in it",
-                    dir.display()
-                ))
-            })
-        });
-    moved.inspect_err(|_| drop(fs::remove_dir_all(&partial)))
+    let finish = || {
+        restored.map_err(io::Error::other)?;
+        Founding::waive(&partial)?;
+        record.write(&partial)?;
+        rename_durably(&partial, &dir).map_err(|error| {
+            let advice = "if it is a mount point, use a folder in it";
+            invalid(format!("cannot replace {}: {error}; {advice}", dir.display()))
+        })
+    };
+    finish().inspect_err(|_| drop(fs::remove_dir_all(&partial)))
 }
 
 /// The state in a backup, which the runtime copies into a snapshot.

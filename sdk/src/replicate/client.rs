@@ -12,7 +12,7 @@ use synod_net::Outcome;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
-use super::connections::{Call, Connections};
+use super::connections::{Call, Connections, RETRY_PAUSE};
 use super::encoding::{self, Stored, Unknown};
 use super::machine::Entry;
 use super::messages::{Encoded, MAX_REQUEST_BYTES, Messages};
@@ -23,6 +23,8 @@ use crate::{Bytes, Cluster, Error, ErrorKind, NodeId};
 
 /// Maximum number of concurrent calls. Each has its own connection.
 const MAX_CALLS: usize = 64;
+/// Time for which a new member may still be starting.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client of the service `S`. Clones share their connections, and run up to 64 calls at a time.
 /// Further calls wait. Concurrent writes take effect in any order.
@@ -53,8 +55,10 @@ struct Forms {
 
 impl Forms {
     fn of<T: Serialize + DeserializeOwned>(value: &T, version: u32) -> Result<Self, Error> {
-        let too_large = || Error::new(ErrorKind::Refused, "the request exceeds the limit of 1 MiB");
-        let named = encoding::encode(value, version, MAX_REQUEST_BYTES).ok_or_else(too_large)?;
+        let named = encoding::encode(value, version, MAX_REQUEST_BYTES);
+        let named = named.map_err(|why| {
+            Error::new(ErrorKind::Refused, format!("the request cannot be encoded: {why}"))
+        })?;
         let released = synod_codec::try_encode(value)
             .filter(|bytes| version == 0 && bytes.len() <= MAX_REQUEST_BYTES);
         Ok(Self { named, released: released.map(Bytes::from) })
@@ -209,7 +213,16 @@ impl Shared {
     }
 
     async fn add(&self, address: &str, deadline: Instant) -> Result<NodeId, Error> {
-        let link = self.connections.open(address, deadline).await.map_err(Error::of_request)?;
+        // The node's process may have been started a moment ago.
+        let end = deadline.min(Instant::now() + START_TIMEOUT);
+        let link = loop {
+            match self.connections.open(address, deadline).await {
+                Err(error) if error.outcome == Outcome::NotSent && Instant::now() < end => {
+                    tokio::time::sleep(RETRY_PAUSE).await
+                }
+                opened => break opened.map_err(Error::of_request)?,
+            }
+        };
         let Welcome { node, contact } = link.welcome;
         self.change(Change::Add { node, contact }, deadline).await.map(|()| node)
     }
@@ -247,7 +260,7 @@ fn decode_result<T: DeserializeOwned>(result: Option<Encoded>) -> Result<T, Erro
     let failed = |flaw: &str| {
         Error::new(ErrorKind::Failed, format!("the request was executed, but its result {flaw}"))
     };
-    let result = result.ok_or_else(|| failed("exceeds 8 MiB"))?;
+    let result = result.ok_or_else(|| failed("exceeds 8 MiB, or its type cannot be encoded"))?;
     let stored = match &result {
         Encoded::Released(bytes) => Ok(Stored::released(bytes)),
         Encoded::Named(bytes) => Stored::parse(bytes),

@@ -94,7 +94,6 @@ impl Config {
         if empty.is_some_and(Machine::is_on_disk) {
             bounds.snapshot_every_bytes = 32 << 20;
             bounds.keep_log_bytes = 32 << 20;
-            bounds.max_log_bytes = 192 << 20;
         }
         bounds
     }

@@ -19,7 +19,7 @@ use super::wire::{
 use crate::Cluster;
 
 /// Pause after all nodes have been tried, for example during an election.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Timeout for a connection and its hello.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -226,6 +226,11 @@ async fn within<T>(
 
 fn declined_by(address: &str, declined: Declined) -> Error {
     match declined {
+        Declined::NotLeader(None) => Error::new(
+            Outcome::Unavailable,
+            address,
+            "the node knows no leader; a majority may be down",
+        ),
         Declined::NotLeader(leader) => Error::not_leader(address, leader),
         Declined::Unavailable(reason) => Error::new(Outcome::Unavailable, address, reason),
         Declined::Refused(reason) => Error::new(Outcome::Refused, address, reason),

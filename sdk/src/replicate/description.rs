@@ -1,5 +1,7 @@
 //! The description of a program's types, and the replicated table of the commands that each member reads.
 
+use std::collections::BTreeMap;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
@@ -23,12 +25,15 @@ impl Versioned {
         (self.version, self.schema.fingerprint()) == (other.version, other.schema.fingerprint())
     }
 
-    /// Checks that this type reads all values of `old`. An earlier version is left to the migration.
-    fn reads(&self, old: &Self) -> Result<(), Mismatch> {
+    /// Checks that this type of the `state` or the `command` reads all values of `old`. An earlier version is left to
+    /// the migration.
+    fn reads(&self, old: &Self, what: &str) -> Result<(), String> {
         match old.version {
-            version if version == self.version => self.schema.reads(&old.schema),
+            version if version == self.version => self.schema.reads(&old.schema).map_err(|error| {
+                format!("the {what} has changed ({error}); raise `{what}_version`, and write `migrate_{what}`")
+            }),
             version if version < self.version => Ok(()),
-            version => Err(newer(version, self.version)),
+            version => Err(format!("the {what}'s {}", newer(version, self.version))),
         }
     }
 }
@@ -59,14 +64,14 @@ impl Description {
     }
 
     /// Checks that this program reads the states and the commands of `old`.
-    pub(crate) fn reads(&self, old: &Self) -> Result<(), Mismatch> {
+    pub(crate) fn reads(&self, old: &Self) -> Result<(), String> {
         match (&self.state, &old.state) {
-            (Some(own), Some(old)) => own.reads(old).map_err(|error| error.within(|| "Self"))?,
+            (Some(own), Some(old)) => own.reads(old, "state")?,
             (None, None) => {}
-            (Some(_), None) => return Err(Mismatch::new("the state is that of a `DiskService`")),
-            (None, Some(_)) => return Err(Mismatch::new("the state is that of a `Service`")),
+            (Some(_), None) => return Err("a `DiskService` needs `start_on_disk`".into()),
+            (None, Some(_)) => return Err("a `Service` needs `start`".into()),
         }
-        self.command.reads(&old.command).map_err(|error| error.within(|| "Command"))
+        self.command.reads(&old.command, "command")
     }
 }
 
@@ -78,6 +83,8 @@ pub(crate) struct Programs {
     pub(crate) released: Description,
     /// Each type of commands, with the members that have it. A member that is down keeps its last.
     pub(crate) commands: Vec<(Versioned, Vec<NodeId>)>,
+    /// The [build](super::machine::Program::build) of each member that has named one.
+    pub(crate) builds: BTreeMap<NodeId, u64>,
 }
 
 impl Programs {
@@ -93,21 +100,20 @@ impl Programs {
         }
     }
 
-    /// Checks that all members read a command. The node `me`, whose type is `own`, has read it.
+    /// Checks by its schema that a member reads a command, which a program with the type `own` has read.
     pub(crate) fn check(
         &self,
-        (me, own): (NodeId, &Versioned),
+        member: NodeId,
+        own: &Versioned,
         stored: Stored<'_>,
-    ) -> Result<(), (NodeId, Mismatch)> {
-        for (command, members) in self.commands.iter().filter(|(other, _)| !other.is_same(own)) {
-            let Some(&member) = members.iter().find(|member| **member != me) else { continue };
-            let read = match stored.version() {
-                version if version == command.version => stored.check(&command.schema),
-                version if version < command.version => Ok(()),
-                version => Err(newer(version, command.version)),
-            };
-            read.map_err(|error| (member, error))?;
+    ) -> Result<(), Mismatch> {
+        let Some(command) = self.command_of(member).filter(|other| !other.is_same(own)) else {
+            return Ok(());
+        };
+        match stored.version() {
+            version if version == command.version => stored.check(&command.schema),
+            version if version < command.version => Ok(()),
+            version => Err(newer(version, command.version)),
         }
-        Ok(())
     }
 }

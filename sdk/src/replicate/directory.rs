@@ -1,5 +1,6 @@
 //! The SDK's record in a node's directory, and the checks before a program with other types starts there.
 
+use std::fmt::Display;
 use std::path::Path;
 use std::{fs, io};
 
@@ -14,8 +15,9 @@ use super::Config;
 use super::config::GROUP;
 use super::description::Description;
 use super::encoding::postcard;
-use super::machine::{Machine, State};
+use super::machine::{Machine, Program, State};
 use super::messages::Encoded;
+use super::service::AnyService;
 use super::wire::{cluster_id, framed};
 use crate::peers::invalid;
 
@@ -33,6 +35,8 @@ pub(super) struct Record {
     pub(super) first: Description,
     /// The types of the last program that has started.
     pub(super) last: Description,
+    /// The [build](Program::build) of that program.
+    build: u64,
     /// The default state of that program.
     sample: Option<Bytes>,
     /// The hashes of the types of the programs before it.
@@ -44,9 +48,17 @@ fn hash(description: &Description) -> u64 {
 }
 
 impl Record {
-    pub(super) fn new(name: &str, own: &Description, sample: Option<Bytes>) -> Self {
-        let (first, last) = (own.clone(), own.clone());
-        Self { format: 1, name: name.into(), first, last, sample, earlier: Vec::new() }
+    pub(super) fn new(name: &str, program: &Program, sample: Option<Bytes>) -> Self {
+        let (first, last) = (program.own.clone(), program.own.clone());
+        Self {
+            format: 1,
+            name: name.into(),
+            first,
+            last,
+            build: program.build,
+            sample,
+            earlier: Vec::new(),
+        }
     }
 
     pub(super) fn read(dir: &Path) -> io::Result<Option<Self>> {
@@ -70,7 +82,7 @@ impl Record {
     /// The record once the program of `new` has started.
     pub(super) fn followed_by(&self, new: Self) -> Self {
         if self.last == new.last {
-            return self.clone();
+            return Self { build: new.build, ..self.clone() };
         }
         let mut earlier = self.earlier.clone();
         earlier.retain(|other| *other != hash(&new.last));
@@ -78,22 +90,23 @@ impl Record {
         Self { first: self.first.clone(), earlier, ..new }
     }
 
-    /// Checks that the program of `empty` reads all that the last one could have stored. The result then does
-    /// not depend on whether there is a snapshot, so a test with little data shows what production will do.
-    fn check_successor(&self, empty: &Machine) -> Result<(), String> {
+    /// Checks that `program` reads all that the last one could have stored. The result then does not depend on
+    /// whether there is a snapshot, so a test with little data shows what production will do.
+    fn check_successor(
+        &self,
+        program: &Program,
+        service: Option<&dyn AnyService>,
+    ) -> Result<(), String> {
         // A way back is open as long as nothing new was stored, which only the data can tell.
-        let own = &empty.program.own;
-        if self.earlier.contains(&hash(own)) {
+        if self.earlier.contains(&hash(&program.own)) {
             return Ok(());
         }
-        own.reads(&self.last).map_err(|error| error.to_string())?;
-        match (&empty.state, &self.sample) {
-            (State::Memory(service), Some(sample)) => {
-                let loaded = service.load(empty.types(), &Encoded::Named(sample.clone()));
-                loaded.map(drop).map_err(|error| error.to_string())
-            }
-            _ => Ok(()),
-        }
+        program.own.reads(&self.last)?;
+        let Some((service, sample)) = service.zip(self.sample.clone()) else { return Ok(()) };
+        service
+            .load(program.types(None), &Encoded::Named(sample))
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 }
 
@@ -122,28 +135,38 @@ pub(super) fn inspect(config: &Config) -> io::Result<Option<(Identity, Option<Re
     Ok(Some((identity, record)))
 }
 
-/// Refuses a program that would fail at the directory's data. `record` is absent after an earlier release.
+fn unreadable(config: &Config, why: impl Display) -> io::Error {
+    invalid(format!(
+        "this program cannot read the data in {}: {why}; the program that wrote the data still starts",
+        config.dir.display()
+    ))
+}
+
+/// Refuses a program whose types cannot follow those of the last one. `service` is absent for a state on disk.
 pub(super) fn check_types(
+    config: &Config,
+    record: &Record,
+    program: &Program,
+    service: Option<&dyn AnyService>,
+) -> io::Result<()> {
+    record.check_successor(program, service).map_err(|why| unreadable(config, why))
+}
+
+/// Refuses a new program that would fail at the directory's data. `record` is absent after an earlier release.
+pub(super) fn check_data(
     config: &Config,
     lock: &Lock,
     record: Option<&Record>,
     empty: &Machine,
 ) -> io::Result<()> {
-    if record.is_some_and(|record| record.last == empty.program.own) {
-        return Ok(());
+    match record.is_some_and(|record| record.build == empty.program.build) {
+        true => Ok(()),
+        false => decode_data(config, lock, empty).map_err(|why| unreadable(config, why)),
     }
-    let checked = record.map_or(Ok(()), |record| record.check_successor(empty));
-    checked.and_then(|()| check_data(config, lock, empty)).map_err(|why| {
-        invalid(format!(
-            "this program cannot read the data in {}: {why}; start the earlier program, or raise the \
-             version of that type and migrate it",
-            config.dir.display()
-        ))
-    })
 }
 
 /// Decodes the snapshot and the commands after it, and applies none.
-fn check_data(config: &Config, lock: &Lock, empty: &Machine) -> Result<(), String> {
+fn decode_data(config: &Config, lock: &Lock, empty: &Machine) -> Result<(), String> {
     let logs = StoredLog::read_all(lock, config.log.engine)?;
     let Some(log) = logs.get(&GROUP) else { return Ok(()) };
     let (restored, applied) = match &empty.state {

@@ -121,48 +121,56 @@ fn unnamed() -> Mismatch {
     Mismatch::new("the type has changed, and its value was encoded without names")
 }
 
-/// Encodes a value with names, if its own type reads that. `None` if it exceeds `max_bytes` even without them.
+/// Encodes a state or a request, with names if its own type reads them and they fit `max_bytes`.
 pub(crate) fn encode<T: Serialize + DeserializeOwned>(
     value: &T,
     version: u32,
     max_bytes: usize,
-) -> Option<Bytes> {
-    encode_named(value, version, max_bytes).or_else(|| {
-        let bytes = encode_positional(value, version);
-        Stored::parse(&bytes).is_ok_and(|stored| stored.body.len() <= max_bytes).then_some(bytes)
+) -> Result<Bytes, Mismatch> {
+    encode_named(Writer::new(NAMED, version), value, max_bytes).or_else(|error| {
+        let is_readable = |bytes: &Bytes| {
+            Stored::parse(bytes).and_then(|stored| stored.read::<T>(Unknown::Refuse)).is_ok()
+        };
+        encode_positional(value, version, max_bytes).filter(is_readable).ok_or(error)
     })
 }
 
-/// Like [`encode`], for a value that is lost unless it can be read.
-pub(crate) fn encode_checked<T: Serialize + DeserializeOwned>(
+/// Like [`encode`], for a result of the type `schema`. Only the client needs to read it.
+pub(crate) fn encode_result<T: Serialize + DeserializeOwned>(
     value: &T,
-    version: u32,
-) -> Result<Bytes, Mismatch> {
-    encode_named(value, version, usize::MAX).map(Ok).unwrap_or_else(|| {
-        let bytes = encode_positional(value, version);
-        Stored::parse(&bytes)?.read::<T>(Unknown::Refuse).map(|_| bytes)
-    })
+    schema: &Schema,
+    max_bytes: usize,
+) -> Option<Bytes> {
+    let mut writer = Writer::new(NAMED, 0);
+    writer.aliases = schema.aliases();
+    encode_named(writer, value, max_bytes).ok().or_else(|| encode_positional(value, 0, max_bytes))
 }
 
 fn encode_named<T: Serialize + DeserializeOwned>(
+    mut writer: Writer<'_>,
+    value: &T,
+    max_bytes: usize,
+) -> Result<Bytes, Mismatch> {
+    value.serialize(&mut writer)?;
+    let bytes = writer.finish();
+    if bytes.len() > max_bytes {
+        return Err(Mismatch::new(format!("it exceeds the limit of {} MiB", max_bytes >> 20)));
+    }
+
+    // Earlier releases accepted types whose `Serialize` and `Deserialize` agree only in their order.
+    Stored::parse(&bytes)?.read::<T>(Unknown::Refuse)?;
+    Ok(exact(bytes))
+}
+
+fn encode_positional<T: Serialize + DeserializeOwned>(
     value: &T,
     version: u32,
     max_bytes: usize,
 ) -> Option<Bytes> {
-    let mut writer = Writer::new(NAMED, version);
-    value.serialize(&mut writer).ok()?;
-    let bytes = Some(writer.finish()).filter(|bytes| bytes.len() <= max_bytes)?;
-
-    // Earlier releases accepted types whose `Serialize` and `Deserialize` agree only in their order.
-    Stored::parse(&bytes).ok()?.read::<T>(Unknown::Refuse).ok()?;
-    Some(exact(bytes))
-}
-
-fn encode_positional<T: Serialize + DeserializeOwned>(value: &T, version: u32) -> Bytes {
     let mut bytes = Writer::new(POSITIONAL, version).finish();
     bytes.extend(trace::fingerprint::<T>().to_le_bytes());
-    synod_codec::encode(value, &mut bytes);
-    exact(bytes)
+    bytes.extend(synod_codec::try_encode(value).filter(|body| body.len() <= max_bytes)?);
+    Some(exact(bytes))
 }
 
 /// Encodes a value with postcard, as the SDK does with its own types.

@@ -1,7 +1,7 @@
 //! The replicated state: a service, its sessions, and the table of the members' programs.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use synod_codec::decode;
 use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_io::sync::lock;
 
+use super::Messages;
 use super::description::{Description, Programs};
 use super::disk::{Disk, Job};
 use super::encoding::{Mismatch, postcard};
@@ -17,7 +18,6 @@ use super::messages::{Encoded, Types};
 use super::service::AnyService;
 use super::sessions::{Applied, Eviction, Session, Sessions};
 use super::snapshot::{self, Frozen};
-use super::{Messages, Service};
 
 /// A command in the log.
 #[derive(Clone, Serialize, Deserialize)]
@@ -45,6 +45,8 @@ impl Entry {
 /// The facts about this node's program, which the machine shares with the server.
 pub(crate) struct Program {
     pub(super) own: Description,
+    /// Tells programs apart. Equal schemas do not suffice, because a type may validate its values in code.
+    pub(super) build: u64,
     /// The first types that the directory has recorded.
     pub(super) recorded: Description,
     /// The types that the leader has sent before it added this node.
@@ -58,11 +60,14 @@ pub(crate) struct Program {
     /// The reason why the last snapshot has failed.
     pub(super) snapshot_failure: Mutex<Option<String>>,
     pub(super) running_queries: AtomicUsize,
+    /// Whether the data may have names from now on, and the newest snapshot has none.
+    pub(super) needs_snapshot: AtomicBool,
 }
 
 impl Program {
-    pub(super) fn new<M: Messages>(own: Description) -> Self {
+    pub(super) fn new<M: Messages>(own: Description, file: u64) -> Self {
         Self {
+            build: synod_codec::hash(&postcard(&(file, std::any::type_name::<M>()))),
             recorded: own.clone(),
             inherited: OnceLock::new(),
             own,
@@ -72,6 +77,7 @@ impl Program {
             failure: Mutex::default(),
             snapshot_failure: Mutex::default(),
             running_queries: AtomicUsize::new(0),
+            needs_snapshot: AtomicBool::new(false),
         }
     }
 
@@ -143,10 +149,11 @@ impl Machine {
 
     /// An empty machine in a group whose members all run this program.
     #[cfg(feature = "sim")]
-    pub(crate) fn of_one_program<S: Service>() -> Self {
+    pub(crate) fn of_one_program<S: super::Service>() -> Self {
         let own = Description::in_memory::<S>();
-        let programs = Programs { released: own.clone(), commands: Vec::new() };
-        let empty = Self::new(State::Memory(Box::new(S::default())), Program::new::<S>(own).into());
+        let programs = Programs { released: own.clone(), commands: Vec::new(), builds: [].into() };
+        let empty =
+            Self::new(State::Memory(Box::new(S::default())), Program::new::<S>(own, 0).into());
         Self { programs: Some(programs.into()), ..empty }
     }
 
@@ -215,6 +222,8 @@ impl Machine {
         // A leader that has not applied the first table yet may propose another first one.
         if let Some(earlier) = &self.programs {
             programs.released = earlier.released.clone();
+        } else if self.sessions.last_index().is_some() {
+            self.program.needs_snapshot.store(true, Relaxed);
         }
         if let State::Disk(disk) = &self.state {
             disk.set_programs(&programs);
@@ -259,7 +268,7 @@ impl StateMachine for Machine {
         // the replicas diverge.
         self.try_apply(index, entry).unwrap_or_else(|error| {
             self.program.stop(format!(
-                "entry {index} is from another version of the service ({error}); upgrade this node"
+                "entry {index} is from another version of the service ({error}); start a program that reads it"
             ))
         })
     }

@@ -176,7 +176,7 @@ fn result<T: Serialize + DeserializeOwned>(
     {
         return Some(bytes).filter(|bytes| bytes.len() <= MAX_RESULT_BYTES);
     }
-    let named = encoding::encode(value, 0, MAX_RESULT_BYTES)?;
+    let named = encoding::encode_result(value, own, MAX_RESULT_BYTES)?;
     if is_named {
         return Some(named);
     }

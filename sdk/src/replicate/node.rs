@@ -48,13 +48,17 @@ impl Node {
     /// If the settings are invalid, the address or the directory cannot be used, or the types of `S`
     /// [cannot read its data](super#changing-types).
     pub fn start<S: Service>(config: &Config) -> io::Result<Self> {
-        let program = Program::new::<S>(Description::in_memory::<S>());
+        let program = Program::new::<S>(Description::in_memory::<S>(), program_file());
         start(config, Source::Memory(Box::new(S::default())), program)
     }
 
     /// Like [`start`](Self::start), for a state on disk. Its folder is `state` in the node's directory.
     pub fn start_on_disk<S: DiskService>(config: &Config) -> io::Result<Self> {
-        start(config, Source::Disk(disk::open::<S>), Program::new::<S>(Description::on_disk::<S>()))
+        start(
+            config,
+            Source::Disk(disk::open::<S>),
+            Program::new::<S>(Description::on_disk::<S>(), program_file()),
+        )
     }
 
     pub(super) fn new(node: AnyNode, replica: Arc<Replica>, disk: Option<Disk>) -> Self {
@@ -125,7 +129,7 @@ impl Node {
                 () = tokio::time::sleep(SNAPSHOT_POLL) => {}
             }
             let status = handle.status();
-            match lock(&program.snapshot_failure).take() {
+            match lock(&program.snapshot_failure).clone() {
                 _ if status.log.snapshot >= goal => return Ok(()),
                 Some(why) => return Err(io::Error::other(why)),
                 None if status.disk == synod_runtime::Disk::Low => {
@@ -186,6 +190,11 @@ impl Node {
     pub async fn shutdown(self) -> io::Result<()> {
         into_result(self.node.shutdown().await, &self.replica)
     }
+}
+
+/// A program that cannot read its own file counts as different from all others.
+fn program_file() -> u64 {
+    super::digest::program().unwrap_or_else(synod_io::random::u64)
 }
 
 fn into_result(reason: StopReason, replica: &Replica) -> io::Result<()> {

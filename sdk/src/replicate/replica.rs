@@ -10,15 +10,16 @@ use bytes::Bytes;
 use synod_consensus::{BadChange, Change, Index, MemberRole, Outcome, Refusal, Role};
 use synod_engine::{ClusterId, NodeId};
 use synod_io::sync::lock;
-use synod_runtime::{Freezer, Handle, Oneshot, Operation};
+use synod_runtime::{Founding, Freezer, Handle, Oneshot, Operation};
 use tokio::sync::{Semaphore, watch};
 
 use super::connections::Dialler;
 use super::description::{Description, Programs};
 use super::directory::Record;
-use super::encoding::{Stored, positional, postcard};
+use super::encoding::{positional, postcard};
 use super::machine::{Answer, Entry, Machine, Program, Unanswered};
 use super::messages::{Encoded, MAX_RESULT_BYTES};
+use super::readers::{self, Readers};
 use super::sessions::Applied;
 use super::survey;
 use super::wire::{Declined, Group, Reply, Request, Welcome};
@@ -40,13 +41,17 @@ pub(super) struct Replica {
     pub(super) record: Mutex<Record>,
     /// Whether this node has led, and has settled the format of a new group's first entries.
     pub(super) has_surveyed: watch::Sender<bool>,
+    pub(super) founding: Founding,
+    pub(super) readers: Readers,
     pub(super) views: Arc<Semaphore>,
+    /// Whether the node has been up to date at any time since its start.
+    pub(super) has_caught_up: AtomicBool,
     pub(super) has_stopped: AtomicBool,
 }
 
 impl Replica {
     pub(super) fn group(&self) -> Group {
-        Group { cluster: self.cluster.0, has_leader: self.handle.status().log.leader.is_some() }
+        Group { cluster: self.cluster.0, leader: self.handle.status().log.leader }
     }
 
     pub(super) fn address_of(&self, node: NodeId) -> Option<String> {
@@ -55,11 +60,26 @@ impl Replica {
         self.handle.peer_address(node).or_else(|| self.peers.get(&node).cloned()).or_else(added)
     }
 
+    /// A message, if a node of another founding of the group takes this one for its peer, or the reverse.
+    pub(super) fn split(&self) -> Option<String> {
+        let (NodeId(peer), _) = *self.founding.foreign().first()?;
+        Some(format!(
+            "this node and node {peer} belong to two groups of one name; if one has lost its directory, \
+             remove that member, and add it with `joins` and an empty directory"
+        ))
+    }
+
     pub(super) fn programs(&self) -> Option<Arc<Programs>> {
         lock(&self.program.programs).clone()
     }
 
     pub(super) async fn execute(&self, request: Request) -> Result<Reply, Declined> {
+        // A first node that has lost its directory knows no peer, and so founds the group again.
+        if let Some(split) =
+            self.split().filter(|_| self.handle.status().log.members.iter().count() == 1)
+        {
+            return Err(Declined::Unavailable(split));
+        }
         match request {
             Request::Propose(entry) => self.propose(entry).await.map(Reply::Applied),
             Request::Read(query) => {
@@ -70,8 +90,16 @@ impl Replica {
             }
             Request::Change(change) => self.change(change).await.map(|()| Reply::Changed),
             Request::Transfer(node) => self.transfer(node).await.map(|()| Reply::Changed),
-            Request::Describe => Ok(Reply::Description(Box::new(self.program.own.clone()))),
+            Request::Describe => {
+                Ok(Reply::Description(Box::new(self.program.own.clone()), self.program.build))
+            }
             Request::Inherit(first) => self.inherit(*first).map(|()| Reply::Changed),
+            Request::Decode(command) => {
+                let programs = self.programs();
+                let read =
+                    (self.program.check_command)(self.program.types(programs.as_deref()), &command);
+                read.map(|()| Reply::Changed).map_err(|error| Declined::Refused(error.to_string()))
+            }
         }
     }
 
@@ -115,7 +143,7 @@ impl Replica {
         self.lead().await?;
         let programs = self.programs();
         let wants_names = matches!(entry, Entry::WriteNamed { .. });
-        let entry = self.admit(entry, programs.as_deref())?;
+        let entry = self.admit(entry, programs.as_deref()).await?;
         let applied = self.result(self.handle.write(postcard(&entry)).await)?;
 
         // The client's types may differ from those by which the response was encoded.
@@ -131,13 +159,16 @@ impl Replica {
     }
 
     /// The entry in a form that every member reads. Any other in the log would stop a node.
-    fn admit(&self, entry: Entry, programs: Option<&Programs>) -> Result<Entry, Declined> {
+    async fn admit(&self, entry: Entry, programs: Option<&Programs>) -> Result<Entry, Declined> {
         let refused = |why: &dyn Display| {
             Declined::Refused(format!("not a command of this node's program: {why}"))
         };
         let types = self.program.types(programs);
         if let Some(command) = entry.command() {
             (self.program.check_command)(types, &command).map_err(|error| refused(&error))?;
+            if let Some(programs) = programs {
+                readers::check(self, programs, &command).await?;
+            }
         }
         match (entry, programs) {
             (Entry::Programs(_), _) => Err(refused(&"it is for nodes")),
@@ -150,20 +181,15 @@ impl Replica {
                 })?;
                 Ok(Entry::Write { session, number, command })
             }
-            (Entry::WriteNamed { session, number, command }, Some(programs)) => {
-                let stored = Stored::parse(&command).map_err(|error| refused(&error))?;
-                programs.check((self.welcome.node, &types.own.command), stored).map_err(|(NodeId(node), error)| {
-                    Declined::Refused(format!(
-                        "node {node} cannot read this command ({error}); upgrade that node, or remove it"
-                    ))
-                })?;
-                Ok(Entry::WriteNamed { session, number, command })
-            }
             (entry, _) => Ok(entry),
         }
     }
 
     async fn read(&self, query: Encoded, is_local: bool) -> Result<Option<Bytes>, Declined> {
+        // The state of a node that waits to be added is not that of the group.
+        if is_local && self.handle.status().log.last == Index::ZERO {
+            return Err(Declined::Unavailable("the node has none of the group's data yet".into()));
+        }
         let view = match self.program.own.state {
             None => self.views.clone().acquire_owned().await.ok(),
             Some(_) => None,
@@ -212,9 +238,14 @@ impl Replica {
         if to == self.welcome.node {
             return self.result(self.handle.query(None).await).map(drop);
         }
-        let members = self.handle.status().log.members;
-        if members.member(to).is_none_or(|member| member.seat == MemberRole::Learner) {
+        let status = self.handle.status().log;
+        if status.members.member(to).is_none_or(|member| member.seat == MemberRole::Learner) {
             return Err(Declined::Refused(format!("node {} is no voter", to.0)));
+        }
+
+        // Writes wait during each attempt, so none begins that cannot succeed.
+        if !status.peers.iter().any(|peer| peer.node == to && peer.heard) {
+            return Err(Declined::Unavailable(format!("node {} does not answer the leader", to.0)));
         }
         self.result(self.handle.operate(Operation::Transfer(Some(to))).await)
     }
@@ -231,6 +262,11 @@ impl Replica {
                 Err(Declined::Refused(format!(
                     "{node} created its directory without `joins`: remove the member, and start \
                      it with `joins` and an empty directory"
+                )))
+            }
+            Outcome::Refused(Refusal::BadChange(BadChange::IsMember(NodeId(node)))) => {
+                Err(Declined::Refused(format!(
+                    "node {node} is a member with another directory; call `remove_member` first"
                 )))
             }
             Outcome::Refused(refusal @ (Refusal::TooLarge { .. } | Refusal::BadChange(_))) => {

@@ -103,7 +103,7 @@ impl<S: Service> AnyService for S {
     }
 
     fn save(&self) -> Result<Bytes, Mismatch> {
-        encoding::encode_checked(self, S::state_version())
+        encoding::encode(self, S::state_version(), usize::MAX)
     }
 
     fn save_released(&self) -> Option<Bytes> {

@@ -3,9 +3,10 @@
 //! A state in memory is one [`Snapshot`], cut into chunks. A state on disk is the service's own stream.
 //! Each of its chunks begins with [`MORE`], and a last chunk is [`END`].
 
+use std::fmt::Display;
 use std::io::{self, Read};
 use std::iter;
-use std::panic::resume_unwind;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, Bytes};
@@ -43,8 +44,13 @@ enum Snapshot {
     },
 }
 
-/// Ends a snapshot without a result. The runtime treats the panic as a failure, and keeps the log.
-fn abandon(program: &Program, why: String) -> ! {
+/// Runs a step of a snapshot. If it fails, a panic makes the runtime discard the snapshot and keep the log.
+fn attempt<T, E: Display>(program: &Program, step: impl FnOnce() -> Result<T, E>) -> T {
+    let why = match catch_unwind(AssertUnwindSafe(step)) {
+        Ok(Ok(done)) => return done,
+        Ok(Err(error)) => format!("cannot take a snapshot: {error}"),
+        Err(_) => "cannot take a snapshot: the service panicked".into(),
+    };
     tracing::error!("{why}");
     *lock(&program.snapshot_failure) = Some(why);
     resume_unwind(Box::new(()))
@@ -53,24 +59,26 @@ fn abandon(program: &Program, why: String) -> ! {
 pub(super) fn chunks(frozen: &Frozen) -> Box<dyn Iterator<Item = Bytes> + '_> {
     match frozen {
         Frozen::Memory(machine) => {
-            let mut rest = encode(machine)
-                .unwrap_or_else(|error| abandon(&machine.program, unreadable(&error)));
+            let mut rest =
+                attempt(&machine.program, || encode(machine).map_err(|error| unreadable(&error)));
+            *lock(&machine.program.snapshot_failure) = None;
             Box::new(iter::from_fn(move || {
                 (!rest.is_empty()).then(|| rest.split_to(rest.len().min(CHUNK_BYTES)))
             }))
         }
         Frozen::Disk(view, program) => {
-            let failed =
-                |error| -> ! { abandon(program, format!("cannot take a snapshot: {error}")) };
             let view = lock(view).take().expect("a frozen state is written once");
-            let mut stream = view.and_then(AnyView::snapshot).unwrap_or_else(|error| failed(error));
+            let mut stream = attempt(program, || view.and_then(AnyView::snapshot));
             let data = iter::from_fn(move || {
                 let mut chunk = Vec::with_capacity(1 + CHUNK_BYTES);
                 chunk.push(MORE);
-                let read = stream.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
-                (read.unwrap_or_else(|error| failed(error)) > 0).then(|| chunk.into())
+                let read = || stream.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
+                (attempt(program, read) > 0).then(|| chunk.into())
             });
-            Box::new(data.chain([Bytes::from_static(&[END])]))
+            Box::new(data.chain(iter::once_with(|| {
+                *lock(&program.snapshot_failure) = None;
+                Bytes::from_static(&[END])
+            })))
         }
     }
 }

@@ -22,17 +22,20 @@ use super::connections::Dialler;
 use super::directory::{self, Record, STATE_DIR};
 use super::disk::{Disk, Open};
 use super::machine::{Machine, Program, State};
+use super::readers::Readers;
 use super::replica::{MAX_VIEWS, Replica};
 use super::service::AnyService;
 use super::snapshot::unreadable;
 use super::wire::{Welcome, cluster_id};
-use super::{Config, Node, server, survey};
+use super::{Config, Node, server, status, survey};
 use crate::peers::{self, invalid};
 
 /// Interval between reads of the certificates and the revocation list.
 const TLS_REFRESH: Duration = Duration::from_secs(1);
 /// Time that the peers of a new directory have to name their group.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The stack on which the data is decoded at a start, which is that of a main thread.
+const STACK_BYTES: usize = 8 << 20;
 
 /// The source of a service's first state.
 pub(super) enum Source {
@@ -41,6 +44,18 @@ pub(super) enum Source {
 }
 
 pub(super) fn start(config: &Config, source: Source, program: Program) -> io::Result<Node> {
+    // The caller may be within a runtime, where another can neither be blocked on nor dropped.
+    let tracing = tracing::dispatcher::get_default(Clone::clone);
+    let start =
+        || tracing::dispatcher::with_default(&tracing, || start_here(config, source, program));
+    std::thread::scope(|scope| {
+        let thread =
+            std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, start)?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+fn start_here(config: &Config, source: Source, program: Program) -> io::Result<Node> {
     // Check everything before the directory is created, which fixes some of the settings.
     let address = peers::check(config.id.0, &config.peers)?.to_owned();
     let peers = config.addresses();
@@ -94,6 +109,9 @@ pub(super) fn start(config: &Config, source: Source, program: Program) -> io::Re
         record: record.into(),
         has_surveyed: watch::Sender::new(false),
         views: Arc::new(Semaphore::new(MAX_VIEWS)),
+        founding: node.founding(),
+        readers: Readers::default(),
+        has_caught_up: false.into(),
         has_stopped: false.into(),
     });
     serve(&node, &settings, &replica, tls);
@@ -124,19 +142,25 @@ fn open(
     };
     settings.check().map_err(io::Error::other)?;
 
-    let own = Record::new(&config.name, &program.own, sample);
+    let own = Record::new(&config.name, &program, sample);
     let record = stored.as_ref().map_or(own.clone(), |stored| stored.followed_by(own));
     program.recorded.clone_from(&record.first);
 
     let lock = Lock::take(&config.dir).map_err(io::Error::other)?;
     let state_dir = config.dir.join(STATE_DIR);
     let refused = |why: &str| invalid(format!("{} {why}", config.dir.display()));
+
+    // This comes before `open`, which may migrate a state on disk.
+    if let Some(stored) = &stored {
+        let service = match &source {
+            Source::Memory(service) => Some(&**service),
+            Source::Disk(_) => None,
+        };
+        directory::check_types(config, stored, &program, service)?;
+    }
     let mut empty = match source {
         Source::Memory(service) => Machine::new(State::Memory(service), program.into()),
-        Source::Disk(_)
-            if identity.is_some()
-                && stored.as_ref().is_none_or(|stored| stored.last.state.is_some()) =>
-        {
+        Source::Disk(_) if identity.is_some() && stored.is_none() => {
             return Err(refused("has the state of a `Service`, and not of a `DiskService`"));
         }
         Source::Disk(open) => {
@@ -148,7 +172,7 @@ fn open(
         }
     };
     match (&identity, &empty.state) {
-        (Some(_), _) => directory::check_types(config, &lock, stored.as_ref(), &empty)?,
+        (Some(_), _) => directory::check_data(config, &lock, stored.as_ref(), &empty)?,
         // The entries of a new log would be taken for those that the state has.
         (None, State::Disk(disk)) if disk.applied().0 > 0 => {
             return Err(refused("has a state without its log; empty the whole directory"));
@@ -175,20 +199,14 @@ fn discover(config: &Config, dialler: &Dialler) -> io::Result<ClusterId> {
 
         // A survivor of the lost group may still run, but it has no leader.
         let groups = asking.join_all().await.into_iter().flatten();
-        let best = groups.max_by_key(|group| (group.has_leader, group.cluster != of_name.0));
+        let best = groups.max_by_key(|group| (group.leader.is_some(), group.cluster != of_name.0));
         best.map_or(of_name, |group| ClusterId(group.cluster))
     };
 
-    // The caller may be within a runtime, which cannot be blocked on.
-    std::thread::scope(|scope| {
-        let asking = scope.spawn(|| {
-            let runtime = synod_io::task::runtime()?;
-            let cluster = synod_io::task::block_on(&runtime, ask_all);
-            runtime.shutdown_background();
-            Ok(cluster)
-        });
-        asking.join().expect("asking does not panic")
-    })
+    let runtime = synod_io::task::runtime()?;
+    let cluster = synod_io::task::block_on(&runtime, ask_all);
+    runtime.shutdown_background();
+    Ok(cluster)
 }
 
 fn serve(
@@ -201,6 +219,7 @@ fn serve(
     let arrivals = ports.register(Port::Client, settings.listen.ip());
     node.runtime().spawn(server::run(replica.clone(), arrivals));
     node.runtime().spawn(survey::run(replica.clone()));
+    node.runtime().spawn(status::catch_up(replica.clone()));
     node.share_peer_port(ports);
     if let Some(tls) = tls {
         node.runtime().spawn(refresh(tls));

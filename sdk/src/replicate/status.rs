@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use synod_consensus::MemberRole;
+use synod_consensus::{MemberRole, Outcome};
+use synod_io::sync::lock;
 use synod_runtime::{Disk, Standing};
 
 use super::replica::Replica;
@@ -56,6 +57,8 @@ pub struct Member {
     pub address: Option<String>,
     /// Whether it votes. If not, it is a learner.
     pub is_voter: bool,
+    /// Whether it is this node, or connected to it. A node sees a dead machine after some seconds.
+    pub is_connected: bool,
 }
 
 impl Status {
@@ -76,6 +79,11 @@ impl Status {
             id: member.node.0,
             address: replica.address_of(member.node),
             is_voter: member.seat != MemberRole::Learner,
+            is_connected: member.node == status.log.node
+                || status
+                    .peers
+                    .iter()
+                    .any(|peer| peer.node == member.node && peer.version.is_some()),
         });
         let disputed_with = match handle.comparison().map(|comparison| comparison.standing) {
             Some(Standing::Disputed(others)) => others.iter().map(|other| other.0).collect(),
@@ -83,16 +91,35 @@ impl Status {
         };
 
         let leader = status.log.leader.filter(|_| !is_stopped).map(|leader| leader.0);
+        let split = replica.split();
         let problem = match verdict {
             _ if is_stopped => Some("it has stopped".into()),
+            _ if split.is_some() => split,
+            _ if role == Role::Joining => Some("it waits to be added".into()),
             Some(unfit) => Some(unfit.to_string()),
             None if leader.is_none() => Some(synod_runtime::Unfit::NoLeader.to_string()),
+            None if !replica.has_caught_up.load(Relaxed) => {
+                Some("it has not caught up since its start".into())
+            }
             None if status.disk == Disk::Low => Some("its disk is nearly full".into()),
-            None => (!disputed_with.is_empty())
-                .then(|| "its state differs from that of other nodes".into()),
+            None if !disputed_with.is_empty() => {
+                Some("its state differs from that of other nodes".into())
+            }
+            None if replica.views.available_permits() == 0 => {
+                Some("too many queries are running".into())
+            }
+            None => lock(&replica.program.snapshot_failure).clone(),
         };
         Self { role, leader, members: members.collect(), problem, disputed_with }
     }
+}
+
+/// Notes when the node has caught up. Without this, one that waits for a snapshot would look healthy.
+pub(super) async fn catch_up(replica: Arc<Replica>) {
+    while !matches!(replica.handle.query(None).await, Outcome::Done(_)) {
+        tokio::time::sleep(POLL).await;
+    }
+    replica.has_caught_up.store(true, Relaxed);
 }
 
 /// Follows the [`Status`] of a node. It does not keep the node running.

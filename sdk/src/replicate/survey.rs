@@ -27,7 +27,7 @@ enum Found {
     /// The node has a release of the SDK that knows no names.
     Released,
     OtherGroup,
-    Program(Box<Description>),
+    Program(Box<Description>, u64),
 }
 
 /// Marks the node as stopped when its runtime drops the task.
@@ -48,6 +48,11 @@ pub(super) fn run(replica: Arc<Replica>) -> impl Future<Output = ()> {
         loop {
             if replica.handle.status().log.role == Role::Leader {
                 survey(replica, &mut links).await;
+            }
+
+            // Data without names depends on the first types, which tracing may know only in part.
+            if replica.program.needs_snapshot.swap(false, Relaxed) {
+                replica.freezer.compact_log();
             }
             timeout(INTERVAL, changes.changed()).await.ok();
         }
@@ -86,11 +91,14 @@ async fn ask_members(
         asking.spawn(async move {
             let found = match replica.address_of(node) {
                 _ if node == replica.welcome.node => {
-                    Found::Program(replica.program.own.clone().into())
+                    Found::Program(replica.program.own.clone().into(), replica.program.build)
                 }
                 Some(address) => ask(&replica, node, &address, &mut link).await,
                 None => Found::Silent,
             };
+            if matches!(found, Found::Program(..)) {
+                replica.readers.answered(node);
+            }
             (node, found, link)
         });
     }
@@ -118,7 +126,7 @@ async fn ask(replica: &Replica, node: NodeId, address: &str, kept: &mut Option<L
         None => Found::Released,
         Some(group) if group.cluster != replica.cluster.0 => Found::OtherGroup,
         Some(_) => match link.call(&framed(&Request::Describe), TIMEOUT, deadline).await {
-            Ok(Ok(Reply::Description(description))) => Found::Program(description),
+            Ok(Ok(Reply::Description(description, build))) => Found::Program(description, build),
             _ => return Found::Silent,
         },
     };
@@ -134,10 +142,10 @@ fn table(
     is_new: bool,
 ) -> Option<Programs> {
     let released = replica.program.types(old).released.clone();
-    let mut new = Programs { released, commands: Vec::new() };
+    let mut new = Programs { released, commands: Vec::new(), builds: BTreeMap::new() };
     for (node, found) in found {
         let command = match (found, old) {
-            (Found::Program(description), _) => Some(&description.command),
+            (Found::Program(description, _), _) => Some(&description.command),
             (_, Some(old)) => old.command_of(*node),
             // The last founder of a new group may start much later.
             (Found::Silent | Found::OtherGroup, None) if is_new => {
@@ -146,6 +154,11 @@ fn table(
             (_, None) => return None,
         };
         command.inspect(|command| new.add(*node, command));
+        let build = match found {
+            Found::Program(_, build) => Some(build),
+            _ => old.and_then(|old| old.builds.get(node)),
+        };
+        new.builds.extend(build.map(|build| (*node, *build)));
     }
     Some(new)
 }
@@ -163,7 +176,7 @@ pub(super) async fn prepare_newcomer(
         || Declined::Unavailable(format!("the leader does not reach node {} at {address}", node.0));
     let mut link = None;
     let newcomer = match ask(replica, node, address, &mut link).await {
-        Found::Program(description) => description,
+        Found::Program(description, _) => description,
         Found::Silent => return Err(silent()),
         Found::Released if programs.is_none() && types.own == types.released => return Ok(()),
         Found::Released => return refused("has an earlier release of synod-sdk; upgrade it"),
@@ -180,8 +193,13 @@ pub(super) async fn prepare_newcomer(
         ));
     }
 
+    let mut link = link.ok_or_else(silent)?;
+    if link.group.is_some_and(|group| group.leader == Some(node)) && node != replica.welcome.node {
+        return refused("leads a group of its own; start it with `joins` and an empty directory");
+    }
+
     let request = framed(&Request::Inherit(Box::new(types.released.clone())));
-    match link.ok_or_else(silent)?.call(&request, TIMEOUT, Instant::now() + TIMEOUT).await {
+    match link.call(&request, TIMEOUT, Instant::now() + TIMEOUT).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(Declined::Refused(why))) => refused(&format!("cannot join: {why}")),
         Ok(Err(_)) | Err(_) => Err(silent()),

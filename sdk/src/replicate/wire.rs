@@ -15,6 +15,7 @@ use synod_tls::Stream;
 
 use super::description::Description;
 use super::machine::Entry;
+use super::messages::Encoded;
 use super::sessions::Applied;
 
 /// Room for the fields around a command, query or result.
@@ -74,6 +75,8 @@ pub(super) enum Request {
     Describe,
     /// Gives a node that is about to be added the types of the group's values without names.
     Inherit(Box<Description>),
+    /// Asks whether the node's program reads this command.
+    Decode(Encoded),
 }
 
 /// The response to a hello is `Result<(Welcome, Group), Declined>`. The released protocol has no `Group`.
@@ -86,7 +89,7 @@ pub(super) struct Welcome {
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Group {
     pub(super) cluster: u64,
-    pub(super) has_leader: bool,
+    pub(super) leader: Option<NodeId>,
 }
 
 /// The response to a request is `Result<Reply, Declined>`.
@@ -99,7 +102,8 @@ pub(super) enum Reply {
     AnswerNamed(Option<Bytes>),
     /// Another reply follows.
     Working,
-    Description(Box<Description>),
+    /// Also has the node's build.
+    Description(Box<Description>, u64),
 }
 
 #[derive(Serialize, Deserialize)]

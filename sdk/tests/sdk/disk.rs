@@ -33,7 +33,8 @@ static IS_QUERY_RUNNING: AtomicBool = AtomicBool::new(false);
 static RESTORED: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
 impl Messages for Journal {
-    type Command = u64;
+    /// A value, and padding.
+    type Command = (u64, String);
     type Response = usize;
     /// Whether the query waits for `IS_QUERY_RUNNING` to be cleared.
     type Query = bool;
@@ -57,7 +58,7 @@ impl DiskService for Journal {
         Ok(progress)
     }
 
-    fn apply(&mut self, value: u64) -> io::Result<usize> {
+    fn apply(&mut self, (value, _): (u64, String)) -> io::Result<usize> {
         self.batch.push(value);
         if value == FAULTY && fs::File::create_new(self.file.with_extension("failed")).is_ok() {
             return Err(io::Error::other("an injected error"));
@@ -98,11 +99,18 @@ impl DiskService for Journal {
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         self.committed = serde_json::from_reader(io::BufReader::new(snapshot))?;
         RESTORED.lock().unwrap().push(self.file.clone());
+        while self.file.with_file_name("slow").exists() {
+            std::thread::sleep(Duration::from_millis(5));
+        }
         self.sync()
     }
 }
 
 const JOURNAL: Program = Node::start_on_disk::<Journal>;
+
+fn plain(value: u64) -> (u64, String) {
+    (value, String::new())
+}
 
 fn restores(group: &Group) -> usize {
     RESTORED.lock().unwrap().iter().filter(|file| file.starts_with(group.dir.path())).count()
@@ -118,7 +126,7 @@ async fn applies_once_across_crashes_and_a_new_member(log: Log) {
         let writer = journal.clone();
         Load::start(move |number| {
             let writer = writer.clone();
-            async move { assert!(writer.write(first + number).await.is_ok()) }
+            async move { assert!(writer.write(plain(first + number)).await.is_ok()) }
         })
     };
     let load = load_from(0);
@@ -176,9 +184,9 @@ async fn a_retry_gets_the_first_response_from_the_rows_after_the_log_is_cut() {
     let mut group = Group::of(JOURNAL, 1, |_, _| ());
     let proxy = Proxy::start(group.peers[&1].clone()).await;
     let journal = synod_sdk::replicate::Client::<Journal>::new("ledger", &proxy.cluster);
-    journal.write(1).await.unwrap();
+    journal.write(plain(1)).await.unwrap();
     proxy.is_cut.store(true, SeqCst);
-    let write = tokio::spawn(async move { journal.write(2).await });
+    let write = tokio::spawn(async move { journal.write(plain(2)).await });
     while group.at::<Journal>(1).read(false).await.unwrap() != [1, 2] {}
     group.nodes[&1].snapshot().await.unwrap();
     group.restart(1);
@@ -192,11 +200,11 @@ async fn a_retry_gets_the_first_response_from_the_rows_after_the_log_is_cut() {
 async fn a_slow_query_holds_up_no_write_and_sees_none_of_them() {
     let group = Group::of(JOURNAL, 1, |_, _| ());
     let journal = group.client::<Journal>();
-    journal.write(1).await.unwrap();
+    journal.write(plain(1)).await.unwrap();
     let reader = journal.clone();
     let query = tokio::spawn(async move { reader.read(true).await });
     until(|| IS_QUERY_RUNNING.load(SeqCst).then_some(())).await;
-    journal.write(2).await.unwrap();
+    journal.write(plain(2)).await.unwrap();
     IS_QUERY_RUNNING.store(false, SeqCst);
     assert_eq!(query.await.unwrap().unwrap(), [1]);
 }
@@ -205,7 +213,7 @@ async fn a_slow_query_holds_up_no_write_and_sees_none_of_them() {
 async fn an_error_stops_the_node_and_its_next_start_applies_the_command_once() {
     let mut group = Group::of(JOURNAL, 1, |_, _| ());
     let journal = group.client::<Journal>();
-    let write = tokio::spawn(async move { journal.write(FAULTY).await });
+    let write = tokio::spawn(async move { journal.write(plain(FAULTY)).await });
     let cause = group.nodes[&1].failed().await.to_string();
     assert!(cause.contains("has failed: an injected error"), "{cause}");
     group.restart(1);
@@ -216,7 +224,7 @@ async fn an_error_stops_the_node_and_its_next_start_applies_the_command_once() {
 #[tokio::test]
 async fn a_state_and_a_log_that_do_not_belong_together_serve_nothing() {
     let mut group = Group::of(JOURNAL, 1, |_, _| ());
-    group.at::<Journal>(1).write(1).await.unwrap();
+    group.at::<Journal>(1).write(plain(1)).await.unwrap();
     group.nodes[&1].snapshot().await.unwrap();
     group.stop(1).await;
     assert!(
@@ -248,11 +256,11 @@ async fn a_state_that_is_ahead_of_its_log_is_recovered_and_backed_up() {
     for log in LOGS {
         let mut group = Group::of(JOURNAL, 3, |config, _| config.log = log);
         let journal = group.client::<Journal>();
-        journal.write(0).await.unwrap();
+        journal.write(plain(0)).await.unwrap();
         group.at::<Journal>(1).read(false).await.unwrap();
         group.stop(1).await;
         for value in 1..10 {
-            journal.write(value).await.unwrap();
+            journal.write(plain(value)).await.unwrap();
         }
         group.at::<Journal>(2).read(false).await.unwrap();
         group.nodes[&2].snapshot().await.unwrap();
@@ -265,12 +273,37 @@ async fn a_state_that_is_ahead_of_its_log_is_recovered_and_backed_up() {
         assert!(Node::recover(&group.configs[&1]).is_err());
         Node::recover_on_disk::<Journal>(&group.configs[&1]).unwrap();
         group.restart(1);
-        assert_eq!(group.at::<Journal>(1).write(10).await, Ok(10));
+        assert_eq!(group.at::<Journal>(1).write(plain(10)).await, Ok(10));
+        group.at::<Journal>(1).add_learner(&group.newcomer(4)).await.unwrap();
+        assert_eq!(group.at::<Journal>(4).read(false).await, Ok(Vec::from_iter(0..=10)));
+        group.wipe(4);
 
         group.nodes[&1].backup(&backup).await.unwrap();
         group.wipe(1);
         Node::restore(&group.configs[&1], &backup).unwrap();
         group.restart(1);
-        assert_eq!(group.at::<Journal>(1).write(11).await, Ok(11));
+        assert_eq!(group.at::<Journal>(1).write(plain(11)).await, Ok(11));
     }
+}
+
+#[tokio::test]
+async fn a_member_that_restores_slowly_needs_one_snapshot_however_much_is_written() {
+    let mut group = Group::of(JOURNAL, 1, |_, _| ());
+    let journal = group.at::<Journal>(1);
+    journal.write(plain(0)).await.unwrap();
+    group.nodes[&1].snapshot().await.unwrap();
+    let address = group.newcomer(2);
+    let slow = group.dir.path().join("2/state/slow");
+    fs::write(&slow, "").unwrap();
+    journal.add_learner(&address).await.unwrap();
+    until(|| (restores(&group) == 1).then_some(())).await;
+
+    // This is more than the member takes while it restores, and than the leader usually keeps.
+    for value in 1..160 {
+        journal.write((value, "x".repeat(1_000_000))).await.unwrap();
+    }
+    assert!(group.nodes[&2].status().problem.is_some());
+    fs::remove_file(slow).unwrap();
+    assert_eq!(group.at::<Journal>(2).read(false).await, Ok(Vec::from_iter(0..160)));
+    assert_eq!(restores(&group), 1);
 }

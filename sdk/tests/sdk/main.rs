@@ -12,4 +12,5 @@ mod released;
 mod replicate;
 mod secure;
 mod sim;
+mod slips;
 mod upgrade;

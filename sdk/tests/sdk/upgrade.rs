@@ -254,7 +254,7 @@ async fn another_change_needs_its_migration_with_and_without_a_snapshot() {
         let mut group = paid_twice(has_snapshot).await;
         for (program, names) in [
             (Node::start::<Cents<0, 1>> as Program, "`Cents`: the field `balance` was removed"),
-            (Node::start::<Cents<1, 0>>, "`Command`: its type has changed"),
+            (Node::start::<Cents<1, 0>>, "raise `command_version`"),
             (Node::start::<Cents<1, 1, false>>, "`Cents`: the field `balance` is unknown"),
         ] {
             let refusal = refusal(&group, program);

@@ -21,7 +21,7 @@ use crate::api::duties::Waker;
 use crate::api::freeze::{self, Frozen};
 use crate::api::groups::GroupSlot;
 use crate::apply::duties_port::{DutyRequests, Port};
-use crate::apply::snapshots::{Contents, GroupSnapshots};
+use crate::apply::snapshots::GroupSnapshots;
 use crate::apply::work::Work;
 use crate::blobs::file;
 use crate::compare::lane::CompareLane;
@@ -184,18 +184,17 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
     fn snapshot(&mut self, id: TaskId) {
         let state = self.machine.state();
         let applied = self.machine.applied();
-        let contents = match (state.is_on_disk(), id) {
-            (false, _) => Contents::State,
-            (true, Task::REWRITE) => Contents::StateForPeer,
-            (true, _) => Contents::Empty,
-        };
+
+        // A state on disk is durable without a snapshot, and is written only when a peer needs it.
+        let is_empty = state.is_on_disk() && id != Task::REWRITE;
 
         // Only the freeze delays later work. Another thread encodes and writes the copy.
         let freeze = || {
             state.persist(applied);
-            match contents {
-                Contents::Empty => Frozen::of(&(), applied, self.epoch),
-                Contents::State | Contents::StateForPeer => Frozen::of(state, applied, self.epoch),
+            if is_empty {
+                Frozen::of(&(), applied, self.epoch)
+            } else {
+                Frozen::of(state, applied, self.epoch)
             }
         };
         let frozen = catch_unwind(AssertUnwindSafe(freeze)).unwrap_or_else(|panic| {
@@ -203,12 +202,13 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             self.snapshots.refuse(id);
             resume_unwind(panic)
         });
-        self.snapshots.write(id, frozen, contents);
+        self.snapshots.write(id, frozen, is_empty);
     }
 
     /// Applies a batch and answers the callers in `own`.
     pub(crate) fn commit(&mut self, batch: &Batch, own: Vec<(Index, R)>) {
         self.epoch = self.epoch.max(batch.epoch());
+        self.snapshots.applied(batch.size_bytes());
         let _explained = explain_panic(&self.memory, batch);
         let Self { machine, answers, writers, .. } = self;
         let indexes = own.iter().map(|(index, _)| (*index, ())).collect();

@@ -6,11 +6,11 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use synod_consensus::{Output, Snapshot};
+use synod_consensus::{Index, Output, Snapshot};
 use synod_engine::TaskId;
 use synod_wal::pace::Activity;
 use tracing::{error, info, warn};
@@ -19,10 +19,11 @@ use crate::api::groups::GroupSlot;
 use crate::blobs::{Claim, Store, file};
 use crate::core::inbox::{Control, Inbox};
 use crate::metrics::Metrics;
+use crate::requests::queue::Published;
 use crate::resources::budget::StateSize;
 use crate::startup::service::NodeResources;
 use crate::startup::threads::spawn;
-use crate::{Frozen, MemoryQuota};
+use crate::{Disk, Frozen, MemoryQuota};
 
 /// Pause before a snapshot is retried on a full disk.
 const FULL_PAUSE: Duration = Duration::from_secs(1);
@@ -34,20 +35,11 @@ const SNAPSHOT_NICENESS: i32 = 5;
 /// Snapshots that are written at the same time.
 const AT_A_TIME: usize = 2;
 
-/// Time for which a snapshot for a peer stays the newest. Within it, the engine offers it to the peer again.
-const OFFER_TIME: Duration = Duration::from_secs(5);
+/// Maximum size of the entries that a leader keeps for a peer that catches up with a state on disk. It is
+/// below the size at which the log refuses writes.
+const MAX_HELD_BYTES: u64 = 768 << 20;
+/// Interval at which a waiting snapshot looks at the peers.
 const POLL: Duration = Duration::from_millis(20);
-
-/// What a snapshot holds.
-#[derive(Clone, Copy)]
-pub(crate) enum Contents {
-    /// A state in memory.
-    State,
-    /// Nothing, because the state on disk is durable up to the snapshot's index.
-    Empty,
-    /// A state on disk, which a peer needs.
-    StateForPeer,
-}
 
 /// The queue of groups that want to write a snapshot.
 #[derive(Default)]
@@ -70,9 +62,10 @@ impl Snapshots {
         self.begin()
     }
 
-    /// Whether a snapshot of this group waits, or is being written.
-    pub(crate) fn has(&self, slot: GroupSlot) -> bool {
-        self.writing.iter().chain(&self.waiting).any(|(other, _)| *other == slot)
+    /// Whether a snapshot of this group waits, or is being written. With `only`, other tasks do not count.
+    pub(crate) fn has(&self, slot: GroupSlot, only: Option<TaskId>) -> bool {
+        let mut all = self.writing.iter().chain(&self.waiting);
+        all.any(|(other, id)| *other == slot && only.is_none_or(|only| only == *id))
     }
 
     fn begin(&mut self) -> Option<(GroupSlot, TaskId)> {
@@ -103,12 +96,20 @@ struct Writer {
     log_activity: Activity,
     /// Set when the node stops, to abort a running snapshot.
     stopped: Arc<AtomicBool>,
-    /// Number of snapshots for peers that are being written or offered.
-    offers: Arc<AtomicUsize>,
+    published: Arc<Published>,
+    /// The size of all entries that were applied since the start.
+    applied_bytes: Arc<AtomicU64>,
+    /// The part of that size which the newest snapshot covers.
+    covered_bytes: Arc<AtomicU64>,
 }
 
 impl GroupSnapshots {
-    pub(crate) fn new(slot: GroupSlot, memory: MemoryQuota, resources: &NodeResources) -> Self {
+    pub(crate) fn new(
+        slot: GroupSlot,
+        memory: MemoryQuota,
+        published: Arc<Published>,
+        resources: &NodeResources,
+    ) -> Self {
         let writer = Writer {
             slot,
             memory,
@@ -117,31 +118,25 @@ impl GroupSnapshots {
             metrics: resources.common.metrics.clone(),
             log_activity: resources.log_activity.clone(),
             stopped: resources.stopped.clone(),
-            offers: Arc::default(),
+            published,
+            applied_bytes: Arc::default(),
+            covered_bytes: Arc::default(),
         };
         Self { writer, threads: Vec::new() }
     }
 
-    /// Writes `frozen` on a new thread, which reports the result of task `id` to the core.
-    pub(crate) fn write(&mut self, id: TaskId, frozen: Frozen, contents: Contents) {
+    /// Writes `frozen` on a new thread, which reports the result of task `id` to the core. `is_empty`
+    /// says that it only stands for a state on disk.
+    pub(crate) fn write(&mut self, id: TaskId, frozen: Frozen, is_empty: bool) {
         let writer = self.writer.clone();
         let state = writer.memory.account().state();
         self.threads.retain(|thread| !thread.is_finished());
-        let run = move || match contents {
-            Contents::State => writer.run(id, &frozen, state),
-            Contents::StateForPeer => {
-                writer.offers.fetch_add(1, Relaxed);
-                writer.run(id, &frozen, state);
-                drop(frozen);
-                let end = Instant::now() + OFFER_TIME;
-                writer.wait_while(|| Instant::now() < end);
-                writer.offers.fetch_sub(1, Relaxed);
+        let frozen_bytes = writer.applied_bytes.load(Relaxed);
+        let run = move || {
+            while is_empty && writer.keeps_log_for_peer(frozen.index) {
+                thread::sleep(POLL);
             }
-            // An empty snapshot would overtake the one for a peer each time, and make it obsolete.
-            Contents::Empty => {
-                writer.wait_while(|| writer.offers.load(Relaxed) > 0);
-                writer.run(id, &frozen, state);
-            }
+            writer.run(id, &frozen, state, frozen_bytes);
         };
         match spawn("synod-snapshot", run) {
             Ok(thread) => self.threads.push(thread),
@@ -151,6 +146,11 @@ impl GroupSnapshots {
                 self.refuse(id);
             }
         }
+    }
+
+    /// Counts entries that were applied.
+    pub(crate) fn applied(&self, size_bytes: usize) {
+        self.writer.applied_bytes.fetch_add(size_bytes as u64, Relaxed);
     }
 
     /// The flag that is set when the node stops.
@@ -178,13 +178,18 @@ impl GroupSnapshots {
 }
 
 impl Writer {
-    fn wait_while(&self, holds: impl Fn() -> bool) {
-        while holds() && !self.stopped.load(Relaxed) {
-            thread::sleep(POLL);
-        }
+    /// Whether a peer still needs the entries up to `index`. If they were cut, it would need the whole state
+    /// again, and under load it would never catch up.
+    fn keeps_log_for_peer(&self, index: Index) -> bool {
+        let status = self.published.status();
+        let held_bytes =
+            self.applied_bytes.load(Relaxed).saturating_sub(self.covered_bytes.load(Relaxed));
+        let can_wait =
+            held_bytes < MAX_HELD_BYTES && status.disk != Disk::Low && !self.stopped.load(Relaxed);
+        can_wait && status.log.peers.iter().any(|peer| peer.heard && peer.matched < index)
     }
 
-    fn run(&self, id: TaskId, frozen: &Frozen, state: StateSize) {
+    fn run(&self, id: TaskId, frozen: &Frozen, state: StateSize, frozen_bytes: u64) {
         yield_to_others();
 
         // A disk that lacks room needs the snapshot soon, in order to trim the log.
@@ -197,6 +202,7 @@ impl Writer {
                 let index = frozen.index;
                 self.memory.report_snapshot(blob.size_bytes, state);
                 self.metrics.snapshots.inc();
+                self.covered_bytes.fetch_max(frozen_bytes, Relaxed);
                 info!(%index, %blob, "snapshot written");
 
                 // No record names the blob yet. Without the claim, the disk monitor would remove it.

@@ -88,7 +88,7 @@ impl Core {
 
         let may_attempt = now >= replacement.next_attempt;
         let newest = self.shared.net.scrub.state().snapshots.get(&group).copied();
-        let is_writing = self.shared.snapshots.has(slot);
+        let is_writing = self.shared.snapshots.has(slot, None);
         replacement.phase = match std::mem::replace(&mut replacement.phase, Phase::Fetching) {
             Phase::Fetching => return self.fetch_state(now, check),
             // The log can adopt a snapshot only of entries that it knows to be committed.

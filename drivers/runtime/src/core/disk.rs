@@ -55,9 +55,12 @@ impl Core {
 
     /// Writes a group's state again, in place of a damaged snapshot.
     pub(crate) fn rewrite_snapshot(&mut self, group: GroupId) {
-        // A snapshot that is under way will replace the damaged one too.
+        // A snapshot that is under way will replace the damaged one too, unless it is empty.
         if let Some(slot) = self.shared.net.groups.slot(group)
-            && !self.shared.snapshots.has(slot)
+            && !self
+                .shared
+                .snapshots
+                .has(slot, self.groups[slot.0].own.is_on_disk.then_some(Task::REWRITE))
             && let Some((slot, id)) = self.shared.snapshots.ask(slot, Task::REWRITE)
         {
             self.input(slot).user.snapshot(id);

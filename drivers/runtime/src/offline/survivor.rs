@@ -9,20 +9,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 
+use synod_consensus::{Epoch, Index};
 use synod_engine::{Blob, ClusterId, GroupId};
 use synod_io::file::{Replacement, create_dir_durably, rename_durably, sync_dir, write_durably};
 use synod_wal::{Entry, Kind, Log, Options};
 
 use super::log_switch::{self, NEW_LOG};
 use crate::api::groups::Groups;
+use crate::blobs::{Store, file};
 use crate::force::{ForceError, failed};
 use crate::private::give_to_owner_of;
+use crate::resources::disk::Room;
 use crate::startup::recovery::log_options;
 use crate::storage::commit_marks;
 use crate::storage::group_kinds::{self, Kinds};
 use crate::volumes::{MARKER_FILE, Volumes, files_in};
-use crate::{GroupKind, Identity, Limits, Lock, repair};
+use crate::{FreeSpace, Frozen, GroupKind, Identity, Limits, Lock, repair};
 
 #[doc(hidden)]
 pub use {super::snapshot_parts::SnapshotParts, damaged::Remains};
@@ -157,6 +161,22 @@ impl Survivor {
         let identity = self.identity.refounded(ClusterId(synod_io::random::u64()));
         self.prepare(logs, kinds).and_then(|()| self.switch(&identity)).map_err(failed(dir))?;
         Ok(identity)
+    }
+
+    /// Writes the snapshot of a state that keeps itself on disk. A start removes it unless the log names it.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    #[doc(hidden)]
+    pub fn write_empty_snapshot(&self) -> Result<Blob, ForceError> {
+        let write = || {
+            let room = Room::new(FreeSpace::default(), &Limits::default());
+            let (store, _) = Store::open(&self.dir().join("blobs"), room, |_| true)?;
+            let empty = Frozen::of(&(), Index::ZERO, Epoch(0));
+            let (blob, _) = file::write(&store, &empty, &AtomicBool::new(false))?;
+            self.give_to_node(&self.blob_path(blob)).map(|()| blob)
+        };
+        write().map_err(failed(self.dir()))
     }
 
     fn blob_path(&self, blob: Blob) -> PathBuf {

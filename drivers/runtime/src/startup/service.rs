@@ -117,6 +117,9 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
         let inbox = &resources.common.inbox;
         let memory = resources.memory[slot.0].clone().expect("a log has a quota");
         memory.report(self.state.memory_bytes());
+        let request_queue =
+            Arc::new(RequestQueue::<S, R>::new(slot, resources.signal.clone(), status));
+        let published = request_queue.published_state().clone();
         let replica = Replica::<S, R, D> {
             slot,
             compare: CompareLane::new(self.state.digest_version(), resources),
@@ -126,13 +129,11 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
             memory: memory.clone(),
             answers: Vec::new(),
             writers: VecDeque::new(),
-            snapshots: GroupSnapshots::new(slot, memory.clone(), resources),
+            snapshots: GroupSnapshots::new(slot, memory.clone(), published, resources),
             schedule: DutySchedule::new(),
             port: self.port.map(|port| (port, Arc::new(Waker::new(slot, inbox.clone())))),
         };
         let lane = Arc::new(Works::new(replica, self.panic_scope));
-        let request_queue =
-            Arc::new(RequestQueue::<S, R>::new(slot, resources.signal.clone(), status));
         let user = User::new(slot, request_queue.clone(), lane.clone(), resources.common.clone());
         Opened {
             user: Box::new(user),

@@ -4,7 +4,7 @@ use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{self, DeserializeSeed, Visitor};
 
 use super::Mismatch;
-use super::writer::tag;
+use super::writer::{ALIAS, tag};
 
 /// Maximum nesting of values, which bounds the stack.
 pub(super) const MAX_DEPTH: usize = 256;
@@ -30,7 +30,16 @@ pub(super) struct Reader<'de> {
 }
 
 pub(super) fn unknown(kind: &str, name: &str) -> Mismatch {
-    Mismatch::new(format!("the {kind} `{}` is unknown", name.escape_debug()))
+    Mismatch::new(format!(
+        "the {kind} `{}` is unknown",
+        name.replace(ALIAS, "` or `").escape_debug()
+    ))
+}
+
+/// The name that a type has for a written one.
+fn among(known: &[&'static str], written: &str) -> Option<&'static str> {
+    let find = |name: &str| known.iter().copied().find(|known| *known == name);
+    find(written).or_else(|| written.split(ALIAS).find_map(find))
 }
 
 fn other_type(expected: &str) -> Mismatch {
@@ -313,10 +322,9 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
         visitor: V,
     ) -> Read<V::Value> {
         // The check comes first, because `#[serde(other)]` would accept any name.
-        let variant = self.variant().and_then(|variant| {
-            let found = known.iter().find(|known| **known == variant);
-            found.copied().ok_or_else(|| unknown("variant", variant))
-        });
+        let variant = self
+            .variant()
+            .and_then(|variant| among(known, variant).ok_or_else(|| unknown("variant", variant)));
         let variant = variant.map_err(|error| error.within(|| name))?;
         let read = self.nested(|reader| visitor.visit_enum(Variant { reader, name: variant }));
         read.map_err(|error| error.within(|| format!("{name}::{variant}")))
@@ -362,7 +370,7 @@ impl<'de> de::MapAccess<'de> for Fields<'_, 'de> {
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
         while let Some(field) = self.reader.name()? {
-            if self.known.contains(&field) {
+            if let Some(field) = among(self.known, field) {
                 self.field = field;
                 return seed.deserialize(BorrowedStrDeserializer::new(field)).map(Some);
             }

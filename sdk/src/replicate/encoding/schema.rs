@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::writer::ALIAS;
 use super::{Mismatch, postcard};
 
 /// A position among the shapes of a schema.
@@ -15,6 +16,8 @@ pub(crate) struct Schema {
     fingerprint: u64,
     /// The first is that of the type itself.
     shapes: Vec<Shape>,
+    /// Each part that has aliases: the name of its type, and its names with [`ALIAS`] between them.
+    aliases: Vec<(String, String)>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -56,8 +59,8 @@ impl Part {
         self.names.first().map_or("", String::as_str)
     }
 
-    pub(super) fn is_named(&self, name: &str) -> bool {
-        self.names.iter().any(|own| own == name)
+    pub(super) fn is_named(&self, written: &str) -> bool {
+        written.split(ALIAS).any(|name| self.names.iter().any(|own| own == name))
     }
 
     fn matches(&self, other: &Self) -> bool {
@@ -68,7 +71,17 @@ impl Part {
 impl Schema {
     pub(crate) fn of<T: DeserializeOwned>() -> Self {
         let shapes = super::trace::shapes::<T>();
-        Self { fingerprint: synod_codec::hash(&postcard(&shapes)), shapes }
+        let mut aliases = Vec::new();
+        for shape in &shapes {
+            let (Shape::Struct(owner, parts) | Shape::Enum(owner, parts)) = shape else { continue };
+            let renamed = parts.iter().filter(|part| part.names.len() > 1);
+            aliases.extend(renamed.map(|part| (owner.clone(), part.names.join(ALIAS))));
+        }
+        Self { fingerprint: synod_codec::hash(&postcard(&shapes)), shapes, aliases }
+    }
+
+    pub(crate) fn aliases(&self) -> &[(String, String)] {
+        &self.aliases
     }
 
     pub(crate) fn fingerprint(&self) -> u64 {

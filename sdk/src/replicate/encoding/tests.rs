@@ -205,8 +205,22 @@ fn a_client_skips_the_new_fields_of_a_result() {
     );
 }
 
+#[test]
+fn a_client_reads_a_renamed_field_of_a_result_by_its_earlier_name() {
+    let renamed = grown::Renamed { cents: 3_000, limit: 0, payments: 30, note: None };
+    let named =
+        encode_result(&grown::Order::Pay(renamed), &Schema::of::<grown::Order>(), 100).unwrap();
+    let stored = Stored::parse(&named).unwrap();
+    let expected = old::Order::Pay(ACCOUNT);
+    assert_eq!(
+        stored.to_released(&Schema::of::<old::Order>(), Unknown::Skip),
+        Ok(postcard(&expected))
+    );
+    assert_eq!(stored.read(Unknown::Skip), Ok(expected));
+}
+
 /// Rejects every made-up value.
-#[derive(PartialEq, Debug, Serialize, Deserialize)]
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 struct Email(String);
 
@@ -214,7 +228,7 @@ impl TryFrom<String> for Email {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.contains('@').then_some(Self(text)).ok_or("no address")
+        text.ends_with("@example.org").then_some(Self(text)).ok_or("no address")
     }
 }
 
@@ -230,6 +244,32 @@ fn a_field_that_validates_its_value_hides_no_other() {
             .unwrap_err()
             .contains("Account.balance")
     );
+    let by_key = reads::<BTreeMap<Email, narrow::Account>, BTreeMap<Email, old::Account>>();
+    assert!(by_key.unwrap_err().contains("Account.balance"));
+}
+
+#[test]
+fn a_type_that_is_not_supported_is_refused_with_its_field() {
+    #[derive(Serialize, Deserialize)]
+    struct Parcel {
+        extras: serde_json::Value,
+    }
+    let error = encode(&Parcel { extras: 7.into() }, 0, 100).unwrap_err().to_string();
+    assert!(error.contains("Parcel.extras") && error.contains("not supported"), "{error}");
+}
+
+#[test]
+fn a_conversion_that_panics_at_a_made_up_value_is_traced() {
+    #[derive(Deserialize)]
+    #[serde(from = "String")]
+    struct Code;
+    impl From<String> for Code {
+        fn from(text: String) -> Self {
+            assert_eq!(text, "code");
+            Self
+        }
+    }
+    assert_eq!(Schema::of::<(Code, u8)>().reads(&Schema::of::<(String, u8)>()), Ok(()));
 }
 
 #[test]
@@ -246,7 +286,7 @@ fn a_value_that_names_do_not_suit_is_read_only_by_its_own_type() {
 
     // Earlier releases accepted these within the limit.
     assert_eq!(read(&encode(&vec![7u32; 100], 0, 101).unwrap()), Ok(vec![7u32; 100]));
-    assert_eq!(encode(&vec![7u32; 100], 0, 100), None);
+    assert!(encode(&vec![7u32; 100], 0, 100).is_err());
     let deep = (0..200).fold(Tree::Empty, |tree, _| Tree::Pair(tree.into(), Tree::Empty.into()));
     assert_eq!(read(&bytes(&deep)), Ok(deep));
 }

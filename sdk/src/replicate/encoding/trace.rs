@@ -6,10 +6,10 @@
 mod filler;
 mod probe;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
-use std::panic::AssertUnwindSafe;
-use std::sync::Mutex;
+use std::panic::{self, AssertUnwindSafe};
+use std::sync::{Mutex, Once};
 
 use serde::de::DeserializeOwned;
 use synod_io::sync::lock;
@@ -43,6 +43,28 @@ pub(super) fn fingerprint<T: DeserializeOwned>() -> u64 {
     *lock(&KNOWN).entry(of as usize).or_insert_with(|| of().fingerprint())
 }
 
+/// Runs `work`, and hides its panic from the program's hook, which might exit. A hand-written `Deserialize` may
+/// unwrap a made-up value, or the error with which each run ends.
+fn quietly(work: impl FnOnce()) {
+    thread_local!(static IS_TRACING: Cell<bool> = const { Cell::new(false) });
+    static WRAP_HOOK: Once = Once::new();
+
+    // A thread that unwinds cannot change the hook.
+    if !std::thread::panicking() {
+        WRAP_HOOK.call_once(|| {
+            let hook = panic::take_hook();
+            panic::set_hook(Box::new(move |panic| {
+                if !IS_TRACING.get() {
+                    hook(panic)
+                }
+            }));
+        });
+    }
+    IS_TRACING.set(true);
+    synod_io::panic::tolerate(AssertUnwindSafe(work)).ok();
+    IS_TRACING.set(false);
+}
+
 struct Tracer {
     run: fn(Probe<'_>),
     shapes: Vec<Shape>,
@@ -60,8 +82,7 @@ impl Tracer {
             let notes = RefCell::default();
             let probe = Probe { path, supplied, attempt, notes: &notes, variant: None };
 
-            // A hand-written `Deserialize` may unwrap the error with which each run ends.
-            synod_io::panic::tolerate(AssertUnwindSafe(|| (self.run)(probe))).ok();
+            quietly(|| (self.run)(probe));
             found = notes.into_inner();
             if found.request.is_some() {
                 break;

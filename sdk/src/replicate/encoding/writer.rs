@@ -1,6 +1,7 @@
 //! Writes a value with names. Each value begins with a [`tag`].
 //!
 //! A name is a varint: 0 ends a struct, 1 precedes a new name, and `2 + n` repeats the `n`th name of the value.
+//! In a result, a name includes its aliases. A client would otherwise take a renamed field for a new one.
 
 use serde::ser::{self, Serialize};
 
@@ -33,6 +34,9 @@ pub(super) mod tag {
     pub(crate) const VARIANT: u8 = 16;
 }
 
+/// Separates the aliases within a name.
+pub(super) const ALIAS: &str = "\0";
+
 type Written = Result<(), Mismatch>;
 
 pub(super) struct Writer<'a> {
@@ -40,6 +44,10 @@ pub(super) struct Writer<'a> {
     names: Vec<&'a str>,
     /// The offsets of the tags of the unfinished lists.
     lists: Vec<usize>,
+    /// The names of the unfinished structs.
+    structs: Vec<&'a str>,
+    /// See [`Schema::aliases`](super::Schema::aliases).
+    pub(super) aliases: &'a [(String, String)],
 }
 
 pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u128) {
@@ -64,7 +72,7 @@ impl<'a> Writer<'a> {
         let mut out = Vec::with_capacity(128);
         out.push(form);
         put_varint(&mut out, version.into());
-        Self { out, names: Vec::new(), lists: Vec::new() }
+        Self { out, names: Vec::new(), lists: Vec::new(), structs: Vec::new(), aliases: &[] }
     }
 
     pub(super) fn finish(self) -> Vec<u8> {
@@ -101,6 +109,17 @@ impl<'a> Writer<'a> {
         }
     }
 
+    fn with_aliases(&self, owner: &str, name: &'a str) -> &'a str {
+        let is_it = |(of, names): &&(String, String)| {
+            of == owner && names.split(ALIAS).any(|one| one == name)
+        };
+        self.aliases.iter().find(is_it).map_or(name, |(_, names)| names)
+    }
+
+    fn variant_of(&mut self, owner: &str, name: &'a str) -> &mut Self {
+        self.variant(self.with_aliases(owner, name))
+    }
+
     pub(super) fn variant(&mut self, name: &'a str) -> &mut Self {
         self.out.push(tag::VARIANT);
         self.name(name);
@@ -135,7 +154,7 @@ macro_rules! numbers {
     )*};
 }
 
-impl ser::Serializer for &mut Writer<'static> {
+impl ser::Serializer for &mut Writer<'_> {
     type Ok = ();
     type Error = Mismatch;
     type SerializeSeq = Self;
@@ -197,8 +216,8 @@ impl ser::Serializer for &mut Writer<'static> {
         self.serialize_unit()
     }
 
-    fn serialize_unit_variant(self, _: &str, _: u32, name: &'static str) -> Written {
-        self.variant(name).serialize_unit()
+    fn serialize_unit_variant(self, owner: &str, _: u32, name: &'static str) -> Written {
+        self.variant_of(owner, name).serialize_unit()
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Written {
@@ -207,12 +226,12 @@ impl ser::Serializer for &mut Writer<'static> {
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         self,
-        _: &str,
+        owner: &str,
         _: u32,
         name: &'static str,
         value: &T,
     ) -> Written {
-        value.serialize(self.variant(name))
+        value.serialize(self.variant_of(owner, name))
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Self, Mismatch> {
@@ -229,36 +248,37 @@ impl ser::Serializer for &mut Writer<'static> {
 
     fn serialize_tuple_variant(
         self,
-        _: &str,
+        owner: &str,
         _: u32,
         name: &'static str,
         _: usize,
     ) -> Result<Self, Mismatch> {
-        Ok(self.variant(name).begin_list())
+        Ok(self.variant_of(owner, name).begin_list())
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Self, Mismatch> {
         self.put(tag::MAP, &[]).map(|()| self)
     }
 
-    fn serialize_struct(self, _: &str, _: usize) -> Result<Self, Mismatch> {
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Self, Mismatch> {
+        self.structs.push(name);
         self.put(tag::STRUCT, &[]).map(|()| self)
     }
 
     fn serialize_struct_variant(
         self,
-        _: &str,
+        owner: &str,
         _: u32,
         name: &'static str,
         length: usize,
     ) -> Result<Self, Mismatch> {
-        self.variant(name).serialize_struct(name, length)
+        self.variant_of(owner, name).serialize_struct(name, length)
     }
 }
 
 macro_rules! lists {
     ($($trait:ident: $method:ident),*) => {$(
-        impl ser::$trait for &mut Writer<'static> {
+        impl ser::$trait for &mut Writer<'_> {
             type Ok = ();
             type Error = Mismatch;
 
@@ -277,16 +297,18 @@ lists!(SerializeTupleStruct: serialize_field, SerializeTupleVariant: serialize_f
 
 macro_rules! structs {
     ($($trait:ident),*) => {$(
-        impl ser::$trait for &mut Writer<'static> {
+        impl ser::$trait for &mut Writer<'_> {
             type Ok = ();
             type Error = Mismatch;
 
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Written {
-                self.name(name);
+                let owner = self.structs.last().expect("a field is within a struct");
+                self.name(self.with_aliases(owner, name));
                 value.serialize(&mut **self)
             }
 
             fn end(self) -> Written {
+                self.structs.pop();
                 self.put(tag::END, &[])
             }
         }
@@ -294,7 +316,7 @@ macro_rules! structs {
 }
 structs!(SerializeStruct, SerializeStructVariant);
 
-impl ser::SerializeMap for &mut Writer<'static> {
+impl ser::SerializeMap for &mut Writer<'_> {
     type Ok = ();
     type Error = Mismatch;
 

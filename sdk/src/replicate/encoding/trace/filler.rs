@@ -1,5 +1,6 @@
 //! A deserializer that makes up a small value, for the parts of a type that a probe must pass.
 
+use std::any::type_name;
 use std::fmt::{self, Display};
 
 use serde::de::value::{BorrowedStrDeserializer, U32Deserializer};
@@ -7,8 +8,16 @@ use serde::de::{self, DeserializeSeed, Visitor};
 
 use crate::replicate::encoding::reader::like;
 
-/// The text of each attempt. Times and dates are common keys of maps.
-const TEXTS: [&str; 4] = ["1", "", "2000-01-01T00:00:00Z", "2000-01-01"];
+/// The text of each attempt, for the types that commonly validate one.
+const TEXTS: [&str; 7] = [
+    "1",
+    "",
+    "2000-01-01T00:00:00Z",
+    "2000-01-01",
+    "a@example.com",
+    "https://example.com/",
+    "1.0.0",
+];
 pub(super) const ATTEMPTS: usize = TEXTS.len();
 /// Maximum nesting of a value. The first variant of a recursive type may have no end.
 const MAX_DEPTH: usize = 32;
@@ -51,6 +60,19 @@ pub(super) struct Filler {
 impl Filler {
     pub(super) fn new(attempt: usize) -> Self {
         Self { attempt, depth: 0, count: 0 }
+    }
+
+    pub(super) fn fill<'de, S: DeserializeSeed<'de>>(self, seed: S) -> Filled<S::Value> {
+        // A conversion of the user may panic at a made-up value, which must not end the program.
+        let is_standard = |path: &str| {
+            path.split_once("::").is_none_or(|(root, _)| ["alloc", "core", "std"].contains(&root))
+        };
+        let mut paths =
+            type_name::<S::Value>().split(|c: char| !c.is_alphanumeric() && !"_:".contains(c));
+        if cfg!(panic = "abort") && !paths.all(is_standard) {
+            return Err(Stop::Failed);
+        }
+        seed.deserialize(self)
     }
 
     /// The fields of a struct that has only these.
@@ -204,6 +226,6 @@ impl<'de> de::MapAccess<'de> for Fields<'_> {
 
     // A field that is missing further inside is not one of this struct.
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Filled<S::Value> {
-        seed.deserialize(self.filler).or(Err(Stop::Failed))
+        self.filler.fill(seed).or(Err(Stop::Failed))
     }
 }

@@ -195,10 +195,10 @@ impl<'de> Step<'_> {
     }
 
     fn next<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Filled<S::Value> {
-        // Tuples and maps can be entered only from their start.
+        // A tuple can be entered only from its start.
         if self.position > 0 {
             self.position -= 1;
-            return seed.deserialize(Filler::new(self.inner.attempt));
+            return Filler::new(self.inner.attempt).fill(seed);
         }
 
         // A type that swallows the error must not lead the run on to other parts.
@@ -226,6 +226,18 @@ impl<'de> de::MapAccess<'de> for Step<'_> {
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Filled<S::Value> {
         self.next(seed)
+    }
+
+    // Maps call this, so the value is reached even if its key rejects all made-up values.
+    fn next_entry_seed<K: DeserializeSeed<'de>, V: DeserializeSeed<'de>>(
+        &mut self,
+        key: K,
+        value: V,
+    ) -> Filled<Option<(K::Value, V::Value)>> {
+        if self.position == 0 {
+            self.next_key_seed(key)?;
+        }
+        value.deserialize(self.inner).and(Err(Stop::Failed))
     }
 }
 

@@ -1,0 +1,129 @@
+//! An operator's slips, and types that fail in ways which their schemas do not show.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synod_sdk::ErrorKind;
+use synod_sdk::replicate::{Config, Node, Service};
+
+use crate::group::Command::Push;
+use crate::group::{Group, Ledger, free_address, until};
+use crate::upgrade::write_once_accepted;
+
+const BRIEF: Duration = Duration::from_millis(300);
+
+async fn problem(node: &Node, words: &str) {
+    until(|| node.status().problem.filter(|problem| problem.contains(words))).await;
+}
+
+#[tokio::test]
+async fn a_first_node_that_founds_its_group_again_serves_nothing() {
+    let mut group = Group::start(1, |_, _| ());
+    group.at::<Ledger>(1).write(Push(1)).await.unwrap();
+    for id in 2..=3 {
+        group.at::<Ledger>(1).add_member(&group.newcomer(id)).await.unwrap();
+    }
+    group.wipe(1);
+    until(|| group.nodes[&2].status().members.iter().find(|member| !member.is_connected).map(drop))
+        .await;
+
+    group.restart(1);
+    problem(&group.nodes[&1], "two groups").await;
+    assert_eq!(group.client::<Ledger>().read(()).await.unwrap(), [1]);
+    assert!(group.nodes[&1].client::<Ledger>(BRIEF).write(Push(2)).await.is_err());
+}
+
+#[tokio::test]
+async fn a_node_that_is_not_added_has_no_data_and_one_with_its_own_group_is_refused() {
+    let mut group = Group::start(1, |_, _| ());
+    group.newcomer(2);
+    let unread = group.nodes[&2].client::<Ledger>(BRIEF).read_local(()).await;
+    assert_eq!(unread.unwrap_err().kind(), ErrorKind::Unavailable);
+
+    let address = free_address();
+    let alone = Config::new("ledger", 3, [(3, &address)], group.dir.path().join("3"));
+    let alone = Node::start::<Ledger>(&alone).unwrap();
+    until(|| alone.leader()).await;
+    let refused = group.at::<Ledger>(1).add_member(&address).await.unwrap_err().to_string();
+    assert!(refused.contains("leads a group of its own"), "{refused}");
+    assert_eq!(group.nodes[&1].status().members.len(), 1);
+}
+
+#[tokio::test]
+async fn a_restored_node_starts_beside_an_old_one() {
+    let mut group = Group::start(2, |_, _| ());
+    let file = group.dir.path().join("backup");
+    group.client::<Ledger>().write(Push(1)).await.unwrap();
+    group.nodes[&1].backup(&file).await.unwrap();
+    group.wipe(1);
+    Node::restore(&group.configs[&1], &file).unwrap();
+    group.restart(1);
+    assert_eq!(group.at::<Ledger>(1).read(()).await.unwrap(), [1]);
+}
+
+/// A text that is one of the first `COUNT` currencies.
+#[derive(Serialize, Deserialize)]
+#[serde(try_from = "String")]
+struct Currency<const COUNT: usize>(String);
+
+impl<const COUNT: usize> TryFrom<String> for Currency<COUNT> {
+    type Error = &'static str;
+
+    fn try_from(code: String) -> Result<Self, Self::Error> {
+        ["EUR", "USD"][..COUNT].contains(&&*code).then_some(Self(code)).ok_or("no such currency")
+    }
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Wallet<const COUNT: usize>(Vec<Note>);
+
+/// A snapshot cannot hold this.
+#[derive(Clone, Serialize, Deserialize)]
+struct Note {
+    #[serde(flatten)]
+    amounts: BTreeMap<String, u64>,
+}
+
+impl<const COUNT: usize> Service for Wallet<COUNT> {
+    type Command = Currency<COUNT>;
+    type Response = ();
+    type Query = ();
+    type Answer = usize;
+
+    fn apply(&mut self, Currency(code): Currency<COUNT>) {
+        self.0.push(Note { amounts: [(code, 1)].into() });
+    }
+
+    fn read(&self, (): ()) -> usize {
+        self.0.len()
+    }
+}
+
+#[tokio::test]
+async fn a_value_that_a_member_rejects_in_code_is_refused() {
+    let dollar = || Currency("USD".into());
+    let mut group = Group::of(Node::start::<Wallet<1>>, 2, |_, _| ());
+    group.client::<Wallet<1>>().write(Currency("EUR".into())).await.unwrap();
+    group.program = Node::start::<Wallet<2>>;
+    group.restart(1);
+    let wallet = group.client::<Wallet<2>>();
+    wallet.transfer_leadership(1).await.unwrap();
+    let refused = wallet.write(dollar()).await.unwrap_err().to_string();
+    assert!(refused.contains("node 2 cannot") && refused.contains("no such currency"), "{refused}");
+
+    group.restart(2);
+    write_once_accepted(&wallet, dollar).await;
+    assert_eq!(group.at::<Wallet<2>>(2).read(()).await, Ok(2));
+    group.stop(2).await;
+    let refused = Node::start::<Wallet<1>>(&group.configs[&2]).err().unwrap().to_string();
+    assert!(refused.contains("no such currency"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_failed_snapshot_is_an_error_and_a_problem() {
+    let group = Group::of(Node::start::<Wallet<1>>, 1, |_, _| ());
+    group.at::<Wallet<1>>(1).write(Currency("EUR".into())).await.unwrap();
+    assert!(group.nodes[&1].snapshot().await.unwrap_err().to_string().contains("`flatten`"));
+    problem(&group.nodes[&1], "cannot take a snapshot").await;
+}
