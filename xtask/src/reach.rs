@@ -104,9 +104,13 @@ fn apart(repository: &Repository) -> impl Iterator<Item = String> {
         let named = named.map(|rest| rest.trim_end_matches('"'));
         let roots = ["src/main.rs", "src/lib.rs"].into_iter().chain(named);
         let home = folder_of(path);
-        // Cargo finds the programs in this folder by itself.
+        // Cargo finds the programs in these folders by itself.
         let programs = repository.ending_in(".rs").map(|(path, _)| path.to_string());
-        let programs = programs.filter(|path| folder_of(path) == format!("{home}/src/bin"));
+        let programs = programs.filter(|path| {
+            ["src/bin", "tests", "benches"]
+                .iter()
+                .any(|folder| folder_of(path) == format!("{home}/{folder}"))
+        });
         roots.map(|root| format!("{home}/{root}")).chain(programs).collect::<Vec<_>>()
     })
 }
@@ -227,6 +231,7 @@ mod tests {
             ("benches/b/src/main.rs", "mod used;"),
             ("benches/b/src/used.rs", ""),
             ("benches/b/src/bin/other.rs", ""),
+            ("benches/b/tests/whole.rs", ""),
             (
                 "fuzz/Cargo.toml",
                 "[workspace]\n\n[[bin]]\nname = \"log\"\npath = \"targets/log.rs\"\n",

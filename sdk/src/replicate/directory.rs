@@ -97,7 +97,7 @@ impl Record {
         program: &Program,
         service: Option<&dyn AnyService>,
     ) -> Result<(), String> {
-        // A way back is open as long as nothing new was stored, which only the data can tell.
+        // A way back is open as long as nothing new was stored, which only the data shows.
         if self.earlier.contains(&hash(&program.own)) {
             return Ok(());
         }

@@ -45,7 +45,7 @@ impl Entry {
 /// The facts about this node's program, which the machine shares with the server.
 pub(crate) struct Program {
     pub(super) own: Description,
-    /// Tells programs apart. Equal schemas do not suffice, because a type may validate its values in code.
+    /// Identifies the program. Equal schemas do not suffice, because a type may validate its values in code.
     pub(super) build: u64,
     /// The first types that the directory has recorded.
     pub(super) recorded: Description,

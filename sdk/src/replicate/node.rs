@@ -29,7 +29,7 @@ const SNAPSHOT_POLL: Duration = Duration::from_millis(100);
 pub struct Node {
     node: AnyNode,
     replica: Arc<Replica>,
-    /// It comes after `node`, so that the service is closed once its threads have ended.
+    /// This field comes after `node`, so that the service is closed once its threads have ended.
     _disk: Closing,
 }
 

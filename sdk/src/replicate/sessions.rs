@@ -52,7 +52,7 @@ impl Session {
     }
 }
 
-/// What a session loses when the responses exceed their limit.
+/// The part of a session that is dropped when the responses exceed their limit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Eviction {
     /// The rule of earlier releases.

@@ -33,17 +33,17 @@ pub struct Status {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Role {
-    /// It orders the commands. Another node may already have replaced it.
+    /// The node orders the commands. Another node may already have replaced it.
     Leader,
-    /// It votes, and does not lead.
+    /// The node votes, and does not lead.
     Follower,
-    /// It has the state, and no vote.
+    /// The node has the state, and no vote.
     Learner,
-    /// It waits to be added.
+    /// The node waits to be added.
     Joining,
-    /// It is no longer a member, and can be shut down.
+    /// The node is no longer a member, and can be shut down.
     Removed,
-    /// It has failed, or was shut down.
+    /// The node has failed, or was shut down.
     Stopped,
 }
 
@@ -51,9 +51,9 @@ pub enum Role {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Member {
-    /// Its id.
+    /// The member's id.
     pub id: u64,
-    /// Its `host:port`, if this node knows it.
+    /// The member's `host:port`, if this node knows it.
     pub address: Option<String>,
     /// Whether it votes. If not, it is a learner.
     pub is_voter: bool,
@@ -91,11 +91,15 @@ impl Status {
         };
 
         let leader = status.log.leader.filter(|_| !is_stopped).map(|leader| leader.0);
+
+        // A state on disk takes no further snapshot, which would end the problem, unless a peer needs one.
+        let is_awaited = status.log.peers.iter().any(|peer| peer.matched < status.log.snapshot);
+        let needs_snapshots = replica.program.own.state.is_some() || is_awaited;
         let split = replica.split();
         let problem = match verdict {
             _ if is_stopped => Some("it has stopped".into()),
             _ if split.is_some() => split,
-            _ if role == Role::Joining => Some("it waits to be added".into()),
+            _ if role == Role::Joining && leader.is_none() => Some("it waits to be added".into()),
             Some(unfit) => Some(unfit.to_string()),
             None if leader.is_none() => Some(synod_runtime::Unfit::NoLeader.to_string()),
             None if !replica.has_caught_up.load(Relaxed) => {
@@ -108,7 +112,7 @@ impl Status {
             None if replica.views.available_permits() == 0 => {
                 Some("too many queries are running".into())
             }
-            None => lock(&replica.program.snapshot_failure).clone(),
+            None => lock(&replica.program.snapshot_failure).clone().filter(|_| needs_snapshots),
         };
         Self { role, leader, members: members.collect(), problem, disputed_with }
     }

@@ -34,7 +34,7 @@ pub(super) struct Hello {
 
 #[derive(Clone, Copy)]
 pub(super) enum Protocol {
-    /// That of the releases up to 0.1.4, whose values have no names.
+    /// The protocol of the releases up to 0.1.4, whose values have no names.
     Released,
     Named,
 }

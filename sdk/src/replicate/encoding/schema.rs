@@ -47,7 +47,7 @@ pub(super) enum Shape {
 /// A field or a variant.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Part {
-    /// Its name and its aliases.
+    /// The part's name and its aliases.
     pub(super) names: Vec<String>,
     pub(super) shape: ShapeId,
     /// Whether it is a field that is known to have no default.

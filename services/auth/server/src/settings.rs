@@ -20,7 +20,7 @@ pub(crate) struct Settings {
     pub(crate) names: Vec<String>,
     /// A certificate chain for clients that ask for one of its names.
     public_cert: Option<PathBuf>,
-    /// Its key. Defaults to the `.key` file beside it.
+    /// The certificate's key. Defaults to the `.key` file beside it.
     public_key: Option<PathBuf>,
 }
 

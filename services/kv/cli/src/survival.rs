@@ -38,7 +38,7 @@ pub(crate) async fn survivable_failures(nodes: &Nodes, timeout: Duration) -> Opt
     quorums.iter().map(|(up, majority)| spare(up, *majority, &gaps)).min()?
 }
 
-/// The leader hears every follower, but cannot tell whether they could elect another.
+/// The leader reaches every follower, but does not know whether they could elect another.
 async fn gaps(nodes: &Nodes, timeout: Duration) -> Gaps {
     let client = Client::new(Connector::current(), Timeouts::new(timeout, timeout));
     let mut gaps = Gaps::new();

@@ -10,7 +10,6 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
 use synod_cluster::config::{Member, Node, is_host_and_port};
 use synod_cluster::listening::Listening;
-use synod_runtime::Resolver;
 use synod_tls::address::{host, resolvable, without_scheme};
 use synod_tls::issuing;
 
@@ -67,7 +66,7 @@ pub(super) fn check_free<'a>(addresses: impl IntoIterator<Item = &'a String>) ->
 
 /// Refuses a new node whose services could not listen, before its address is recorded anywhere.
 pub(super) fn check_ports(node: &Node) -> Result<()> {
-    Listening::check(node, &Resolver::default()).map_err(|error| {
+    Listening::check(node, &Default::default()).map_err(|error| {
         let advice = "another port in --address moves all of the node's ports; nothing was changed";
         Failure::new(Exit::Address, format!("{error}; {advice}"))
     })

@@ -65,7 +65,7 @@ pub(super) async fn become_member(args: &JoinArgs, home: &Home, node: &Node) -> 
             operator().add(me, Joining::Learner, false).await?;
         }
         None if nodes.members.contains(node.id()) => {}
-        // Its key lasts some seconds longer than its membership.
+        // A removed node's key lasts some seconds longer than its membership.
         None if args.replace.is_none() && is_seated(home, node) => {
             return Err(Failure::new(Exit::NotDone, "it was removed from the cluster"));
         }

@@ -104,7 +104,7 @@ fn give(path: &Path, user: &User) -> io::Result<()> {
     lchown(path, Some(user.uid.as_raw()), Some(user.gid.as_raw()))
 }
 
-/// Gives a file that was written anew the owner and the mode of its predecessor.
+/// Gives a rewritten file the owner and the mode of its predecessor.
 pub(super) fn copy_owner(old: &Metadata, path: &Path) -> io::Result<()> {
     chown(path, Some(old.uid()), Some(old.gid()))?;
     fs::set_permissions(path, old.permissions())

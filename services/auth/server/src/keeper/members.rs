@@ -62,7 +62,7 @@ impl Keeper {
 
     async fn dismiss_absent(&self, roster: &Roster, absent_since: &mut BTreeMap<String, Instant>) {
         let mut before = std::mem::take(absent_since);
-        let mut strangers = Vec::new();
+        let mut outsiders = Vec::new();
         for (key, holder) in &roster.holders {
             let Holder::Member { node, pending_until_s, .. } = holder else { continue };
             if pending_until_s.is_none() && self.is_member(*node) {
@@ -77,12 +77,12 @@ impl Keeper {
                     tracing::warn!(target: "audit", "changed: node {node} is no member, and its key has ended");
                 }
             } else if since.elapsed() > JOIN_TIME && !self.is_member(*node) {
-                strangers.push(format!("node-{node}"));
+                outsiders.push(format!("node-{node}"));
             }
         }
 
-        let problem = (!strangers.is_empty()).then(|| {
-            let what = format!("a member's rights but no membership: {}", strangers.join(", "));
+        let problem = (!outsiders.is_empty()).then(|| {
+            let what = format!("a member's rights but no membership: {}", outsiders.join(", "));
             let advice =
                 "let that machine join, or end its rights with `synod access revoke node-ID`";
             Problem::warning("machine_not_member", what, advice)

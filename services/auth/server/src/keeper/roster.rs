@@ -151,7 +151,7 @@ impl Keeper {
             return None;
         };
 
-        // A restore numbers the nodes anew. A node that has voted once stays a learner if it is demoted.
+        // A restore renumbers the nodes. A node that has voted once stays a learner if it is demoted.
         let seat = self.group.status().log.members.member(self.node.id())?.seat;
         let settled = Holder::Member {
             node: self.node.id,
