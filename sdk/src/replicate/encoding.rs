@@ -32,6 +32,7 @@ use writer::Writer;
 
 const NAMED: u8 = 1;
 const POSITIONAL: u8 = 2;
+const UNSUPPORTED: &str = "`flatten`, `tag`, `untagged` and values of any type are not supported";
 
 /// A state or a command that an earlier version of your program has encoded.
 #[derive(Clone, Copy, Debug)]
@@ -90,9 +91,9 @@ impl<'a> Stored<'a> {
                 T::deserialize(&mut reader).and_then(|value| reader.finish().map(|()| value))
             }
             Form::Positional(written) if written != trace::fingerprint::<T>() => Err(unnamed()),
-            Form::Positional(_) | Form::Released => {
-                synod_codec::decode(self.body).map_err(Mismatch::new)
-            }
+            Form::Positional(_) => synod_codec::decode(self.body)
+                .map_err(|_| Mismatch::new(format!("the value is invalid; {UNSUPPORTED}"))),
+            Form::Released => synod_codec::decode(self.body).map_err(Mismatch::new),
         };
         read.map_err(|error| error.within(std::any::type_name::<T>))
     }

@@ -42,6 +42,8 @@ pub(super) struct Replica {
     /// Whether this node has led, and has settled the format of a new group's first entries.
     pub(super) has_surveyed: watch::Sender<bool>,
     pub(super) founding: Founding,
+    /// A configured peer that serves the group under another id, while this node is the only member.
+    pub(super) rival: Mutex<Option<NodeId>>,
     pub(super) readers: Readers,
     pub(super) views: Arc<Semaphore>,
     /// Whether the node has been up to date at any time since its start.
@@ -60,13 +62,26 @@ impl Replica {
         self.handle.peer_address(node).or_else(|| self.peers.get(&node).cloned()).or_else(added)
     }
 
-    /// A message, if a node of another founding of the group takes this one for its peer, or the reverse.
+    pub(super) fn is_only_member(&self) -> bool {
+        self.handle.status().log.members.iter().map(|member| member.node).eq([self.welcome.node])
+    }
+
+    /// A message, if another node serves a second group of this name.
     pub(super) fn split(&self) -> Option<String> {
-        let (NodeId(peer), _) = *self.founding.foreign().first()?;
+        let foreign = || Some(self.founding.foreign().first()?.0);
+        let NodeId(peer) = lock(&self.rival).or_else(foreign)?;
         Some(format!(
-            "this node and node {peer} belong to two groups of one name; if one has lost its directory, \
-             remove that member, and add it with `joins` and an empty directory"
+            "this node and node {peer} belong to two groups of one name; keep the one with the right data, \
+             and add the other's nodes to it with `joins` and empty directories"
         ))
+    }
+
+    /// A single node makes a second group by a slip: it has lost its directory and knows no peer, or it was
+    /// recovered or restored beside other nodes. Writes to it would be lost with it.
+    fn check_split(&self) -> Result<(), Declined> {
+        self.split()
+            .filter(|_| self.is_only_member())
+            .map_or(Ok(()), |split| Err(Declined::Unavailable(split)))
     }
 
     pub(super) fn programs(&self) -> Option<Arc<Programs>> {
@@ -74,12 +89,7 @@ impl Replica {
     }
 
     pub(super) async fn execute(&self, request: Request) -> Result<Reply, Declined> {
-        // A first node that has lost its directory knows no peer, and so founds the group again.
-        if let Some(split) =
-            self.split().filter(|_| self.handle.status().log.members.iter().count() == 1)
-        {
-            return Err(Declined::Unavailable(split));
-        }
+        self.check_split()?;
         match request {
             Request::Propose(entry) => self.propose(entry).await.map(Reply::Applied),
             Request::Read(query) => {
@@ -133,7 +143,7 @@ impl Replica {
             let mut has_surveyed = self.has_surveyed.subscribe();
             tokio::select! {
                 biased;
-                _ = has_surveyed.wait_for(|has_surveyed| *has_surveyed) => return Ok(()),
+                _ = has_surveyed.wait_for(|has_surveyed| *has_surveyed) => return self.check_split(),
                 changed = changes.changed() => changed.map_err(|_| Declined::NotLeader(None))?,
             }
         }

@@ -110,6 +110,7 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
         has_surveyed: watch::Sender::new(false),
         views: Arc::new(Semaphore::new(MAX_VIEWS)),
         founding: node.founding(),
+        rival: None.into(),
         readers: Readers::default(),
         has_caught_up: false.into(),
         has_stopped: false.into(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use synod_consensus::{Outcome, Role};
 use synod_engine::NodeId;
+use synod_io::sync::lock;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
@@ -15,7 +16,7 @@ use super::description::{Description, Programs};
 use super::encoding::postcard;
 use super::machine::Entry;
 use super::replica::Replica;
-use super::wire::{Declined, Reply, Request, framed};
+use super::wire::{Declined, Group, Reply, Request, cluster_id, framed};
 
 /// Interval between two surveys.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -60,6 +61,9 @@ pub(super) fn run(replica: Arc<Replica>) -> impl Future<Output = ()> {
 }
 
 async fn survey(replica: &Arc<Replica>, links: &mut BTreeMap<NodeId, Link>) -> Option<()> {
+    let rival = find_rival(replica).await;
+    *lock(&replica.rival) = rival;
+
     let mut is_new = false;
     if !*replica.has_surveyed.borrow() {
         let Outcome::Done(_) = replica.handle.query(None).await else { return None };
@@ -78,6 +82,27 @@ async fn survey(replica: &Arc<Replica>, links: &mut BTreeMap<NodeId, Link>) -> O
     }
     replica.has_surveyed.send_replace(true);
     Some(())
+}
+
+/// Asks the other configured peers of a node that was recovered or restored, until it has a second member.
+async fn find_rival(replica: &Replica) -> Option<NodeId> {
+    if replica.cluster == cluster_id(&replica.name) || !replica.is_only_member() {
+        return None;
+    }
+    let deadline = Instant::now() + TIMEOUT;
+    let mut asking = JoinSet::new();
+    for address in replica
+        .peers
+        .iter()
+        .filter(|(node, _)| **node != replica.welcome.node)
+        .map(|(_, address)| address.clone())
+    {
+        let dialler = replica.dialler.clone();
+        asking.spawn(async move { dialler.open(&address, deadline).await.ok() });
+    }
+    let is_rival = |group: Group| group.cluster != replica.cluster.0 && group.leader.is_some();
+    let mut links = asking.join_all().await.into_iter().flatten();
+    links.find(|link| link.group.is_some_and(is_rival)).map(|link| link.welcome.node)
 }
 
 async fn ask_members(

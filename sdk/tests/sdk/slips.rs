@@ -51,7 +51,7 @@ async fn a_node_that_is_not_added_has_no_data_and_one_with_its_own_group_is_refu
 }
 
 #[tokio::test]
-async fn a_restored_node_starts_beside_an_old_one() {
+async fn a_restored_node_serves_beside_an_old_one_but_not_beside_another_restored_one() {
     let mut group = Group::start(2, |_, _| ());
     let file = group.dir.path().join("backup");
     group.client::<Ledger>().write(Push(1)).await.unwrap();
@@ -60,6 +60,17 @@ async fn a_restored_node_starts_beside_an_old_one() {
     Node::restore(&group.configs[&1], &file).unwrap();
     group.restart(1);
     assert_eq!(group.at::<Ledger>(1).read(()).await.unwrap(), [1]);
+
+    group.wipe(2);
+    Node::restore(&group.configs[&2], &file).unwrap();
+    group.restart(2);
+    for node in group.nodes.values() {
+        problem(node, "two groups").await;
+        assert!(node.client::<Ledger>(BRIEF).write(Push(2)).await.is_err());
+    }
+    group.wipe(2);
+    group.at::<Ledger>(1).add_member(&group.newcomer(2)).await.unwrap();
+    assert_eq!(group.at::<Ledger>(2).read(()).await.unwrap(), [1]);
 }
 
 /// A text that is one of the first `COUNT` currencies.

@@ -248,7 +248,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
 
     // Types that need this would drop unknown fields unseen, or take one variant for another.
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Read<V::Value> {
-        Err(Mismatch::new("`flatten`, `tag`, `untagged` and values of any type are not supported"))
+        Err(Mismatch::new(super::UNSUPPORTED))
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
