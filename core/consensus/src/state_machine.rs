@@ -91,21 +91,21 @@ pub trait StateMachine: Sized {
     /// For a state that keeps itself on disk: makes it durable as the state after entry `index`. Called
     /// before each snapshot, which may then be left empty.
     #[doc(hidden)]
-    fn persist(&self, index: Index) {
+    fn sync_disk_state(&self, index: Index) {
         let _ = index;
     }
 
     /// For a state that keeps itself on disk: a handle of that state, if it already holds all entries up
     /// to `index`. The snapshot of that index is then not read.
     #[doc(hidden)]
-    fn resume(&self, index: Index) -> Option<Self> {
+    fn resume_disk_state(&self, index: Index) -> Option<Self> {
         let _ = index;
         None
     }
 
     /// Whether the state keeps itself on disk. The answer never changes.
     #[doc(hidden)]
-    fn is_on_disk(&self) -> bool {
+    fn has_disk_state(&self) -> bool {
         false
     }
 

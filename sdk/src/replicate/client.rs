@@ -218,7 +218,7 @@ impl Shared {
         let link = loop {
             match self.connections.open(address, deadline).await {
                 Err(error) if error.outcome == Outcome::NotSent && Instant::now() < end => {
-                    tokio::time::sleep(RETRY_PAUSE).await
+                    tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 opened => break opened.map_err(Error::of_request)?,
             }

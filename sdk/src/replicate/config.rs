@@ -91,7 +91,7 @@ impl Config {
         bounds.snapshot_every = self.snapshot_every;
 
         // A start reads the whole log into memory. A state on disk makes it cheap to keep that short.
-        if empty.is_some_and(Machine::is_on_disk) {
+        if empty.is_some_and(Machine::has_disk_state) {
             bounds.snapshot_every_bytes = 32 << 20;
             bounds.keep_log_bytes = 32 << 20;
         }

@@ -309,22 +309,22 @@ impl StateMachine for Machine {
         lock(&self.program.programs).clone_from(&self.programs);
     }
 
-    fn is_on_disk(&self) -> bool {
+    fn has_disk_state(&self) -> bool {
         matches!(self.state, State::Disk(_))
     }
 
-    fn persist(&self, index: Index) {
+    fn sync_disk_state(&self, index: Index) {
         if let State::Disk(disk) = &self.state {
             disk.persist(index);
         }
     }
 
-    fn resume(&self, index: Index) -> Option<Self> {
+    fn resume_disk_state(&self, index: Index) -> Option<Self> {
         matches!(&self.state, State::Disk(disk) if disk.resume(index)).then(|| self.clone())
     }
 
     fn digest_version(&self) -> Option<u64> {
-        super::digest::program().filter(|_| !self.is_on_disk())
+        super::digest::program().filter(|_| !self.has_disk_state())
     }
 
     fn digest_chunks(frozen: &Frozen) -> impl Iterator<Item = Option<Bytes>> {

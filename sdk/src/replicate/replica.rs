@@ -226,7 +226,7 @@ impl Replica {
         self.lead().await?;
         match &change {
             Change::Add { node, contact } => {
-                survey::prepare_newcomer(self, *node, &contact.address).await?
+                survey::prepare_newcomer(self, *node, &contact.address).await?;
             }
             Change::AddArbiter { .. } => {
                 return Err(Declined::Refused("a group has no arbiters".into()));

@@ -38,7 +38,7 @@ enum Snapshot {
         service: Bytes,
     },
     Version2 {
-        programs: Option<Programs>,
+        programs: Option<Box<Programs>>,
         sessions: Vec<(Index, Session)>,
         service: Bytes,
     },
@@ -104,7 +104,7 @@ fn encode(machine: &Machine) -> Result<Bytes, Mismatch> {
         return Ok(postcard(&Snapshot::Version1 { sessions: sessions.collect(), service }));
     }
     Ok(postcard(&Snapshot::Version2 {
-        programs: machine.programs.as_deref().cloned(),
+        programs: machine.programs.as_deref().cloned().map(Box::new),
         sessions: machine.sessions.iter().map(|(id, session)| (id, session.clone())).collect(),
         service: service.save()?,
     }))
@@ -136,7 +136,7 @@ pub(super) fn restore(
                 (None, Sessions::of(sessions), Encoded::Released(service))
             }
             Snapshot::Version2 { programs, sessions, service } => {
-                (programs.map(Arc::new), Sessions::of(sessions), Encoded::Named(service))
+                (programs.map(Arc::from), Sessions::of(sessions), Encoded::Named(service))
             }
         };
     drop(bytes);

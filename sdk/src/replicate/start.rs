@@ -193,8 +193,8 @@ fn discover(config: &Config, dialler: &Dialler) -> io::Result<ClusterId> {
     let ask_all = async {
         let deadline = Instant::now() + DISCOVERY_TIMEOUT;
         let mut asking = JoinSet::new();
-        for (_, address) in config.peers.iter().filter(|(id, _)| *id != config.id.0).cloned() {
-            let dialler = dialler.clone();
+        for (_, address) in config.peers.iter().filter(|(id, _)| *id != config.id.0) {
+            let (dialler, address) = (dialler.clone(), address.clone());
             asking.spawn(async move { dialler.open(&address, deadline).await.ok()?.group });
         }
 

@@ -151,7 +151,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                 // The new state is built beside the old one, and replaces it only if the whole file
                 // is intact.
                 let stopped = self.snapshots.stopped();
-                let state = match self.machine.state().resume(snapshot.index) {
+                let state = match self.machine.state().resume_disk_state(snapshot.index) {
                     Some(state) => state,
                     None => file::read(self.machine.state(), &claim, snapshot.blob, stopped)
                         .map_err(|why| Stop::Damaged(why.to_string()))?,
@@ -186,11 +186,11 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         let applied = self.machine.applied();
 
         // A state on disk is durable without a snapshot, and is written only when a peer needs it.
-        let is_empty = state.is_on_disk() && id != Task::REWRITE;
+        let is_empty = state.has_disk_state() && id != Task::REWRITE;
 
         // Only the freeze delays later work. Another thread encodes and writes the copy.
         let freeze = || {
-            state.persist(applied);
+            state.sync_disk_state(applied);
             if is_empty {
                 Frozen::of(&(), applied, self.epoch)
             } else {

@@ -100,7 +100,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
     }
 
     fn is_on_disk(&self) -> bool {
-        self.state.is_on_disk()
+        self.state.has_disk_state()
     }
 
     fn contain_panics(&mut self) {

@@ -63,7 +63,15 @@ fn tree(random: &mut Random, depth: u64) -> Tree {
     let ip = IpAddr::from((number as u32).to_le_bytes());
     match random.below(if depth == 0 { 5 } else { 8 }) {
         0 => Tree::Empty,
-        1 => Tree::Small(number as i8, number as u8, number % 2 == 0, 'ß', 0.1, number as f64, ()),
+        1 => Tree::Small(
+            number as i8,
+            number as u8,
+            number.is_multiple_of(2),
+            'ß',
+            0.1,
+            number as f64,
+            (),
+        ),
         2 => Tree::Wide {
             signed: [i128::MIN, i128::MAX, -i128::from(number)][number as usize % 3],
             unsigned: u128::MAX >> (number % 128),
@@ -75,7 +83,8 @@ fn tree(random: &mut Random, depth: u64) -> Tree {
         }
         4 => {
             let time = Duration::from_micros(number >> 8);
-            let result = if number % 2 == 0 { Ok(number as u16) } else { Err(number.to_string()) };
+            let result =
+                if number.is_multiple_of(2) { Ok(number as u16) } else { Err(number.to_string()) };
             Tree::Library(
                 time,
                 SystemTime::UNIX_EPOCH + time,

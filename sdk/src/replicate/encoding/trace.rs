@@ -55,7 +55,7 @@ fn quietly(work: impl FnOnce()) {
             let hook = panic::take_hook();
             panic::set_hook(Box::new(move |panic| {
                 if !IS_TRACING.get() {
-                    hook(panic)
+                    hook(panic);
                 }
             }));
         });
