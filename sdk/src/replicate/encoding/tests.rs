@@ -296,6 +296,10 @@ fn a_value_that_names_do_not_suit_is_read_only_by_its_own_type() {
     // Earlier releases accepted these within the limit.
     assert_eq!(read(&encode(&vec![7u32; 100], 0, 101).unwrap()), Ok(vec![7u32; 100]));
     assert!(encode(&vec![7u32; 100], 0, 100).is_err());
-    let deep = (0..200).fold(Tree::Empty, |tree, _| Tree::Pair(tree.into(), Tree::Empty.into()));
+
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    struct Chain(Option<Box<Chain>>);
+    let deep = (0..200).fold(Chain(None), |chain, _| Chain(Some(chain.into())));
+    assert_eq!(bytes(&deep)[0], POSITIONAL);
     assert_eq!(read(&bytes(&deep)), Ok(deep));
 }
