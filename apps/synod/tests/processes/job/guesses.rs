@@ -1,5 +1,9 @@
 //! Input that allows several readings: the job refuses it, or names the flag that settles it.
 
+use std::collections::BTreeSet;
+
+use synod_engine::Random;
+
 use super::Site;
 
 /// The standard output and standard error of a job over a file with this name and text.
@@ -119,4 +123,47 @@ fn sorting_a_csv_file_keeps_its_header_on_top_and_its_records_whole() {
     check("b 2\na 3\n", "sort --field 2", "", "--lines");
     check("id,title\n2,\"A\" b\n", "sort", "", "--lines");
     check(text, "sort --lines", "\"b\na\",10\nname,size\nz,9\n", "");
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn jobs_read_the_output_of_others_whatever_the_keys() {
+    let mut random = Random::new(1);
+    for round in 0..12 {
+        // In every other round, the unusual keys come after the records that decide the format.
+        let parts = ["z", " ", "\t", "\"", "#", "360", ",", "\n"];
+        let start = if round % 2 == 0 { "" } else { "z" };
+        let mut key = || String::from_iter((0..3).map(|_| parts[random.below(8) as usize]));
+        let mut keys = Vec::from_iter((0..60).map(|_| start.to_owned() + &key()));
+        keys.extend((0..40).map(|number| format!("item{number}")));
+        let records = keys.iter().map(|key| format!("\"{}\",2\n", key.replace('"', "\"\"")));
+        let table = "key,value\n".to_owned() + &String::from_iter(records);
+        let distinct = BTreeSet::from_iter(&keys).len();
+
+        let output = |text: &str, command: &str| over("in", text, command).0;
+        let total = |text: &str, column: &str| {
+            let summed = output(text, &format!("sum --value {column}"));
+            let mut fields = summed.lines().nth(1).unwrap_or_default().split('\t');
+            [(); 2].map(|()| fields.next().and_then(|field| field.parse::<usize>().ok()))
+        };
+        let counted = output(&table, "count -c key");
+        let top = output(&table, "top -n 100 -c key");
+        let sorted = output(&counted, "sort -n -c 2");
+        let found = output(&counted, "grep . -c 2");
+        for text in [&counted, &top, &sorted, &found] {
+            assert_eq!(total(text, "2"), [Some(distinct), Some(100)], "{text:?}");
+            assert_eq!(total(&output(text, "count -c 1"), "2"), [Some(distinct); 2], "{text:?}");
+        }
+        let summed = output(&table, "sum --by key --value value");
+        assert_eq!(total(&summed, "sum"), [Some(distinct), Some(200)], "{summed:?}");
+    }
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn a_late_record_that_lacks_the_tabs_of_the_first_is_refused() {
+    let text = "a\t1\n".repeat(40) + "b 2\n";
+    assert!(over("in", &text, "sum --value 2").1.contains("expected 2 fields"));
+    assert!(over("in", &text, "sum --value 2 --format text").0.contains("41\t42"));
+    assert_eq!(over("in", "a\t\t1\n", "count -c 2").0, "1\t1\n");
 }

@@ -9,7 +9,7 @@ use synod_error::{ErrorMessage, bail, message};
 
 use super::csv::Dialect;
 use super::header::{Role, Row};
-use super::reading::{Head, Reading, SAMPLE_RECORDS};
+use super::reading::{Head, Reading, SAMPLE_RECORDS, sample};
 use super::{TableFormat, TableOptions};
 use crate::builtin::items::field;
 use crate::builtin::pattern::to_utf8;
@@ -89,7 +89,10 @@ impl Layout {
             TableFormat::Text if options.has_header.unwrap_or(has_names) => {
                 Self::of_text_with_header(text, options)?
             }
-            TableFormat::Text => Self::of_text(head.lines, options)?,
+            TableFormat::Text => match Self::of_tabs(head, options) {
+                Some(layout) => layout,
+                None => Self::of_text(head.lines, options)?,
+            },
         };
         Ok(Some(Self { body_start: skipped + layout.body_start, ..layout }))
     }
@@ -102,6 +105,34 @@ impl Layout {
     fn doubt<const N: usize>(&mut self, doubts: [(bool, Kind, &[u8]); N]) {
         let doubts = doubts.into_iter().filter(|(applies, ..)| *applies);
         self.doubts.extend(doubts.map(|(_, kind, text)| (kind, text.to_vec())));
+    }
+
+    /// The layout of a file in no stated format, if it is separated by tabs as the output of a job is. White
+    /// space would cut a key that has a space. Unlike text, this layout checks the fields of every record.
+    fn of_tabs(head: Head<'_>, options: &TableOptions) -> Option<Self> {
+        let dialect = Dialect::from(b'\t');
+        let (rows, error) = sample(head.lines, 0, dialect);
+        let first = rows.first().filter(|_| options.format.is_none())?;
+        let width = first.names.len();
+        let position = |name| options.position(name).filter(|index| *index < width);
+        let indexes = options.wanted().map(position).collect::<Option<_>>()?;
+
+        // Tabs that indent or align text leave a column empty.
+        let is_even = width > 1 && rows.iter().all(|row| row.names.len() == width);
+        let is_filled = |column: usize| rows.iter().any(|row| !row.names[column].is_empty());
+        if !(error.is_none() && is_even && (0..width).all(is_filled)) {
+            return None;
+        }
+
+        let mut layout =
+            Self::new(Syntax::Csv(CsvLayout { dialect, width, indexes, is_padded: false }));
+        let may_be_header = Role::of_first(&rows, options) == Role::Header;
+        layout.doubt([(
+            may_be_header,
+            Kind::HeaderAsRecord,
+            &head.lines[first.start..first.end - 1],
+        )]);
+        Some(layout)
     }
 
     /// The layout of lines with numbered fields, and without quotes or a header.

@@ -237,7 +237,11 @@ fn dialect(head: Head<'_>, separator: u8, options: &TableOptions) -> (Dialect, b
 }
 
 /// The first records from the offset `from` on, and the error that ended them early.
-fn sample(lines: &[u8], from: usize, dialect: Dialect) -> (Vec<Row>, Option<QuoteError>) {
+pub(super) fn sample(
+    lines: &[u8],
+    from: usize,
+    dialect: Dialect,
+) -> (Vec<Row>, Option<QuoteError>) {
     let (mut records, mut rows) = (Records::new(&lines[from..], dialect), Vec::new());
     while from + records.position() < lines.len() && rows.len() < SAMPLE_RECORDS {
         let start = from + records.position();
