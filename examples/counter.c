@@ -3,7 +3,9 @@
 // It answers each line with a count, a random token, the token of the answer before, and its clock, so a fail-over that
 // lost, repeated or changed anything would show. It serves the socket in LISTEN_FD, or else standard input.
 //
-//     clang --target=wasm32-wasi -Os -s -o counter.wasm counter.c
+//     clang --target=wasm32-wasi -Os -s -Wl,--stack-first,-z,stack-size=262144 -o counter.wasm counter.c
+//
+// `poll` needs more than the default stack for all clients. With the stack first, an overflow traps and changes no data.
 
 #include <poll.h>
 #include <stdio.h>

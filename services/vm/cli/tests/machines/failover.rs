@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv6Addr, TcpListener};
 use std::process::{Command, Stdio};
 
-use rustix::process::Signal;
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use serde_json::Value;
 
 use crate::sandbox::{Client, Sandbox, signal, wait_for};
@@ -30,6 +30,24 @@ fn survives(options: &str) -> Sandbox {
     sandbox.expect("kill counter", 0, "was stopped");
     sandbox.assert_replay_matches();
     sandbox
+}
+
+#[test]
+fn the_example_keeps_its_count_for_as_many_clients_as_the_relay_takes() {
+    let limit = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
+    let sandbox = Sandbox::new();
+    sandbox.expect(&format!("run {SERVER}"), 0, "counter");
+    let machine = sandbox.wait_until("protected");
+
+    let mut client = Client::new(&machine);
+    let mut idle = Vec::new();
+    for _ in 1..1_024 {
+        client.ask();
+        idle.push(client.reconnect(&machine));
+    }
+    client.ask();
+    assert_eq!((client.count, idle.len()), (1_024, 1_023));
 }
 
 #[test]

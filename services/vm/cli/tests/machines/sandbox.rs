@@ -183,9 +183,9 @@ impl Client {
         Self { socket: BufReader::new(socket), count: 0, token: "00000000".into(), clock: 0.0 }
     }
 
-    /// Opens a new connection, whose answers must continue those of the old one.
-    pub(crate) fn reconnect(&mut self, machine: &Value) {
-        self.socket = Self::new(machine).socket;
+    /// Opens a new connection, whose answers must continue those of the old one. Returns the old one.
+    pub(crate) fn reconnect(&mut self, machine: &Value) -> TcpStream {
+        std::mem::replace(&mut self.socket, Self::new(machine).socket).into_inner()
     }
 
     pub(crate) fn send(&mut self) {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use socket2::SockRef;
 use synod_engine::NodeId;
 use synod_vm_core::{Inbound, Outbound, StreamId, WINDOW_BYTES};
 use tokio::io::AsyncReadExt;
@@ -21,6 +22,8 @@ use crate::outlet::{Drain, Outlet};
 const MAX_CONNECTIONS: u32 = 1024;
 /// Time for a client to read the remaining data after the guest closed the connection.
 const LINGER: Duration = Duration::from_secs(30);
+/// Time after which an idle client whose host does not answer has vanished.
+const SILENCE: Duration = Duration::from_secs(60);
 
 /// A new connection of a client.
 pub(super) struct Accepted {
@@ -108,6 +111,10 @@ impl Clients {
         let id = self.next;
         self.next.0 += 1;
         socket.set_nodelay(true).ok();
+
+        // A guest cannot set this option, and vanished clients would fill all places. A client that
+        // merely does not read may stay, so there is no timeout for delivery.
+        synod_net::tcp::probe_when_idle(&SockRef::from(&socket), SILENCE).ok();
         let (from, to) = socket.into_split();
         let (outlet, drain) = Outlet::new(to);
         let window = Arc::new(Semaphore::new(WINDOW_BYTES as usize));
@@ -206,5 +213,22 @@ async fn write(id: StreamId, mut drain: Drain, inputs: mpsc::Sender<Inbound>) {
         if let Some(credit) = owed.add(id, size) {
             inputs.send(credit).await.ok();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_host_of_an_idle_client_is_probed() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (inputs, _received) = mpsc::channel(1);
+        let (mut clients, mut arrivals) = Clients::new(NodeId(0), vec![listener], inputs);
+        let accepted = arrivals.recv().await.unwrap();
+        let socket = SockRef::from(&accepted.socket).try_clone().unwrap();
+        clients.add(accepted);
+        assert!(socket.keepalive().unwrap());
     }
 }
