@@ -1,7 +1,7 @@
 //! Shared test helpers: a state machine that keeps lines, and nodes that run Raft.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -84,8 +84,15 @@ pub(crate) fn addresses(count: usize) -> Vec<SocketAddr> {
     let start = std::process::id().wrapping_mul(97);
     let next = || 10_000 + start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 22_000;
     let address = || SocketAddr::from(([127, 0, 0, 1], next() as u16));
-    let free = std::iter::repeat_with(address).filter(|address| TcpListener::bind(address).is_ok());
-    free.take(count).collect()
+
+    // The probe does not listen. A child that another test starts holds a copy of it until `exec`, and
+    // a listener would keep the node from the port meanwhile.
+    let is_free = |address: &SocketAddr| {
+        let probe = tokio::net::TcpSocket::new_v4().unwrap();
+        probe.set_reuseaddr(true).unwrap();
+        probe.bind(*address).is_ok()
+    };
+    std::iter::repeat_with(address).filter(is_free).take(count).collect()
 }
 
 /// A Raft with short timeouts, unless it is alone: they would only break off its campaign during a slow sync.
