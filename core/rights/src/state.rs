@@ -329,7 +329,7 @@ impl StateMachine for Rights {
         match command.split_first() {
             Some((&batch::MARK, batch)) => synod_codec::decode::<batch::Batch>(batch)
                 .is_ok_and(|batch| batch.changes.iter().all(batch::Change::uses_disk_reserve)),
-            // These commands revoke, or admit the machine that replaces a full one.
+            // A full disk must not block a revocation, or the admission of a replacement machine.
             Some((&crate::trust::MARK, _)) => true,
             _ => synod_codec::decode(command)
                 .is_ok_and(|command| batch::Change::Command(command).uses_disk_reserve()),

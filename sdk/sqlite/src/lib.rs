@@ -49,7 +49,7 @@ pub enum Value {
     Blob(Vec<u8>),
 }
 
-/// One statement with its parameters.
+/// The text of an SQL statement, and its parameters.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Statement(pub String, pub Vec<Value>);
 

@@ -138,7 +138,7 @@ pub(super) fn read_version<T: DeserializeOwned>(
     let translated;
     let stored = match encoded {
         Encoded::Named(bytes) => Stored::parse(bytes)?,
-        // A value without names has version 0, so the schema of a later version says nothing about it.
+        // A value without names has version 0, so the schema of a later version does not describe it.
         Encoded::Released(bytes) if own.is_same(released) || released.version > 0 => {
             Stored::released(bytes)
         }

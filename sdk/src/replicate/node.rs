@@ -1,4 +1,4 @@
-//! One replica, as its program operates it.
+//! The handle with which a program starts, observes and operates its replica.
 
 use std::io;
 use std::path::Path;

@@ -125,8 +125,8 @@ impl GroupSnapshots {
         Self { writer, threads: Vec::new() }
     }
 
-    /// Writes `frozen` on a new thread, which reports the result of task `id` to the core. `is_empty`
-    /// says that it only stands for a state on disk.
+    /// Writes `frozen` on a new thread, which reports the result of task `id` to the core. With
+    /// `is_empty`, the snapshot only records that a state on disk is durable.
     pub(crate) fn write(&mut self, id: TaskId, frozen: Frozen, is_empty: bool) {
         let writer = self.writer.clone();
         let state = writer.memory.account().state();

@@ -35,7 +35,7 @@ impl Verified {
         Self::unless_ended(addresses, token).await?.map_err(rejected)
     }
 
-    /// The inner error says why a token of this cluster is no longer valid.
+    /// The inner error is the reason why a token of this cluster is no longer valid.
     pub(super) async fn unless_ended(
         addresses: &[String],
         token: &Token,

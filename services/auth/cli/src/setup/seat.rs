@@ -97,7 +97,7 @@ async fn wait_for_start(address: &str, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Whether the machine's roster says that the node has become a member.
+/// Whether the machine's roster lists the node as a member.
 pub(super) fn is_seated(home: &Home, node: &Node) -> bool {
     let is_own = |holder: &Holder| match holder {
         Holder::Member { node: id, pending_until_s, .. } => {
