@@ -1,5 +1,6 @@
 //! Delivers a request to the leader, over pooled connections or within the process.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -9,6 +10,7 @@ use serde::de::DeserializeOwned;
 use synod_io::sync::lock;
 use synod_net::{Error, Failover, Outcome, Retry};
 use synod_tls::Connector;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::messages::MAX_RESULT_BYTES;
@@ -16,7 +18,7 @@ use super::replica::Replica;
 use super::wire::{
     Connection, Declined, Group, Hello, Protocol, Reply, Request, Welcome, framed, receive,
 };
-use crate::Cluster;
+use crate::{Cluster, NodeId};
 
 /// Pause after all nodes have been tried, for example during an election.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -60,6 +62,21 @@ impl Dialler {
             _ => Error::new(Outcome::NotSent, address, error),
         })?;
         link.map_err(|declined| declined_by(address, declined))
+    }
+
+    /// Connects to all nodes but `own` at once. Returns the links of those that answer in time.
+    pub(super) async fn open_others(
+        &self,
+        nodes: &BTreeMap<NodeId, String>,
+        own: NodeId,
+    ) -> Vec<Link> {
+        let deadline = Instant::now() + CONNECT_TIMEOUT;
+        let mut opening = JoinSet::new();
+        for (_, address) in nodes.iter().filter(|(node, _)| **node != own) {
+            let (dialler, address) = (self.clone(), address.clone());
+            opening.spawn(async move { dialler.open(&address, deadline).await });
+        }
+        opening.join_all().await.into_iter().flatten().collect()
     }
 
     async fn greet<T: DeserializeOwned>(

@@ -14,8 +14,6 @@ use synod_net::{Port, SharedPorts};
 use synod_runtime::{AnyNode, Endpoints, Lock, NodeConfig, Resolver, start_mixed};
 use synod_tls::{Connector, Mode};
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use super::config::GROUP;
 use super::connections::Dialler;
@@ -32,8 +30,6 @@ use crate::peers::{self, invalid};
 
 /// Interval between reads of the certificates and the revocation list.
 const TLS_REFRESH: Duration = Duration::from_secs(1);
-/// Time that the peers of a new directory have to name their group.
-const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The stack on which the data is decoded at a start, which is that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
 
@@ -190,24 +186,15 @@ fn open(
 /// The id for a new directory. After a recovery or a restore, only the running members know it.
 fn discover(config: &Config, dialler: &Dialler) -> io::Result<ClusterId> {
     let of_name = cluster_id(&config.name);
-    let ask_all = async {
-        let deadline = Instant::now() + DISCOVERY_TIMEOUT;
-        let mut asking = JoinSet::new();
-        for (_, address) in config.peers.iter().filter(|(id, _)| *id != config.id.0) {
-            let (dialler, address) = (dialler.clone(), address.clone());
-            asking.spawn(async move { dialler.open(&address, deadline).await.ok()?.group });
-        }
-
-        // A survivor of the lost group may still run, but it has no leader.
-        let groups = asking.join_all().await.into_iter().flatten();
-        let best = groups.max_by_key(|group| (group.leader.is_some(), group.cluster != of_name.0));
-        best.map_or(of_name, |group| ClusterId(group.cluster))
-    };
-
     let runtime = synod_io::task::runtime()?;
-    let cluster = synod_io::task::block_on(&runtime, ask_all);
+    let links =
+        synod_io::task::block_on(&runtime, dialler.open_others(&config.addresses(), config.id));
     runtime.shutdown_background();
-    Ok(cluster)
+
+    // A survivor of the lost group may still run, but it has no leader.
+    let groups = links.into_iter().filter_map(|link| link.group);
+    let best = groups.max_by_key(|group| (group.leader.is_some(), group.cluster != of_name.0));
+    Ok(best.map_or(of_name, |group| ClusterId(group.cluster)))
 }
 
 fn serve(

@@ -89,19 +89,9 @@ async fn find_rival(replica: &Replica) -> Option<NodeId> {
     if replica.cluster == cluster_id(&replica.name) || !replica.is_only_member() {
         return None;
     }
-    let deadline = Instant::now() + TIMEOUT;
-    let mut asking = JoinSet::new();
-    for address in replica
-        .peers
-        .iter()
-        .filter(|(node, _)| **node != replica.welcome.node)
-        .map(|(_, address)| address.clone())
-    {
-        let dialler = replica.dialler.clone();
-        asking.spawn(async move { dialler.open(&address, deadline).await.ok() });
-    }
     let is_rival = |group: Group| group.cluster != replica.cluster.0 && group.leader.is_some();
-    let mut links = asking.join_all().await.into_iter().flatten();
+    let mut links =
+        replica.dialler.open_others(&replica.peers, replica.welcome.node).await.into_iter();
     links.find(|link| link.group.is_some_and(is_rival)).map(|link| link.welcome.node)
 }
 
