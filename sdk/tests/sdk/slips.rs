@@ -28,7 +28,10 @@ async fn a_first_node_that_founds_its_group_again_serves_nothing() {
     until(|| group.nodes[&2].status().members.iter().find(|member| !member.is_connected).map(drop))
         .await;
 
+    // By now the others redial at their longest interval.
+    tokio::time::sleep(Duration::from_secs(2)).await;
     group.restart(1);
+    assert!(group.nodes[&1].client::<Ledger>(Duration::from_secs(4)).write(Push(2)).await.is_err());
     problem(&group.nodes[&1], "two groups").await;
     assert_eq!(group.client::<Ledger>().read(()).await.unwrap(), [1]);
     assert!(group.nodes[&1].client::<Ledger>(BRIEF).write(Push(2)).await.is_err());
