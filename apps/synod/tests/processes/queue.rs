@@ -252,6 +252,26 @@ async fn a_worker_finishes_its_task_after_one_signal_and_gives_it_back_after_two
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
+async fn sigterm_to_a_worker_and_its_command_does_not_count_against_the_task() {
+    let cluster = Cluster::start_with(1, SERVICES).await;
+    expect_all(&cluster, &[("queue limit 1", 0, ""), ("queue push task", 0, "")]);
+
+    // Without the worker's own signal, the same end of the command is a failure.
+    for (is_worker_stopped, state) in [(true, "waiting"), (false, "dead")] {
+        let worker = start_worker(&cluster, "--silence 10m --wait 1s", WAITS);
+        let command = started(&cluster, "task").await;
+        fs::remove_file(cluster.path("task")).unwrap();
+        if is_worker_stopped {
+            signal(worker.id(), Signal::TERM).unwrap();
+        }
+        signal(command, Signal::TERM).unwrap();
+        assert_eq!(finish(worker).await.code, Some(0));
+        assert_eq!(objects(&cluster, "queue ls -q default", 0)[0]["state"], state);
+    }
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
 async fn a_command_ends_with_its_task_its_cluster_and_its_worker() {
     let mut cluster = Cluster::start_with(1, SERVICES).await;
     expect(&cluster, "queue push purged", 0);

@@ -1,5 +1,6 @@
 //! `synod queue work`: takes tasks, and runs a command for each while it keeps the attempt alive.
 
+use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
@@ -185,7 +186,7 @@ impl Worker {
                     return Err(Failure::usage("the command cannot be started, so the task was given back"));
                 }
                 let cannot = |error| Failure::new(Exit::Fatal, format!("cannot wait for the command: {error}"));
-                return status.map(Ending::Exited).map_err(cannot);
+                return Ok(self.ending(status.map_err(cannot)?).await);
             }
             why = self.keep_alive(offer.attempt, confirmed) => Ending::Lost(why),
             _ = phase.wait_for(|phase| *phase == Phase::Aborting) => Ending::Aborted,
@@ -198,6 +199,22 @@ impl Worker {
         command.signal(Signal::KILL);
         command.wait().await.ok();
         Ok(ending)
+    }
+
+    /// Judges the exit of a command. A supervisor may send SIGTERM to the worker and its command at
+    /// once, as systemd does by default. The task is not to blame for that.
+    async fn ending(&self, status: ExitStatus) -> Ending {
+        // A shell reports the signal that ended its child as an exit code.
+        let term = Signal::TERM.as_raw();
+        let is_terminated = status.signal() == Some(term) || status.code() == Some(128 + term);
+
+        // The command may get its signal first.
+        let mut phase = self.phase.clone();
+        let stopping = phase.wait_for(|phase| *phase != Phase::Working);
+        match is_terminated && timeout(SAME_SIGNAL, stopping).await.is_ok() {
+            true => Ending::Aborted,
+            false => Ending::Exited(status),
+        }
     }
 
     /// Extends the attempt three times per period. Returns once it is lost, with the reason.
