@@ -34,29 +34,41 @@ pub(crate) async fn exec(
 
     let end = tokio::select! {
         end = copy_output(&mut reader) => end.map_err(broken)?,
-        never = copy_input(&mut writer, has_input) => match never {},
+        error = copy_input(&mut writer, has_input) => {
+            let what = format!("cannot read standard input: {error}; the program is killed");
+            return Err(Failure::new(Exit::Unknown, what));
+        }
     };
     // The thread that reads the input cannot be stopped, and `Exit` has no room for a program's code.
     std::process::exit(end.map_err(|why| Failure::new(Exit::NotDone, why))?.into())
 }
 
-async fn copy_input(
-    writer: &mut Framed<impl AsyncWrite + Unpin>,
-    has_input: bool,
-) -> std::convert::Infallible {
+/// Returns only if the input cannot be read.
+async fn copy_input(writer: &mut Framed<impl AsyncWrite + Unpin>, has_input: bool) -> io::Error {
     let (chunks, mut read) = mpsc::channel(1);
     std::thread::spawn(move || {
         let mut buffer = vec![0; CHUNK_BYTES];
+        let mut next = || match io::stdin().read(&mut buffer) {
+            Ok(0) => None,
+            read => Some(read.map(|count| buffer[..count].to_vec())),
+        };
         while has_input
-            && let Ok(count @ 1..) = io::stdin().read(&mut buffer)
-            && chunks.blocking_send(buffer[..count].to_vec()).is_ok()
+            && let Some(chunk) = next()
+            && chunks.blocking_send(chunk).is_ok()
         {}
     });
 
-    // The receiving half reports a broken connection.
-    while let Some(chunk) = read.recv().await
-        && send(writer, &ToProgram::Input(chunk)).await.is_ok()
-    {}
+    while let Some(chunk) = read.recv().await {
+        let sent = match chunk {
+            Ok(chunk) => send(writer, &ToProgram::Input(chunk)).await,
+            // The program must not take a part of its input for the whole.
+            Err(error) => return error,
+        };
+        // The receiving half reports a broken connection.
+        if sent.is_err() {
+            break;
+        }
+    }
     send(writer, &ToProgram::Input(Vec::new())).await.ok();
     std::future::pending().await
 }

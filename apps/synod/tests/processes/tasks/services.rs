@@ -232,6 +232,10 @@ secret_files.KEY = 'web/tls key'"#;
     let failed = tasks(&cluster, "exec web", "echo no >&2; exit 7");
     assert_eq!((failed.code, &*failed.err), (Some(7), "no\n"));
     assert!(tasks(&cluster, "exec web ./nothing", "").err.contains("cannot run ./nothing"));
+    // A folder can be opened, but not read.
+    let mut unread = cluster.command(&["tasks", "exec", "web", "cat"]);
+    let unread = unread.stdin(fs::File::open(cluster.path("")).unwrap()).output().unwrap();
+    assert_eq!(unread.status.code(), Some(4), "{unread:?}");
     fs::write(cluster.path("input"), "x".repeat(3 << 20)).unwrap();
     let input = Stdio::from(fs::File::open(cluster.path("input")).unwrap());
     assert_eq!(
