@@ -236,6 +236,7 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
         if self.is_command_proven() {
             self.fitness.record_evidence();
         }
+        self.fitness.check_program(self.config, self.running.is_some());
         let health = self.fitness.health();
         self.own.send_if_modified(|own| std::mem::replace(&mut own.health, health) != health);
 

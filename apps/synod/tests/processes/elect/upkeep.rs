@@ -156,3 +156,31 @@ async fn nodes_whose_own_names_resolve_to_loopback_reach_each_other() {
         .await;
     }
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_standby_without_its_commands_file_is_sick_and_a_leader_keeps_working() {
+    let mut group = Group::new();
+    let shell = group.path("shell");
+    std::os::unix::fs::symlink("/bin/sh", &shell).unwrap();
+    for node in 1..=2 {
+        let mut command = crate::cluster::synod(group.dir.path());
+        command.args(["elect", "--id", &node.to_string(), "--peers", &group.peers]);
+        command.args(["--timeout-ms", "4000", "--", "./shell", "-c", COMMAND]);
+        group.spawn(node, command);
+    }
+    let (_, leader) = group.started(0).await;
+    let standby = 3 - leader;
+    let health = |status: &serde_json::Value, node: u64| {
+        status["members"][node as usize - 1]["health"].clone()
+    };
+
+    std::fs::remove_file(&shell).unwrap();
+    let status = group.status(leader, |status| health(status, standby) == "sick").await;
+    assert!(status["active"] == true && health(&status, leader) == "healthy", "{status}");
+    assert!(group.ask(standby, "status").out.contains("./shell was not found"));
+    assert_eq!(group.ask(leader, &format!("handover --to {standby}")).code, Some(3));
+
+    std::os::unix::fs::symlink("/bin/sh", &shell).unwrap();
+    group.status(leader, |status| health(status, standby) == "healthy").await;
+}

@@ -1,9 +1,11 @@
-//! This node's fitness to lead, from its check, its network links and the failures of its command.
+//! This node's fitness to lead, from its check, its program, its network links and the failures of its command.
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use synod_io::process::is_executable;
 use tracing::warn;
 
 use crate::check::{Check, Verdict};
@@ -14,6 +16,8 @@ use crate::{address, backoff};
 
 /// Minimum interval between looks at the network link.
 const LINK_INTERVAL: Duration = Duration::from_millis(100);
+/// Minimum interval between searches for the program.
+const PROGRAM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The number of consecutive early failures after which time alone no longer ends the recovery.
 const MAX_FAILURES: u64 = 2;
@@ -33,6 +37,8 @@ pub(super) struct Fitness {
     pub(super) addresses: Vec<(IpAddr, String)>,
     /// An interface that had no link, and when that was read.
     link: Option<(Option<String>, Instant)>,
+    /// The command's program, if it could not be started at the last search, and the time of that search.
+    missing_program: (Option<OsString>, Instant),
     /// Whether the last verdict of the node's check was a failure.
     has_check_failed: bool,
     /// Whether the recovery lasts until there is evidence that the command works.
@@ -61,6 +67,7 @@ impl Fitness {
             check: options.checks.node.as_deref().map(start),
             addresses,
             link: None,
+            missing_program: (None, Instant::now()),
             has_check_failed: false,
             needs_evidence: false,
             is_last_resort: false,
@@ -77,6 +84,18 @@ impl Fitness {
         fitness
     }
 
+    /// Looks for the program that a takeover would start. A command that runs no longer needs its
+    /// file, so an upgrade of that file must not stop it.
+    pub(super) fn check_program(&mut self, config: &Config, is_running: bool) {
+        if is_running {
+            self.missing_program.0 = None;
+        } else if self.missing_program.1.elapsed() >= PROGRAM_INTERVAL {
+            let program = config.command.as_ref().and_then(|command| command.words.first());
+            let missing = program.filter(|program| !is_executable(program));
+            self.missing_program = (missing.cloned(), Instant::now());
+        }
+    }
+
     /// Determines the node's health, and logs a change of it.
     pub(super) fn health(&mut self) -> Health {
         let verdict = self.check.as_ref().map_or(Verdict::Passing, Check::verdict);
@@ -84,7 +103,13 @@ impl Fitness {
         let sickness = match verdict {
             Verdict::Pending => return Health::Sick,
             Verdict::Failing(why) => Some(format!("--check-node fails: {why}")),
-            Verdict::Passing => self.lost_link().map(|name| format!("{name} has no link")),
+            Verdict::Passing => match &self.missing_program.0 {
+                Some(program) => Some(format!(
+                    "the program {} was not found or is not executable",
+                    program.display()
+                )),
+                None => self.lost_link().map(|name| format!("{name} has no link")),
+            },
         };
         if sickness != self.sickness {
             match &sickness {
