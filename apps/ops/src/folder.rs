@@ -158,6 +158,23 @@ impl Contents {
         contents.backups.sort_by_key(|backup| Reverse(backup.summary.taken_ms));
         Ok(contents)
     }
+
+    /// Moves the backups that lack a pack to `damage`. Call it after the lists were read, since a
+    /// list is written after its packs.
+    pub(crate) fn require_packs(&mut self, dir: &Path) -> io::Result<()> {
+        let packs = match Packs::of(dir).ids() {
+            Err(error) if error.kind() == ErrorKind::NotFound => BTreeSet::new(),
+            ids => BTreeSet::from_iter(ids?),
+        };
+        let lacks_pack = |backup: &mut Backup| backup.needs.keys().any(|id| !packs.contains(id));
+        for Backup { path, .. } in self.backups.extract_if(.., lacks_pack) {
+            // The writer may have deleted the list and its packs just now.
+            if path.exists() {
+                self.damage.push(format!("{}: a pack of this backup is missing", path.display()));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// A message for each list in the folder that cannot be read.

@@ -170,6 +170,9 @@ impl Schedule {
         };
         let cluster = format!("{:016x}", self.node.cluster);
         contents.backups.retain(|backup| backup.summary.cluster == cluster);
+
+        // A restore reads the packs, so a list alone neither counts as a backup nor delays the next.
+        contents.require_packs(&self.dir).map_err(|error| unwritten(&self.dir, &error))?;
         Ok(lock(&self.progress).update(contents, clock::now_ms()))
     }
 

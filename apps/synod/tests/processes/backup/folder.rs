@@ -114,6 +114,22 @@ async fn scheduled_backups_report_a_missing_volume_and_go_on_without_the_leader(
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
+async fn a_scheduled_backup_that_has_lost_its_pack_is_reported_and_taken_again() {
+    let outside = tempfile::tempdir().unwrap();
+    let folder = outside.path();
+    let cluster = Cluster::start_with(1, &schedule(folder).replace("keep = 2", "keep = 999")).await;
+    let first = until("a backup is there", async || files(folder, "list").into_iter().min()).await;
+    fs::remove_file(files(&folder.join("packs"), "pack").into_iter().min().unwrap()).unwrap();
+    let verify = |path: &Path| cluster.synod(&["backup", path.to_str().unwrap(), "--verify"]).code;
+    assert_eq!(verify(&first), Some(6));
+
+    let is_reported = || get(&cluster.https[0], "/metrics").contains("backup_damaged");
+    until("the damage is reported", async || is_reported().then_some(())).await;
+    until("the newest backup is whole", async || (verify(folder) == Some(0)).then_some(())).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
 async fn a_cluster_that_starts_empty_under_its_old_id_displaces_no_backup() {
     let mut cluster = Cluster::start(1).await;
     let backups = ["backup folder --keep 1", "backup saved"];
