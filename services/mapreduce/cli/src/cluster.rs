@@ -8,7 +8,7 @@ use synod_cli::outln;
 use synod_cli::output::{print_json, table};
 use synod_mapreduce_client::Outcome;
 use synod_mapreduce_runner::cluster::{Cluster, ClusterError};
-use synod_mapreduce_runner::{Spec, Status};
+use synod_mapreduce_runner::{Spec, State, Status};
 
 use crate::place::PlaceArgs;
 use crate::progress::Progress;
@@ -50,9 +50,7 @@ fn manage(place: &PlaceArgs, job: Job) -> Result<Exit> {
             Ok(show::print_logs(logs))
         }
         Job::Cancel { id: None, json, .. } | Job::Resume { id: None, json } => {
-            let what =
-                "name the job: a cluster's latest job may be someone else's; nothing was changed";
-            Err(Failure::usage(what).in_json(json))
+            Err(needs_id().in_json(json))
         }
         Job::Cancel { id, if_exists, json, .. } => {
             cancel(&connect(json)?, id.as_deref(), if_exists, json)
@@ -68,6 +66,25 @@ fn manage(place: &PlaceArgs, job: Job) -> Result<Exit> {
             Err(Failure::usage("this command works only with --run-on local; nothing was changed"))
         }
     }
+}
+
+fn needs_id() -> Failure {
+    Failure::usage(
+        "name the job: a cluster's latest job may be someone else's; nothing was changed",
+    )
+}
+
+/// Cancels a job if it runs, and returns its number and state. A job that has ended keeps its files,
+/// which may be the only copy of its result.
+pub(crate) fn stop(place: &PlaceArgs, id: Option<&str>) -> Result<(String, State)> {
+    let id = id.ok_or_else(needs_id)?;
+    let cluster = connect(place, None)?;
+    let Status { id, state, .. } = find(&cluster, Some(id), false)?;
+    if state != State::Running {
+        return Ok((id, state));
+    }
+    cluster.cancel(&id).map_err(failure(false))?;
+    Ok((id, State::Cancelled))
 }
 
 /// Runs a job to its end.

@@ -12,6 +12,7 @@ mod progress;
 mod show;
 mod spark;
 mod stdin;
+mod stop;
 mod table_args;
 mod worker;
 
@@ -32,7 +33,19 @@ pub struct JobArgs {
     #[command(flatten)]
     place: PlaceArgs,
     #[command(subcommand)]
-    job: Job,
+    job: Command,
+}
+
+/// All subcommands. [`Job`] is public and exhaustive, so it cannot gain any.
+#[derive(Subcommand, Debug)]
+enum Command {
+    #[command(flatten)]
+    Job(Box<Job>),
+    /// End a running job, and keep what it has finished; `cancel` frees that
+    ///
+    /// A job on this machine continues with `resume`. A job that runs on a cluster or on Spark cannot
+    /// pause, and is cancelled. A job that does not run is left as it is.
+    Stop(stop::StopArgs),
 }
 
 /// The subcommands of `synod job`.
@@ -69,7 +82,7 @@ pub enum Job {
         task: Option<String>,
     },
     /// Cancel a job and free its disk space
-    #[command(visible_aliases = ["stop", "kill"])]
+    #[command(visible_alias = "kill")]
     Cancel {
         /// The job's number; by default the latest job
         id: Option<String>,
@@ -137,6 +150,10 @@ fn find_nodes_like_other_commands() {
 pub fn run(args: JobArgs) -> Result<Exit> {
     find_nodes_like_other_commands();
     let JobArgs { place, job } = args;
+    let job = match job {
+        Command::Job(job) => *job,
+        Command::Stop(args) => return stop::run(&place, &args),
+    };
     match &job {
         Job::Worker(_) if Launch::is_worker() => Launch::serve(),
         Job::Worker(args) => return worker::run(&place, args),
@@ -150,12 +167,14 @@ pub fn run(args: JobArgs) -> Result<Exit> {
     match &place.run_on {
         RunOn::Cluster => cluster::run(&place, job),
         _ if matches!(job, Job::Workers { .. }) => cluster::run(&place, job),
-        _ if place.cluster.is_some() || place.staging.is_some() => Err(Failure::usage(
-            "--cluster and --staging need --run-on cluster; nothing was changed",
-        )),
+        _ if place.cluster.is_some() || place.staging.is_some() => Err(needs_cluster()),
         RunOn::Local => run_locally(job),
         RunOn::Spark(master) => spark::run(master.as_str(), job),
     }
+}
+
+fn needs_cluster() -> Failure {
+    Failure::usage("--cluster and --staging need --run-on cluster; nothing was changed")
 }
 
 fn run_locally(job: Job) -> Result<Exit> {

@@ -47,7 +47,7 @@ pub(super) fn statuses(statuses: &[Status], json: bool) -> Exit {
     Exit::Done
 }
 
-fn named(state: State) -> &'static str {
+pub(super) fn named(state: State) -> &'static str {
     match state {
         State::Running => "running",
         State::Interrupted => "interrupted",
@@ -73,6 +73,14 @@ pub(super) fn one(status: &Status, json: bool) -> Exit {
     }
     if let (Some(output), State::Done) = (&status.output, status.state) {
         outln!("{} in {}", size(status.output_bytes), output.display());
+        // The command that waits for a cluster's job fetches a local result, and may have been killed.
+        if status.local_maps.is_some() && output.is_absolute() && !output.exists() {
+            outln!(
+                "that folder is not on this machine; if the result was never fetched, `synod job \
+                 resume {} --run-on cluster` fetches it",
+                status.id
+            );
+        }
     }
     if let Some(local) = status.local_maps {
         outln!("{local} of {} finished maps ran on a host of their input", status.maps.done);

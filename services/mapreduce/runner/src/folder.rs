@@ -24,6 +24,10 @@ use crate::{JobError, Kind};
 const STATUS: &str = "status.json";
 const LOCK: &str = "lock";
 const CANCEL: &str = "cancel";
+/// Asks the coordinator to end, and to keep the finished tasks.
+const STOP: &str = "stop";
+/// Maximum time for a coordinator to follow that request.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of recent jobs that are kept. Older jobs are kept only if they can be resumed.
 const MAX_JOBS: usize = 200;
 /// Maximum time to wait for commands that only test the lock of a job.
@@ -273,6 +277,33 @@ impl Job {
         status.state = State::Cancelled;
         self.write_status(&status);
         Ok(false)
+    }
+
+    /// Interrupts the job if it runs, and keeps its finished tasks for a resume. Returns its new status.
+    ///
+    /// # Errors
+    /// If the job's folder cannot be written, or its coordinator does not react.
+    pub fn stop(&self) -> Result<Status, JobError> {
+        if self.is_coordinated() {
+            let path = self.folder.join(STOP);
+            fs::write(&path, "").map_err(JobError::system(format!("write {}", path.display())))?;
+            let deadline = Instant::now() + STOP_TIMEOUT;
+            while self.is_coordinated() && Instant::now() < deadline {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+
+            // A request that is left over would stop the next resume.
+            if self.is_stopped() && self.is_coordinated() {
+                let what = format!("job {} does not react; nothing was changed", self.id);
+                return Err(JobError::new(Kind::Failed, what));
+            }
+        }
+        self.status()
+    }
+
+    /// Whether a stop was requested. Consumes the request.
+    pub(crate) fn is_stopped(&self) -> bool {
+        fs::remove_file(self.folder.join(STOP)).is_ok()
     }
 
     /// Whether cancellation was requested. Consumes the request.

@@ -88,17 +88,17 @@ struct Coordinator<'a> {
 }
 
 impl Coordinator<'_> {
-    /// Coordinates until the job is over.
+    /// Coordinates until the job is over. Returns `None` if it was stopped.
     fn coordinate(
         &mut self,
         events: &Receiver<WorkerEvent>,
         watch: &mut dyn FnMut(&Status),
-    ) -> Result<End, JobError> {
+    ) -> Result<Option<End>, JobError> {
         let mut stalls = Stalls::default();
         loop {
             self.perform_actions()?;
             if let Some(end) = self.end.take() {
-                return Ok(end);
+                return Ok(Some(end));
             }
             self.pool.fill(self.driver.engine())?;
             match events.recv_timeout(wait_time(&self.driver, STATUS_INTERVAL)) {
@@ -122,6 +122,9 @@ impl Coordinator<'_> {
                 }
                 // The status must not show a result that is not in the journal yet.
                 self.perform_actions()?;
+                if self.job.is_stopped() {
+                    return Ok(self.end.take());
+                }
                 let mut status = self.status();
                 stalls.mark(&mut status);
                 self.job.write_status(&status);
@@ -149,22 +152,30 @@ impl Coordinator<'_> {
     }
 
     /// Stops all workers, and publishes the result if there is one. Intermediate files are kept
-    /// only if the job failed.
-    fn finish(&mut self, ended: Result<End, JobError>) -> (Status, Result<(), JobError>) {
+    /// only if the job failed or was stopped.
+    fn finish(&mut self, ended: Result<Option<End>, JobError>) -> (Status, Result<(), JobError>) {
         self.pool.kill_all();
         let mut status = self.status();
         (status.left_ms, status.page) = (None, None);
         status.workers.clear();
         let tasks = self.driver.engine().tasks().expect("this node is the coordinator");
         let result = match ended {
-            Ok(End::Done) => publish(self.plan, tasks).map(|bytes| {
+            Ok(Some(End::Done)) => publish(self.plan, tasks).map(|bytes| {
                 (status.state, status.output_bytes) = (State::Done, bytes);
             }),
-            Ok(End::Cancelled) => {
+            Ok(Some(End::Cancelled)) => {
                 let what = format!("job {} was cancelled; nothing was written", self.job.id);
                 Err(JobError::new(Kind::Cancelled, what))
             }
-            Ok(End::Failed(attempt, failure)) => Err(result::failed(self.plan, attempt, &failure)),
+            Ok(Some(End::Failed(attempt, failure))) => {
+                Err(result::failed(self.plan, attempt, &failure))
+            }
+            Ok(None) => {
+                status.state = State::Interrupted;
+                let what =
+                    format!("job {0} was stopped; `synod job resume {0}` continues it", status.id);
+                return (status, Err(JobError::new(Kind::Cancelled, what)));
+            }
             Err(error) => Err(error),
         };
         if let Err(error) = &result {

@@ -310,3 +310,30 @@ async fn a_worker_stays_with_its_founding() {
     cluster.ready().await;
     site.printed(&["count", "book-*.txt"]);
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_stop_keeps_a_result_that_was_never_fetched_and_cancels_a_running_job() {
+    let (_cluster, site) = start(1, SHARING).await;
+    site.write("in", "a\n");
+    site.shared_program("map", "until [ -e go ]; do sleep 0.05; done; cat");
+    let reach = |id: &str, state: &str| {
+        site.until(state, |status| (status["id"] == id && status["state"] == state).then_some(()));
+    };
+
+    let cancelled = site.start(&words("run --map ./map -i in -o out"));
+    reach("1", "running");
+    (0..2).for_each(|_| assert_eq!(site.printed(&words("stop 1")), b"job 1 is cancelled\n"));
+    assert_eq!(cancelled.wait_with_output().unwrap().status.code(), Some(3));
+
+    let mut killed = site.start(&words("run --map ./map -i in -o out"));
+    reach("2", "running");
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    site.write("go", "");
+    reach("2", "done");
+    let status = String::from_utf8(site.printed(&["status"])).unwrap();
+    assert!(status.contains("resume 2 --run-on cluster` fetches it"), "{status}");
+    assert_eq!(site.printed(&words("stop 2")), b"job 2 is done\n");
+    assert_eq!(site.done(&words("resume 2")), ["a"]);
+}

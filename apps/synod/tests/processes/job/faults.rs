@@ -127,3 +127,22 @@ fn a_cancelled_job_leaves_nothing() {
     assert!(!site.path("out").exists() && !site.path(".out.job-1").exists());
     assert_eq!(site.status()["state"], "cancelled");
 }
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn a_stopped_job_keeps_its_finished_tasks_and_can_be_stopped_again() {
+    let site = Site::with_books();
+    let job = slow_count(&site);
+    site.until("all maps are done", |status| (status["maps"]["done"] == 8).then_some(()));
+    for _ in 0..2 {
+        let stopped: Value = serde_json::from_slice(&site.printed(&["stop", "--json"])).unwrap();
+        assert_eq!(stopped["state"], "interrupted");
+    }
+    assert_eq!(job.wait_with_output().unwrap().status.code(), Some(3));
+
+    // A map that ran again would fail now.
+    site.program("map", "exit 1");
+    site.write("go", "");
+    assert_eq!(site.done(&["resume"]), site.counted());
+    assert_eq!(site.printed(&["stop"]), b"job 1 is done\n");
+}

@@ -175,7 +175,7 @@ impl Run<'_> {
                     Event::Result(parts) => return Ok(parts),
                 }
             }
-            if watcher.wants_stop() || self.job.is_cancelled() {
+            if watcher.wants_stop() || self.job.is_cancelled() || self.job.is_stopped() {
                 let what = format!("job {} was cancelled; nothing was written", self.job.id);
                 return Err(JobError::new(Kind::Cancelled, what));
             }
