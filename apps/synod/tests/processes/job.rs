@@ -2,6 +2,7 @@
 //!
 //! [`lab`] has the tests of the first lab of MIT's course on distributed systems; [`faults`] has what they lack.
 
+mod chains;
 mod cluster;
 mod confinement;
 mod faults;

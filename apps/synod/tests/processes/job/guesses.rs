@@ -1,9 +1,5 @@
 //! Input that allows several readings: the job refuses it, or names the flag that settles it.
 
-use std::collections::BTreeSet;
-
-use synod_engine::Random;
-
 use super::Site;
 
 /// The standard output and standard error of a job over a file with this name and text.
@@ -127,43 +123,60 @@ fn sorting_a_csv_file_keeps_its_header_on_top_and_its_records_whole() {
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn jobs_read_the_output_of_others_whatever_the_keys() {
-    let mut random = Random::new(1);
-    for round in 0..12 {
-        // In every other round, the unusual keys come after the records that decide the format.
-        let parts = ["z", " ", "\t", "\"", "#", "360", ",", "\n"];
-        let start = if round % 2 == 0 { "" } else { "z" };
-        let mut key = || String::from_iter((0..3).map(|_| parts[random.below(8) as usize]));
-        let mut keys = Vec::from_iter((0..60).map(|_| start.to_owned() + &key()));
-        keys.extend((0..40).map(|number| format!("item{number}")));
-        let records = keys.iter().map(|key| format!("\"{}\",2\n", key.replace('"', "\"\"")));
-        let table = "key,value\n".to_owned() + &String::from_iter(records);
-        let distinct = BTreeSet::from_iter(&keys).len();
-
-        let output = |text: &str, command: &str| over("in", text, command).0;
-        let total = |text: &str, column: &str| {
-            let summed = output(text, &format!("sum --value {column}"));
-            let mut fields = summed.lines().nth(1).unwrap_or_default().split('\t');
-            [(); 2].map(|()| fields.next().and_then(|field| field.parse::<usize>().ok()))
-        };
-        let counted = output(&table, "count -c key");
-        let top = output(&table, "top -n 100 -c key");
-        let sorted = output(&counted, "sort -n -c 2");
-        let found = output(&counted, "grep . -c 2");
-        for text in [&counted, &top, &sorted, &found] {
-            assert_eq!(total(text, "2"), [Some(distinct), Some(100)], "{text:?}");
-            assert_eq!(total(&output(text, "count -c 1"), "2"), [Some(distinct); 2], "{text:?}");
-        }
-        let summed = output(&table, "sum --by key --value value");
-        assert_eq!(total(&summed, "sum"), [Some(distinct), Some(200)], "{summed:?}");
-    }
-}
-
-#[test]
-#[ignore = "ci: starts real processes"]
 fn a_late_record_that_lacks_the_tabs_of_the_first_is_refused() {
     let text = "a\t1\n".repeat(40) + "b 2\n";
     assert!(over("in", &text, "sum --value 2").1.contains("expected 2 fields"));
     assert!(over("in", &text, "sum --value 2 --format text").0.contains("41\t42"));
     assert_eq!(over("in", "a\t\t1\n", "count -c 2").0, "1\t1\n");
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn a_late_record_that_contradicts_a_guess_causes_a_warning() {
+    // The first records fill more than the 256 KiB that are searched for quotes.
+    let filler = "a".repeat(100);
+    for (name, header, usual, late, command, note, remedy) in [
+        ("in", "", "_ 1", "Xbox 360 1", "sum --value 2", "unlike the first", "--format text"),
+        ("in", "", "_", "Xbox 360", "count -c 1", "unlike the first", "--format text"),
+        ("in", "", "_ 1", "Xbox 360\t1", "count -c 1", "unlike the first", "--format text"),
+        ("in", "k|v\n", "_|1", "a|2|1", "sum --value v --format text", "unlike", "--separator |"),
+        ("in", "", "_\t1", "\"a\t1\nb\"\t1", "sum --value 2", "quotes may", "--tsv --no-header"),
+        ("in", "", "_\t1", "\"a\"\t1", "count -c 1", "quotes may", "--tsv --no-header"),
+        ("in", "k,v\n", "_,1", "a \\\"b\\\",1", "count -c k", "an escape", "--escape \\"),
+        ("in.csv", "Oslo,open\n", "_,1", "Rome,open", "count -c 1", "a header", "--no-header"),
+    ] {
+        let start = header.to_owned() + &format!("{usual}\n").replace('_', &filler).repeat(3_000);
+        assert_eq!(over(name, &start, command).1, "", "{usual:?} alone");
+
+        let text = format!("{start}{late}\n");
+        let errors = over(name, &text, &format!("{command} --split 100K")).1;
+        assert!(errors.contains("warning") && errors.contains(note), "{late:?}: {errors}");
+        assert_eq!(over(name, &text, &format!("{command} {remedy}")).1, "", "{late:?} {remedy}");
+    }
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn ordinary_irregular_text_causes_no_warning() {
+    let log = "GET /a 200\nGET /b 404 not found\n".repeat(20) + "\tGET /c 200\nGET\t/d\t200\n";
+    assert_eq!(over("in", log, "count -c 3"), ("200\t22\n404\t20\n".into(), String::new()));
+    let padded = "a 1\n".repeat(40) + " b  2 \r\n";
+    assert_eq!(over("in", padded, "count -c 2"), ("1\t40\n2\t1\n".into(), String::new()));
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn counts_of_words_with_quotes_and_of_unusual_keys_add_up() {
+    let late = "a\t1\n".repeat(40) + "\"Hello,\t2\n\"Yes\t3\nno\"\t4\n";
+    for (text, total, note) in [
+        (&*late, "43\t49\t", ""),
+        ("\"Hello\t1\nbig\t2\nworld\"\t3\n", "3\t6\t", "quotes may"),
+        ("{\"a\": 1}\t2\n{\"a\": 2}\t3\n", "2\t5\t", ""),
+        ("\t5\n", "1\t5\t", ""),
+    ] {
+        let (out, errors) = over("in", text, "sum --value 2 --split 7");
+        assert!(out.lines().nth(1).is_some_and(|line| line.starts_with(total)), "{out}{errors}");
+        assert!(errors.contains(note) && errors.is_empty() == note.is_empty(), "{errors}");
+    }
+    assert!(over("in", "a\t1\nb\t7\t1\n", "sum --value 2").1.contains("cut at white space"));
 }

@@ -40,10 +40,14 @@ pub(super) enum Kind {
     Padding,
     SimilarKeys,
     CommentAsHeader,
+    NameAsValue,
+    LateBackslash,
+    UnclearQuotes,
+    UnlikeStart,
 }
 
 /// The description of each [`Kind`], in the same order.
-const DESCRIPTIONS: [&str; 25] = [
+const DESCRIPTIONS: [&str; 29] = [
     "lines without that field (check --field and --separator)",
     "lines that were cut inside quotes (--csv reads quotes)",
     "lines without a plain number such as -1234.5 (sorted by their leading digits, or as 0)",
@@ -69,6 +73,10 @@ const DESCRIPTIONS: [&str; 25] = [
     "records with spaces around a value (kept; --trim removes them)",
     "tasks with keys that differ only in case, Unicode form or a last period (kept apart)",
     "files whose last comment may be the header (left out; pass --header or --skip-lines)",
+    "records with a value of the first, which was taken for a header (pass --header or --no-header)",
+    r#"records whose \" was not read as an escape (pass --escape '\' or --escape '"')"#,
+    "files or records whose quotes may or may not enclose fields (pass --tsv --no-header, or --format text with a tab as --separator)",
+    "lines with tabs or more fields, unlike the first lines (pass --separator, or --format text for white space)",
 ];
 
 #[derive(Default)]

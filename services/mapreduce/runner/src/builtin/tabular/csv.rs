@@ -2,7 +2,7 @@
 //!
 //! The grammar is that of RFC 4180, with any separator and with LF or CR LF. As in spreadsheets, a
 //! quote in the middle of an unquoted field is an ordinary character. A [`Dialect`] may add
-//! backslash escapes, and spaces before quotes.
+//! backslash escapes and spaces before quotes, or make all quotes ordinary.
 //!
 //! The text is compared 64 bytes at a time, and only separators, quotes and line ends are visited.
 
@@ -46,11 +46,13 @@ pub(super) struct Dialect {
     pub(super) has_backslashes: bool,
     /// Spaces may precede an opening quote.
     pub(super) is_padded: bool,
+    /// Quotes may enclose a field. Only a dialect without escapes and padding may turn this off.
+    pub(super) has_quotes: bool,
 }
 
 impl From<u8> for Dialect {
     fn from(separator: u8) -> Self {
-        Self { separator, has_backslashes: false, is_padded: false }
+        Self { separator, has_backslashes: false, is_padded: false, has_quotes: true }
     }
 }
 
@@ -80,6 +82,7 @@ pub(super) struct Records<'a> {
     separator: u8,
     has_backslashes: bool,
     is_padded: bool,
+    has_quotes: bool,
     /// The offset of the next record.
     position: usize,
     /// The offset of the current block, and a bit for each of its marks that was not yet visited.
@@ -89,11 +92,14 @@ pub(super) struct Records<'a> {
     ends: Vec<usize>,
     start: usize,
     has_escapes: bool,
+    /// The offsets of the last quote that opened a field, and of the last one inside an unquoted field.
+    opening_quote: Option<usize>,
+    inner_quote: Option<usize>,
 }
 
 impl<'a> Records<'a> {
     pub(super) fn new(text: &'a [u8], dialect: impl Into<Dialect>) -> Self {
-        let Dialect { separator, has_backslashes, is_padded } = dialect.into();
+        let Dialect { separator, has_backslashes, is_padded, has_quotes } = dialect.into();
         assert!(text.is_empty() || text.ends_with(b"\n"), "the text consists of whole lines");
         let (marks, ends) = (marks(text, separator), Vec::new());
         Self {
@@ -101,12 +107,15 @@ impl<'a> Records<'a> {
             separator,
             has_backslashes,
             is_padded,
+            has_quotes,
             position: 0,
             block: 0,
             marks,
             ends,
             start: 0,
             has_escapes: false,
+            opening_quote: None,
+            inner_quote: None,
         }
     }
 
@@ -156,8 +165,11 @@ impl<'a> Records<'a> {
             let at = self.next_mark()?;
             let byte = self.text[at];
             if byte == b'"' {
-                if at == field {
+                if at == field && self.has_quotes {
+                    self.opening_quote = Some(at);
                     self.close_quote()?;
+                } else {
+                    self.inner_quote = Some(at);
                 }
                 continue;
             }
@@ -192,7 +204,8 @@ impl<'a> Records<'a> {
                 ([b'"', next, ..], true) if *next == self.separator => is_quoted = false,
                 ([b'"', b'\n', ..] | [b'"', b'\r', b'\n', ..], true) => is_quoted = false,
                 ([b'"', ..], true) => return Err(QuoteError::TextAfterQuote),
-                ([b'"', ..], false) => is_quoted = field == Some(at),
+                ([b'"', ..], false) if field == Some(at) => is_quoted = true,
+                ([b'"', ..], false) => self.inner_quote = Some(at),
                 ([b'\n', ..], false) => {
                     self.ends.push(at);
                     self.position = at + 1;
@@ -257,11 +270,28 @@ impl<'a> Records<'a> {
         self.ends.len()
     }
 
+    /// Whether the current record has a quoted field. Known only without escapes and padding.
+    #[inline(always)]
+    pub(super) fn has_quoted_field(&self) -> bool {
+        self.opening_quote.is_some_and(|at| at >= self.start)
+    }
+
+    /// Whether the current record has a quote inside an unquoted field.
+    #[inline(always)]
+    pub(super) fn has_inner_quote(&self) -> bool {
+        self.inner_quote.is_some_and(|at| at >= self.start)
+    }
+
+    /// The offset of a field, before its quote or padding.
+    #[inline(always)]
+    pub(super) fn field_start(&self, index: usize) -> usize {
+        if index == 0 { self.start } else { self.ends[index - 1] + 1 }
+    }
+
     /// The content of a field, and whether it may have escapes.
     #[inline(always)]
     pub(super) fn field(&self, index: usize) -> (&'a [u8], bool) {
-        let start = if index == 0 { self.start } else { self.ends[index - 1] + 1 };
-        let mut field = &self.text[start..self.ends[index]];
+        let mut field = &self.text[self.field_start(index)..self.ends[index]];
         if index + 1 == self.ends.len() {
             field = field.strip_suffix(b"\r").unwrap_or(field);
         }
@@ -269,7 +299,7 @@ impl<'a> Records<'a> {
             field = &field[field.iter().take_while(|byte| **byte == b' ').count()..];
         }
         match field {
-            [b'"', inner @ .., b'"'] => (inner, self.has_escapes),
+            [b'"', inner @ .., b'"'] if self.has_quotes => (inner, self.has_escapes),
             _ => (field, self.has_backslashes && self.has_escapes),
         }
     }

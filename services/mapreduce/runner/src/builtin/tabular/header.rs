@@ -59,34 +59,41 @@ impl Cell {
 impl Role {
     /// Compares the first row with those below it.
     pub(super) fn of_first(rows: &[Row], options: &TableOptions) -> Self {
-        let Some((first, rest)) = rows.split_first() else { return Self::Unclear };
+        Self::with_evidence(rows, options).0
+    }
+
+    /// Like [`of_first`](Self::of_first), with the first column that has text above numbers.
+    pub(super) fn with_evidence(rows: &[Row], options: &TableOptions) -> (Self, Option<usize>) {
+        let Some((first, rest)) = rows.split_first() else { return (Self::Unclear, None) };
         // pandas names the columns 0, 1, 2 and so on by default, after the empty name of its index.
         let names = &first.names[usize::from(first.names.first().is_some_and(String::is_empty))..];
         if names.len() > 2 && names.iter().enumerate().all(|(at, name)| *name == at.to_string()) {
-            return Self::Unclear;
+            return (Self::Unclear, None);
         }
 
         // Files that were concatenated repeat their header.
         let rest: Vec<_> = rest.iter().filter(|row| row.names != first.names).collect();
-        let (mut has_name, mut has_number, mut has_doubt) = (false, false, false);
+        let (mut named, mut has_number, mut has_doubt) = (None, false, false);
         for (index, name) in first.names.iter().enumerate() {
             let below = || rest.iter().filter_map(|row| row.names.get(index));
             let count = |kind| below().filter(|text| Cell::of(text, options) == kind).count();
             match Cell::of(name, options) {
                 Cell::Empty => {}
                 Cell::Text if below().any(|text| text == name) => has_doubt = true,
-                Cell::Text => {
-                    has_name |= count(Cell::Number) + count(Cell::Year) > count(Cell::Text);
+                Cell::Text if count(Cell::Number) + count(Cell::Year) > count(Cell::Text) => {
+                    named = named.or(Some(index));
                 }
+                Cell::Text => {}
                 Cell::Year if count(Cell::Year) == 0 => has_doubt = true,
                 Cell::Year | Cell::Number => has_number = true,
             }
         }
-        match (has_name, has_number) {
+        let role = match (named.is_some(), has_number) {
             (true, false) if !has_doubt => Self::Header,
             (false, true) => Self::Record,
             _ => Self::Unclear,
-        }
+        };
+        (role, named)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Finds a table's format, separator, header and columns from the first lines of its file.
 //!
 //! Where the text allows a second reading, the layout has a doubt, which becomes a warning.
+//! [`Rows`](super::rows::Rows) checks the other guesses on every record.
 
 use std::io::{self, Read};
 use std::sync::atomic::AtomicU64;
@@ -8,8 +9,10 @@ use std::sync::atomic::AtomicU64;
 use synod_error::{ErrorMessage, bail, message};
 
 use super::csv::Dialect;
+use super::guess::{Guesses, Name};
 use super::header::{Role, Row};
 use super::reading::{Head, Reading, SAMPLE_RECORDS, sample};
+use super::tabs::Quotes;
 use super::{TableFormat, TableOptions};
 use crate::builtin::items::field;
 use crate::builtin::pattern::to_utf8;
@@ -37,7 +40,17 @@ pub(super) struct Layout {
 pub(super) enum Syntax {
     Csv(CsvLayout),
     Json { paths: Vec<Vec<u8>> },
-    Text { separator: Option<u8>, indexes: Vec<usize> },
+    Text(TextLayout),
+}
+
+pub(super) struct TextLayout {
+    pub(super) separator: Option<u8>,
+    /// The position of each wanted column.
+    pub(super) indexes: Vec<usize>,
+    /// If the separator is a guess: the number of the wanted column that ends each of the first lines.
+    pub(super) last: Option<usize>,
+    /// White space is a guess, and the first lines do not suggest tabs.
+    pub(super) checks_tabs: bool,
 }
 
 pub(super) struct CsvLayout {
@@ -48,6 +61,7 @@ pub(super) struct CsvLayout {
     pub(super) indexes: Vec<usize>,
     /// The spaces around values are padding.
     pub(super) is_padded: bool,
+    pub(super) guesses: Guesses,
 }
 
 impl Layout {
@@ -76,13 +90,13 @@ impl Layout {
             || options.trims
             || has_names
             || options.wanted().next().is_none();
+        let head = Head { lines: whole_lines(text), is_whole_file };
         let format = match options.format {
             Some(format) => format,
-            None if is_json(text) => TableFormat::JsonLines,
+            None if is_json(text) && !has_json_key(head.lines) => TableFormat::JsonLines,
             None if is_csv || options.separator.is_some() => TableFormat::Csv,
             None => TableFormat::Text,
         };
-        let head = Head { lines: whole_lines(text), is_whole_file };
         let layout = match format {
             TableFormat::Csv => Self::of_csv(head, options.has_header.unwrap_or(is_csv), options)?,
             TableFormat::JsonLines => Self::new(Syntax::Json { paths: json_paths(text, options)? }),
@@ -110,28 +124,34 @@ impl Layout {
     /// The layout of a file in no stated format, if it is separated by tabs as the output of a job is. White
     /// space would cut a key that has a space. Unlike text, this layout checks the fields of every record.
     fn of_tabs(head: Head<'_>, options: &TableOptions) -> Option<Self> {
-        let dialect = Dialect::from(b'\t');
+        let quotes = options.format.is_none().then(|| Quotes::of(head))?;
+        let dialect = quotes.dialect();
         let (rows, error) = sample(head.lines, 0, dialect);
-        let first = rows.first().filter(|_| options.format.is_none())?;
+        let first = rows.first()?;
         let width = first.names.len();
         let position = |name| options.position(name).filter(|index| *index < width);
-        let indexes = options.wanted().map(position).collect::<Option<_>>()?;
+        let indexes: Vec<_> = options.wanted().map(position).collect::<Option<_>>()?;
 
-        // Tabs that indent or align text leave a column empty.
+        // Tabs that indent or align text leave a column empty. So does an empty key, and white
+        // space then finds too few fields.
+        let line = &head.lines[first.start..first.end - 1];
+        let lacks_words = indexes.iter().any(|index| field(line, *index, None).is_none());
         let is_even = width > 1 && rows.iter().all(|row| row.names.len() == width);
         let is_filled = |column: usize| rows.iter().any(|row| !row.names[column].is_empty());
-        if !(error.is_none() && is_even && (0..width).all(is_filled)) {
+        if !(error.is_none() && is_even && (lacks_words || (0..width).all(is_filled))) {
             return None;
         }
 
-        let mut layout =
-            Self::new(Syntax::Csv(CsvLayout { dialect, width, indexes, is_padded: false }));
+        let guesses = Guesses { has_quotes: quotes == Quotes::Open, ..Guesses::default() };
+        let csv = CsvLayout { dialect, width, indexes, is_padded: false, guesses };
+        let mut layout = Self::new(Syntax::Csv(csv));
         let may_be_header = Role::of_first(&rows, options) == Role::Header;
-        layout.doubt([(
-            may_be_header,
-            Kind::HeaderAsRecord,
-            &head.lines[first.start..first.end - 1],
-        )]);
+        let is_unclear = matches!(quotes, Quotes::ProbablyPlain | Quotes::ProbablyEnclosing);
+        let quoted = if is_unclear { line_with(head.lines, b"\"") } else { line };
+        layout.doubt([
+            (may_be_header, Kind::HeaderAsRecord, line),
+            (is_unclear, Kind::UnclearQuotes, quoted),
+        ]);
         Some(layout)
     }
 
@@ -147,7 +167,12 @@ impl Layout {
         let may_be_csv = options.format.is_none() && has_separator(text);
 
         let first = first_lines(text).next().unwrap_or_default();
-        let mut layout = Self::new(Syntax::Text { separator: options.separator, indexes });
+        // A file that has a warning already needs no check of its records.
+        let is_guessed = options.format.is_none() && !may_be_csv;
+        let last = last_column(&rows, &indexes).filter(|_| is_guessed);
+        let separator = options.separator;
+        let text = TextLayout { separator, indexes, last, checks_tabs: is_guessed };
+        let mut layout = Self::new(Syntax::Text(text));
         layout.doubt([
             (may_be_header, Kind::HeaderAsRecord, first),
             (may_be_csv, Kind::CutAtSpaces, first),
@@ -166,7 +191,10 @@ impl Layout {
         let separator = options.separator.or(recognized);
 
         let indexes = text_row(line, separator).indexes(true, options)?;
-        let syntax = Syntax::Text { separator, indexes };
+        let rows: Vec<_> =
+            first_lines(whole_lines(text)).map(|line| text_row(line, separator)).collect();
+        let last = last_column(&rows, &indexes).filter(|_| separator != options.separator);
+        let syntax = Syntax::Text(TextLayout { separator, indexes, last, checks_tabs: false });
         Ok(Self { body_start: end + 1, header: text[..end].to_vec(), ..Self::new(syntax) })
     }
 
@@ -194,7 +222,8 @@ impl Layout {
 
         // A column's name proves that there is a header. Without one, the content must decide.
         let is_guessed = best.is_positional && options.stated_header().is_none();
-        let (has_header, doubt) = match (expects_header, Role::of_first(&best.rows, options)) {
+        let (role, named) = Role::with_evidence(&best.rows, options);
+        let (has_header, doubt) = match (expects_header, role) {
             _ if !is_guessed => (expects_header, None),
             (true, Role::Header) | (false, Role::Record) => (expects_header, None),
             (true, Role::Unclear) => (true, Some(Kind::RecordAsHeader)),
@@ -202,7 +231,17 @@ impl Layout {
                 (false, Some(Kind::HeaderAsRecord))
             }
         };
+        let reads_columns = options.wanted().next().is_some();
+        let escaped = line_with(head.lines, b"\\\"");
+        let named = named.filter(|_| is_guessed && has_header && doubt.is_none());
+        let header = &head.lines[first.start..first.end];
+        let guesses = Guesses {
+            has_no_backslashes: reads_columns && options.escape.is_none() && escaped.is_empty(),
+            has_quotes: false,
+            name: named.and_then(|index| Name::of(header, best.dialect, index)),
+        };
         let mut layout = Self::new(Syntax::Csv(CsvLayout {
+            guesses,
             dialect: best.dialect,
             width: best.width(),
             indexes: first.indexes(has_header, options)?,
@@ -212,7 +251,6 @@ impl Layout {
         layout.header = if has_header { line.to_vec() } else { Vec::new() };
         layout.body_start = skipped + if has_header { first.end } else { first.start };
 
-        let reads_columns = options.wanted().next().is_some();
         let may_have_more = || has_separator(head.lines) || has_columns_of_words(head.lines);
         let is_uncut = stated.is_none() && best.is_positional && best.width() == 1;
         layout.doubts.extend(doubt.map(|kind| (kind, line.to_vec())));
@@ -224,7 +262,7 @@ impl Layout {
             (best.is_positional, Kind::SkippedLines, &head.lines[..first.start]),
             (best.has_rival_header, Kind::CommentAsHeader, &head.lines[..first.start]),
             (reads_columns && (is_tied || is_uncut && may_have_more()), Kind::Separator, line),
-            (reads_columns && best.has_unclear_escapes, Kind::Backslash, escaped_line(head.lines)),
+            (reads_columns && best.has_unclear_escapes, Kind::Backslash, escaped),
         ]);
         Ok(layout)
     }
@@ -296,13 +334,21 @@ fn text_row(line: &[u8], separator: Option<u8>) -> Row {
     Row { start: 0, end: line.len() + 1, names }
 }
 
+/// The number of the wanted column that is the last field of all these rows.
+fn last_column(rows: &[Row], indexes: &[usize]) -> Option<usize> {
+    indexes.iter().position(|index| rows.iter().all(|row| row.names.len() == index + 1))
+}
+
 /// Whether most of the first lines have a separator of CSV, which cuts them otherwise than white
-/// space does.
+/// space does, or into different numbers of fields.
 fn has_separator(text: &[u8]) -> bool {
     SEPARATORS.into_iter().any(|separator| {
         let separated = first_lines(text).filter(|line| line.contains(&separator));
         let differs = |line| text_row(line, Some(separator)).names != text_row(line, None).names;
-        separated.count() * 2 > first_lines(text).count() && first_lines(text).any(differs)
+        let width = |line| text_row(line, Some(separator)).names.len();
+        let first_width = first_lines(text).next().map(width);
+        separated.count() * 2 > first_lines(text).count()
+            && first_lines(text).any(|line| differs(line) || Some(width(line)) != first_width)
     })
 }
 
@@ -312,9 +358,9 @@ fn has_columns_of_words(text: &[u8]) -> bool {
     with_words.count() * 2 > first_lines(text).count()
 }
 
-/// The first line with a backslash before a quote.
-fn escaped_line(text: &[u8]) -> &[u8] {
-    let Some(at) = memchr::memmem::find(text, b"\\\"") else { return &[] };
+/// The first line that has these bytes. Empty if there is none.
+fn line_with<'a>(text: &'a [u8], bytes: &[u8]) -> &'a [u8] {
+    let Some(at) = memchr::memmem::find(text, bytes) else { return &[] };
     lines(&text[whole_lines(&text[..at]).len()..]).next().unwrap_or_default()
 }
 
@@ -325,6 +371,13 @@ fn is_json(text: &[u8]) -> bool {
         (bytes.next(), bytes.next()),
         (Some(b'{'), Some(b'"' | b'}')) | (Some(b'['), Some(b'{'))
     )
+}
+
+/// Whether the first line ends with a tab and a count, which no JSON object or array does.
+fn has_json_key(text: &[u8]) -> bool {
+    let line = first_lines(text).next().unwrap_or_default().trim_ascii();
+    let has_number = |tab: usize| line[tab + 1..].iter().all(u8::is_ascii_digit);
+    memchr::memrchr(b'\t', line).is_some_and(has_number)
 }
 
 /// The wanted paths, with `tags[0]` written as `tags.0`.

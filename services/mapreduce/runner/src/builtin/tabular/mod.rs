@@ -1,7 +1,7 @@
 //! The built-in jobs over tables: CSV, JSON Lines, and text with numbered fields.
 //!
 //! ```text
-//!   layout (reading, header) ─▶ boundary ─▶ rows (csv, json) ─▶ mappers (number)
+//!   layout (reading, header, tabs) ─▶ boundary ─▶ rows (csv, json, guess) ─▶ mappers (number)
 //! ```
 //!
 //! Each [`task`] reads the layout from the start of its file, so files may order their columns
@@ -9,6 +9,7 @@
 
 mod boundary;
 mod csv;
+mod guess;
 mod header;
 mod json;
 mod layout;
@@ -17,6 +18,7 @@ mod number;
 mod options;
 mod reading;
 mod rows;
+mod tabs;
 mod task;
 
 use std::io;

@@ -225,8 +225,11 @@ fn dialect(head: Head<'_>, separator: u8, options: &TableOptions) -> (Dialect, b
         && first.windows(2).all(|pair| pair[0] != separator || pair[1] == b' ')
         && has(&[separator, b' ', b'"'])
         && is_valid(padded);
-    let [plain, escaped] =
-        [false, true].map(|has_backslashes| Dialect { separator, has_backslashes, is_padded });
+    let [plain, escaped] = [false, true].map(|has_backslashes| Dialect {
+        has_backslashes,
+        is_padded,
+        ..separator.into()
+    });
     if let Some(escape) = options.escape {
         return (if escape == b'\\' { escaped } else { plain }, false);
     }

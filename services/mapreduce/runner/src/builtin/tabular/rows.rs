@@ -2,7 +2,7 @@
 
 use super::csv::{QuoteError, Records};
 use super::json;
-use super::layout::{CsvLayout, Layout, Syntax};
+use super::layout::{CsvLayout, Layout, Syntax, TextLayout};
 use crate::builtin::items::field;
 use crate::builtin::warnings::{Kind, Warnings};
 use crate::functions::without_cr;
@@ -23,6 +23,8 @@ pub(super) struct Rows<'a> {
     /// The offsets of the current row and of the next.
     start: usize,
     end: usize,
+    /// The offset of a tab that is still to be checked, or the end of the text.
+    next_tab: usize,
     /// The wanted columns of the current row, as they are in the text.
     cells: Vec<&'a [u8]>,
     /// The content of each cell that has escapes. Empty for other cells.
@@ -35,10 +37,12 @@ impl<'a> Rows<'a> {
         let (columns, dialect) = match &layout.syntax {
             Syntax::Csv(csv) => (csv.indexes.len(), csv.dialect),
             Syntax::Json { paths } => (paths.len(), b','.into()),
-            Syntax::Text { indexes, .. } => (indexes.len(), b','.into()),
+            Syntax::Text(text) => (text.indexes.len(), b','.into()),
         };
         let (cells, decoded) = (vec![&text[..0]; columns], vec![Vec::new(); columns]);
+        let checks_tabs = matches!(&layout.syntax, Syntax::Text(text) if text.checks_tabs);
         Self {
+            next_tab: if checks_tabs { next_tab(text, 0) } else { text.len() },
             text,
             layout,
             records: Records::new(text, dialect),
@@ -89,7 +93,7 @@ impl<'a> Rows<'a> {
             let is_row = match &self.layout.syntax {
                 Syntax::Csv(layout) => self.read_csv(layout, warnings)?,
                 Syntax::Json { paths } => self.read_json(paths, warnings)?,
-                Syntax::Text { separator, indexes } => self.read_text(*separator, indexes)?,
+                Syntax::Text(layout) => self.read_text(layout, warnings)?,
             };
             if is_row {
                 return Ok(true);
@@ -126,6 +130,7 @@ impl<'a> Rows<'a> {
         if self.records.width() != layout.width && !layout.indexes.is_empty() {
             self.check_width(layout, warnings)?;
         }
+        layout.guesses.check(self.text, &self.records, warnings);
         for ((index, cell), decoded) in
             layout.indexes.iter().zip(&mut self.cells).zip(&mut self.decoded)
         {
@@ -193,17 +198,47 @@ impl<'a> Rows<'a> {
         Ok(true)
     }
 
-    fn read_text(&mut self, separator: Option<u8>, indexes: &[usize]) -> Result<bool, BadRow> {
+    fn read_text(&mut self, layout: &TextLayout, warnings: &mut Warnings) -> Result<bool, BadRow> {
         if !self.read_line() {
             return Ok(false);
         }
         let line = without_cr(self.text());
-        for (index, cell) in indexes.iter().zip(&mut self.cells) {
-            *cell = field(line, *index, separator).ok_or_else(|| {
+        for (index, cell) in layout.indexes.iter().zip(&mut self.cells) {
+            *cell = field(line, *index, layout.separator).ok_or_else(|| {
                 BadRow::Content(format!("there is no field {} (for CSV, pass --csv)", index + 1))
             })?;
         }
+
+        // Counting the fields of every line would cost more than cutting out the wanted ones.
+        let ends_early =
+            |last: usize| self.cells[last].as_ptr_range().end != line.as_ptr_range().end;
+        if self.next_tab < self.end || layout.last.is_some_and(ends_early) {
+            self.check_cut(layout, warnings);
+        }
         Ok(true)
+    }
+
+    /// Warns if the current line shows that a wanted field may be only a part of a value.
+    #[cold]
+    fn check_cut(&mut self, layout: &TextLayout, warnings: &mut Warnings) {
+        let line = without_cr(self.text());
+        let has_more = layout.last.is_some_and(|last| {
+            let end = self.cells[last].as_ptr_range().end.addr() - line.as_ptr().addr();
+            line[end..]
+                .iter()
+                .any(|byte| !byte.is_ascii_whitespace() && Some(*byte) != layout.separator)
+        });
+
+        // Tabs that only indent a line separate nothing.
+        let has_tabs = self.next_tab < self.end && line.trim_ascii().contains(&b'\t');
+        let differs =
+            |(index, cell): (&usize, &&[u8])| field(line, *index, Some(b'\t')) != Some(cell);
+        if has_more || has_tabs && layout.indexes.iter().zip(&self.cells).any(differs) {
+            warnings.note(Kind::UnlikeStart, line);
+        }
+        if self.next_tab < self.end {
+            self.next_tab = next_tab(self.text, self.end);
+        }
     }
 
     /// Ends the current row at the next LF. Returns false if the row is blank.
@@ -212,4 +247,9 @@ impl<'a> Rows<'a> {
         self.end = self.start + memchr::memchr(b'\n', rest).map_or(rest.len(), |end| end + 1);
         !self.text().trim_ascii().is_empty()
     }
+}
+
+/// The offset of the first tab from `from` on, or the length of the text.
+fn next_tab(text: &[u8], from: usize) -> usize {
+    memchr::memchr(b'\t', &text[from..]).map_or(text.len(), |at| from + at)
 }

@@ -71,8 +71,8 @@ fn aligned(file: &InputFile, piece: Piece, layout: &Layout) -> io::Result<Piece>
     let mut border = |at: u64| match &layout.syntax {
         _ if at == 0 => Ok(0),
         _ if at <= body_start => Ok(body_start),
-        Syntax::Csv(csv) => record_start(&mut source, at, csv.dialect),
-        Syntax::Json { .. } | Syntax::Text { .. } => Ok(at),
+        Syntax::Csv(csv) if csv.dialect.has_quotes => record_start(&mut source, at, csv.dialect),
+        Syntax::Csv(_) | Syntax::Json { .. } | Syntax::Text(_) => Ok(at),
     };
     let (offset, end) = (border(piece.offset)?, border(piece.offset + piece.bytes)?);
     Ok(Piece { offset, bytes: end.saturating_sub(offset), ..piece })

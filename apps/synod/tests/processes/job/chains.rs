@@ -1,0 +1,123 @@
+//! Each built-in job reads the output of each, with random keys and without a stated format.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use synod_engine::Random;
+
+use super::Site;
+
+/// The number of occurrences of each key.
+type Counts = BTreeMap<String, u64>;
+
+/// Random keys of these parts. In odd rounds, they sort after the records that decide the format.
+fn keys(round: u64, parts: &[&str]) -> Vec<String> {
+    let mut random = Random::new(round);
+    let start = if round.is_multiple_of(2) { "" } else { "z" };
+    let mut part = || parts[random.below(parts.len() as u64) as usize];
+    let unusual = (0..60).map(|_| [start, part(), part(), part()].concat());
+    unusual.chain((0..40).map(|number| format!("item{number}"))).collect()
+}
+
+fn counts(keys: &[String]) -> Counts {
+    let mut counts = Counts::new();
+    keys.iter().for_each(|key| *counts.entry(key.clone()).or_default() += 1);
+    counts
+}
+
+/// Saves the result of a job: as printed in the first two rounds, and later as a folder.
+fn produce(site: &Site, round: u64, command: &str, name: &str) {
+    let words = Vec::from_iter(command.split(' '));
+    if round < 2 || words.contains(&"--json") {
+        return std::fs::write(site.path(name), site.printed(&words)).unwrap();
+    }
+    let reduces = if words[0] == "count" || words[0] == "sum" { "2" } else { "" };
+    let reduces = ["--reduces", reduces].into_iter().filter(|_| !reduces.is_empty());
+    site.printed(&Vec::from_iter(words.into_iter().chain(["--output", name]).chain(reduces)));
+}
+
+/// Runs each job over `name`, whose columns `key` and `value` hold `expected`. Returns the standard
+/// error of each job whose result is wrong or missing.
+fn misreadings(site: &Site, name: &str, [key, value]: [&str; 2], expected: &Counts) -> Vec<String> {
+    let once: Counts = expected.keys().map(|key| (key.clone(), 1)).collect();
+    let readers = [
+        (format!("sum --by {key} --value {value}"), Some(("sum", expected))),
+        (format!("count -c {key}"), Some(("count", &once))),
+        (format!("top -n 999 -c {key}"), Some(("count", &once))),
+        (format!("sort -n -c {value}"), None),
+        (format!("grep ^[0-9]+$ -c {value}"), None),
+    ];
+    let misread = |(command, table): (String, Option<(&str, &Counts)>)| {
+        let ran = site.run(&Vec::from_iter(command.split(' ').chain([name, "--json"])));
+        let rows = serde_json::Deserializer::from_slice(&ran.stdout).into_iter::<Value>();
+        let rows = Vec::from_iter(rows.map(Result::unwrap));
+        let is_right = ran.status.success()
+            && rows.len() == expected.len()
+            && table.is_none_or(|(field, table)| {
+                rows.iter().all(|row| {
+                    table
+                        .get(row["key"].as_str().unwrap())
+                        .is_some_and(|count| row[field] == *count)
+                })
+            });
+        let errors = String::from_utf8_lossy(&ran.stderr);
+        let verdict = if ran.status.success() { "" } else { "refused" };
+        (!is_right).then(|| format!("{command} {name}: {verdict} {errors}"))
+    };
+    readers.into_iter().filter_map(misread).collect()
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn the_output_of_jobs_over_tables_is_read_exactly() {
+    for round in 0..4 {
+        let site = Site::new();
+        let keys = keys(round, &["z", " ", "\t", "\"", "#", "360", ",", "\n", "\\", "{"]);
+        let records = keys.iter().map(|key| format!("\"{}\",1\n", key.replace('"', "\"\"")));
+        site.write("in", &("key,value\n".to_owned() + &String::from_iter(records)));
+
+        for (name, command, columns) in [
+            ("counted", "count -c key in", ["1", "2"]),
+            ("top", "top -n 999 -c key in", ["1", "2"]),
+            ("summed", "sum --by key --value value in", ["key", "sum"]),
+            ("sorted", "sort -n -c 2 counted", ["1", "2"]),
+            ("found", "grep . -c 2 counted", ["1", "2"]),
+            ("sorted-sums", "sort -n -c sum summed", ["key", "sum"]),
+            ("found-sums", "grep . -c sum summed", ["key", "sum"]),
+            ("counted-json", "count -c key in --json", ["key", "count"]),
+            ("top-json", "top -n 999 -c key in --json", ["key", "count"]),
+            ("summed-json", "sum --by key --value value in --json", ["key", "sum"]),
+        ] {
+            produce(&site, round, command, name);
+            assert_eq!(misreadings(&site, name, columns, &counts(&keys)), [""; 0], "round {round}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn the_output_of_jobs_over_words_and_lines_is_read_exactly_unless_a_key_has_a_tab() {
+    let (word, field, line) = (4, 5, 6);
+    let parts = ["z", "\"", "#", "360", " ", "\t"];
+    for round in 0..4 {
+        for (command, kinds) in [
+            ("count in", word),
+            ("top -n 999 in", word),
+            ("count --field 1 --separator ; in", field),
+            ("count --match .+ in", field),
+            ("top -n 999 --lines in", field),
+            ("count --lines in", line),
+        ] {
+            let site = Site::new();
+            let keys = keys(round, &parts[..kinds]);
+            site.write("in", &(keys.join("\n") + "\n"));
+            produce(&site, round, command, "out");
+
+            // These jobs quote no key, so a tab in one looks like a further column.
+            for errors in misreadings(&site, "out", ["1", "2"], &counts(&keys)) {
+                let is_noticed = errors.contains("refused") || errors.contains("white space");
+                assert!(kinds == line && is_noticed, "round {round}, {command}: {errors}");
+            }
+        }
+    }
+}
