@@ -113,7 +113,7 @@ fn the_output_of_jobs_over_words_and_lines_is_read_exactly_unless_a_key_has_a_ta
             site.write("in", &(keys.join("\n") + "\n"));
             produce(&site, round, command, "out");
 
-            // These jobs quote no key, so a tab in one looks like a further column.
+            // Keys of words and lines are never quoted, so a tab in one looks like a further column.
             for errors in misreadings(&site, "out", ["1", "2"], &counts(&keys)) {
                 let is_noticed = errors.contains("refused") || errors.contains("white space");
                 assert!(kinds == line && is_noticed, "round {round}, {command}: {errors}");

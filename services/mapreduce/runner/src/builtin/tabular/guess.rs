@@ -6,7 +6,7 @@ use super::csv::{Dialect, Records};
 use super::tabs;
 use crate::builtin::warnings::{Kind, Warnings};
 
-/// What the start of a CSV file has left open. Nothing that the user has stated is checked.
+/// The choices that the start of a CSV file does not settle. Stated options are not checked.
 #[derive(Default)]
 pub(super) struct Guesses {
     /// Backslashes are taken for plain text, because the start of the file has no `\"`.

@@ -7,7 +7,7 @@ use super::csv::{Dialect, QuoteError, Records};
 use super::reading::Head;
 use crate::functions::lines;
 
-/// What the start of a file shows about its quotes.
+/// The meaning of quotes, as far as the start of a file shows it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Quotes {
     /// Quotes enclose fields. Otherwise the lines would have different numbers of fields.
