@@ -72,6 +72,10 @@ pub struct BackupArgs {
     /// Take the backup from this node [default: a follower, else the leader]
     #[arg(long, value_name = "ID", conflicts_with = "verify")]
     pub(crate) node: Option<u64>,
+    /// Log in as etcdctl does, after `etcdctl auth enable`. Without TLS the password travels in clear
+    /// text. It may also be in ETCDCTL_PASSWORD
+    #[arg(long, value_name = "NAME[:PASSWORD]", conflicts_with_all = ["verify", "from"])]
+    pub(crate) user: Option<String>,
     #[command(flatten)]
     pub(crate) nodes: NodesArgs,
 }

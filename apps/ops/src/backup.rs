@@ -4,6 +4,7 @@
 //! Followers are preferred, and if a node fails, the next is tried. The services that the node
 //! leaves out are then [copied](crate::external) and appended.
 
+use std::env;
 use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use synod_cli::target::Target;
 use synod_error::ErrorMessage;
 use synod_http::backup::external::Transfer;
 use synod_http::backup::format::{Decoder, Manifest, NodeSettings};
+use synod_tls::Credential;
 
 use crate::args::{BackupArgs, node_timeout};
 use crate::destination::Destination;
@@ -47,6 +49,8 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
     if is_piped && args.keep.is_some() {
         return Err(Failure::usage("--keep needs a folder; nothing was changed"));
     }
+    let login = args.user.as_deref().map(login).transpose()?;
+
     // Only a file must be cleared away. Writing to a pipe and reading a stopped node block this
     // thread, and then a signal must still end the program.
     let stop = (!is_piped && args.from.is_none()).then(Stop::listen).transpose()?;
@@ -61,6 +65,7 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
         without: &args.without,
         node: args.node,
         skips_failed_services: args.keep.is_some() || args.from.is_some(),
+        login: login.as_ref(),
         scheduled_by: None,
     };
     let out = match args.keep {
@@ -72,7 +77,7 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
     let saving = async {
         match &args.from {
             Some(node) => stopped::save(plan, node, &mut out).await,
-            None => save(plan, &args.nodes.target()?, &mut out, &mut transfers).await,
+            None => save(plan, &target(args)?, &mut out, &mut transfers).await,
         }
     };
     let saved = tokio::select! {
@@ -100,6 +105,36 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
         note!("{} is unchanged; the incomplete backup is in {}", path.display(), name.display());
     }
     Ok(if is_complete { Exit::Done } else { Exit::Unknown })
+}
+
+/// Parses `--user` by etcdctl's rules.
+fn login(user: &str) -> Result<Credential> {
+    // The connector's credential would silently take the place of this one.
+    if ["SYNOD_USER", "SYNOD_TOKEN"]
+        .iter()
+        .any(|name| env::var(name).is_ok_and(|set| !set.is_empty()))
+    {
+        return Err(Failure::usage(
+            "with --user, unset SYNOD_USER, SYNOD_PASSWORD and SYNOD_TOKEN; nothing was changed",
+        ));
+    }
+    match (user.split_once(':'), env::var("ETCDCTL_PASSWORD")) {
+        (Some((name, password)), _) => Ok(Credential::password(name, password)),
+        (None, Ok(password)) => Ok(Credential::password(user, password)),
+        (None, Err(_)) => {
+            Err(Failure::usage("--user needs a password, or ETCDCTL_PASSWORD; nothing was changed"))
+        }
+    }
+}
+
+/// Finds the cluster. SYNOD_USER is refused without TLS, so that error gets the alternative.
+fn target(args: &BackupArgs) -> Result<Target> {
+    args.nodes.target().map_err(|mut failure| {
+        if failure.exit == Exit::Usage && env::var_os("SYNOD_USER").is_some() {
+            failure.what.push_str(". Without TLS, log in with --user instead of SYNOD_USER");
+        }
+        failure
+    })
 }
 
 /// Renames the backup at `path` if the `new` one does not supersede it: the old one has a service
@@ -167,7 +202,7 @@ async fn fetch_with_retries(
     let (mut deadline, mut broken) = (Instant::now() + node_timeout(target), 0);
     loop {
         let survey = Survey::of(target).await?;
-        let settings = settings::collect(target, &survey).await;
+        let settings = settings::collect(target, &survey, plan.login).await;
         let mut whys = Vec::new();
         for node in candidates(&survey, plan.node)? {
             let mut decoder = Decoder::default();
@@ -229,7 +264,7 @@ async fn fetch(
     out: &mut Destination,
 ) -> std::result::Result<Draft, FetchError> {
     let flawed = |flaw| FetchError::Node(format!("invalid response: {flaw}"));
-    let mut download = Download::begin(target, node, plan.scheduled_by).await?;
+    let mut download = Download::begin(target, node, plan.scheduled_by, plan.login).await?;
     let mut draft = None;
     while let Some(bytes) = download.chunk().await? {
         decoder.feed(&bytes);

@@ -7,9 +7,10 @@ use synod_cli::target::Target;
 use synod_http::HttpServer;
 use synod_http::backup::Sources;
 use synod_net::http::{Response, StatusCode};
+use synod_tls::Credential;
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::http::{failure_reason, get};
+use crate::http::{failure_reason, get_as};
 use crate::survey::Node;
 
 /// The node in which this process takes scheduled backups.
@@ -39,6 +40,7 @@ impl Download {
         target: &Target,
         node: &Node,
         own: Option<&OwnNode>,
+        login: Option<&Credential>,
     ) -> Result<Self, FetchError> {
         // Without TLS a node has no credential, and a login may be required at every port. The
         // schedule then passes over the other nodes, and reads its own directly.
@@ -54,7 +56,7 @@ impl Download {
             return chunks.map(Self::Own).map_err(refused);
         }
 
-        let response = get(target, &node.address, "/backup").await;
+        let response = get_as(target, &node.address, "/backup", login).await;
         let response = response.map_err(|error| FetchError::Node(error.reason))?;
         let status = response.status();
         match status.is_success() {

@@ -9,6 +9,7 @@ use synod_cli::note;
 use synod_error::ErrorMessage;
 use synod_http::backup::external::Sink;
 use synod_http::backup::format::{Encoder, Manifest, Missing};
+use synod_tls::Credential;
 
 use crate::backup::{not_taken, unwritten};
 use crate::destination::Destination;
@@ -30,6 +31,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) node: Option<u64>,
     /// Whether a failed copy makes the backup incomplete, instead of ending it.
     pub(crate) skips_failed_services: bool,
+    /// The login for the routes of backups, in place of the connector's.
+    pub(crate) login: Option<&'a Credential>,
     /// The node that takes the backup on its schedule. Its standard error is a log.
     pub(crate) scheduled_by: Option<&'a OwnNode>,
 }

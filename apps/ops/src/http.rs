@@ -7,8 +7,9 @@ use serde::de::DeserializeOwned;
 use synod_cli::target::Target;
 use synod_error::{Context, ErrorMessage};
 use synod_net::Error;
+use synod_net::http::header::AUTHORIZATION;
 use synod_net::http::{Client, Request, Response, StatusCode, Timeouts};
-use synod_tls::Connector;
+use synod_tls::{Connector, Credential};
 
 use crate::args::node_timeout;
 
@@ -29,6 +30,23 @@ pub(crate) async fn send(
 
 pub(crate) async fn get(target: &Target, address: &str, path: &str) -> Result<Response, Error> {
     send(target, address, &Request::get(path)).await
+}
+
+/// Like [`get`]. A `login` is sent even without TLS, because the operator has asked for that.
+pub(crate) async fn get_as(
+    target: &Target,
+    address: &str,
+    path: &str,
+    login: Option<&Credential>,
+) -> Result<Response, Error> {
+    let headers = login.map(|login| {
+        let value = login.to_header().try_into().expect("a credential's header is printable ASCII");
+        (AUTHORIZATION, value)
+    });
+    // The default method is GET.
+    let request =
+        Request::new(<_>::default(), path.into(), headers.into_iter().collect(), Bytes::new());
+    send(target, address, &request).await
 }
 
 /// Explains a response with an error status.

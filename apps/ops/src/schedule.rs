@@ -196,6 +196,7 @@ impl Schedule {
 
     async fn back_up(&self, own: &OwnNode, mut out: Destination) -> Result<()> {
         let plan = Plan {
+            login: None,
             path: &self.dir,
             without: &self.without,
             node: None,

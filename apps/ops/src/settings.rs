@@ -14,9 +14,10 @@ use synod_error::{ErrorMessage, bail};
 use synod_host::Service;
 use synod_http::backup::format::NodeSettings;
 use synod_io::file::write_durably;
+use synod_tls::Credential;
 use toml::{Table, Value};
 
-use crate::http::get_json;
+use crate::http::{get_as, json_of};
 use crate::survey::Survey;
 
 /// Maximum size of all settings. Readers refuse a manifest of more than 1 MiB.
@@ -68,13 +69,20 @@ pub(crate) fn of_directory(
 }
 
 /// Fetches the settings of all members that answer. A restore names the nodes that it has none for.
-pub(crate) async fn collect(target: &Target, survey: &Survey) -> Vec<NodeSettings> {
+pub(crate) async fn collect(
+    target: &Target,
+    survey: &Survey,
+    login: Option<&Credential>,
+) -> Vec<NodeSettings> {
     let members = survey
         .nodes
         .iter()
         .filter(|node| survey.members.iter().any(|member| member.node == node.status.node));
-    let requests =
-        members.map(|node| get_json::<NodeSettings>(target, &node.address, "/backup/settings"));
+    let requests = members.map(async |node| {
+        let path = "/backup/settings";
+        let response = get_as(target, &node.address, path, login).await.ok()?;
+        json_of::<NodeSettings>(response, path).await.ok()
+    });
     let mut size_bytes = 0;
     let fits = |settings: &NodeSettings| {
         size_bytes += json!(settings).to_string().len();

@@ -74,6 +74,19 @@ impl RequestContext {
         }
     }
 
+    /// Like [`identify`](Self::identify), for the routes of backups. The etcd API gives a snapshot to
+    /// root without TLS, and that snapshot lacks the other services. These routes therefore take the
+    /// same password.
+    async fn identify_for_backup(&self, headers: &HeaderMap) -> Result<Caller, Unidentified> {
+        let security = self.server.security();
+        match headers.get(AUTHORIZATION) {
+            Some(header) if security.has_plain_logins() => {
+                security.identify_by(&self.auth.origin, Some(header.as_bytes())).await
+            }
+            Some(_) | None => self.identify(headers).await,
+        }
+    }
+
     /// The caller, if the request is identified by a login session.
     #[must_use]
     pub fn session_user(&self, headers: &HeaderMap) -> Option<Caller> {
@@ -129,7 +142,11 @@ pub(crate) async fn admit(
         (None, "/backup" | "/backup/settings") => (synod_rights::BACKUP, Needs::Right(Kind::Admin)),
         (None, _) => (CLUSTER, Needs::Right(Kind::Admin)),
     };
-    let caller = match context.identify(request.headers()).await {
+    let identified = match name {
+        synod_rights::BACKUP => context.identify_for_backup(request.headers()).await,
+        _ => context.identify(request.headers()).await,
+    };
+    let caller = match identified {
         Ok(caller)
             if service.as_ref().is_some_and(|own| own.is_for_workers(context.uri.path())) =>
         {

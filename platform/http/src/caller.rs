@@ -373,6 +373,11 @@ impl Caller {
         Err(self.deny(match self.name() {
             _ if !self.is_valid() => self.why_invalid(),
             None if self.is_closed_administration(need) => format!("{need} needs a certificate"),
+            None if need.service == synod_rights::BACKUP && self.security.has_plain_logins() => {
+                "the etcd API protects the keys, so a backup needs a login; use `synod backup FILE \
+                --user root`, or scheduled backups, which need none"
+                    .into()
+            }
             None if need.service != AUTH => {
                 "the etcd API protects the keys, so anonymous callers of other \
                 protocols cannot use them, take backups or administer; \

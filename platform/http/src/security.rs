@@ -8,7 +8,8 @@
 //! | `require` | is refused | has the rights of that user |
 //!
 //! Anonymous callers lose all access to keys and backups while the etcd API's authentication is
-//! enabled, so that no other protocol bypasses it.
+//! enabled, so that no other protocol bypasses it. Without TLS, the routes of backups then take a
+//! password, as that API does.
 //!
 //! A caller that fails [the connector's check](Security::screen_with) is untrusted, and has no right.
 //!
@@ -303,6 +304,24 @@ impl Security {
         origin: &Origin,
         authorization: Option<&[u8]>,
     ) -> Result<Caller, Unidentified> {
+        self.identify_by(origin, authorization.filter(|_| origin.is_secure)).await
+    }
+
+    /// Whether a password without TLS is the only way to the keys: the etcd API's authentication is
+    /// enabled, and the node neither has TLS nor demands certificates of that API's clients.
+    pub(crate) fn has_plain_logins(&self) -> bool {
+        let accounts = self.gate().and_then(|gate| gate.accounts());
+        self.tls.get().is_none()
+            && !self.are_keys_closed.load(Ordering::Relaxed)
+            && accounts.is_some_and(|accounts| *accounts.enforced().borrow())
+    }
+
+    /// Like [`identify`](Self::identify), and uses `authorization` also on a plain connection.
+    pub(crate) async fn identify_by(
+        self: &Arc<Self>,
+        origin: &Origin,
+        authorization: Option<&[u8]>,
+    ) -> Result<Caller, Unidentified> {
         if let Some(why) = &origin.distrust {
             return Ok(Caller::untrusted(self, origin, why.clone()));
         }
@@ -313,7 +332,7 @@ impl Security {
         let is_open = self.tls.get().is_none_or(|tls| tls.mode() == Mode::Accept);
         let ignores_names = self.are_certificate_names_ignored.load(Ordering::Relaxed);
         let name = origin.name.as_deref().filter(|name| !ignores_names || *name == NODE);
-        let credential = match (authorization.filter(|_| origin.is_secure), name) {
+        let credential = match (authorization, name) {
             (None, None) if is_open => return Ok(self.anonymous(origin).await),
             (None, None) => {
                 return Err(deny("", "no certificate, password or token was presented"));

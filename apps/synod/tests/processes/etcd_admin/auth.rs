@@ -192,6 +192,33 @@ async fn a_node_takes_its_scheduled_backups_while_authentication_is_enabled() {
 }
 
 #[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn root_takes_a_backup_with_the_files_while_authentication_is_enabled() {
+    let cluster = Cluster::start_with(1, "services = ['kv', 'etcd', 'fs']").await;
+    cluster.led().await;
+    let (file, saved) = (cluster.config(1), cluster.path("saved"));
+    let (file, saved) = (file.to_str().unwrap(), saved.to_str().unwrap());
+    assert_eq!(cluster.synod_with_long_timeout(&["fs", "put", file, "/file"]).code, Some(0));
+    enable(&Client::connect(&cluster.clients[0]).await.unwrap()).await;
+
+    let backup =
+        |flags: &[&str]| cluster.synod_with_long_timeout(&[&["backup", saved], flags].concat());
+    for (flags, why) in [
+        (&[][..], "--user root"),
+        (&["--user", "root:wrong"], "wrong user or password"),
+        (&["--user", "ann:ann"], "ann lacks"),
+    ] {
+        let ran = backup(flags);
+        assert!(ran.code == Some(3) && ran.err.contains(why), "{ran:?}");
+    }
+    let ran = backup(&["--user", "root:root"]);
+    assert!(
+        ran.code == Some(0) && ran.out.contains("files 1") && ran.out.contains("auth:"),
+        "{ran:?}"
+    );
+}
+
+#[tokio::test]
 async fn a_member_that_restarts_without_a_majority_keeps_the_keys_closed() {
     let mut members = Members::start(3).await;
     enable(&members.client(0).await).await;
