@@ -15,6 +15,8 @@ use crate::api::groups::{GroupSlot, Groups};
 
 /// Groups up to which each has metrics of its own: every one of them is a dozen lines to be scraped.
 const MAX_LABELLED: usize = 16;
+/// Time above which a sync of the log counts as slow. etcd and ZooKeeper warn at the same time.
+const SLOW_SYNC: Duration = Duration::from_secs(1);
 
 /// Shared by all threads of a node.
 pub(crate) struct Metrics {
@@ -35,6 +37,9 @@ pub(crate) struct Metrics {
     pub(crate) stall_handovers: Counter,
     syncs: Counter,
     synced_bytes: Counter,
+    sync_us: Counter,
+    slow_syncs: Counter,
+    pub(crate) snapshot_us: Counter,
     pub(crate) commit_seconds: Histogram,
     sync_seconds: Histogram,
     sync_records: Histogram,
@@ -72,6 +77,9 @@ impl Metrics {
             stall_handovers: Counter::default(),
             syncs: Counter::default(),
             synced_bytes: Counter::default(),
+            sync_us: Counter::default(),
+            slow_syncs: Counter::default(),
+            snapshot_us: Counter::default(),
             commit_seconds: Histogram::new(exponential_buckets(20e-6, 2.0, 20)),
             sync_seconds: Histogram::new(exponential_buckets(20e-6, 2.0, 20)),
             sync_records: Histogram::new(exponential_buckets(1.0, 2.0, 14)),
@@ -182,6 +190,8 @@ impl Metrics {
     pub(crate) fn synced(&self, took: Duration, records: usize, bytes: usize) {
         self.syncs.inc();
         self.synced_bytes.inc_by(bytes as u64);
+        self.sync_us.inc_by(took.as_micros() as u64);
+        self.slow_syncs.inc_by((took > SLOW_SYNC).into());
         self.sync_seconds.observe(took.as_secs_f64());
         self.sync_records.observe(records as f64);
     }
@@ -201,6 +211,12 @@ impl Metrics {
 pub struct IoMetrics {
     /// The time that a batch of the log takes to become durable.
     pub sync_seconds: Histogram,
+    /// The sum of these times, in microseconds.
+    pub sync_us: Counter,
+    /// Batches of the log that took more than a second to become durable.
+    pub slow_syncs: Counter,
+    /// The time spent on writing snapshots, in microseconds. It includes pauses in favour of the log.
+    pub snapshot_us: Counter,
     /// Bytes received from all peers.
     pub peer_in_bytes: Counter,
     /// Bytes sent to all peers.
@@ -214,6 +230,9 @@ impl crate::AnyNode {
         let metrics = &self.net.upgrade()?.metrics;
         Some(IoMetrics {
             sync_seconds: metrics.sync_seconds.clone(),
+            sync_us: metrics.sync_us.clone(),
+            slow_syncs: metrics.slow_syncs.clone(),
+            snapshot_us: metrics.snapshot_us.clone(),
             peer_in_bytes: metrics.bytes_in.clone(),
             peer_out_bytes: metrics.bytes_out.clone(),
         })

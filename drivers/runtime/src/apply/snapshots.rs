@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use synod_consensus::{Index, Output, Snapshot};
 use synod_engine::TaskId;
@@ -197,11 +197,13 @@ impl Writer {
         let room_bytes =
             if budget.pressure().lacks_room() { 0 } else { budget.snapshot_room_bytes() };
         let pacer = self.log_activity.pacer().within(room_bytes);
+        let started = Instant::now();
         match file::write_paced(&self.store, frozen, &self.stopped, pacer) {
             Ok((blob, claim)) => {
                 let index = frozen.index;
                 self.memory.report_snapshot(blob.size_bytes, state);
                 self.metrics.snapshots.inc();
+                self.metrics.snapshot_us.inc_by(started.elapsed().as_micros() as u64);
                 self.covered_bytes.fetch_max(frozen_bytes, Relaxed);
                 info!(%index, %blob, "snapshot written");
 

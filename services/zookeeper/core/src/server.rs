@@ -325,6 +325,11 @@ impl<R: Rules> Server<R> {
         self.connections.get(&id).map(Connection::describe)
     }
 
+    /// The number of `sync` requests that wait for the log.
+    pub fn pending_syncs(&self) -> usize {
+        self.connections.values().map(Connection::pending_syncs).sum()
+    }
+
     /// The paths that a connection watches.
     pub fn watched_by(&self, id: ConnectionId) -> impl Iterator<Item = &str> {
         self.watches.paths_of(id)

@@ -118,6 +118,20 @@ fn pipelined_requests_take_effect_once_and_in_order() {
 }
 
 #[test]
+fn a_sync_is_pending_until_it_is_answered() {
+    let mut bench = Bench::new(1, State::default());
+    let mut link = bench.session();
+    for request in [Request::Sync { path: "/" }, set("/"), get("/")] {
+        let mut frame = Vec::new();
+        link.client.send(&request, (), &mut frame);
+        bench.server.receive(link.id, &frame[4..]);
+    }
+    assert_eq!(bench.server.pending_syncs(), 1);
+    bench.settle(link.id, 1);
+    assert_eq!(bench.server.pending_syncs(), 0);
+}
+
+#[test]
 fn a_full_disk_or_memory_refuses_new_data_but_not_the_deletions_in_the_same_batch() {
     let mut bench = Bench::new(1, State::default());
     let mut link = bench.session();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, TcpListener};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use synod_error::{Context, ErrorMessage};
 use synod_http::{ConnectionSlots, HttpServer, SlotLimits};
 use synod_io::sync::lock;
 use synod_io::task::spawn;
-use synod_runtime::{Reserved, Resolver, Unfit};
+use synod_runtime::{IoMetrics, Reserved, Resolver, Unfit};
 use synod_tls::Tls;
 use synod_zookeeper_core::Mode;
 use tokio::sync::{Notify, watch};
@@ -53,6 +54,9 @@ pub(crate) struct Facts {
     pub(crate) mode: watch::Sender<Mode>,
     pub(crate) slots: Arc<ConnectionSlots>,
     pub(crate) tls: Option<Tls>,
+    /// The number of leaders that this node has come to know since its start.
+    pub(crate) elections: AtomicU64,
+    pub(crate) io: Option<IoMetrics>,
     stop: Notify,
 }
 
@@ -91,6 +95,7 @@ impl Dormant {
         shared: Arc<Shared>,
         settings: Settings,
         file: &Node,
+        io: Option<IoMetrics>,
     ) -> Result<Self, ErrorMessage> {
         let limits =
             |max| SlotLimits { max, min_rest_ms: 1_000, patience_ms: 100, silence_ms: 60_000 };
@@ -108,6 +113,8 @@ impl Dormant {
                 limits(RESERVED_CONNECTIONS),
             ),
             tls: settings.load_tls()?,
+            elections: AtomicU64::new(0),
+            io,
             stop: Notify::new(),
             settings,
         });
@@ -220,6 +227,7 @@ fn start(facts: &Arc<Facts>, http: &HttpServer, listeners: Listeners) -> Result<
             let work = async {
                 tokio::join!(
                     tick(&host),
+                    count_elections(&host),
                     choose_mode(&host),
                     members::follow(&host),
                     publish::run(&host),
@@ -252,6 +260,20 @@ async fn tick(host: &Host) {
             timeout(IDLE_TICK, host.has_connected.notified()).await.ok();
         }
         sleep(TICK).await;
+    }
+}
+
+async fn count_elections(host: &Host) {
+    let mut leadership = host.shared.log().leader_changes();
+    let mut counted = None;
+    // As in ZooKeeper, an election counts once it has a winner, however many rounds it took.
+    while let Ok(won) = leadership
+        .wait_for(|now| now.leader.is_some() && Some(now.epoch) != counted)
+        .await
+        .map(|now| now.epoch)
+    {
+        counted = Some(won);
+        host.elections.fetch_add(1, Relaxed);
     }
 }
 

@@ -58,7 +58,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
     let group = service.group;
     base.front(move |node, file| {
         shared.log.get_or_init(|| node.group(group).expect("the node was started with this seed"));
-        let dormant = Dormant::open(shared, settings, file)?;
+        let dormant = Dormant::open(shared, settings, file, node.io_metrics())?;
 
         // A witness that was cut off may have missed a claim, of which only this disk still knows.
         dormant.facts().placement.close_seats(node.identity().met_peers().map(|peer| peer.0));

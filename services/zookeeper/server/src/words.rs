@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
+use std::sync::atomic::Ordering::Relaxed;
 
 use rustix::process::{Resource, getrlimit};
 use serde_json::{Value, json};
@@ -133,7 +134,17 @@ pub(crate) fn figures(facts: &Facts) -> Vec<(&'static str, Value)> {
         ("global_sessions", json!(state.sessions.len())),
         ("quorum_size", json!(log.members.quorum().iter().count())),
         ("uptime", json!(facts.shared.started.elapsed().as_millis() as u64)),
+        ("election_time_count", json!(facts.elections.load(Relaxed))),
+        // ZooKeeper's leader holds the syncs of all servers. Here each server holds its own.
+        ("pending_syncs", json!(server.pending_syncs())),
     ];
+    if let Some(io) = &facts.io {
+        figures.extend([
+            ("fsynctime_sum", json!(io.sync_us.get() as f64 / 1e3)),
+            ("fsync_threshold_exceed_count", json!(io.slow_syncs.get())),
+            ("snapshottime_sum", json!(io.snapshot_us.get() as f64 / 1e3)),
+        ]);
+    }
     if role == "leader" {
         let heard = || log.peers.iter().filter(|peer| peer.heard);
         let synced = || heard().filter(|peer| !peer.installs);

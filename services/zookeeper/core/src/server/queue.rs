@@ -127,6 +127,12 @@ impl Connection {
         ConnectionInfo { session, timeout_ms, queued: self.queue.len(), received: self.received }
     }
 
+    /// The number of `sync` requests that are not answered yet.
+    pub(super) fn pending_syncs(&self) -> usize {
+        let writes = self.queue.iter().filter(|queued| queued.is_write());
+        writes.filter(|write| matches!(Op::split(&write.bytes), (_, Ok(Op::Sync), _))).count()
+    }
+
     pub(super) fn wake(&mut self, effects: &mut Effects) {
         if !core::mem::replace(&mut self.is_woken, true) {
             effects.woken.push(self.id);
