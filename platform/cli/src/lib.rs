@@ -29,6 +29,8 @@ pub mod hosting;
 pub mod input;
 pub mod interrupt;
 pub mod listing;
+#[doc(hidden)]
+pub mod moving;
 pub mod oom;
 pub mod output;
 pub mod program;

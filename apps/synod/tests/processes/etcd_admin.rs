@@ -15,6 +15,7 @@ mod grpc;
 mod import;
 mod installers;
 mod monitoring;
+mod moving;
 mod pki;
 pub(crate) mod ports;
 mod runbooks;

@@ -7,6 +7,7 @@ mod differential;
 mod ensemble;
 mod machines;
 mod membership;
+mod moving;
 mod peers;
 mod ports;
 mod secured;

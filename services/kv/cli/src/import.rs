@@ -1,26 +1,34 @@
 //! `synod kv import`: copies the keys and leases of an etcd, at one revision, into an empty store.
 //!
 //! The store shows nothing before the last step, so a failed import can simply be repeated.
-//! `source` reads etcd. `follow` and `feed` keep the copy up to date until the operator switches over.
+//! `source` reads etcd, `check` names the gaps, `once` copies, and `compare` reads both sides again.
+//! `follow` and `feed` keep the copy up to date until the operator switches over.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use bytes::Bytes;
 use clap::{ArgGroup, Args};
-use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::print_json;
+use synod_cli::moving::{MoveArgs, Progress};
+use synod_cli::note;
 use synod_cli::target::ClusterArgs;
-use synod_cli::{note, outln};
-use synod_kv_client::Clerk;
-use synod_kv_client::mvcc::{Import, KeyValue, LeaseId, NO_LEASE, Output, Write};
+use synod_kv_client::mvcc::{
+    Configure, Delete, Error, Import, KeyValue, LeaseId, NO_LEASE, Output, Range, Read, Write,
+};
+use synod_kv_client::{Clerk, RequestError, Span};
+use synod_kv_etcd::AWAITS_AUTHENTICATION;
 use synod_kv_etcd::files::copy_users;
 use synod_kv_etcd::messages::AuthEnableRequest;
 
+use compare::Scan;
 use source::Source;
 
+mod check;
+mod compare;
 mod feed;
 mod follow;
+mod once;
 mod source;
 
 /// Maximum size of the keys in one command, unless it has only one.
@@ -46,34 +54,33 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "NAME[:PASSWORD]", env = "ETCDCTL_USER", hide_env_values = true)]
     user: Option<String>,
     /// Keep copying etcd's changes until --switch-over. The store serves no keys meanwhile
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["check", "compare", "live"])]
     follow: bool,
     /// After etcd's clients have stopped: copy the last changes, compare the keys, and serve them
-    #[arg(long, conflicts_with = "follow")]
+    #[arg(long, conflicts_with_all = ["follow", "check", "compare", "accept", "replace", "delete_extra", "live"])]
     switch_over: bool,
     /// With --switch-over: etcd is lost, so serve what was copied without a check
     #[arg(long, requires = "switch_over", conflicts_with_all = ["follow", "users"])]
     force: bool,
     /// Copy users, roles and password hashes too, through this client URL of synod. The
     /// certificates for etcd are used
-    #[arg(long, value_name = "ENDPOINT", group = "users")]
+    #[arg(long, value_name = "ENDPOINT", group = "users", conflicts_with = "compare")]
     users_to: Option<String>,
     /// With --switch-over: leave etcd's users behind
     #[arg(long, requires = "switch_over", group = "users")]
     without_users: bool,
+    #[command(flatten)]
+    moving: MoveArgs,
 }
 
 pub(super) async fn run(args: &ImportArgs, cluster: &ClusterArgs) -> Result<Exit> {
+    args.moving.validate(&check::GAPS)?;
     if args.force {
         return follow::force(&connect(cluster).await?, cluster).await;
     }
     let source = Source::open(args).await?;
     let clerk = connect(cluster).await?;
-    let outcome = match (args.follow, args.switch_over) {
-        (true, _) => follow::run(source, &clerk, cluster).await,
-        (_, true) => follow::switch_over(&source, &clerk, cluster).await,
-        _ => copy_once(&source, &clerk, cluster).await,
-    };
+    let outcome = import(source, &clerk, cluster).await;
     clerk.close().await;
     outcome
 }
@@ -82,46 +89,67 @@ async fn connect(cluster: &ClusterArgs) -> Result<Clerk> {
     Ok(cluster.target()?.connect().await?.without_deadline())
 }
 
-async fn copy_once(source: &Source<'_>, clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
-    let (revision, count) = source.count().await?;
-    let mut loader = Loader::begin(source, clerk, revision).await?;
-    let import = loader.import;
-    let loaded = async {
-        loader.load_leases().await?;
-        loader.load_keys(revision).await?;
-        Users::copy(source).await
-    };
-    let users = match loaded.await {
-        Ok(users) => users,
-        Err(failure) => {
-            // If this fails too, the next write or import discards what was loaded.
-            step(clerk, Import::Abort { import }).await.ok();
-            return Err(failure);
-        }
-    };
-    step(clerk, Import::Finish { import, keys: count }).await?;
-    let leases = loader.leases.len();
+/// Checks, and then copies in the way that the arguments ask for.
+async fn import(source: Source<'_>, clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
+    let args = source.args;
+    if args.switch_over {
+        return follow::switch_over(&source, clerk, cluster).await;
+    } else if args.moving.compare {
+        let original = Scan::of_etcd(&source, source.count().await?.0);
+        let comparison = compare::run(&source, original, Scan::of_store(clerk, 0)).await?;
+        return Ok(comparison.conclude(&args.moving, cluster.json));
+    }
 
-    let latest = source.count().await.ok().map(|(latest, _)| latest);
-    if cluster.json {
-        let done = json!({ "keys": count, "leases": leases, "revision": revision, "etcd_revision": latest });
-        print_json(&done);
-    } else {
-        outln!("imported {count} keys and {leases} leases at revision {revision}");
-    }
-    if let Some(latest) = latest.filter(|latest| *latest > revision) {
-        note!("etcd has reached revision {latest} meanwhile; those changes were NOT copied");
-    }
-    match users {
-        Some(users) => users.enable().await?,
-        None if source.args.user.is_some() || source.args.cert.is_some() => {
-            note!(
-                "users and roles were NOT copied; add them again with etcdctl, or use --users-to"
-            );
+    // A copy that is resumed has passed its check, and must not wait for another scan.
+    let is_resumed = args.follow && follow::has_copy(clerk).await?;
+    if !is_resumed {
+        if let Some(exit) = check::run(&source, clerk, cluster).await? {
+            return Ok(exit);
+        } else if args.moving.replaces() {
+            clear(&source, clerk).await?;
         }
-        None => {}
     }
-    Ok(Exit::Done)
+    match args.follow {
+        true => follow::run(source, clerk, cluster).await,
+        false => once::run(&source, clerk, cluster).await,
+    }
+}
+
+/// Deletes the keys and leases of a rehearsal.
+async fn clear(source: &Source<'_>, clerk: &Clerk) -> Result<()> {
+    let leases = match clerk.evaluate(Read::Leases).await {
+        // A store that follows has no keys of its own.
+        Err(RequestError::Store(Error::Following)) => return Ok(()),
+        leases => leases?.output,
+    };
+    let mut progress = Progress::new("copy", "old keys deleted");
+    loop {
+        // One deletion of all keys could exceed the limit of a write.
+        let (page, _) = clerk.page(Range { keys_only: true, ..Range::new(Span::all()) }).await?;
+        let Some(last) = page.keys.last() else { break };
+        let end = Some([&last.key()[..], &[0]].concat().into());
+        let keys = Span::Range { start: page.keys[0].key().clone(), end };
+        source.effect.set("synod's earlier keys are deleted, and the import can be repeated");
+        clerk.execute(Write::Delete(Delete { keys, prev: false })).await?;
+        progress.advance(page.keys.len());
+    }
+    let Output::Leases(leases) = leases else {
+        return Err(source.failed("synod listed no leases"));
+    };
+    for lease in leases {
+        match clerk.execute(Write::Revoke { lease }).await {
+            Ok(_) | Err(RequestError::Store(Error::LeaseNotFound)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// Keeps anonymous callers out from the switch on, even if this command is killed before it enables
+/// authentication. `false` withdraws that request of an earlier attempt.
+async fn close_keys(clerk: &Clerk, is_closed: bool) -> Result<()> {
+    let mark = Configure::Metadata(AWAITS_AUTHENTICATION.into(), is_closed.then(Bytes::new));
+    Ok(clerk.execute(Write::Configure(mark)).await.map(drop)?)
 }
 
 async fn step(clerk: &Clerk, step: Import) -> Result<Output> {
@@ -179,6 +207,10 @@ struct Loader<'a> {
 
 impl<'a> Loader<'a> {
     async fn begin(source: &'a Source<'a>, clerk: &'a Clerk, revision: u64) -> Result<Self> {
+        // Clients of a rehearsal must see the revision rise. A new store is at 1, and has had none.
+        let used = clerk.evaluate(Read::Settings).await?.revision;
+        let is_reused = source.args.moving.replaces() && used > 1;
+        let revision = if is_reused { revision.max(used + 1) } else { revision };
         let Output::Importing { import } = step(clerk, Import::Begin { revision }).await? else {
             return Err(source.failed("no import began"));
         };
@@ -198,7 +230,9 @@ impl<'a> Loader<'a> {
     /// Loads the keys at `revision` with their leases.
     async fn load_keys(&mut self, revision: u64) -> Result<()> {
         let mut pages = self.source.pages(revision);
+        let mut progress = Progress::new("copy", "keys");
         while let Some(page) = pages.next().await? {
+            page.iter().try_for_each(|key| self.source.check_size(key))?;
             let mut rest = &page[..];
             while !rest.is_empty() {
                 let keys;
@@ -206,6 +240,7 @@ impl<'a> Loader<'a> {
                 let leases = self.new_leases(keys.iter().map(KeyValue::lease)).await?;
                 let load = Import::Load { import: self.import, leases, keys: keys.to_vec() };
                 step(self.clerk, load).await?;
+                progress.advance(keys.len());
             }
         }
         Ok(())

@@ -51,17 +51,8 @@ enum Command {
         /// The file zoo.cfg
         config: PathBuf,
     },
-    /// Copy the tree and the sessions from a stopped ZooKeeper's directory into an empty tree
-    Import {
-        /// ZooKeeper's dataDir; its files are only read
-        data_dir: PathBuf,
-        /// ZooKeeper's dataLogDir [default: DATA_DIR]
-        #[arg(long, value_name = "DIR")]
-        log_dir: Option<PathBuf>,
-        /// Accept a snapshot without transaction logs, as `export` writes it
-        #[arg(long, conflicts_with = "log_dir")]
-        without_log: bool,
-    },
+    /// Copy the tree and the sessions from a stopped ZooKeeper's directory: check, copy and compare
+    Import(transfer::ImportArgs),
     /// Write a snapshot that ZooKeeper starts from
     Export {
         /// The new dataDir. Copy it to every server of ZooKeeper, and add the file myid
@@ -77,9 +68,7 @@ impl Run for Root {
             Command::Nodes(command) => block_on(nodes::run(command, &target)),
             Command::Status => block_on(target.show_status()),
             Command::Serve { config } => serve::run(&config, log_format),
-            Command::Import { data_dir, log_dir, without_log } => {
-                block_on(transfer::import(&target, &data_dir, log_dir.as_deref(), without_log))
-            }
+            Command::Import(args) => block_on(transfer::import(&target, &args)),
             Command::Export { data_dir } => block_on(transfer::export(&target, &data_dir)),
         };
         let explain = |failure| match calls_cluster {

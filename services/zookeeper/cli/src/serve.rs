@@ -50,10 +50,7 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     let refused = |why: ErrorMessage| {
         Failure::usage(format!("{}: {why}; nothing was changed", config.display()))
     };
-    let flags = properties::jvm_flags(|name| {
-        std::env::var_os(name).unwrap_or_default().to_string_lossy().into()
-    });
-    let (translation, mut properties) = translate(config, &flags).map_err(refused)?;
+    let (translation, mut properties) = translate(config, &jvm_flags()).map_err(refused)?;
     let tls = translation.secure().map_err(refused)?;
 
     // A running server asks whether it could restart.
@@ -102,6 +99,19 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     command.env(CONFIG_VARIABLE, config).env("SYNOD_LOG_FORMAT", log_format.name());
     command.env(SERVERS_VARIABLE, translation.ensemble.to_string());
     Err(cannot_start(&command.exec()))
+}
+
+fn jvm_flags() -> String {
+    properties::jvm_flags(|name| {
+        std::env::var_os(name).unwrap_or_default().to_string_lossy().into()
+    })
+}
+
+/// The keys of `[zookeeper]` that stand for ZooKeeper's configuration. Changes nothing.
+pub(crate) fn settings_of(config: &Path) -> std::result::Result<serde_json::Value, ErrorMessage> {
+    let (translation, _) = translate(config, &jvm_flags())?;
+    let entries = translation.settings.iter().filter_map(|setting| setting.entry_of("zookeeper"));
+    Ok(entries.map(|(key, value)| (key, serde_json::json!(value))).collect())
 }
 
 fn warn(warning: &str, log_format: LogFormat) {

@@ -32,7 +32,7 @@ pub(crate) struct TargetArgs {
         hide_env_values = true,
         global = true
     )]
-    digest: Option<String>,
+    pub(crate) digest: Option<String>,
 }
 
 pub(crate) fn http_failure(error: Error) -> Failure {

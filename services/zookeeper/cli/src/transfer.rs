@@ -1,17 +1,24 @@
 //! `import` and `export`. The files are read and written here, and the state travels in pieces over HTTP.
+//!
+//! An import has three steps: `check` names the gaps, the state is uploaded, and `compare` reads it back.
 
-use std::path::Path;
+mod check;
+mod compare;
+
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde_json::json;
+use clap::Args;
+use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::moving::{self, Findings, MoveArgs, Progress};
 use synod_cli::output::print_json;
 use synod_cli::{note, outln};
 use synod_net::http::{Client, Request, Response, Timeouts};
 use synod_net::{Error, Outcome};
 use synod_tls::Connector;
-use synod_zookeeper_core::State;
 use synod_zookeeper_core::jute::Writer;
+use synod_zookeeper_core::{Error as CallError, Request as Call, State, Tree};
 use synod_zookeeper_files::{Directory, write_snapshot};
 use tokio::time::{Instant, sleep};
 
@@ -22,11 +29,31 @@ const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(3), Duration::from_
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Minimum time for which one request is repeated. It outlasts an election.
 const MIN_RETRY_TIME: Duration = Duration::from_secs(30);
+const MAX_METRICS_BYTES: usize = 16 << 20;
+
+#[derive(Args, Debug)]
+pub(crate) struct ImportArgs {
+    /// ZooKeeper's dataDir; its files are only read
+    data_dir: PathBuf,
+    /// ZooKeeper's dataLogDir [default: DATA_DIR]
+    #[arg(long, value_name = "DIR")]
+    log_dir: Option<PathBuf>,
+    /// Accept a snapshot without transaction logs, as `export` writes it
+    #[arg(long, conflicts_with = "log_dir")]
+    without_log: bool,
+    /// ZooKeeper's zoo.cfg, whose logins, TLS and limits are then checked too
+    #[arg(long, value_name = "FILE", conflicts_with = "compare")]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    moving: MoveArgs,
+}
 
 /// Sends requests that may be repeated, to any node.
 struct Nodes {
     http: Client,
     addresses: Vec<String>,
+    /// The answer of one node to `/zookeeper/status`, at the start of the command.
+    status: Value,
     retry_time: Duration,
 }
 
@@ -34,10 +61,12 @@ impl Nodes {
     async fn of(target: &TargetArgs) -> Result<Self> {
         let addresses = target.nodes()?;
         let connector = Connector::current();
-        synod_zookeeper_client::status(&addresses, &connector).await.map_err(http_failure)?;
+        let status =
+            synod_zookeeper_client::status(&addresses, &connector).await.map_err(http_failure)?;
         Ok(Self {
             http: Client::new(connector, TIMEOUTS),
             addresses,
+            status,
             retry_time: target.timeout().max(MIN_RETRY_TIME),
         })
     }
@@ -55,6 +84,60 @@ impl Nodes {
             self.addresses.rotate_left(1);
             sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// Sends a step of the import with the number `upload`.
+    async fn step(&mut self, upload: u64, rest: &[&[u8]]) -> std::result::Result<(), Error> {
+        let body = [&upload.to_be_bytes()[..], &rest.concat()].concat();
+        self.send(&Request::post("/zookeeper/import", body)).await.map(drop)
+    }
+
+    /// Sends the state, which stays invisible. Returns the number for [`finish`](Self::finish).
+    async fn upload(&mut self, state: &State) -> Result<u64> {
+        let upload = synod_io::random::u64();
+        let mut progress = Progress::new("copy", "bytes");
+        for (number, piece) in (0..).zip(state.pieces()) {
+            self.step(upload, &[Vec::new().unsigned(number), &piece])
+                .await
+                .map_err(http_failure)?;
+            progress.advance(piece.len());
+        }
+        Ok(upload)
+    }
+
+    async fn finish(&mut self, upload: u64) -> Result<()> {
+        self.step(upload, &[]).await.map_err(|error| match error.outcome {
+            Outcome::Refused | Outcome::Denied => http_failure(error),
+            _ => Failure::new(
+                Exit::Unknown,
+                format!("{error}; --compare shows whether the tree was imported"),
+            ),
+        })
+    }
+
+    async fn download(&mut self) -> Result<State> {
+        let mut response =
+            self.send(&Request::get("/zookeeper/export")).await.map_err(http_failure)?;
+        let mut pieces = Vec::new();
+        while let Some(piece) = response.chunk().await.map_err(http_failure)? {
+            pieces.push(piece);
+        }
+        State::from_pieces(pieces.into_iter())
+            .map_err(|_| Failure::unreachable("the node has not sent the whole tree"))
+    }
+
+    /// The metrics of the first node that gives them.
+    async fn metrics(&self) -> Option<String> {
+        for address in &self.addresses {
+            let read = async {
+                let response = self.http.send(address, &Request::get("/metrics")).await?;
+                response.success().await?.bytes(MAX_METRICS_BYTES).await
+            };
+            if let Ok(page) = read.await {
+                return Some(String::from_utf8_lossy(&page).into());
+            }
+        }
+        None
     }
 }
 
@@ -77,60 +160,138 @@ fn report(target: &TargetArgs, done: &str, state: &State, file: Option<&Path>) -
     Exit::Done
 }
 
-pub(crate) async fn import(
-    target: &TargetArgs,
-    data_dir: &Path,
-    log_dir: Option<&Path>,
-    without_log: bool,
-) -> Result<Exit> {
-    let mut nodes = Nodes::of(target).await?;
+/// Reads ZooKeeper's files. Also returns warnings about them.
+fn read(args: &ImportArgs) -> Result<(State, Vec<String>)> {
+    let (data_dir, log_dir) = (&args.data_dir, args.log_dir.as_deref());
     let directory = Directory::list(data_dir, log_dir).map_err(unusable)?;
     // Without its log, a snapshot lacks up to 100,000 acknowledged writes.
-    if !directory.has_log() && (!without_log || directory.is_empty()) {
+    if !directory.has_log() && (!args.without_log || directory.is_empty()) {
         return Err(unusable(format!(
             "{} has no transaction log of ZooKeeper; name its dataLogDir with --log-dir, or accept a snapshot alone \
              with --without-log",
             log_dir.unwrap_or(data_dir).display()
         )));
     }
-    let (state, damaged) = directory.read().map_err(unusable)?;
+    let (mut state, damaged) = directory.read().map_err(unusable)?;
+    // The import adds them too, so they are no difference.
+    state.tree.add_system_nodes();
+
+    let used = |why| format!("{why}; an older snapshot and the logs were used");
+    let mut warnings = Vec::from_iter(damaged.iter().map(used));
     // Reading has shown that the logs begin with the first transaction, so the tree is whole.
     if !directory.has_snapshot() {
-        note!("warning: {} has no snapshot; only the logs were used", data_dir.display());
+        warnings.push(format!("{} has no snapshot; only the logs were used", data_dir.display()));
     }
-    damaged
-        .iter()
-        .for_each(|why| note!("warning: {why}; an older snapshot and the logs were used"));
+    Ok((state, warnings))
+}
 
-    let upload = synod_io::random::u64();
-    let step = |rest: &[&[u8]]| {
-        Request::post("/zookeeper/import", [&upload.to_be_bytes()[..], &rest.concat()].concat())
-    };
-    for (number, piece) in (0..).zip(state.pieces()) {
-        nodes.send(&step(&[Vec::new().unsigned(number), &piece])).await.map_err(http_failure)?;
+pub(crate) async fn import(target: &TargetArgs, args: &ImportArgs) -> Result<Exit> {
+    let (moving, is_json) = (&args.moving, target.cluster.json);
+    moving.validate(&check::GAPS)?;
+    if let Some(config) = &args.config {
+        std::fs::read(config).map_err(|why| unusable(format!("{}: {why}", config.display())))?;
     }
-    nodes.send(&step(&[])).await.map_err(|error| match error.outcome {
-        Outcome::Refused | Outcome::Denied => http_failure(error),
-        _ => Failure::new(
-            Exit::Unknown,
-            format!("{error}; `synod zookeeper ls` shows whether the tree was imported"),
-        ),
+    let mut nodes = Nodes::of(target).await?;
+    let (state, warnings) = read(args)?;
+    warnings.iter().for_each(|warning| note!("warning: {warning}"));
+    if moving.compare {
+        return Ok(compare::run(&state, &nodes.download().await?).conclude(moving, is_json));
+    }
+
+    // Servers under `serve` that wait for their first data export nothing, and have no nodes.
+    let is_empty = nodes.status["znode_count"] == Tree::default().node_count();
+    let present = if is_empty { State::default() } else { nodes.download().await? };
+    if let Some(exit) = check(target, args, &nodes, (&state, &present)).await? {
+        return Ok(exit);
+    }
+
+    let is_cleared = clear(target, &check::added_paths(&present)).await?;
+    drop(present);
+    let upload = nodes.upload(&state).await?;
+    // ZooKeeper may still run. Its writes must stop the import before the copy becomes visible.
+    let effect = if is_cleared { "synod's tree is empty" } else { "nothing was changed" };
+    let (latest, _) = read(args)?;
+    if latest.zxid != state.zxid && !moving.live {
+        let what =
+            format!("ZooKeeper was written during the copy; stop it, or use --live; {effect}");
+        return Err(Failure::new(Exit::No, what));
+    }
+    nodes.finish(upload).await?;
+    moving::report(is_json, format_args!("copy: {} nodes", state.tree.node_count()));
+
+    let copy = nodes.download().await.map_err(|failure| {
+        let what =
+            format!("the tree is imported, but NOT compared: {}; run --compare", failure.what);
+        Failure::new(Exit::Unknown, what)
     })?;
+    let comparison = compare::run(&latest, &copy);
+    comparison.print(is_json);
+    if !comparison.is_equal() && !moving.live {
+        let what = "synod serves a tree that DIFFERS from ZooKeeper's; unless clients have written \
+                    to synod already, repeat with --delete-extra";
+        return Err(Failure::new(Exit::No, what));
+    }
     Ok(report(target, "imported", &state, None))
 }
 
-pub(crate) async fn export(target: &TargetArgs, data_dir: &Path) -> Result<Exit> {
-    let mut response = Nodes::of(target)
-        .await?
-        .send(&Request::get("/zookeeper/export"))
-        .await
-        .map_err(http_failure)?;
-    let mut pieces = Vec::new();
-    while let Some(piece) = response.chunk().await.map_err(http_failure)? {
-        pieces.push(piece);
+/// Returns the exit code of `--check`, or `None` if the copy may begin.
+async fn check(
+    target: &TargetArgs,
+    args: &ImportArgs,
+    nodes: &Nodes,
+    (state, present): (&State, &State),
+) -> Result<Option<Exit>> {
+    let mut findings = Findings::new(&args.moving, target.cluster.json);
+    let (count, size_bytes) = (state.tree.node_count(), state.tree.data_bytes());
+    findings.fact(format!(
+        "ZooKeeper has {count} nodes with {size_bytes} bytes as of zxid 0x{:x}",
+        state.zxid
+    ));
+    // The pieces of the upload stay in memory until the tree is built from them.
+    findings.budgets(
+        nodes.metrics().await.as_deref(),
+        "zookeeper",
+        state.memory_bytes() + size_bytes,
+    );
+
+    let offered = &nodes.status["settings"];
+    check::tree(state, offered, &mut findings);
+    check::settings(args.config.as_deref(), offered, &mut findings);
+    let has_login =
+        target.digest.is_some() || offered["skip_acl"] == true || offered["users"] == true;
+    check::target((state, present), &args.moving, has_login, &mut findings);
+    findings.conclude()
+}
+
+/// Deletes the nodes of a rehearsal. Returns whether there were any.
+async fn clear(target: &TargetArgs, paths: &[String]) -> Result<bool> {
+    if paths.is_empty() {
+        return Ok(false);
     }
-    let state = State::from_pieces(pieces.into_iter());
-    let state = state.map_err(|_| Failure::unreachable("the node has not sent the whole tree"))?;
+    // Under `serve`, this installs the connector of the ports for clients. `Nodes` keeps its own.
+    let (servers, options) = target.servers().await?;
+    let client = synod_zookeeper_client::Client::new(servers, options);
+    let mut progress = Progress::new("copy", "old nodes deleted");
+    let mut failure = None;
+    for path in paths {
+        match client.call(&Call::Delete { path, version: -1 }).await {
+            // A node may have expired meanwhile.
+            Ok(_) | Err(CallError::NoNode) => progress.advance(1),
+            Err(error) => {
+                let what = format!(
+                    "cannot delete {path} in synod: {error}; other nodes may be deleted, and the import can be repeated"
+                );
+                failure = Some(Failure::new(Exit::Unknown, what));
+                break;
+            }
+        }
+    }
+    client.close().await;
+    failure.map_or(Ok(true), Err)
+}
+
+pub(crate) async fn export(target: &TargetArgs, data_dir: &Path) -> Result<Exit> {
+    let state = Nodes::of(target).await?.download().await?;
     let file = write_snapshot(&state, data_dir).map_err(unusable)?;
     Ok(report(target, "exported", &state, Some(&file)))
 }

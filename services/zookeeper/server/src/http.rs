@@ -15,7 +15,8 @@ use synod_auth_core::Kind;
 use synod_engine::NodeId;
 use synod_http::backup::external::ExternalData;
 use synod_http::{
-    AnnouncedPort, Caller, Hosted, Lifecycle, Needs, Page, ReadinessProbe, Service, refuse,
+    AnnouncedPort, Caller, Hosted, Lifecycle, Needs, Page, ReadinessProbe, RequestContext,
+    Security, Service, refuse,
 };
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
@@ -27,6 +28,7 @@ use synod_zookeeper_core::{Error, Import, Mode};
 use crate::adoption::{self, NotImported};
 use crate::host::Facts;
 use crate::placement::{self, PLACEMENT, SEAT, STANDING};
+use crate::settings::PortTls;
 use crate::{NAME, sources, words};
 
 const STATUS: &str = "/zookeeper/status";
@@ -115,7 +117,10 @@ impl Service for Routes {
     }
 }
 
-async fn status(State(facts): State<Arc<Facts>>) -> impl IntoResponse {
+async fn status(
+    State(facts): State<Arc<Facts>>,
+    Extension(context): Extension<RequestContext>,
+) -> impl IntoResponse {
     let (zxid, ensemble) = {
         let inner = facts.shared.lock();
         (inner.server.state().zxid, Ensemble::of(&inner.server.state().tree))
@@ -134,7 +139,26 @@ async fn status(State(facts): State<Arc<Facts>>) -> impl IntoResponse {
     let mut status = Value::from_iter(words::figures(&facts));
     (status["id"], status["zxid"], status["servers"]) =
         (json!(facts.file.id), json!(zxid), json!(servers));
+    status["settings"] = offered(&facts, context.server().security());
     ([(CONTENT_TYPE, "application/json")], format!("{status}\n"))
+}
+
+/// The settings that the check of an import compares with ZooKeeper's. None of them is secret.
+fn offered(facts: &Facts, security: &Security) -> Value {
+    let settings = &facts.settings;
+    // The users of a secure cluster count as users of SASL, and its TLS covers this port.
+    let has_users = security.has_node_certificate();
+    let requires_tls = has_users && security.tls_mode() == Some(synod_tls::Mode::Require);
+    json!({
+        "max_request_bytes": settings.max_request_bytes,
+        "max_session_timeout_ms": settings.max_session_timeout_ms,
+        "required_schemes": settings.required_schemes,
+        "skip_acl": settings.skip_acl,
+        "users": has_users,
+        "sasl": has_users || settings.sasl_file.is_some(),
+        "tls": has_users || facts.tls.is_some(),
+        "plain": !requires_tls && settings.tls != PortTls::Require,
+    })
 }
 
 async fn standing(State(facts): State<Arc<Facts>>) -> String {

@@ -13,7 +13,7 @@ use super::{Members, auth, gateway, peer, put, range};
 use crate::cluster::{synod, until};
 
 /// Starts to follow, and waits until the first copy is complete.
-async fn follow(target: &mut Members, import: &str) {
+pub(super) async fn follow(target: &mut Members, import: &str) {
     let address = format!("127.0.0.1:{}", target.ports[0] + 1);
     let mut command = synod(target.dir.path());
     command.args(import.split(' ')).args(["--follow", "--cluster", &address]);
@@ -81,7 +81,7 @@ async fn an_import_names_a_key_that_is_too_large() {
     let source = Members::of(etcd, 1).run("--max-request-bytes 4000000").await;
     source.client(0).await.call(&put("huge", &"x".repeat(3_000_000))).await.unwrap();
     let ran = Members::start(1).await.synod(&format!("kv import --etcd {}", source.url(0)));
-    assert!(ran.code == Some(3) && ran.err.contains("\"huge\" has 3000004 bytes"), "{ran:?}");
+    assert!(ran.code == Some(3) && ran.out.contains("\"huge\", has 3000004 bytes"), "{ran:?}");
 }
 
 #[tokio::test]

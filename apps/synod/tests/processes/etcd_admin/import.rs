@@ -3,8 +3,8 @@
 use synod_kv_etcd::Status;
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{
-    DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
-    PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
+    AuthDisableRequest, DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseRevokeRequest,
+    LeaseTimeToLiveRequest, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
 
 use super::{Members, auth, peer, put, range};
@@ -57,9 +57,9 @@ async fn an_import_copies_keys_revisions_and_leases_into_an_empty_store() {
 
     let import = format!("kv import --etcd {}", source.url(0));
     assert!(target.synod(&import).err.contains("user name is empty"));
-    let import = format!("{import} --user root:root");
+    let import = format!("{import} --user root:root --accept users");
     let ran = target.synod(&import);
-    assert_eq!(ran.out, "imported 512 keys and 2 leases at revision 8\n", "{ran:?}");
+    assert!(ran.out.ends_with("\nimported 512 keys and 2 leases at revision 8\n"), "{ran:?}");
     assert!(ran.err.contains("users and roles were NOT copied"));
     let copy = target.client(0).await;
     assert!(contents(&copy).await == expected);
@@ -97,6 +97,9 @@ async fn a_snapshot_is_restored_by_synod_and_by_etcd() {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let real = real.run("").await;
     assert!(contents(&real.client(0).await).await == expected);
+    auth::log_in(&client, "root").await.call(&AuthDisableRequest {}).await.unwrap();
+    let ran = source.synod(&format!("kv import --etcd {} --compare", real.url(0)));
+    assert!(ran.code == Some(0) && ran.out.contains("512 equal"), "{ran:?}");
     check_leases_and_history(&real.client(0).await).await;
 
     real.etcdctl(0, "snapshot save real.db");

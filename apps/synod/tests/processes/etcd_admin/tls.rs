@@ -115,5 +115,7 @@ async fn the_command_line_takes_certificates_of_any_name_and_leaves_no_plain_way
     let with =
         |name| format!("{import} --cert {0}/{name}.pem --key {0}/{name}.key", certs.display());
     assert!(target.synod(&with("ann")).err.contains("permission denied"));
-    assert_eq!(target.synod(&with("root")).out, "imported 2 keys and 0 leases at revision 3\n");
+    assert!(target.synod(&with("root")).err.contains("--accept tls,users"));
+    let ran = target.synod(&(with("root") + " --accept tls,users"));
+    assert!(ran.out.ends_with("\nimported 2 keys and 0 leases at revision 3\n"), "{ran:?}");
 }

@@ -130,7 +130,11 @@ impl<'a> Feed<'a> {
         let key = event.kv.clone().unwrap_or_default();
         match EventType::of(event.kind) {
             Some(EventType::Delete) => Ok(Change::Delete(key.key, key.mod_revision as u64)),
-            _ => self.source.convert(key).map(Change::Put).map_err(Break::Final),
+            _ => {
+                let key = key.into();
+                self.source.check_size(&key).map_err(Break::Final)?;
+                Ok(Change::Put(key))
+            }
         }
     }
 

@@ -6,22 +6,22 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::moving::Progress;
 use synod_cli::output::print_json;
 use synod_cli::target::ClusterArgs;
 use synod_cli::{note, outln};
-use synod_kv_client::mvcc::{Checksum, Configure, Error, Following, Import, Output, Read, Write};
+use synod_kv_client::mvcc::{Checksum, Error, Following, Import, Output, Read, Write};
 use synod_kv_client::{Clerk, RequestError};
 use synod_kv_etcd::messages::{AuthUserListRequest, Event, EventType};
-use synod_kv_etcd::{AWAITS_AUTHENTICATION, Code, Status};
+use synod_kv_etcd::{Code, Status};
 use synod_lifecycle::FeatureLevel;
 use tokio::time::sleep;
 
 use super::feed::{Break, Feed, Previous};
 use super::source::Source;
-use super::{Loader, Users, step};
+use super::{Loader, Users, close_keys, step};
 
 /// Interval at which an idle follower checks both clusters, and a failed one connects again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -112,6 +112,11 @@ fn check_source(
             "the store follows another cluster, or an earlier one with that id; start with an empty store",
         )),
     }
+}
+
+/// Whether the store has a complete copy that follows an etcd.
+pub(super) async fn has_copy(clerk: &Clerk) -> Result<bool> {
+    Ok(progress(clerk).await?.is_some_and(|following| following.revision > 0))
 }
 
 /// The import that the store follows now.
@@ -214,7 +219,9 @@ pub(super) async fn switch_over(
     // The checksum comes from a new read of etcd, so it shows any event that the import has missed.
     let mut proof = Proof { scanned: header.revision as u64, checksum: Checksum::default() };
     let mut pages = source.pages(proof.scanned);
+    let mut scanned = Progress::new("compare", "keys");
     while let Some(page) = pages.next().await? {
+        scanned.advance(page.len());
         page.iter().for_each(|key| proof.checksum.add(key));
     }
     let users = Users::copy(source).await?;
@@ -246,13 +253,6 @@ pub(super) async fn switch_over(
         users.enable().await?;
     }
     Ok(Exit::Done)
-}
-
-/// Keeps anonymous callers out from the switch on, even if this command is killed before it enables
-/// authentication. `false` withdraws that request of an earlier attempt.
-async fn close_keys(clerk: &Clerk, is_closed: bool) -> Result<()> {
-    let mark = Configure::Metadata(AWAITS_AUTHENTICATION.into(), is_closed.then(Bytes::new));
-    Ok(clerk.execute(Write::Configure(mark)).await.map(drop)?)
 }
 
 /// The checksum of etcd's keys.

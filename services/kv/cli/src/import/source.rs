@@ -1,5 +1,6 @@
 //! The etcd that an import reads.
 
+use std::cell::Cell;
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use synod_kv_core::limits::{MAX_PAIR_BYTES, MIN_TTL_S};
 use synod_kv_etcd::Status;
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{
-    self, AuthenticateRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest, RangeRequest,
-    RangeResponse, ResponseHeader, Rpc,
+    AuthenticateRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest, RangeRequest, RangeResponse,
+    ResponseHeader, Rpc,
 };
 use synod_tls::{Connector, Files, Tls};
 use tokio::time::timeout;
@@ -30,22 +31,28 @@ pub(super) const ZERO: Bytes = Bytes::from_static(&[0]);
 pub(super) struct Source<'a> {
     pub(super) args: &'a ImportArgs,
     pub(super) client: Client,
+    /// The changes that the command has made so far, as the last words of its errors.
+    pub(super) effect: Cell<&'static str>,
 }
 
 fn usage(why: impl Display) -> Failure {
     Failure::usage(format!("{why}; nothing was changed"))
 }
 
-/// Connects to a server of etcd's API, with the certificates in `args` if its URL has https.
-pub(super) async fn connect(args: &ImportArgs, endpoint: &str) -> Result<Client> {
-    let connector = match &args.cacert {
+/// The connector for a server of etcd's API, with the certificates in `args` if its URL has https.
+pub(super) fn connector(args: &ImportArgs, endpoint: &str) -> Result<Connector> {
+    Ok(match &args.cacert {
         None if endpoint.starts_with("https://") => return Err(usage("https needs --cacert")),
         Some(ca) if !endpoint.starts_with("http://") => {
             let own = args.cert.clone().zip(args.key.clone());
             Connector::new(Tls::client(Files { own, ..Files::trusting(ca) }).map_err(usage)?)
         }
         Some(_) | None => Connector::default(),
-    };
+    })
+}
+
+pub(super) async fn connect(args: &ImportArgs, endpoint: &str) -> Result<Client> {
+    let connector = connector(args, endpoint)?;
     let connected = timeout(CONNECT_TIMEOUT, Client::connect_with(&connector, endpoint)).await;
     connected.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| {
         Failure::unreachable(format!("cannot connect to etcd at {endpoint}: {error}"))
@@ -64,7 +71,8 @@ impl<'a> Source<'a> {
         if args.cacert.is_some() && args.etcd.starts_with("http://") {
             return Err(usage("--cacert needs https"));
         }
-        let mut source = Self { args, client: connect(args, &args.etcd).await? };
+        let client = connect(args, &args.etcd).await?;
+        let mut source = Self { args, client, effect: Cell::new("nothing was changed") };
         if let Some(user) = &args.user {
             let (name, password) = match (user.split_once(':'), std::env::var("ETCDCTL_PASSWORD")) {
                 (_, Ok(password)) => (user.clone(), password),
@@ -88,7 +96,7 @@ impl<'a> Source<'a> {
     }
 
     pub(super) fn failed(&self, why: impl Display) -> Failure {
-        let what = format!("etcd at {}: {why}; nothing was changed", self.args.etcd);
+        let what = format!("etcd at {}: {why}; {}", self.args.etcd, self.effect.get());
         Failure::new(Exit::NotDone, what)
     }
 
@@ -114,6 +122,10 @@ impl<'a> Source<'a> {
         Ok(u64::try_from(lease.granted_ttl).unwrap_or(0).max(MIN_TTL_S))
     }
 
+    pub(super) async fn has_lease(&self, id: LeaseId) -> Result<bool> {
+        Ok(self.call(&LeaseTimeToLiveRequest { id, keys: false }).await?.granted_ttl > 0)
+    }
+
     /// Reads all keys at `revision`.
     pub(super) fn pages(&self, revision: u64) -> Pages<'_> {
         let first =
@@ -121,14 +133,14 @@ impl<'a> Source<'a> {
         Pages { source: self, next: Some(first) }
     }
 
-    /// Converts a key, unless it is too large for the store.
-    pub(super) fn convert(&self, key: messages::KeyValue) -> Result<KeyValue> {
-        match key.key.len() + key.value.len() {
-            ..=MAX_PAIR_BYTES => Ok(key.into()),
+    /// Fails if a key is too large for the store.
+    pub(super) fn check_size(&self, key: &KeyValue) -> Result<()> {
+        match key.key().len() + key.value().len() {
+            ..=MAX_PAIR_BYTES => Ok(()),
             size => Err(self.failed(format!(
                 "the key {:?} has {size} bytes with its value, and synod keeps at most \
                  {MAX_PAIR_BYTES}",
-                key.key
+                key.key()
             ))),
         }
     }
@@ -148,8 +160,7 @@ impl Pages<'_> {
     pub(super) async fn next(&mut self) -> Result<Option<Vec<KeyValue>>> {
         let Some(request) = self.next.take() else { return Ok(None) };
         let RangeResponse { kvs, more, .. } = self.source.call(&request).await?;
-        let keys = kvs.into_iter().map(|key| self.source.convert(key));
-        let keys = keys.collect::<Result<Vec<_>>>()?;
+        let keys = Vec::from_iter(kvs.into_iter().map(KeyValue::from));
         if let Some(last) = keys.last().filter(|_| more) {
             let bytes: usize = keys.iter().map(KeyValue::size_bytes).sum();
             let limit =

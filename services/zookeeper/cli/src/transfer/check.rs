@@ -1,0 +1,182 @@
+//! The check before a copy: what ZooKeeper's tree and settings need, against what this cluster offers.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use serde_json::Value;
+use synod_cli::moving::{Findings, MoveArgs, Verdict};
+use synod_zookeeper_core::{Acl, CONFIG, Node, State, Tree, parent};
+
+use super::compare;
+
+/// The gaps that `--accept` takes.
+pub(super) const GAPS: [&str; 11] = [
+    "acl-schemes",
+    "kerberos",
+    "sasl",
+    "tls",
+    "skip-acl",
+    "logins",
+    "limits",
+    "large-nodes",
+    "settings",
+    "memory",
+    "disk",
+];
+
+/// Checks the ACLs and the sizes of the nodes. `offered` has the settings from the target's status.
+pub(super) fn tree(state: &State, offered: &Value, findings: &mut Findings<'_>) {
+    let identities = || state.tree.acls().flat_map(|acl| acl.iter()).map(|entry| &entry.identity);
+    let has = |scheme: &str| identities().any(|identity| identity.scheme == scheme);
+
+    let is_known = |scheme: &&str| ["world", "digest", "ip", "x509", "sasl"].contains(scheme);
+    let unknown: BTreeSet<_> =
+        identities().map(|identity| &*identity.scheme).filter(|scheme| !is_known(scheme)).collect();
+    if !unknown.is_empty() {
+        let what = format!(
+            "ACLs have the schemes {unknown:?} of other providers, with which no client can log in"
+        );
+        findings.gap("acl-schemes", what, "Change these ACLs in ZooKeeper");
+    }
+    // A principal keeps its host or realm unless ZooKeeper is set to remove them.
+    if let Some(principal) =
+        identities().find(|identity| identity.scheme == "sasl" && identity.id.contains(['@', '/']))
+    {
+        let what = format!(
+            "ACLs name {:?}, which looks like a principal of Kerberos, and synod has no Kerberos",
+            principal.id
+        );
+        findings.gap(
+            "kerberos",
+            what,
+            "Move these clients to DIGEST-MD5 under the same names, and accept",
+        );
+    }
+    if offered.is_null() {
+        return findings
+            .not_checked("synod's settings, because its nodes are older than this command");
+    }
+
+    if has("sasl") && offered["sasl"] == false {
+        let what = "ACLs name users of SASL, and synod has no such login";
+        findings.gap("sasl", what, "Set `sasl_file` under [zookeeper]");
+    }
+    if has("x509") && offered["tls"] == false {
+        let what = "ACLs name certificates, and synod has no TLS";
+        findings.gap("tls", what, "Set `tls` and its stores under [zookeeper]");
+    }
+    if offered["skip_acl"] == true && identities().any(|identity| identity.scheme != "world") {
+        let what = "synod checks no ACL, so protected nodes are open to all";
+        findings.gap("skip-acl", what, "Remove `skip_acl` or `skipACL` from its settings");
+    }
+    let sizes = state.tree.nodes(None).map(|(path, node)| (path.len() + node.bytes().len(), path));
+    if let Some(((size_bytes, path), limit)) =
+        sizes.max().zip(offered["max_request_bytes"].as_u64())
+        && size_bytes as u64 > limit
+    {
+        let what = format!("{path} has {size_bytes} bytes, and synod refuses writes above {limit}");
+        findings.gap("large-nodes", what, "Raise `max_request_bytes` under [zookeeper]");
+    }
+}
+
+/// Checks the settings in ZooKeeper's file `zoo.cfg`.
+pub(super) fn settings(config: Option<&Path>, offered: &Value, findings: &mut Findings<'_>) {
+    let Some(config) = config else {
+        return findings.not_checked("required logins, TLS and limits; name zoo.cfg with --config");
+    };
+    let wanted = match crate::serve::settings_of(config) {
+        Ok(wanted) => wanted,
+        Err(why) => {
+            findings.gap(
+                "settings",
+                format!("synod cannot follow {}: {why}", config.display()),
+                "Make sure that no client depends on this, and accept",
+            );
+            return findings.not_checked("the other settings in that file");
+        }
+    };
+    findings.not_checked(
+        "flags of ZooKeeper's JVM, unless they are in this command's SERVER_JVMFLAGS or JVMFLAGS",
+    );
+    if offered.is_null() {
+        return;
+    }
+
+    let (required, own) = (&wanted["required_schemes"], &offered["required_schemes"]);
+    if !required.is_null() && required != own {
+        let what = format!(
+            "ZooKeeper serves only clients that log in with {required}, and synod requires {own}"
+        );
+        findings.gap("logins", what, "Set `required_schemes` under [zookeeper]");
+    }
+    if !wanted["sasl_file"].is_null() && offered["sasl"] == false {
+        let what = "ZooKeeper has logins with SASL, and synod has none";
+        findings.gap("sasl", what, "Set `sasl_file` under [zookeeper]");
+    }
+    let wants_tls = !wanted["tls"].is_null() || !wanted["tls_listen"].is_null();
+    if wants_tls && offered["tls"] == false
+        || wanted["tls"] == "require" && offered["plain"] == true
+    {
+        let what = "synod lacks ZooKeeper's TLS, or also serves clients without it";
+        findings.gap("tls", what, "Set `tls` and its stores under [zookeeper]");
+    }
+    for key in ["max_request_bytes", "max_session_timeout_ms"] {
+        let (old, new) = (&wanted[key], &offered[key]);
+        if old.as_u64() > new.as_u64() {
+            let what = format!("ZooKeeper allows {old}, and synod has `{key}` = {new}");
+            findings.gap("limits", what, "Raise it under [zookeeper]");
+        }
+    }
+}
+
+/// Checks that the `present` tree is empty, or may be replaced. `has_login` is true if the command
+/// may be allowed more than an anonymous client.
+pub(super) fn target(
+    (state, present): (&State, &State),
+    args: &MoveArgs,
+    has_login: bool,
+    findings: &mut Findings<'_>,
+) {
+    let count = added_paths(present).len();
+    if count == 0 {
+        return;
+    } else if !args.replaces() {
+        let what = format!("synod has {count} nodes");
+        return findings.obstacle("not-empty", what, "If they are from a rehearsal, add --replace");
+    }
+
+    let comparison = compare::run(state, present);
+    let count = comparison.count(Verdict::Extra);
+    let what = format!("only synod has {count} nodes: {}", comparison.names(Verdict::Extra));
+    match count {
+        0 => {}
+        _ if args.delete_extra => findings.fact(what),
+        _ => findings.obstacle(
+            "extra",
+            what,
+            "An import replaces the whole tree, so add --delete-extra",
+        ),
+    }
+
+    // The old nodes are deleted as by any client, and the parent's ACL decides about that.
+    let allows =
+        |entry: &Acl| entry.identity.scheme == "world" && entry.permissions & Acl::DELETE != 0;
+    let is_protected = |path: &String| {
+        let acl = parent(path).and_then(|parent| present.tree.get(parent)).map(Node::acl);
+        acl.is_some_and(|acl| !acl.is_empty() && !acl.iter().any(allows))
+    };
+    if !has_login && let Some(path) = added_paths(present).into_iter().find(is_protected) {
+        let what = format!("an ACL keeps this command from replacing {path}");
+        findings.obstacle("protected", what, "Give --digest of a user in `super_users`");
+    }
+}
+
+/// The paths that an empty tree lacks. Children come before their parents.
+pub(super) fn added_paths(state: &State) -> Vec<String> {
+    let empty = Tree::default();
+    let paths = state.tree.nodes(None).map(|(path, _)| path);
+    let mut paths =
+        Vec::from_iter(paths.filter(|path| path != CONFIG && empty.get(path).is_none()));
+    paths.reverse();
+    paths
+}
