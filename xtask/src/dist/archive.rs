@@ -15,12 +15,13 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "share/zsh/site-functions/_synod"),
 ];
 /// The manual, and the files that it links to most.
-const DOCUMENTS: [&str; 7] = [
+const DOCUMENTS: [&str; 8] = [
     "CHANGELOG.md",
     "LICENSE",
     "README.md",
     "deploy/haproxy",
     "deploy/prometheus",
+    "deploy/s3",
     "deploy/systemd",
     "docs",
 ];
