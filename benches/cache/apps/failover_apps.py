@@ -1,4 +1,4 @@
-"""The writers and workers of redis-py and Celery for `failover`."""
+"""The writers and workers of redis-py, valkey-glide and Celery for `failover`."""
 
 # mypy: disable-error-code="import-not-found, import-untyped"
 
@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+import glide_sync
 import redis
 from celery import Celery
 from parties import URL
@@ -36,6 +37,12 @@ def redis_py_writer() -> None:
     else:
         client = redis.Redis.from_url(URL, **TIMEOUTS)
     write_forever("redis_py", lambda number: client.append("redis_py", f"{number} "))
+
+
+def glide_writer() -> None:
+    address = glide_sync.NodeAddress("127.0.0.1", 6379)
+    client = glide_sync.GlideClient.create(glide_sync.GlideClientConfiguration([address], request_timeout=1000))
+    write_forever("glide", lambda number: client.append("glide", f"{number} "))
 
 
 def perform(number: int) -> None:
