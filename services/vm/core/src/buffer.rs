@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
+use crate::clock::Clocks;
 use crate::entry::BATCH_BYTES;
 use crate::{Divergence, Entry, Inbound, Need, Outbound, Position, Rules, Time, World};
 
@@ -56,8 +57,9 @@ pub struct Buffer<R> {
     inputs: VecDeque<Inbound>,
     is_live: bool,
     is_paused: bool,
-    /// The monotonic clocks of host and guest when this replica made its first entry.
-    origin_ns: Option<(u64, u64)>,
+    /// Whether a waiting guest gets an entry even without an input.
+    is_entry_due: bool,
+    clocks: Clocks,
     progress: Progress,
     progress_bytes: usize,
 }
@@ -76,6 +78,12 @@ impl<R: Rules + Default> Buffer<R> {
             Order::Deliver(inputs) => self.inputs.extend(inputs),
             Order::Pause(is_paused) => self.is_paused = is_paused,
         }
+    }
+
+    /// Makes a live guest log the time, even if it waits. A backup that has just caught up has
+    /// replayed old entries, which do not show how long the guest has been idle.
+    pub fn log_time(&mut self) {
+        self.is_entry_due = true;
     }
 
     /// Whether the guest produces the log instead of replaying it.
@@ -112,7 +120,7 @@ impl<R: Rules + Default> Buffer<R> {
     }
 
     /// Gives the world the entry that it needs, if one is available. `host` is the current time on
-    /// this machine, and `random` fills a slice with random bytes.
+    /// this machine, also in a replay, and `random` fills a slice with random bytes.
     ///
     /// # Errors
     /// [`Divergence`] if the guest's calls differ from the log.
@@ -129,7 +137,8 @@ impl<R: Rules + Default> Buffer<R> {
         } else if self.is_live {
             self.observe(world, need, host, random)
         } else {
-            self.unread.pop_front().ok_or(None)
+            let entry = self.unread.pop_front().ok_or(None);
+            entry.inspect(|entry| self.clocks.follow(entry.time, host))
         };
         let entry = match entry {
             Ok(entry) => entry,
@@ -151,14 +160,18 @@ impl<R: Rules + Default> Buffer<R> {
         host: Time,
         fill: impl FnOnce(&mut [u8]),
     ) -> Result<Entry, Option<Duration>> {
-        let time = self.time(world.time(), host);
+        let time = match self.rules.clocks_go_on_from_the_log() {
+            true => self.clocks.read(world.time(), host),
+            false => host,
+        };
+        let is_due = mem::take(&mut self.is_entry_due);
         let mut random = Vec::new();
         match need {
             Need::Random(bytes) => {
                 random = vec![0; bytes as usize];
                 fill(&mut random);
             }
-            Need::Input { until_ns } if self.inputs.is_empty() => {
+            Need::Input { until_ns } if self.inputs.is_empty() && !is_due => {
                 let left_ns = until_ns.ok_or(None)?.saturating_sub(time.monotonic_ns);
                 if left_ns > 0 {
                     return Err(Some(Duration::from_nanos(left_ns)));
@@ -174,20 +187,5 @@ impl<R: Rules + Default> Buffer<R> {
             inputs.push(input);
         }
         Ok(Entry { checks: world.checks(), time, inputs, random: random.into() })
-    }
-
-    fn time(&mut self, last: Time, host: Time) -> Time {
-        if !self.rules.clocks_go_on_from_the_log() {
-            return host;
-        }
-        // Monotonic clocks of two hosts have nothing in common. The wall clocks show how long ago the last entry was
-        // made, so that a guest which slept through the fail-over wakes on time.
-        let gap_ns = if last.wall_ns == 0 { 0 } else { host.wall_ns.saturating_sub(last.wall_ns) };
-        let origin = (host.monotonic_ns, last.monotonic_ns + gap_ns);
-        let (host_ns, guest_ns) = *self.origin_ns.get_or_insert(origin);
-        Time {
-            wall_ns: host.wall_ns.max(last.wall_ns),
-            monotonic_ns: guest_ns + host.monotonic_ns.saturating_sub(host_ns),
-        }
     }
 }

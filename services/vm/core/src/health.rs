@@ -13,13 +13,16 @@ pub struct Health {
     pub interface: Option<InterfaceFault>,
     /// The reason why the replica cannot claim an epoch.
     pub arbiter: Option<ArbiterFault>,
+    /// Whether the arbiter would lose its majority with this replica's host. The replica itself can
+    /// take over, but its peer could not.
+    pub hosts_arbiter: bool,
 }
 
 impl Health {
     /// Whether the replica has no fault.
     #[must_use]
     pub fn is_good(self) -> bool {
-        self == Self::default()
+        self.interface.is_none() && self.arbiter.is_none()
     }
 }
 
@@ -53,10 +56,16 @@ impl fmt::Display for InterfaceFault {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ArbiterFault {
-    /// The arbiter does not answer, or cannot be written.
+    /// The arbiter does not answer.
     Unreachable,
     /// The arbiter lacks the guest's marker: it was emptied, or is not the one that the others use.
     Unmarked,
+    /// The arbiter rejects the replica's credentials, or a write.
+    Refused,
+    /// The arbiter has returned to an earlier state, so it may have forgotten a winner.
+    Restored,
+    /// The replica has not finished its first rehearsal of a claim.
+    Untried,
 }
 
 impl fmt::Display for ArbiterFault {
@@ -64,6 +73,9 @@ impl fmt::Display for ArbiterFault {
         f.write_str(match self {
             Self::Unreachable => "cannot reach the arbiter",
             Self::Unmarked => "finds no marker in the arbiter",
+            Self::Refused => "is refused by the arbiter",
+            Self::Restored => "finds an older copy of the arbiter",
+            Self::Untried => "has not tried the arbiter yet",
         })
     }
 }

@@ -30,7 +30,8 @@
 //! 2. **One output.** All replicas that send the output with a given number send the same output.
 //! 3. **Exactly once.** The guest consumes each input, and the relay delivers each output, once and
 //!    in order.
-//! 4. **Monotonic clocks.** No clock of the guest runs backwards.
+//! 4. **Monotonic clocks.** No clock of the guest runs backwards, except that its wall clock
+//!    follows a host that is more than a minute behind.
 //! 5. **One relay.** The guest never returns to a relay that a newer one has replaced.
 //!
 //! [`Checks`] verifies the first two at every step; clients can observe the others. [`Rules`] names
@@ -46,6 +47,7 @@
 extern crate alloc;
 
 mod buffer;
+mod clock;
 mod config;
 mod disk;
 mod entry;
@@ -75,4 +77,4 @@ pub use node::Vm;
 pub use rules::{MEANINGS, RULES, Rules};
 pub use stream::{Ending, Inbound, Outbound, Outcome, StreamId, WINDOW_BYTES};
 pub use view::{Metrics, Notice, Standing, Status, Suspicion};
-pub use world::{Dialect, Errno, Function, Setup, Step, World, format1};
+pub use world::{Dialect, Errno, Function, Rewind, Setup, Step, World, format1};

@@ -169,6 +169,14 @@ pub enum Ending {
     Stopped,
 }
 
+impl Ending {
+    /// Whether the guest has trapped, or has exited with a code other than 0.
+    #[must_use]
+    pub fn is_failure(&self) -> bool {
+        !matches!(self, Self::Exited(0) | Self::Stopped)
+    }
+}
+
 impl fmt::Display for Ending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

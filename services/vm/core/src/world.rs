@@ -13,6 +13,7 @@ mod memory;
 mod paths;
 mod poll;
 mod relay;
+mod rewind;
 mod streams;
 mod write_back;
 
@@ -28,6 +29,7 @@ use synod_codec::hash_chained;
 pub use abi::{Dialect, Errno, Function};
 use descriptors::{Descriptor, Target};
 use memory::Memory;
+pub use rewind::Rewind;
 use streams::Stream;
 use write_back::WriteBack;
 
@@ -109,6 +111,15 @@ pub struct World {
     /// The unsent part of the final changes, in the replay of a log of [format 1](format1).
     #[serde(skip)]
     format_1_changes: Bytes,
+    /// A rewind whose call has not come. No snapshot is taken before it has.
+    #[serde(skip)]
+    rewind: Option<Rewind>,
+    /// The value of `calls` before the last call that read a stream or accepted a connection.
+    #[serde(skip)]
+    last_input_at: Option<u64>,
+    /// The same for the last call that closed a connection whose client could notice that.
+    #[serde(skip)]
+    last_close_at: Option<u64>,
 }
 
 /// The state of the current call, kept across its repetitions.
@@ -165,6 +176,9 @@ impl World {
             write_back: WriteBack::default(),
             outcome: None,
             format_1_changes: Bytes::new(),
+            rewind: None,
+            last_input_at: None,
+            last_close_at: None,
         }
     }
 
@@ -190,6 +204,7 @@ impl World {
         if function == Function::ProcExit {
             return Step::End(Ending::Exited(args[0] as u32));
         }
+        self.rewind_if_due();
         let (errno, digest) = match self.execute(dialect, function, args, memory) {
             Ok(result) => result,
             Err(need) => return Step::Need(need),
@@ -305,6 +320,12 @@ impl World {
     #[must_use]
     pub fn position(&self) -> Position {
         self.position
+    }
+
+    /// The way the guest has ended, from the first call of [`finish`](Self::finish) on.
+    #[must_use]
+    pub fn ending(&self) -> Option<&Ending> {
+        self.outcome.as_ref().map(|outcome| &outcome.ending)
     }
 
     /// The number of calls that have returned.

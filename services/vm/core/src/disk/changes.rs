@@ -108,6 +108,26 @@ impl Disk {
         removed
     }
 
+    /// Records that the host may have anything at this path, so that the next list replaces it.
+    pub(crate) fn distrust_host(&mut self, folder: usize, path: &str) {
+        let Some(mut directory) = self.roots.get(folder).copied() else { return };
+        self.on_host.insert((folder, path.into()));
+
+        // The first name that is no directory here stands for all that the host has below it.
+        for name in path.split('/') {
+            let child = self.directory(directory).ok().and_then(|parent| parent.get(name));
+            match child.filter(|child| self.directory(*child).is_ok()) {
+                Some(child) => directory = child,
+                None => {
+                    self.dirty.names.insert((directory, name.into()), true);
+                    return;
+                }
+            }
+        }
+        // A directory's children have their own paths in the list. Only the directory is written.
+        self.mark(directory);
+    }
+
     /// Records that the host has all changes. The disk has not changed since they were listed.
     pub(crate) fn confirm(&mut self, removed: &[Path]) {
         self.dirty = Dirty::default();

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::abi::fdflags;
 use super::descriptors::{Descriptor, Target};
 use super::memory::{Memory, total};
+use super::rewind::REWIND;
 use super::{Errno, Stop, World};
 use crate::{Inbound, Need, Outbound, StreamId, WINDOW_BYTES};
 
@@ -94,6 +95,9 @@ impl World {
             | Inbound::Reset(id)
             | Inbound::Credit(id, _) => id,
         };
+        if id == REWIND {
+            return self.receive_rewind(input);
+        }
         if id == StreamId::CHANGES && !self.disk.is_format_1() {
             return self.receive_from_writer(input);
         }
@@ -131,7 +135,11 @@ impl World {
     }
 
     pub(super) fn close_stream(&mut self, id: StreamId) {
-        self.streams.remove(&id);
+        if self.streams.remove(&id).is_some_and(|stream| !stream.is_shut)
+            && id >= StreamId::FIRST_CONNECTION
+        {
+            self.last_close_at = Some(self.calls);
+        }
         self.emit(Outbound::Close(id));
     }
 
@@ -191,6 +199,9 @@ impl World {
             stream.owed_bytes += size as u32;
             self.give_credit(id);
         }
+        if size > 0 {
+            self.last_input_at = Some(self.calls);
+        }
         Ok(size)
     }
 
@@ -242,6 +253,7 @@ impl World {
         let backlog = self.backlogs[index as usize].as_mut();
         let Some(id) = backlog.and_then(VecDeque::pop_front) else { return Err(self.block(fd)) };
         self.descriptors[new] = Some(Descriptor::new(Target::Stream(id), flags as u16));
+        self.last_input_at = Some(self.calls);
         Ok(memory.write_u32(fd_at, new as u64)?)
     }
 

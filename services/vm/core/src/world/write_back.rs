@@ -34,7 +34,7 @@ pub(super) struct WriteBack {
     is_writer_absent: bool,
     /// Whether the host has missed a sync. The next transfer then replaces files atomically,
     /// because patches are safe only in the order of the guest's syncs.
-    is_host_behind: bool,
+    pub(super) is_host_behind: bool,
     transfer: Option<Transfer>,
     /// Whether the log must reach the disk before later outputs are released.
     pub(super) must_sync_log: bool,
