@@ -59,9 +59,12 @@ pub enum Vm {
         #[arg(long)]
         json: bool,
     },
-    /// Stop a machine and write its folders back; if it has already ended, remove its log. Exit code
-    /// 1 if there is none
-    #[command(visible_aliases = ["stop", "cancel"], aliases = ["delete", "del", "rm"])]
+    /// Stop a guest, write its folders back, and keep its state for `start`; remove one that has
+    /// succeeded. Exit code 1 if there is none
+    Stop(StopArgs),
+    /// Stop a guest and give up its state; if it has already ended, remove its logs from this host.
+    /// Exit code 1 if there is none
+    #[command(visible_aliases = ["rm", "cancel"], aliases = ["delete", "del"])]
     Kill {
         /// The machine's name
         name: String,
@@ -85,13 +88,16 @@ pub enum Vm {
         /// The ticket that `run --listen` printed
         #[arg(env = TICKET, hide_env_values = true)]
         ticket: Ticket,
-        /// Keep the stored log in this file. Otherwise it is removed once the guest's folders are
-        /// written back
+        /// Keep the stored log in this file. Otherwise it is removed once the guest has succeeded or
+        /// was killed, and its folders are written back
         #[arg(long, value_name = "FILE")]
         log: Option<PathBuf>,
         /// The interface for the guest's address [default: that of `run`]
         #[arg(long, value_name = "NAME")]
         interface: Option<String>,
+        /// This machine's certificates and further addresses for the guest's `--arbiter store`
+        #[arg(long, value_name = "FILE|ADDRESSES")]
+        cluster: Option<String>,
     },
     /// Run as a replica; started by `run` and `join`
     #[command(hide = true)]
@@ -106,6 +112,23 @@ pub enum Vm {
         #[arg(long)]
         interface: Option<String>,
     },
+}
+
+/// The arguments of `synod vm stop`.
+#[derive(Args, Debug)]
+pub struct StopArgs {
+    /// The machine's name
+    pub(crate) name: String,
+    /// As for `kill`, of which `stop` was an alias
+    #[arg(long, hide = true, conflicts_with = "backup")]
+    pub(crate) primary: bool,
+    #[arg(long, hide = true)]
+    pub(crate) backup: bool,
+    #[command(flatten)]
+    pub(crate) absent: AbsentArgs,
+    /// Print JSON
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 /// The arguments of `synod vm run`.
@@ -131,6 +154,10 @@ pub struct UpArgs {
     /// The guest's secret, the same everywhere: 32 hexadecimal digits, or a ticket
     #[arg(long, value_name = "FILE", requires = "hosts")]
     pub(crate) key_file: Option<PathBuf>,
+    /// Start a new guest in place of one that has failed, instead of waiting for its owner. The
+    /// memory is lost, and the log is kept
+    #[arg(long)]
+    pub(crate) afresh: bool,
     #[command(flatten)]
     pub(crate) guest: GuestArgs,
 }
@@ -210,6 +237,12 @@ pub struct RestartArgs {
     /// Start from the best log even if it lacks what clients have seen
     #[arg(long)]
     pub(crate) force: bool,
+    /// Continue a guest that has trapped or exited with an error from before its last input
+    #[arg(long)]
+    pub(crate) before_failure: bool,
+    /// New addresses or certificates for the guest's `--arbiter store`
+    #[arg(long, value_name = "FILE|ADDRESSES")]
+    pub(crate) cluster: Option<String>,
     /// A new size at which the stored log stops
     #[arg(long, value_parser = value_parser!(u64).range(1..=MAX_LOG_MIB))]
     pub(crate) log_mib: Option<u64>,

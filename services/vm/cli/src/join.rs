@@ -1,12 +1,12 @@
 //! `synod vm join`: runs replicas for a machine that was started on another host.
 //!
 //! The guest's folders exist only in its replicas until the relay writes them back. The stored log is therefore removed
-//! only after the relay has confirmed that they are written.
+//! only after the relay has confirmed that they are written, and that the guest has succeeded or was killed.
 
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use synod_cli::exit::{Exit, Failure, Result};
@@ -18,9 +18,11 @@ use synod_vm_server::control::{self, NotFound, Report};
 use synod_vm_server::relay::{backoff, launch};
 use synod_vm_server::replica::End;
 use synod_vm_server::{Home, Ticket, remove_log};
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::time::{Instant, sleep};
 
-use crate::failure;
+use crate::relay::exit_as_guest;
+use crate::{arbiter, failure};
 
 /// Interval between searches while no other host answers.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
@@ -31,6 +33,7 @@ pub(crate) async fn run(
     ticket: &Ticket,
     named_log: Option<PathBuf>,
     interface: Option<String>,
+    cluster: Option<&str>,
     mut replica: Vec<OsString>,
 ) -> Result<Exit> {
     replica.extend(interface.iter().map(|name| format!("--interface={name}").into()));
@@ -44,10 +47,10 @@ pub(crate) async fn run(
     let modified = || fs::metadata(&log).ok().filter(fs::Metadata::is_file)?.modified().ok();
     let (modified_before, mut stop) = (modified(), Stop::listen()?);
     let end = tokio::select! {
-        end = serve(ticket, &log, interface.as_deref(), &replica) => end,
-        () = stop.requested() => Ok(End::Disconnected),
+        end = serve(ticket, &log, interface.as_deref(), cluster, &replica) => end.map(Some),
+        () = stop.requested() => Ok(None),
     };
-    if matches!(end, Ok(End::Saved)) {
+    if matches!(end, Ok(Some(End::Saved))) {
         fs::remove_file(unsaved_marker).ok();
         if !is_named {
             remove_log(&log);
@@ -58,7 +61,24 @@ pub(crate) async fn run(
             note!("synod vm: cannot write {}: {error}", unsaved_marker.display());
         }
     }
-    end.map(|_| Exit::Done)
+    match (end?, Home::with_ticket(ticket)) {
+        (Some(End::Disconnected), Some(home)) => exit_as_stored(&home),
+        _ => Ok(Exit::Done),
+    }
+}
+
+/// Exits as the guest has ended, on a host that keeps its state.
+fn exit_as_stored(home: &Home) -> Result<Exit> {
+    let what = match home.outcome() {
+        Some(outcome) if outcome.ending.is_failure() => {
+            return Ok(exit_as_guest(outcome, &home.name));
+        }
+        _ if home.is_stopped() => return Ok(Exit::Done),
+        Some(_) => "has ended without writing its folders back",
+        None if home.has_ended() => return Ok(Exit::Done),
+        None => "runs on no machine that this one knows, and may be lost",
+    };
+    Err(Failure::new(Exit::Fatal, format!("{} {what}", home.name)))
 }
 
 fn recovery_advice(log: &Path) -> String {
@@ -103,6 +123,7 @@ async fn serve(
     ticket: &Ticket,
     log: &Path,
     interface: Option<&str>,
+    cluster: Option<&str>,
     replica: &[OsString],
 ) -> Result<End> {
     let (mut failures, mut has_served) = (0, false);
@@ -115,19 +136,21 @@ async fn serve(
                 address
                     .and_then(|address| address.iter().try_for_each(Address::check))
                     .map_err(failure)?;
+                match cluster {
+                    Some(cluster) => arbiter::update(&report.arbiter, ticket, cluster)?,
+                    None => arbiter::use_own_certificates(&report.arbiter),
+                }
                 has_served = true;
             }
             Err(_) if has_served => return Ok(End::Disconnected),
             Err(why) => return Err(failure(why.into())),
         }
         let began = Instant::now();
-        let output = launch(replica, ticket, log).stderr(Stdio::piped()).output().await;
-        let output = output.map_err(|error| {
+        let (status, stderr) = run_replica(replica, ticket, log).await.map_err(|error| {
             Failure::new(Exit::Fatal, format!("cannot start a replica: {error}"))
         })?;
-        let stderr = String::from_utf8_lossy(&output.stderr);
         let stderr = stderr.trim().trim_start_matches("error: ");
-        match output.status.code() {
+        match status.code() {
             Some(0) => return Ok(End::Saved),
             Some(code) if code == Exit::Unknown as i32 => return Ok(End::Disconnected),
             // This host does not fit the guest. A later fault of this kind may be temporary.
@@ -141,4 +164,24 @@ async fn serve(
         failures = if was_stable { 1 } else { failures + 1 };
         sleep(backoff(failures)).await;
     }
+}
+
+/// Runs one replica, and prints its warnings at once. Returns its status and its error.
+async fn run_replica(
+    replica: &[OsString],
+    ticket: &Ticket,
+    log: &Path,
+) -> std::io::Result<(ExitStatus, String)> {
+    let mut child = launch(replica, ticket, log).stderr(Stdio::piped()).spawn()?;
+    let mut lines = BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n');
+    let mut error = String::new();
+    while let Some(line) = lines.next_segment().await? {
+        let line = String::from_utf8_lossy(&line);
+        if line.starts_with("synod vm: ") {
+            note!("{line}");
+        } else {
+            error.extend([&line, "\n"]);
+        }
+    }
+    Ok((child.wait().await?, error))
 }

@@ -1,6 +1,7 @@
 //! `synod vm`: WASI programs that survive the failure of their host. This crate turns arguments
 //! into a `Plan`; the server crate runs it.
 
+mod arbiter;
 mod args;
 mod declaration;
 mod join;
@@ -11,6 +12,7 @@ mod relay;
 mod restart;
 mod show;
 mod start;
+mod stop;
 mod up;
 
 use std::ffi::OsString;
@@ -20,13 +22,13 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_vm_server::control::Command;
 use synod_vm_server::{Error, HAS_ENGINE, replica};
 
-pub use args::{RelayArgs, ReplayArgs, RestartArgs, RunArgs, UpArgs, Vm};
+pub use args::{RelayArgs, ReplayArgs, RestartArgs, RunArgs, StopArgs, UpArgs, Vm};
 pub use declaration::COMMANDS;
 
 /// Runs `synod vm`. `prefix` holds the arguments between the program's name and these subcommands.
 pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {
     // These commands only read a machine's directory or talk to its relay.
-    if !HAS_ENGINE && !matches!(command, Vm::Logs { .. } | Vm::Kill { .. }) {
+    if !HAS_ENGINE && !matches!(command, Vm::Logs { .. } | Vm::Kill { .. } | Vm::Stop(_)) {
         return Err(failure(Error::NoEngine));
     }
     synod_vm_server::up::end_with_supervisor().map_err(failure)?;
@@ -49,17 +51,13 @@ pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {
             block_on(operate::fail_over(&name, command, json))
                 .map_err(|failure| failure.in_json(json))
         }
+        Vm::Stop(args) => stop::run(&args, Command::StopAndKeep),
         Vm::Kill { name, primary, backup, absent, json } => {
-            let killed = match (primary, backup) {
-                (true, _) => block_on(operate::fail_over(&name, Command::KillPrimary, json)),
-                (_, true) => block_on(operate::fail_over(&name, Command::KillBackup, json)),
-                _ => block_on(operate::kill(&name, json)),
-            };
-            absent.apply(killed, json).map_err(|failure| failure.in_json(json))
+            stop::run(&StopArgs { name, primary, backup, absent, json }, Command::Stop)
         }
         Vm::Replay(args) => show::replay(&args).map_err(|failure| failure.in_json(args.json)),
-        Vm::Join { ticket, log, interface } => {
-            block_on(join::run(&ticket, log, interface, replica))
+        Vm::Join { ticket, log, interface, cluster } => {
+            block_on(join::run(&ticket, log, interface, cluster.as_deref(), replica))
         }
         Vm::Replica { ticket, log, interface } => {
             // A guest whose thread has died would leave a replica that sends heartbeats and nothing else.

@@ -7,16 +7,15 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::print_json;
 use synod_cli::{note, outln};
-use synod_vm_server::control::{self, Command, NotFound, Report};
-use synod_vm_server::relay::{Ports, Relay, Settings};
-use synod_vm_server::{Home, Ticket};
+use synod_vm_server::Home;
+use synod_vm_server::control::{self, Command, Report};
 use tokio::time::{Instant, sleep};
 
 use crate::failure;
-use crate::show::{ending, print, unsaved};
+use crate::show::{ending, print};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const POLL: Duration = Duration::from_millis(10);
 
 pub(crate) fn find(name: &str) -> Result<Home> {
     let home = Some(Home::named(name).map_err(failure)?).filter(Home::exists);
@@ -47,7 +46,7 @@ pub(crate) async fn attach(name: &str) -> Result<Exit> {
         ended = control::attach(&home, control::typed(), print) => ended.map_err(failure)?,
         () = stop.requested() => return Ok(Exit::Done),
     }
-    match home.outcome().is_none() && control::ask(&home, Command::Report).await.is_ok() {
+    match !home.has_ended() && control::ask(&home, Command::Report).await.is_ok() {
         true => note!("synod vm: the relay of {name} has ended; the guest continues"),
         false => note!("synod vm: {name} {}", ending(&home)),
     }
@@ -64,74 +63,7 @@ pub(crate) async fn fail_over(name: &str, command: Command, json: bool) -> Resul
     Ok(print_state(name, &format!("runs on replica {id} (process {pid} on {host})"), json))
 }
 
-pub(crate) async fn kill(name: &str, json: bool) -> Result<Exit> {
-    let home = find(name)?;
-    if !home.has_relay() {
-        return Ok(print_state(name, &kill_without_local_relay(&home).await?, json));
-    }
-    control::ask(&home, Command::Stop).await.map_err(failure)?;
-    let deadline = Instant::now() + 2 * TIMEOUT;
-    while home.has_relay() {
-        if Instant::now() > deadline {
-            return Err(still_stopping(name));
-        }
-        sleep(POLL).await;
-    }
-    if home.is_unsaved() {
-        return Err(Failure::new(Exit::Fatal, unsaved(&home)));
-    }
-    Ok(print_state(name, &ending(&home), json))
-}
-
-/// Stops a machine whose relay is dead or on another host, or removes one that has ended. Returns
-/// its state.
-async fn kill_without_local_relay(home: &Home) -> Result<String> {
-    let removed =
-        || home.remove().map_err(failure).map(|()| "had ended; its log is removed".into());
-    let Some(members) = home.members() else { return removed() };
-    let report = match control::find(&members).await {
-        Ok(found) => found.report,
-        Err(NotFound::Gone(_) | NotFound::Rejected(_)) if !home.is_running() => return removed(),
-        Err(why) if home.is_running() => return Err(failure(why.into())),
-        Err(why) => {
-            home.remove().map_err(failure)?;
-            let what = format!("{} may still run ({why}); this host has forgotten it", home.name);
-            return Err(Failure::new(Exit::Unknown, what));
-        }
-    };
-    // Only a relay on this host can write this host's folders.
-    let has_folders = Settings::read(home).is_some_and(|settings| !settings.folders.is_empty());
-    if report.relay.is_none() || has_folders {
-        return stop_as_relay(&members).await;
-    }
-    control::ask(home, Command::Stop).await.map_err(failure)?;
-    let deadline = Instant::now() + 2 * TIMEOUT;
-    while control::find(&members).await.is_ok() {
-        if Instant::now() > deadline {
-            return Err(still_stopping(&home.name));
-        }
-        sleep(POLL).await;
-    }
-    Ok("was stopped".into())
-}
-
-/// Becomes the machine's relay for as long as it takes to stop the guest.
-async fn stop_as_relay(members: &Ticket) -> Result<String> {
-    let (relay, _lock) = Relay::resume(members, Ports::Closed, true).await.map_err(failure)?;
-    let mut has_asked = false;
-    let once = async || {
-        if std::mem::replace(&mut has_asked, true) {
-            std::future::pending::<()>().await;
-        }
-    };
-    Ok(relay.serve(once).await.map_err(failure)?.ending.to_string())
-}
-
-fn still_stopping(name: &str) -> Failure {
-    Failure::new(Exit::Unknown, format!("{name} is stopping, but has not ended yet"))
-}
-
-fn print_state(name: &str, state: &str, json: bool) -> Exit {
+pub(crate) fn print_state(name: &str, state: &str, json: bool) -> Exit {
     if json {
         print_json(&json!({ "name": name, "state": state }));
     } else {

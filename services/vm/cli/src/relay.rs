@@ -9,13 +9,14 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::program::program;
 use synod_cli::{block_on, note, outln};
-use synod_vm_core::{Ending, Outcome};
+use synod_vm_core::{ArbiterFault, Ending, Outcome};
 use synod_vm_server::control::Report;
 use synod_vm_server::relay::{Ports, Relay};
 use synod_vm_server::{Home, Ticket};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::operate::{find, wait_until};
+use crate::show::remarks;
 use crate::{RelayArgs, failure};
 
 /// An environment variable that marks the background process of `--detach`.
@@ -72,7 +73,7 @@ pub(crate) async fn serve(relay: Relay, signals: Signals, is_detached: bool) -> 
         note!("synod vm: {name} waits for its replicas; on each of their machines:");
         note!("    synod vm join {}", relay.ticket());
     }
-    if std::env::var_os(DETACHED).is_some() && is_detached {
+    if is_background() && is_detached {
         note!("{READY}{name}");
     }
     let (stops, mut stop_requests) = tokio::sync::mpsc::unbounded_channel();
@@ -97,7 +98,7 @@ pub(crate) async fn serve(relay: Relay, signals: Signals, is_detached: bool) -> 
         outcome = relay.serve(async || stop_requests.recv().await.unwrap_or_default()) => outcome.map_err(failure),
         () = left => {
             let program = program();
-            note!("synod vm: {name} continues without a relay; `{program} vm relay {name}` starts one, `{program} vm kill {name}` stops the guest");
+            note!("synod vm: {name} continues without a relay; `{program} vm relay {name}` starts one, `{program} vm stop {name}` stops the guest");
             return Ok(Exit::Done);
         }
     };
@@ -108,7 +109,7 @@ pub(crate) async fn serve(relay: Relay, signals: Signals, is_detached: bool) -> 
     Ok(exit_as_guest(outcome?, name))
 }
 
-fn exit_as_guest(outcome: Outcome, name: &str) -> Exit {
+pub(crate) fn exit_as_guest(outcome: Outcome, name: &str) -> Exit {
     match outcome.ending {
         Ending::Exited(0) | Ending::Stopped => Exit::Done,
         Ending::Exited(code) => std::process::exit(code.min(255) as i32),
@@ -122,7 +123,17 @@ fn exit_as_guest(outcome: Outcome, name: &str) -> Exit {
 
 /// Whether this is the foreground process of a command with `--detach`.
 pub(crate) fn must_detach(has_flag: bool) -> bool {
-    has_flag && std::env::var_os(DETACHED).is_none()
+    has_flag && !is_background()
+}
+
+/// Whether this is the background process of a command with `--detach`.
+pub(crate) fn is_background() -> bool {
+    std::env::var_os(DETACHED).is_some()
+}
+
+fn has_tried_the_arbiter(report: &Report) -> bool {
+    let mut pair = report.primary().into_iter().chain(report.backup());
+    pair.all(|replica| replica.status.health.arbiter != Some(ArbiterFault::Untried))
 }
 
 /// Runs the same command in the background, and forwards its messages until it listens. Then
@@ -147,7 +158,10 @@ pub(crate) fn detach(is_ready: Option<fn(&Report) -> bool>) -> Result<Exit> {
         if let Some(is_ready) = is_ready {
             let home = Home::named(name).map_err(failure)?;
             // A guest that has ended by now has nothing to wait for.
-            block_on(wait_until(&home, is_ready)).ok();
+            let has_tried = |report: &Report| is_ready(report) && has_tried_the_arbiter(report);
+            if let Ok(report) = block_on(wait_until(&home, has_tried)) {
+                remarks(&report).for_each(|remark| note!("synod vm: warning: {name}: {remark}"));
+            }
         }
         outln!("{name}");
         return Ok(Exit::Done);

@@ -2,12 +2,13 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{is_lost, print_json, table, write_raw};
-use synod_cli::{note, outln};
+use synod_cli::{block_on, note, outln};
 use synod_vm_core::{Metrics, Standing, Status, StreamId};
 use synod_vm_server::control::{self, NotFound, Replica, Report};
 use synod_vm_server::relay::Settings;
@@ -32,15 +33,22 @@ pub(crate) fn print(stream: StreamId, data: &[u8]) {
 
 /// Describes how a stopped machine ended.
 pub(crate) fn ending(home: &Home) -> String {
-    home.outcome().map_or("was cut short".to_owned(), |outcome| outcome.ending.to_string())
+    match home.outcome() {
+        Some(outcome) => outcome.ending.to_string(),
+        None if home.has_ended() => "was stopped".into(),
+        None if !home.has_unfinished_guest() && !home.earlier_logs().is_empty() => {
+            "has only the logs of earlier guests".into()
+        }
+        None => "was cut short".into(),
+    }
 }
 
 /// Recovery advice for a machine that [`Home::is_unsaved`].
 pub(crate) fn unsaved(home: &Home) -> String {
     let name = &home.name;
-    let restart = match home.outcome() {
-        None => format!("`synod vm restart {name}` starts it again, "),
-        Some(_) => String::new(),
+    let restart = match home.has_unfinished_guest() {
+        true => format!("`synod vm restart {name}` starts it again, "),
+        false => String::new(),
     };
     format!(
         "{name} has ended without writing its folders back; {restart}\
@@ -70,6 +78,7 @@ impl Answer {
             None | Some(Err(NotFound::Gone(_) | NotFound::Rejected(_))) if !home.is_running() => {
                 Self::Ended
             }
+            _ if home.has_ended() && !home.is_running() => Self::Ended,
             _ => Self::Silent,
         }
     }
@@ -105,6 +114,7 @@ fn state(home: &Home, answer: &Answer) -> String {
         _ if report.is_primary_cut_off => "relay cannot reach the primary",
         _ if report.is_backup_cut_off => "relay cannot reach the backup",
         None => "no relay",
+        Some(_) if report.is_relay_full => "relay is full",
         Some(_) => return state.to_owned(),
     };
     // Clients get no service, now or after a failover, so the state must not say "protected".
@@ -118,9 +128,29 @@ fn obstacle(report: &Report) -> Option<String> {
         let interface = health.interface.map(|fault| format!("{role} {fault}"));
         interface.or(health.arbiter.map(|fault| format!("{role} {fault}")))
     });
+    // A guest that was started for one host uses the loopback interface.
+    let [one, other] = [report.primary()?, report.backup()?].map(|replica| replica.address.ip());
+    let fault = fault
+        .or((one == other && !one.is_loopback())
+            .then(|| "primary and backup share a machine".into()));
+    let critical = pair.iter().find(|(_, status)| status.health.hosts_arbiter);
+    let fault =
+        fault.or(critical.map(|(role, _)| format!("{role} shares its machine with the arbiter")));
     // The replica that survives the next failure could not bring up a backup, and its stored state is stale.
     let stopped = pair.iter().find(|(_, status)| status.log_stop.is_some());
     fault.or(stopped.map(|(role, _)| format!("log of the {role} has stopped")))
+}
+
+/// The troubles of replicas with the arbiter or their clocks, as sentences.
+pub(crate) fn remarks(report: &Report) -> impl Iterator<Item = String> {
+    report.remarks.iter().map(|(id, remark)| {
+        let is = |replica: Option<&Replica>| replica.is_some_and(|replica| replica.id == *id);
+        match () {
+            () if is(report.primary()) => format!("primary {remark}"),
+            () if is(report.backup()) => format!("backup {remark}"),
+            () => format!("replica {id} {remark}"),
+        }
+    })
 }
 
 /// The reason why a restart waits for more machines.
@@ -142,6 +172,7 @@ fn as_json(home: &Home, answer: &Answer) -> Value {
     let report = answer.report();
     let relay = report.and_then(|report| report.relay);
     let replica = |replica: &Replica| json!({ "id": replica.id, "host": replica.address.ip().to_string(), "pid": replica.pid, "entries": replica.status.position.entries });
+    let is_spare = |replica: &&Replica| replica.status.standing == Standing::Spare;
     let outcome = home.outcome();
     json!({
         "name": home.name,
@@ -150,6 +181,9 @@ fn as_json(home: &Home, answer: &Answer) -> Value {
         "relay": relay.map(|relay| json!({ "id": relay.id, "host": relay.address.ip().to_string(), "pid": relay.pid })),
         "primary": report.and_then(Report::primary).map(replica),
         "backup": report.and_then(Report::backup).map(replica),
+        "spares": report.map(|report| report.replicas.iter().filter(is_spare).map(replica).collect::<Vec<_>>()),
+        "warnings": report.map(|report| remarks(report).collect::<Vec<_>>()).unwrap_or_default(),
+        "earlier_logs": home.earlier_logs().iter().map(|log| log.to_string_lossy()).collect::<Vec<_>>(),
         "new_backup_impossible": log_stop(answer),
         "restart_waits_because": restart_wait(answer),
         "listeners": report.map(|report| report.listeners.iter().map(ToString::to_string).collect::<Vec<_>>()),
@@ -191,16 +225,20 @@ pub(crate) async fn list(name: Option<&str>, json: bool) -> Result<Exit> {
         Some(name) => vec![find(name)?],
         None => Home::all().map_err(failure)?,
     };
+    let mut warnings = Vec::new();
     for home in homes {
         let answer = Answer::of(&home).await;
         if json {
             print_json(&as_json(&home, &answer));
         } else {
             table.add_row(as_row(&home, &answer));
+            let remarks = answer.report().into_iter().flat_map(remarks);
+            warnings.extend(remarks.map(|remark| format!("{}: {remark}", home.name)));
         }
     }
     if !json {
         outln!("{}", table.trim_fmt());
+        warnings.iter().for_each(|warning| outln!("{warning}"));
     }
     Ok(Exit::Done)
 }
@@ -231,9 +269,25 @@ pub(crate) fn logs(name: &str, follow: bool) -> Result<Exit> {
     }
 }
 
+/// The log of a machine on this host. The error names the hosts that may have one.
+fn log_of(home: &Home) -> Result<PathBuf> {
+    let earlier =
+        || home.earlier_logs().pop().filter(|_| !home.has_unfinished_guest() && !home.has_ended());
+    if let Some(log) = home.best_log().or_else(earlier) {
+        return Ok(log);
+    }
+    let primary =
+        block_on(async { Ok(Answer::of(home).await.report().and_then(Report::primary).copied()) })?;
+    let place = match primary {
+        Some(primary) => format!("its primary on {} has one", primary.address.ip()),
+        None => "the machines of its last primary and backup keep theirs, unless it has succeeded or was killed".into(),
+    };
+    Err(Failure::new(Exit::Data, format!("this host has no log of {}; {place}", home.name)))
+}
+
 pub(crate) fn replay(args: &ReplayArgs) -> Result<Exit> {
     let name = args.log.to_str().filter(|name| !args.log.is_file() && Home::named(name).is_ok());
-    let log = name.map_or(Ok(args.log.clone()), |name| find(name).map(|home| home.log()))?;
+    let log = name.map_or(Ok(args.log.clone()), |name| log_of(&find(name)?))?;
     let options = replay::Options {
         until: args.until,
         module: args.module.clone(),

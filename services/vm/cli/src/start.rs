@@ -7,7 +7,6 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::target::ClusterArgs;
 use synod_cli::{block_on, note};
 use synod_vm_core::{Config, Setup};
 use synod_vm_server::address::Address;
@@ -17,8 +16,8 @@ use synod_vm_server::{Arbiter, Home, Image, folders, restart, up};
 
 use crate::args::GuestArgs;
 use crate::relay::{Signals, detach, must_detach, serve};
-use crate::show::unsaved;
-use crate::{RunArgs, failure};
+use crate::show::{ending, unsaved};
+use crate::{RunArgs, arbiter, failure};
 
 pub(crate) fn run(args: &RunArgs, replica: Vec<OsString>) -> Result<Exit> {
     if must_detach(args.detach) {
@@ -50,9 +49,9 @@ pub(crate) fn run(args: &RunArgs, replica: Vec<OsString>) -> Result<Exit> {
 
 /// Starts a new guest in a home that the caller has taken.
 pub(crate) fn create(plan: Plan, signals: Signals) -> Result<Exit> {
-    let (dir, is_detached) = (plan.home.dir.clone(), plan.is_detached);
+    let (home, is_detached) = (plan.home.clone(), plan.is_detached);
     block_on(async {
-        let relay = Relay::open(plan).await.inspect_err(|_| drop(fs::remove_dir_all(dir)));
+        let relay = Relay::open(plan).await.inspect_err(|_| drop(home.remove_if_empty()));
         serve(relay.map_err(failure)?, signals, is_detached).await
     })
 }
@@ -83,6 +82,7 @@ pub(crate) fn is_alive(home: &Home) -> Result<bool> {
     match block_on(async { Ok(control::find(&members).await) })? {
         Ok(_) => Ok(true),
         Err(NotFound::Gone(_) | NotFound::Rejected(_)) => Ok(false),
+        Err(_) if home.has_ended() => Ok(false),
         Err(why) => Err(Failure::new(
             Exit::Unreachable,
             format!(
@@ -109,7 +109,9 @@ fn earlier_machine(args: &RunArgs) -> Result<Option<Home>> {
         if is_alive(&home)? {
             return Ok(Some(home));
         }
-        unfinished = unfinished.or(Some(home).filter(Home::has_unfinished_guest));
+        // The module of a guest that its owner has stopped may have been rebuilt since.
+        let is_cut_short = |home: &Home| home.has_unfinished_guest() && !home.is_stopped();
+        unfinished = unfinished.or(Some(home).filter(is_cut_short));
     }
     Ok(unfinished)
 }
@@ -143,7 +145,11 @@ impl Guest {
             ..Config::default()
         };
         config.check().map_err(Failure::usage)?;
-        let arbiter = arbiter(args)?;
+        let arbiter = args
+            .arbiter
+            .as_ref()
+            .map(|path| arbiter::named(path, args.cluster.as_deref()))
+            .transpose()?;
         let ports = [&args.tcplisten[..], &args.wasi].concat();
         let address = own_address(args, &ports).map_err(failure)?;
         let dirs = if folders == Folders::Read { &args.dir[..] } else { &[] };
@@ -190,18 +196,6 @@ fn own_address(args: &GuestArgs, ports: &[String]) -> synod_vm_server::Result<Op
     let Some((cidr, interface)) = args.address.zip(args.interface.clone()) else { return Ok(None) };
     let address = Address::new(cidr, interface, args.gateway, ports)?;
     address.check().map(|()| Some(address))
-}
-
-fn arbiter(args: &GuestArgs) -> Result<Option<Arbiter>> {
-    let Some(path) = &args.arbiter else { return Ok(None) };
-    if path.as_os_str() != "store" {
-        let dir = std::path::absolute(path)
-            .map_err(|error| Failure::usage(format!("--arbiter: {error}")))?;
-        return Ok(Some(Arbiter::Directory(dir)));
-    }
-    let target =
-        ClusterArgs { cluster: args.cluster.clone(), timeout_ms: None, json: false }.target()?;
-    Ok(Some(Arbiter::Store(target.addresses, target.cluster.map(|file| file.cluster))))
 }
 
 /// Builds the guest's initial state. Also returns the host paths of its folders.
@@ -267,12 +261,16 @@ pub(crate) fn take(named: Option<Home>, args: &GuestArgs) -> Result<(Home, File)
         }
         if home.has_unfinished_guest() && !args.discard {
             return Err(Failure::usage(format!(
-                "{0} was cut short, and its state is stored; `synod vm restart {0}` continues it, and --discard \
+                "{0} {1}, and its state is stored; `synod vm restart {0}` continues it, and --discard \
                  starts a new guest in its place. Nothing was changed",
-                home.name
+                home.name,
+                ending(&home)
             )));
         }
-        let lock = home.take().map_err(failure)?.ok_or_else(running)?;
+        if args.discard && home.exists() {
+            home.remove_with_logs().map_err(failure)?;
+        }
+        let lock = home.lock_if_idle().map_err(failure)?.ok_or_else(running)?;
         return Ok((home, lock));
     }
     let stem = Path::new(&args.command[0]).file_stem().unwrap_or_default().to_string_lossy();
@@ -287,10 +285,11 @@ pub(crate) fn take(named: Option<Home>, args: &GuestArgs) -> Result<(Home, File)
             );
         } else if !home.has_relay() && home.has_unfinished_guest() {
             note!(
-                "synod vm: {name} was cut short, and keeps its state; `synod vm kill {name}` discards it"
+                "synod vm: {name} {}, and keeps its state; `synod vm kill {name}` discards it",
+                ending(&home)
             );
         } else if !home.is_unsaved()
-            && let Some(lock) = home.take().map_err(failure)?
+            && let Some(lock) = home.lock_if_idle().map_err(failure)?
         {
             return Ok((home, lock));
         }

@@ -27,12 +27,14 @@ pub enum Command {
     KillPrimary,
     /// End the backup as a crash would.
     KillBackup,
-    /// Switch the machine off.
+    /// Switch the machine off, and give up its state.
     Stop,
     /// Pass the standard streams on over this connection.
     Attach,
     /// Like [`Move`](Self::Move), even if the guest could not get a backup afterwards.
     ForcedMove,
+    /// Switch the machine off, and keep its state on every host.
+    StopAndKeep,
 }
 
 /// The state of a machine.
@@ -66,6 +68,17 @@ pub struct Report {
     pub run: u64,
     /// From the relay of a restart: the reason why it waits for more machines.
     pub restart_waits_because: Option<String>,
+    /// The troubles of replicas with the arbiter or their clocks: an id, and the predicate of a
+    /// sentence.
+    pub remarks: Vec<(u64, String)>,
+    /// Whether this run continues the guest from a stored log.
+    pub is_restart: bool,
+    /// Whether the guest is meant to have a backup.
+    pub is_replicated: bool,
+    /// Whether the relay takes no more clients.
+    pub is_relay_full: bool,
+    /// The arbiter, as it was named when the guest was created.
+    pub arbiter: crate::Arbiter,
 }
 
 /// A replica or a relay, as another member knows it.
@@ -93,6 +106,22 @@ impl Report {
     pub fn epoch(&self) -> Option<u64> {
         let Standing::Primary { epoch, .. } = self.primary()?.status.standing else { return None };
         Some(epoch)
+    }
+
+    /// The reason why a restart could not continue the guest where a stop would leave it.
+    #[must_use]
+    pub fn objection_to_stop(&self) -> Option<String> {
+        let why = self.primary()?.status.log_stop?;
+        Some(format!(
+            "loses its latest memory if it stops, because {why}; `synod vm kill` stops it anyway"
+        ))
+    }
+
+    /// Whether a restart has begun, and has not chosen a log yet.
+    #[must_use]
+    pub fn is_waiting_restart(&self) -> bool {
+        let is_spare = |replica: &Replica| replica.status.standing == Standing::Spare;
+        self.is_restart && !self.has_had_primary && self.replicas.iter().all(is_spare)
     }
 
     /// The replica that is live.
@@ -135,7 +164,9 @@ async fn locate(home: &Home) -> Result<(Found, u128)> {
 
 async fn open(home: &Home, command: Command) -> Result<(Report, Connection)> {
     let (name, (Found { report, mut address }, key)) = (&home.name, locate(home).await?);
-    if matches!(command, Command::Stop | Command::Attach) && !report.is_from_relay() {
+    if matches!(command, Command::Stop | Command::StopAndKeep | Command::Attach)
+        && !report.is_from_relay()
+    {
         let no_relay = format!("{name} has no relay; `synod vm relay {name}` starts one");
         address = with_zone_of(report.relay.ok_or(Error::Refused(no_relay))?.address, address);
     }

@@ -9,11 +9,16 @@
 //! | `relay` | the settings of the last relay on this host |
 //! | `member` | the settings for a relay on a host that has only had replicas |
 //! | `unstarted`, `ended` | present before the guest has state, and after it has ended on another host |
+//! | `stopped` | present while a stopped guest's state is kept for a restart |
+//! | `reserve` | disk space for `outcome` and `stopped` |
+//! | `rehearsal-N` | the last write of a replica to the arbiter |
+//! | `first-failure.log`, `previous.log` | the logs of earlier guests; `abandoned` has the ids of failed ones |
 //! | `replica-N.log` | the stored log of a replica on this machine; `log` is a link to the primary's |
 //! | `machine` | the settings that a restart needs; `written` has the log position of the folders |
 //! | `output` | the output of a detached guest |
 //! | `outcome` | the guest's exit code or trap |
 
+mod earlier;
 mod members;
 mod state;
 
@@ -27,6 +32,7 @@ use synod_io::file::{PRIVATE_MODE, Replacement};
 use synod_io::random;
 use synod_vm_core::Outcome;
 
+use crate::arbiter::Route;
 use crate::error::cannot;
 use crate::{Error, Result, Ticket};
 
@@ -158,25 +164,43 @@ impl Home {
         Ok(is_taken.then_some(lock))
     }
 
-    /// Locks the home for a new run, and removes the last run's files. `None` if the machine is
-    /// running on this host.
-    pub fn take(&self) -> Result<Option<File>> {
-        let failed = cannot("use", &self.dir);
+    /// Locks the home. `None` if a process of the machine runs on this host.
+    pub fn lock_if_idle(&self) -> Result<Option<File>> {
         let is_free = !(self.has_replicas() && self.members().is_some());
-        let Some(lock) = self.lock()?.filter(|_| is_free) else { return Ok(None) };
-        for entry in fs::read_dir(&self.dir).map_err(&failed)?.flatten() {
-            if entry.file_name() != "lock" {
-                fs::remove_file(entry.path()).map_err(&failed)?;
-            }
-        }
-        Ok(Some(lock))
+        Ok(self.lock()?.filter(|_| is_free))
+    }
+
+    fn require_idle(&self) -> Result<File> {
+        self.lock_if_idle()?.ok_or_else(|| Error::Refused(format!("{} is running", self.name)))
+    }
+
+    /// Locks the home for a new run, and removes the last run's files, except for the log of a guest
+    /// that has not succeeded. `None` if the machine is running on this host.
+    pub fn take(&self) -> Result<Option<File>> {
+        let Some(lock) = self.lock_if_idle()? else { return Ok(None) };
+        self.remove_route();
+        self.clear(&[]).map(|()| Some(lock))
     }
 
     /// Removes the directory of a machine that has ended.
     pub fn remove(&self) -> Result<()> {
-        let lock = self.take()?;
-        let _lock = lock.ok_or_else(|| Error::Refused(format!("{} is running", self.name)))?;
+        let _lock = self.require_idle()?;
+        self.remove_route();
         fs::remove_dir_all(&self.dir).map_err(cannot("remove", &self.dir))
+    }
+
+    /// Like [`remove`](Self::remove), and also removes the logs that `join` and `up` have stored.
+    pub fn remove_with_logs(&self) -> Result<()> {
+        let logs = self.ticket().map(|ticket| self.joined_logs(ticket.key));
+        self.remove()?;
+        logs.into_iter().flatten().for_each(|log| crate::log::remove_if_unused(&log));
+        Ok(())
+    }
+
+    pub(crate) fn remove_route(&self) {
+        if let Some((base, ticket)) = self.dir.parent().zip(self.ticket()) {
+            Route::in_dir(base, ticket.key).remove();
+        }
     }
 
     /// The path of the stored log of the last primary on this host.

@@ -38,6 +38,7 @@ pub mod relay;
 pub mod replay;
 pub mod replica;
 pub mod restart;
+mod rewind;
 mod snapshot;
 mod ticket;
 mod timer;

@@ -5,6 +5,7 @@
 //! connection. A primary and its backup also have a *logging channel*, which is never redialed.
 
 mod admission;
+mod condition;
 mod dial;
 
 use std::collections::BTreeMap;
@@ -21,10 +22,13 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::Home;
+use crate::arbiter::Route;
 use crate::wire::{
     Connection, Contact, Hello, Link, LinkEvent, LinkMessage, Welcome, admit, with_zone_of,
 };
 pub(crate) use admission::{Admitted, join};
+pub(crate) use condition::Condition;
+use condition::Lead;
 use dial::{Dial, Dialed};
 
 /// Interval between rounds of gossip and redialing. Silence is counted in rounds, so that a
@@ -61,6 +65,9 @@ pub(crate) struct Mesh {
     /// Whether a replica was forgotten that may still be alive.
     has_forgotten: bool,
     has_had_primary: bool,
+    condition: Condition,
+    /// Lines for the user about changes of conditions: a replica's own, or for a relay, all.
+    pub(crate) news: Vec<String>,
     pub(crate) link_events: mpsc::Sender<LinkEvent>,
     events: mpsc::Sender<MeshEvent>,
     /// The tasks that accept connections and mark rounds. They end with the mesh.
@@ -72,6 +79,8 @@ struct Peer {
     contact: Contact,
     link: Option<Link>,
     silent_rounds: u32,
+    condition: Condition,
+    lead: Option<Lead>,
 }
 
 impl Mesh {
@@ -109,6 +118,8 @@ impl Mesh {
             dials: BTreeMap::new(),
             has_forgotten: false,
             has_had_primary: false,
+            condition: Condition::default(),
+            news: Vec::new(),
             link_events,
             events,
             _tasks: tasks,
@@ -157,7 +168,13 @@ impl Mesh {
         if contact.id != self.own.id
             && (contact.listeners.is_none() || self.own.listeners.is_none())
         {
-            self.peers.entry(contact.id).or_insert(Peer { contact, link: None, silent_rounds: 0 });
+            self.peers.entry(contact.id).or_insert(Peer {
+                contact,
+                link: None,
+                silent_rounds: 0,
+                condition: Condition::default(),
+                lead: None,
+            });
         }
     }
 
@@ -199,12 +216,14 @@ impl Mesh {
             is_kept
         });
         silent.into_iter().for_each(|id| self.unlink(driver, id));
+        self.compare_clocks();
         self.broadcast(&self.gossip());
         self.dial_missing(!has_primary);
     }
 
-    fn gossip(&self) -> LinkMessage {
-        LinkMessage::Gossip(self.linked().cloned().collect(), self.highest_id)
+    pub(crate) fn gossip(&self) -> LinkMessage {
+        let condition = Condition { wall_ns: synod_io::clock::now_ns(), ..self.condition.clone() };
+        LinkMessage::Gossip(self.linked().cloned().collect(), self.highest_id, condition)
     }
 
     fn unlink(&mut self, driver: &mut Driver<Vm>, id: NodeId) {
@@ -245,9 +264,16 @@ impl Mesh {
         }
         match message {
             Some(LinkMessage::Engine(message)) => driver.step(Input::Message { from, message }),
-            Some(LinkMessage::Gossip(contacts, highest_id)) => {
+            Some(LinkMessage::Gossip(contacts, highest_id, condition)) => {
+                self.on_condition(from, condition);
                 self.highest_id = self.highest_id.max(highest_id);
                 contacts.into_iter().for_each(|contact| self.learn(contact));
+            }
+            Some(LinkMessage::Arbiter(members)) => {
+                let key = self.key;
+                synod_io::task::spawn_blocking(move || {
+                    Route::of(key).map(|route| route.add(&members))
+                });
             }
             Some(message) => return Some(message),
             None if is_channel => self.close_channel(driver, from),

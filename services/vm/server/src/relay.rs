@@ -2,6 +2,7 @@
 //! replica is live. The guest outlives it, and a new relay can replace it at any time.
 
 mod clients;
+mod close;
 mod console;
 mod launch;
 mod open;
@@ -16,16 +17,16 @@ use synod_vm_core::{
 };
 use tokio::process::Child;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 
 use crate::control::{Command, Report};
 use crate::folders::{self, Writer};
 use crate::mesh::{Inbox, Mesh, MeshEvent};
 use crate::restart::Election;
 use crate::timer::{Alarm, until};
-use crate::wire::{Closure, Connection, Hello, LinkEvent, LinkMessage, TIMEOUT};
-use crate::{Error, Home, Result, Ticket};
-use clients::{Accepted, Clients};
+use crate::wire::{Connection, Hello, LinkEvent, LinkMessage};
+use crate::{Home, Result, Ticket};
+use clients::{Accepted, Clients, MAX_CONNECTIONS};
 use console::Console;
 pub(crate) use launch::spawn_local;
 pub use launch::{TICKET, backoff, launch};
@@ -37,6 +38,8 @@ pub use settings::Settings;
 const GRACE: Duration = Duration::from_secs(5);
 /// Consecutive rounds without a replica that has the guest, after which the guest counts as lost.
 const LOST_ROUNDS: u32 = 5;
+/// Minimum time between two warnings that the relay is full.
+const FULL_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A relay that listens.
 pub struct Relay {
@@ -61,6 +64,11 @@ pub struct Relay {
     /// False until the machine has its first backup, which is no news.
     announces_backups: bool,
     deserted_rounds: u32,
+    /// The time of the last warning that the relay is full.
+    warned_at: Option<Instant>,
+    /// Whether a stop gives up the guest's state. A relay that finishes the stop of another does not
+    /// know that, so it keeps the state.
+    gives_up_state: bool,
     outcome: Option<Outcome>,
     /// The deadline of the shutdown, once it has begun.
     deadline: Option<Instant>,
@@ -77,6 +85,8 @@ struct Queues {
 /// The reason why a relay ends without the guest's outcome.
 enum Failure {
     Lost,
+    /// The user has ended a restart that was waiting for logs.
+    Cancelled,
     /// A newer relay serves the guest.
     Replaced(String),
 }
@@ -98,6 +108,11 @@ impl Relay {
     #[must_use]
     pub fn home(&self) -> &Home {
         &self.mesh.home
+    }
+
+    /// Makes the stop of [`serve`](Self::serve) give up the guest's state, as [`Command::Stop`] does.
+    pub fn give_up_state_on_stop(&mut self) {
+        self.gives_up_state = true;
     }
 
     /// Serves the machine until its guest has ended and its folders are written. When `stop`
@@ -161,85 +176,13 @@ impl Relay {
         self.failure.is_some() || is_late || self.outcome.is_some() && is_confirmed()
     }
 
-    /// The guest's outcome, or the reason why there is none.
-    fn result(&mut self) -> Result<Outcome> {
-        let why = match (self.outcome.take(), self.failure.take()) {
-            (Some(outcome), _) => return Ok(outcome),
-            (_, Some(Failure::Replaced(why))) => format!("{why}; the guest continues"),
-            (_, Some(Failure::Lost)) if self.has_started => {
-                "the guest is lost: its primary has ended, and no backup was ready to take over"
-                    .into()
-            }
-            (_, Some(Failure::Lost)) => {
-                "the replicas keep exiting before the guest has started".into()
-            }
-            (_, None) if self.may_continue() => {
-                "the primary cannot be reached, so the guest may still run; see `synod vm ps`"
-                    .into()
-            }
-            (_, None) => {
-                "the guest did not notice that it was switched off; its folders were not written"
-                    .into()
-            }
-        };
-        Err(Error::Halted(why))
-    }
-
-    /// Whether the guest may continue after this relay has ended.
-    fn may_continue(&self) -> bool {
-        match (&self.outcome, &self.failure) {
-            (Some(_), _) | (_, Some(Failure::Lost)) => false,
-            (_, Some(Failure::Replaced(_))) => true,
-            (None, None) => self.mesh.misses_a_replica() && self.report().primary().is_none(),
-        }
-    }
-
-    async fn close(mut self, mut stop: impl AsyncFnMut()) -> Result<Outcome> {
-        let is_lost = self.outcome.is_none() && matches!(self.failure, Some(Failure::Lost));
-        let (may_continue, outcome) = (self.may_continue(), self.result());
-        let Self { mesh, first_replica, clients, console, host, queues, has_started, .. } = self;
-        let (home, has_host) = (mesh.home.clone(), host.is_some());
-        drop(queues);
-        if outcome.is_ok() && !has_host {
-            console.print_notice(
-                "this relay cannot write the guest's folders, so the replicas keep their logs",
-            );
-        }
-        let written = match host {
-            Some(writer) => writer.close().await,
-            None => Ok(()),
-        };
-        let saved = outcome.and_then(|outcome| {
-            let mut bytes = Vec::new();
-            synod_codec::encode(&outcome, &mut bytes);
-            written.and(home.write("outcome", &bytes)).map(|()| outcome)
-        });
-        let has_no_state = !has_started && !may_continue && mesh.welcome.restart.is_none();
-        let is_saved = saved.is_ok() && has_host || has_no_state;
-        let saved = if is_saved { home.set_unsaved(false).and(saved) } else { saved };
-        let closure = match (is_saved, is_lost) {
-            (true, _) => Closure::Saved,
-            (false, true) => Closure::Lost,
-            (false, false) => Closure::Unsaved,
-        };
-        if has_no_state {
-            // A failure only makes the next `run` ask for --discard.
-            home.note_created().ok();
-        }
-        let dismissed = async {
-            match may_continue {
-                true => mesh.close(None).await,
-                false => end_machine(mesh, first_replica, closure).await,
-            }
-        };
-        tokio::select! {
-            _ = async { tokio::join!(clients.close(), console.close(), dismissed) } => {}
-            () = stop() => {}
-        }
-        saved
-    }
-
     fn stop(&mut self) {
+        // A signal cannot be refused.
+        if let Some(why) = self.report().primary().and_then(|primary| primary.status.log_stop) {
+            self.console.print_notice(&format!(
+                "warning: the guest's latest memory is lost, because {why}"
+            ));
+        }
         self.driver.request(Request::Input(Inbound::Stop));
         self.deadline.get_or_insert(Instant::now() + GRACE);
     }
@@ -248,12 +191,26 @@ impl Relay {
         if matches!(event, MeshEvent::Round) {
             self.watch();
             self.elect();
+            self.report_conditions();
         }
         if let Some((Hello::Command(command), connection)) =
             self.mesh.handle(&mut self.driver, event)
         {
             self.on_command(command, connection);
         }
+    }
+
+    fn report_conditions(&mut self) {
+        let is_full = self.clients.is_full();
+        self.mesh.update_condition(|condition| condition.is_full = is_full);
+        if is_full && self.warned_at.is_none_or(|time| time.elapsed() > FULL_WARNING_INTERVAL) {
+            self.warned_at = Some(Instant::now());
+            let line = format!(
+                "the relay is full: it has {MAX_CONNECTIONS} clients, and further ones wait"
+            );
+            self.console.print_notice(&line);
+        }
+        self.mesh.news.drain(..).for_each(|line| self.console.print_notice(&line));
     }
 
     /// Notices when no replica has the guest any more.
@@ -372,7 +329,16 @@ impl Relay {
         let report = self.report();
         let reply = match command {
             Command::Attach => return self.console.attach(connection, Ok(report)),
-            Command::Stop => {
+            Command::StopAndKeep if report.objection_to_stop().is_some() => {
+                Err(report.objection_to_stop().unwrap_or_default())
+            }
+            // The user gives up one host's state. The other hosts decide for themselves.
+            Command::Stop if report.is_waiting_restart() => {
+                self.failure = Some(Failure::Cancelled);
+                Ok(report)
+            }
+            Command::Stop | Command::StopAndKeep => {
+                self.gives_up_state = matches!(command, Command::Stop);
                 self.stop();
                 Ok(report)
             }
@@ -388,32 +354,5 @@ impl Relay {
             restart_waits_because,
             ..self.mesh.report(self.driver.engine())
         }
-    }
-}
-
-/// Ends the replicas, and waits for those on this host to write out their logs.
-async fn end_machine(mesh: Mesh, first_replica: Option<Child>, closure: Closure) {
-    let (home, welcome) = (mesh.home.clone(), mesh.welcome.clone());
-    // Without the claims, a replica that returns from a partition would win and run the guest again.
-    // Only the first relay has seen all replicas.
-    // A restart needs the claims to identify the newest log.
-    let is_final = welcome.id == Vm::RELAY && !mesh.misses_a_replica() && closure == Closure::Saved;
-    let is_linked = |child: &Child| mesh.linked().any(|contact| Some(contact.pid) == child.id());
-    if let Some(mut starting) = first_replica.filter(|child| !is_linked(child)) {
-        starting.kill().await.ok();
-    }
-    mesh.close(Some(LinkMessage::End(closure))).await;
-    let ended = async {
-        while home.has_replicas() {
-            sleep(Duration::from_millis(2)).await;
-        }
-    };
-    timeout(TIMEOUT, ended).await.ok();
-    // A restart on several hosts finds the others by their addresses.
-    if closure != Closure::Lost {
-        home.forget_members();
-    }
-    if is_final {
-        timeout(TIMEOUT, welcome.arbiter.forget(welcome.machine)).await.ok();
     }
 }

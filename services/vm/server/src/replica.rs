@@ -19,13 +19,12 @@ use std::time::Duration;
 
 use synod_engine::{Engine, Input, NodeId, TaskId, To};
 use synod_io::driver::{Action, Driver};
-use synod_vm_core::{
-    ArbiterFault, Done, Event, Message, Order, Position, Request, Standing, Task, Vm,
-};
+use synod_vm_core::{Done, Event, Message, Order, Position, Request, Standing, Task, Vm};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use crate::address::Front;
+use crate::arbiter::{Claims, Fault, Members};
 use crate::engine::Program;
 use crate::log::{Log, Role, remove_if_unused};
 use crate::mesh::{Inbox, Mesh, MeshEvent};
@@ -55,9 +54,11 @@ const ISOLATED_ROUNDS: u32 = 100;
 /// The way a replica's machine ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
-    /// The guest has ended and its folders are written. The stored log is no longer needed.
+    /// The guest has succeeded or was killed, and its folders are written. The stored log is no
+    /// longer needed.
     Saved,
-    /// The folders are not written. The stored log may be the last copy of the guest's state.
+    /// The guest was stopped, has failed or is lost, or its folders are not written. The stored
+    /// log may be the last copy of the guest's state.
     Disconnected,
 }
 
@@ -68,6 +69,7 @@ struct Context {
     /// unique: every restart assigns ids from the beginning.
     claimant: NodeId,
     welcome: Arc<Welcome>,
+    claims: Claims,
     program: Program,
     log: PathBuf,
     /// Cloned for each new backup until it has caught up. The log is not cut while a clone exists.
@@ -88,8 +90,8 @@ enum TaskEvent {
     Surveyed(Vec<Summary>),
     /// The stored log lacks entries that this new backup needs.
     Unreadable(NodeId),
-    /// The arbiter was probed.
-    Probed(Option<ArbiterFault>),
+    /// A claim was rehearsed.
+    Rehearsed(std::result::Result<Members, Fault>),
     Done(Done),
     Failed(Error),
 }
@@ -103,8 +105,6 @@ struct Replica {
     /// `Some` if the guest has its own address.
     front: Option<Front>,
     heartbeats: Heartbeats,
-    /// The result of the last probe of the arbiter.
-    arbiter_fault: Option<ArbiterFault>,
     /// Consecutive rounds as a spare that reaches neither a primary nor a relay.
     isolated_rounds: u32,
     /// The stored log, once the guest has started.
@@ -124,7 +124,8 @@ impl Replica {
         mut inbox: Inbox,
         mut finished: mpsc::Receiver<TaskEvent>,
     ) -> Result<Closure> {
-        self.update_health();
+        self.begin_rehearsals();
+        self.check_interface();
         let channel = self.context.channel.clone();
         let (mut poll_timer, mut is_polling) = (Box::pin(sleep(Duration::ZERO)), false);
         let mut tick = Alarm::new();
@@ -179,7 +180,7 @@ impl Replica {
         }
         // The end is passed on, because the relay may not reach every replica. The peer need not
         // wait for the disk.
-        let last = end.as_ref().ok().copied().map(LinkMessage::End);
+        let last = end.as_ref().ok().cloned().map(LinkMessage::End);
         self.mesh.close(last).await;
         let closed = self.recorder.map_or(Ok(()), Recorder::close);
         end.and_then(|end| if end == Closure::Saved { Ok(end) } else { closed.map(|()| end) })
@@ -217,8 +218,9 @@ impl Replica {
         if recorder.set_role(role).is_none()
             && welcome.restart.is_none_or(|restart| !restart.is_forced)
         {
-            let (home, key) = (self.mesh.home.clone(), self.context.key);
+            let (home, key, machine) = (self.mesh.home.clone(), self.context.key, welcome.machine);
             synod_io::task::spawn_blocking(move || {
+                home.reclaim(machine);
                 home.joined_logs(key).iter().for_each(|log| remove_if_unused(log));
             });
         }
@@ -231,8 +233,10 @@ impl Replica {
     }
 
     fn on_link_event(&mut self, event: LinkEvent) {
-        if let Some(LinkMessage::Engine(Message::Ack { protects: true, .. })) = event.message {
-            self.log_readers.remove(&event.from);
+        if let Some(LinkMessage::Engine(Message::Ack { protects: true, .. })) = event.message
+            && self.log_readers.remove(&event.from).is_some()
+        {
+            self.context.channel.log_time();
         }
         if let Some(LinkMessage::Engine(Message::Log { epoch: Some(epoch), .. })) = event.message {
             self.record_role(epoch, false);
@@ -266,7 +270,8 @@ impl Replica {
 
     /// The periodic work that does not concern the engine.
     fn round(&mut self) {
-        self.update_health();
+        self.check_interface();
+        self.print_news();
         self.heartbeats.retain(|peer| self.mesh.has_channel(peer));
         self.log_readers.retain(|peer, _| self.mesh.has_channel(*peer));
         let (standing, report) =
@@ -305,7 +310,7 @@ impl Replica {
             }
             TaskEvent::Surveyed(logs) => self.old_logs = OldLogs::Known(logs),
             TaskEvent::Unreadable(backup) => self.mesh.close_channel(&mut self.driver, backup),
-            TaskEvent::Probed(fault) => self.arbiter_fault = fault,
+            TaskEvent::Rehearsed(result) => self.on_rehearsed(result),
             TaskEvent::Done(done) => self.finish_task(done),
             TaskEvent::Failed(error) => self.driver.request(Request::Halt(error.to_string())),
         }
@@ -373,15 +378,12 @@ impl Replica {
             }
             Task::Claim(epoch) => {
                 synod_io::task::spawn(async move {
-                    let Welcome { id, machine, arbiter, .. } = &*context.welcome;
-                    let epoch = context.welcome.stored_epoch(epoch);
-                    let winner = arbiter
-                        .claim(*machine, epoch, context.claimant)
-                        .await
-                        .map_err(String::from);
+                    let (id, epoch) = (context.welcome.id, context.welcome.stored_epoch(epoch));
+                    let winner = context.claims.claim(epoch, context.claimant).await;
+                    let winner = winner.map_err(|fault| fault.to_string());
                     // The engine only compares the winner with its own id, which is never a relay's.
                     let answer = winner
-                        .map(|winner| if winner == context.claimant { *id } else { Vm::RELAY });
+                        .map(|winner| if winner == context.claimant { id } else { Vm::RELAY });
                     task_events.send(TaskEvent::Done(Done::Claimed(answer))).await.ok();
                 });
             }

@@ -14,13 +14,15 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 use synod_io::file::sync_dir;
-use synod_vm_core::{Ending, Vm};
+use synod_vm_core::{ArbiterFault, Ending, Vm};
 
+use crate::arbiter::{Claims, Fault};
 use crate::error::cannot;
 use crate::log::Reader;
 use crate::relay::{Relay, Settings};
+use crate::rewind::{self, Finding};
 use crate::wire::{Decoder, Welcome, put};
-use crate::{Arbiter, Error, Home, Result, control, folders};
+use crate::{Arbiter, Error, Home, Result, Ticket, control, folders};
 use choice::Evidence;
 pub(crate) use choice::Summary;
 pub(crate) use election::Election;
@@ -40,6 +42,8 @@ const EPOCH_MARGIN: u64 = 100;
 pub struct Options {
     /// Whether to start from the best log even if it is stale.
     pub is_forced: bool,
+    /// Whether a guest that has failed continues from before its last input.
+    pub is_before_failure: bool,
     /// See [`Plan::is_detached`](crate::relay::Plan::is_detached).
     pub is_detached: bool,
     /// A new size limit for the logs of a guest without snapshots.
@@ -87,22 +91,23 @@ impl Welcome {
         let bytes = fs::read(home.dir.join(MACHINE)).ok()?;
         Decoder::default().take(&mut bytes[..].into(), bytes.len()).ok()?
     }
+}
 
+impl Restart {
     /// Fails if another run has gone live since this restart began. The new log may replace the old
     /// one, which could then be that run's only log.
-    pub(crate) async fn check_unclaimed(&self, restart: Restart) -> Result<()> {
-        let winners = self.arbiter.winners(self.machine).await.map_err(no_arbiter)?;
-        if winners.len() as u64 > restart.claimed_epoch {
+    pub(crate) async fn check_unclaimed(self, claims: &Claims) -> Result<()> {
+        claims.verify().await.map_err(no_arbiter)?;
+        if claims.winners().await.map_err(no_arbiter)?.len() as u64 > self.claimed_epoch {
             return Err(Error::Halted("the guest has run on another machine meanwhile".into()));
         }
         Ok(())
     }
 
     /// Claims the epoch of the new first primary, whose log must be durable.
-    pub(crate) async fn claim_restart(&self, restart: Restart, claimant: NodeId) -> Result<()> {
-        for epoch in restart.claimed_epoch + 1..=restart.first_epoch {
-            let winner = self.arbiter.claim(self.machine, epoch, claimant).await;
-            if winner.map_err(no_arbiter)? != claimant {
+    pub(crate) async fn claim(self, claims: &Claims, claimant: NodeId) -> Result<()> {
+        for epoch in self.claimed_epoch + 1..=self.first_epoch {
+            if claims.claim(epoch, claimant).await.map_err(no_arbiter)? != claimant {
                 return Err(Error::Halted("the guest still runs on another machine".into()));
             }
         }
@@ -110,8 +115,35 @@ impl Welcome {
     }
 }
 
-fn no_arbiter(why: impl std::fmt::Display) -> Error {
-    Error::Unreachable(format!("the arbiter does not answer ({why}); nothing was started"))
+pub(crate) fn no_arbiter(fault: Fault) -> Error {
+    let Fault { kind, why } = fault;
+    let what = match kind {
+        ArbiterFault::Unreachable => "does not answer",
+        ArbiterFault::Refused => "refuses this machine",
+        _ => "needs `synod vm restart --force`",
+    };
+    Error::Unreachable(format!("the arbiter {what} ({why}); nothing was started"))
+}
+
+/// Fails unless the guest has failed, and can continue from before its last input. Returns the
+/// number of calls that it keeps, if a log on this host shows that. Reports each slow step to `busy`.
+pub fn check_before_failure(home: &Home, busy: &dyn Fn(&str)) -> Result<Option<u64>> {
+    if home.failure().is_none() {
+        return Err(refuse(home, "has not failed, as far as this machine knows"));
+    }
+    match home.best_log().map(|log| rewind::find(&log, busy)).transpose()? {
+        Some(Finding::Possible(cut)) => Ok(Some(cut.rewind.calls)),
+        Some(Finding::Impossible(why)) => {
+            Err(refuse(home, &format!("cannot continue from before its failure: {why}")))
+        }
+        Some(Finding::NoFailure) | None => Ok(None),
+    }
+}
+
+/// The arbiter with which the guest in this home was created, and the guest's ticket.
+#[must_use]
+pub fn arbiter_of(home: &Home) -> Option<(Arbiter, Ticket)> {
+    Some((Welcome::load(home)?.arbiter, home.ticket()?))
 }
 
 /// The sentence that refuses stale state.
@@ -160,15 +192,21 @@ pub(crate) async fn open_locked(
     settings: Option<Settings>,
     options: Options,
 ) -> Result<Relay> {
-    let (Some(mut welcome), Some(mut settings)) = (Welcome::load(&home), settings) else {
+    let stored = (Welcome::load(&home), settings, home.ticket());
+    let (Some(mut welcome), Some(mut settings), Some(ticket)) = stored else {
         return Err(refuse(&home, "has not run on this host, or with another version of synod"));
     };
     let (is_local, is_forced) = (settings.is_local(), options.is_forced);
     match home.outcome().map(|outcome| outcome.ending) {
         None => {}
-        Some(Ending::Stopped) if is_local => {}
+        Some(Ending::Stopped) if is_local || home.is_stopped() => {}
         Some(Ending::Stopped) => {
-            return Err(refuse(&home, "was stopped, and its machines have removed their logs"));
+            return Err(refuse(&home, "was killed, and its machines have removed their logs"));
+        }
+        Some(ending) if ending.is_failure() && options.is_before_failure => {}
+        Some(ending) if ending.is_failure() => {
+            let advice = "--before-failure continues it from before its last input";
+            return Err(refuse(&home, &format!("has ended: it {ending}. {advice}")));
         }
         Some(ending) => return Err(refuse(&home, &format!("has ended: it {ending}"))),
     }
@@ -180,10 +218,11 @@ pub(crate) async fn open_locked(
     {
         dir.clone_from(&home.dir);
     }
+    let claims = Claims::new(&welcome, ticket.key)?.with_witnesses_of(&home);
     if !is_local {
-        require_marker(&home, &welcome, is_forced).await?;
+        welcome.run.generation = Some(require_marker(&home, &welcome, &claims, is_forced).await?);
     }
-    let winners = welcome.arbiter.winners(welcome.machine).await.map_err(no_arbiter)?;
+    let winners = claims.winners().await.map_err(no_arbiter)?;
     let evidence = Evidence { winners, written_entries: folders::written_entries(&home) };
     let claimed_epoch = evidence.epoch();
     let mut last_epoch = claimed_epoch;
@@ -193,7 +232,7 @@ pub(crate) async fn open_locked(
         // The arbiter has forgotten a machine that was stopped. All replicas and logs are on this
         // host, so a new marker is safe.
         last_epoch = last_epoch.max(best.epoch().unwrap_or(0));
-        welcome.arbiter.mark(welcome.machine, 0, ANY_RESTART).await.map_err(no_arbiter)?;
+        welcome.run.generation = Some(claims.mark(0, ANY_RESTART).await.map_err(no_arbiter)?);
     }
 
     if let Some(limit_bytes) = options.log_limit_bytes {
@@ -209,28 +248,48 @@ pub(crate) async fn open_locked(
     welcome.id = Vm::RELAY;
     welcome.restart = Some(Restart { claimed_epoch, first_epoch: last_epoch + 1, is_forced });
     (settings.is_detached, settings.owns_guest) = (options.is_detached, !options.is_detached);
-    let election = Election::new(home.name.clone(), evidence, is_forced, is_local);
+    let election = Election::new(home.name.clone(), evidence, &options, is_local);
     Relay::reopen(home, settings, welcome, election, &options.replica).await
 }
 
-/// Refuses an arbiter without the guest's marker, because it cannot show which log is the newest.
-/// A forced restart marks it again.
-async fn require_marker(home: &Home, welcome: &Welcome, is_forced: bool) -> Result<()> {
-    let Welcome { arbiter, machine, .. } = welcome;
-    if arbiter.is_marked(*machine).await.map_err(no_arbiter)? {
-        return Ok(());
-    }
-    if !is_forced {
-        let (name, location) = (&home.name, arbiter.location());
-        return Err(Error::File(format!(
-            "the arbiter {location} lacks the marker of {name}; is its file system mounted? If it was \
-             emptied, `synod vm restart {name} --force` marks it again and starts from the best log"
-        )));
-    }
+/// Refuses an arbiter that was emptied or restored, because it cannot show which log is the newest.
+/// A forced restart marks it again. Returns the generation of the marker.
+async fn require_marker(
+    home: &Home,
+    welcome: &Welcome,
+    claims: &Claims,
+    is_forced: bool,
+) -> Result<u64> {
+    let (name, location) = (&home.name, welcome.arbiter.location());
+    let advice =
+        format!("`synod vm restart {name} --force` marks it again and starts from the best log");
+    let is_whole = match claims.verify_and_bind().await {
+        Ok(generation) if !is_forced => return Ok(generation),
+        Ok(_) => true,
+        Err(fault) if !fault.needs_new_marker() => return Err(no_arbiter(fault)),
+        Err(_) if is_forced => false,
+        Err(fault) if fault.kind == ArbiterFault::Unmarked => {
+            return Err(Error::File(format!(
+                "the arbiter {location} lacks the marker of {name}; is its file system mounted? If it was emptied, {advice}"
+            )));
+        }
+        Err(fault) => {
+            return Err(Error::File(format!(
+                "the arbiter {location} may have forgotten a takeover of {name}: {fault}. Once the guest runs nowhere, {advice}"
+            )));
+        }
+    };
+
     let paths = home.ticket().map_or_else(Vec::new, |ticket| home.joined_logs(ticket.key));
-    let epochs = paths.iter().filter_map(|path| Summary::read(path, *machine).ok()??.epoch());
-    let last_epoch = epochs.max().unwrap_or(0) + EPOCH_MARGIN;
-    arbiter.mark(*machine, last_epoch, ANY_RESTART).await.map_err(no_arbiter)
+    let epochs =
+        paths.iter().filter_map(|path| Summary::read(path, welcome.machine).ok()??.epoch());
+    let own_epoch = epochs.max().unwrap_or(0);
+    let claimed_epoch = claims.winners().await.map_err(no_arbiter)?.len() as u64;
+    // Only another host may see that the arbiter is old, so every forced restart writes a new marker.
+    // A restart stores its epoch before it claims it, so a log may be ahead by one.
+    let is_whole = is_whole && own_epoch <= claimed_epoch + 1;
+    let last_epoch = if is_whole { 0 } else { own_epoch.max(claimed_epoch) + EPOCH_MARGIN };
+    claims.mark(last_epoch, ANY_RESTART).await.map_err(no_arbiter)
 }
 
 /// Checks the logs of a machine on one host, and returns the best.

@@ -27,6 +27,8 @@ const TASK: &str = "SYNOD_VM_TASK";
 const SUPERVISOR: &str = "SYNOD_VM_SUPERVISOR";
 /// The file in the home by which the user asks the supervisor for a forced restart.
 const FORCE: &str = "force";
+/// The file by which the user asks it to continue a failed guest from before its last input.
+pub(crate) const REWIND: &str = "rewind";
 const KEY_DIGITS: usize = 32;
 
 /// The job of a relay that a supervisor starts.
@@ -82,6 +84,56 @@ pub fn request_forced_restart(home: &Home) -> Result<()> {
     home.write(FORCE, b"")
 }
 
+/// Asks the home's supervisor to continue the failed guest from before its last input.
+pub fn request_restart_before_failure(home: &Home) -> Result<()> {
+    home.write(REWIND, b"")
+}
+
+/// Whether the home's supervisor has yet to begin a restart from before a failure.
+#[must_use]
+pub fn has_request(home: &Home) -> bool {
+    home.dir.join(REWIND).exists()
+}
+
+/// The sentence about a failed guest that its supervisor does not start.
+#[must_use]
+pub fn waits_for_owner(home: &Home) -> Option<String> {
+    let (name, ending) = (&home.name, home.failure()?.ending);
+    Some(format!(
+        "{ending}, and waits for you. `synod vm replay {name}` shows the run, `synod vm restart {name} \
+         --before-failure` continues it, and `synod vm rm {name}` on each machine makes way for a new guest"
+    ))
+}
+
+/// Supervises a failed guest on one host until its owner acts. Returns whether it must continue from
+/// before its failure.
+pub async fn wait_for_owner(home: &Home) -> Result<bool> {
+    let _lock = home.ticket().map(|ticket| lock_for_supervisor(home, &ticket)).transpose()?;
+    while home.failure().is_some() {
+        if has_request(home) {
+            return Ok(true);
+        }
+        tokio::time::sleep(supervisor::SEARCH_INTERVAL).await;
+    }
+    Ok(false)
+}
+
+fn lock_for_supervisor(home: &Home, ticket: &Ticket) -> Result<File> {
+    let path = lock_path(ticket)?;
+    let lock = File::create(&path).map_err(cannot("create", &path))?;
+    if lock.try_lock().is_err() || home.is_running() {
+        return Err(Error::Usage(format!(
+            "{} is already running on this machine; nothing was changed",
+            home.name
+        )));
+    }
+    // A request from before a reboot was made for other circumstances.
+    for request in [FORCE, REWIND] {
+        fs::remove_file(home.dir.join(request)).ok();
+    }
+    Ok(lock)
+}
+
 /// The supervisor's lock. It is outside the home, which may not exist yet.
 fn lock_path(ticket: &Ticket) -> Result<PathBuf> {
     Ok(Home::base()?.join(format!(".up-{:08x}.lock", ticket.digest())))
@@ -103,7 +155,14 @@ pub fn changed_settings(home: &Home, plan: &Plan) -> Vec<&'static str> {
         let own = image.setup.env.iter().filter(|variable| !variable.starts_with("LISTEN_FD="));
         own.cloned().collect::<Vec<_>>()
     };
-    let is_default_arbiter = matches!(&plan.arbiter, Arbiter::Directory(dir) if *dir == home.dir);
+    let is_same_arbiter = match (&stored.arbiter, &plan.arbiter) {
+        // New addresses apply at once, if they lead to the guest's marker.
+        (Arbiter::Store(_, old), Arbiter::Store(_, new)) => {
+            old.zip(*new).is_none_or(|(old, new)| old == new)
+        }
+        (_, Arbiter::Directory(dir)) if *dir == home.dir => true,
+        (old, new) => old.location() == new.location(),
+    };
     let addresses = [&stored.address, &plan.address]
         .map(|address| address.as_ref().map(crate::address::Address::shared_part));
     let differences = [
@@ -113,7 +172,7 @@ pub fn changed_settings(home: &Home, plan: &Plan) -> Vec<&'static str> {
         ("--tcplisten", old.setup.listeners != new.setup.listeners),
         ("--memory-mib", old.memory_bytes != new.memory_bytes),
         ("--disk-mib", old.setup.disk_bytes != new.setup.disk_bytes),
-        ("--arbiter", !is_default_arbiter && stored.arbiter.location() != plan.arbiter.location()),
+        ("--arbiter", !is_same_arbiter),
         ("the address", addresses[0] != addresses[1]),
         ("the replication settings", stored.config != plan.config),
     ];
@@ -129,10 +188,12 @@ pub struct Group {
     /// The addresses of all supervisors, in ascending order.
     hosts: Vec<SocketAddr>,
     own: SocketAddr,
+    /// Whether the guest has folders, which are on the first host.
+    has_folders: bool,
 }
 
 /// Whether this host has the IP address. Binding would not show that where `ip_nonlocal_bind` is set.
-fn is_own(address: SocketAddr) -> bool {
+pub(crate) fn is_own(address: SocketAddr) -> bool {
     let any = if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     // Connecting a datagram socket sends nothing. It selects the source address of the route.
     let source =
@@ -177,7 +238,13 @@ impl Group {
         };
         let mut ticket = Ticket { key, addresses: Vec::new() };
         ticket.extend(ticket.ports().map(|port| with_port(own, port).to_string()));
-        Ok(Self { named, ticket, hosts, own })
+        Ok(Self { named, ticket, hosts, own, has_folders: false })
+    }
+
+    /// Sets whether the guest has folders. Only the host with the lowest address creates such a guest.
+    #[must_use]
+    pub fn with_folders(self, has_folders: bool) -> Self {
+        Self { has_folders, ..self }
     }
 
     /// The guest's home on this host, which may not exist yet.
@@ -186,20 +253,20 @@ impl Group {
         Home::with_ticket(&self.ticket).unwrap_or_else(|| self.named.clone())
     }
 
+    /// The key, with the addresses of this host's members.
+    #[must_use]
+    pub fn ticket(&self) -> &Ticket {
+        &self.ticket
+    }
+
     fn logs(&self) -> Vec<PathBuf> {
         self.named.joined_logs(self.ticket.key)
     }
 
     /// Locks the guest on this host for a supervisor. With `must_discard`, also removes its state.
     pub fn lock(&self, must_discard: bool) -> Result<File> {
-        let (home, path) = (self.home(), lock_path(&self.ticket)?);
-        let lock = File::create(&path).map_err(cannot("create", &path))?;
-        if lock.try_lock().is_err() || home.is_running() {
-            return Err(Error::Usage(format!(
-                "{} is already running on this machine; nothing was changed",
-                home.name
-            )));
-        }
+        let home = self.home();
+        let lock = lock_for_supervisor(&home, &self.ticket)?;
         if must_discard {
             if home.exists() {
                 home.remove()?;
@@ -212,9 +279,6 @@ impl Group {
                 home.name
             )));
         }
-
-        // A request from before a reboot was made for other circumstances.
-        fs::remove_file(home.dir.join(FORCE)).ok();
         Ok(lock)
     }
 
@@ -225,8 +289,9 @@ impl Group {
         // Replicas take the machine's ports from the first one on.
         let listen = with_port(self.own, self.ticket.ports().end - 1).to_string();
         if task == Task::Create {
-            let lock =
-                home.take()?.ok_or_else(|| Error::Refused(format!("{} is running", home.name)))?;
+            let lock = home
+                .lock_if_idle()?
+                .ok_or_else(|| Error::Refused(format!("{} is running", home.name)))?;
             (plan.home, plan.replicas) = (home, Replicas::Joining(listen));
             return Ok((Relay::open_with_key(plan, self.ticket.key).await?, lock));
         }
@@ -247,6 +312,7 @@ impl Group {
         }
         settings.listen = Some(listen);
         let options = restart::Options {
+            is_before_failure: has_request(&home),
             is_forced: task == Task::ForcedRestart,
             is_detached: true,
             log_limit_bytes: plan.image.log_limit_bytes,

@@ -12,9 +12,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode, frame};
 use synod_engine::NodeId;
-use synod_vm_core::{Config, Message};
+use synod_vm_core::{Config, Message, Outcome};
 
+use crate::arbiter::Members;
 use crate::control::Command;
+use crate::mesh::Condition;
 use crate::restart::{Restart, Summary};
 use crate::{Arbiter, Image};
 pub(crate) use connection::{Connection, Link, LinkEvent, admit, connect};
@@ -68,6 +70,8 @@ pub(crate) struct Admission {
     pub(crate) id: NodeId,
     pub(crate) contacts: Vec<Contact>,
     pub(crate) run: Run,
+    /// The newcomer may reach none of the addresses with which the guest was created.
+    pub(crate) arbiter: Members,
 }
 
 /// The facts about one start or restart of a guest. They are not stored with its settings.
@@ -77,6 +81,8 @@ pub(crate) struct Run {
     pub(crate) id: u64,
     /// The addresses on which the first relay listens for clients.
     pub(crate) ports: Vec<SocketAddr>,
+    /// The generation of the marker in the arbiter, once the first relay has checked it.
+    pub(crate) generation: Option<u64>,
 }
 
 /// All that a member needs to run the guest, or to admit another member.
@@ -110,8 +116,11 @@ pub(crate) struct Start {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum LinkMessage {
     Engine(Message),
-    /// At regular intervals: the sender's linked members, and the highest id that it has seen.
-    Gossip(Vec<Contact>, NodeId),
+    /// At regular intervals: the sender's linked members, the highest id that it has seen, and its
+    /// condition.
+    Gossip(Vec<Contact>, NodeId, Condition),
+    /// After a rehearsal: the nodes of the arbiter that have answered the sender.
+    Arbiter(Members),
     /// A line for the user, which a relay prints.
     Warning(String),
     /// The user wants the receiver to end as if it had crashed.
@@ -127,12 +136,13 @@ pub(crate) enum LinkMessage {
 }
 
 /// The state in which a machine's processes leave its guest.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Closure {
-    /// The guest has ended, and its folders are written.
+    /// The guest has succeeded or was killed, and its folders are written. No host needs its logs.
     Saved,
-    /// The guest has ended, and only the logs have its files.
-    Unsaved,
+    /// The guest was stopped, has failed, or has files that only the logs hold. There is no outcome
+    /// if it did not notice its stop.
+    Kept(Option<Outcome>),
     /// No replica has the guest any more. A restart can continue it.
     Lost,
 }

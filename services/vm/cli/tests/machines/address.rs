@@ -3,7 +3,7 @@
 #![cfg(target_os = "linux")]
 
 mod clients;
-mod network;
+pub(crate) mod network;
 mod site;
 
 use std::io::{ErrorKind, Read, Write};

@@ -7,18 +7,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use synod_io::process::KillOnDrop;
 
-use crate::sandbox::{Client, Sandbox, signal, wait_for};
-
-fn background(host: &Sandbox, line: &str) -> KillOnDrop {
-    let messages = fs::File::create(host.path("messages")).unwrap();
-    KillOnDrop(host.command(line).stderr(messages).spawn().unwrap())
-}
-
-fn wait_for_message(host: &Sandbox, words: &str) {
-    wait_for(words, || {
-        fs::read_to_string(host.path("messages")).unwrap().contains(words).then_some(())
-    });
-}
+use crate::sandbox::{Client, Sandbox, exit_code, signal};
 
 /// A first host with the relay, and two hosts that have joined.
 struct Hosts {
@@ -36,8 +25,7 @@ impl Hosts {
         let (first, others) = (Sandbox::new(), [(); 2].map(|()| Sandbox::new()));
         let ticket =
             first.expect(RUN, 0, "vm join").err.split_whitespace().last().unwrap().to_owned();
-        let joined =
-            others.iter().map(|host| background(host, &format!("join {ticket}"))).collect();
+        let joined = others.iter().map(|host| host.background(&format!("join {ticket}"))).collect();
         let mut client = Client::new(&first.wait_until("protected"));
         client.ask();
         Self { joined, others, first, ticket, client }
@@ -52,8 +40,8 @@ impl Hosts {
         }
         self.first.wait_until("was cut short");
         for host in &self.others {
-            self.joined.push(background(host, &format!("join {}", self.ticket)));
-            wait_for_message(host, "still trying");
+            self.joined.push(host.background(&format!("join {}", self.ticket)));
+            host.wait_for_message("still trying");
         }
     }
 }
@@ -68,6 +56,13 @@ fn after_a_power_cut_join_waits_and_the_same_run_continues_the_guest() {
     hosts.client.reconnect(&hosts.first.wait_until("protected"));
     hosts.client.ask();
     hosts.first.expect("kill counter", 0, "was stopped");
+}
+
+#[test]
+fn join_fails_when_its_guest_is_lost() {
+    let mut hosts = Hosts::start();
+    hosts.first.kill_all();
+    hosts.joined.iter_mut().for_each(|join| assert_eq!(exit_code(join), 8));
 }
 
 #[test]
@@ -124,21 +119,21 @@ fn only_a_flag_discards_a_guest_that_was_cut_short() {
 fn up_continues_a_guest_on_one_host_after_a_shutdown_a_crash_and_a_move_of_its_state() {
     const UP: &str = "up --name counter --timeout-ms 10000 --tcplisten 127.0.0.1:0 COUNTER";
     let (sandbox, elsewhere) = (Sandbox::new(), Sandbox::new());
-    let mut up = background(&sandbox, UP);
+    let mut up = sandbox.background(UP);
     let mut client = Client::new(&sandbox.wait_until("protected"));
     client.ask();
     kill_process(Pid::from_child(&up.0), Signal::TERM).unwrap();
     assert!(up.0.wait().unwrap().success());
 
-    let _up = background(&sandbox, &UP.replace("up ", "up --memory-mib 64 "));
-    wait_for_message(&sandbox, "a change of --memory-mib applies only to a new guest");
+    let _up = sandbox.background(&UP.replace("up ", "up --memory-mib 64 "));
+    sandbox.wait_for_message("a change of --memory-mib applies only to a new guest");
     client.reconnect(&sandbox.wait_until("protected"));
     client.ask();
     sandbox.kill_all();
     sandbox.wait_until("was cut short");
 
     fs::rename(sandbox.path("state"), elsewhere.path("state")).unwrap();
-    let _up = background(&elsewhere, UP);
+    let _up = elsewhere.background(UP);
     let machine = elsewhere.wait_until("protected");
     client.reconnect(&machine);
     signal(&machine["primary"], Signal::KILL);

@@ -48,6 +48,11 @@ fn the_example_keeps_its_count_for_as_many_clients_as_the_relay_takes() {
     }
     client.ask();
     assert_eq!((client.count, idle.len()), (1_024, 1_023));
+
+    sandbox.wait_until("relay is full");
+    sandbox.wait_for_output("the relay is full: it has 1024 clients");
+    idle.pop();
+    sandbox.wait_until("protected");
 }
 
 #[test]
@@ -147,12 +152,12 @@ fn relay_and_replicas_work_on_an_address_with_a_zone() {
     let join = format!("join {key}@[{host}]:{}", address.rsplit_once(':').unwrap().1);
     let joined = [(); 2].map(|()| sandbox.command(&join).stderr(Stdio::null()).spawn().unwrap());
     // `ps` shows addresses without their zone.
-    let mut machine = sandbox.wait_until("protected");
+    let mut machine = sandbox.wait_until("primary and backup share a machine");
     let (_, port) = machine["listeners"][0].as_str().unwrap().rsplit_once(':').unwrap();
     machine["listeners"][0] = format!("{host}:{port}").into();
     let mut client = Client::new(&machine);
     client.during(|| drop(sandbox.expect("move counter", 0, "runs on replica")));
-    sandbox.wait_until("protected");
+    sandbox.wait_until("primary and backup share a machine");
     sandbox.expect("kill counter", 0, "was stopped");
     for mut machine in joined {
         assert!(machine.wait().unwrap().success());

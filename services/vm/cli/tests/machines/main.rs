@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod address;
+mod arbiters;
 mod boot;
 mod failover;
+mod failures;
 mod folders;
 mod guests;
 mod logs;
@@ -13,6 +15,8 @@ mod released;
 mod resets;
 mod restart;
 mod sandbox;
+mod states;
 mod store;
+mod units;
 
 use synod_signals as signals;

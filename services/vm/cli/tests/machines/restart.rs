@@ -79,6 +79,15 @@ fn a_crashed_or_stopped_guest_starts_again_with_its_memory_and_files() {
 }
 
 #[test]
+fn a_new_client_gets_nothing_that_was_meant_for_one_from_before_the_restart() {
+    let sandbox = sandbox();
+    let mut old = start(&sandbox, &format!("run -d {STORE}"));
+    old.ask("hold");
+    sandbox.expect("stop store", 0, "was stopped");
+    assert_eq!(start(&sandbox, "start -d store").ask("poke"), "1");
+}
+
+#[test]
 fn a_restart_repeats_no_output_and_delivers_the_syncs_that_the_host_has_missed() {
     let sandbox = sandbox();
     sandbox.expect("run -d --dir data::/ store.wasm", 0, "store");
@@ -177,6 +186,7 @@ fn a_guest_outlives_the_limit_of_its_log_and_ps_says_that_no_new_backup_is_possi
     sandbox.wait_until("log of the primary has stopped");
     // The backup's log stops a moment after the primary's.
     assert_eq!(store.ask("count"), "301");
+    sandbox.expect("stop store", 3, "loses its latest memory if it stops");
     sandbox.expect("move store", 3, "would have no backup after a move");
     sandbox.expect("move store --force", 0, "runs on replica");
     assert_eq!(store.ask("write-sync /a 0 one"), "302");

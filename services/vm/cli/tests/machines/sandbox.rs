@@ -10,6 +10,7 @@ use std::{fs, thread};
 
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
+use synod_io::process::KillOnDrop;
 
 use crate::signals;
 
@@ -26,7 +27,7 @@ pub(crate) struct Sandbox {
 
 /// A loopback address that no other test uses, so that a new relay finds the ports of a killed one
 /// free. Only Linux has more than one such address.
-fn own_loopback_address() -> Ipv4Addr {
+pub(crate) fn own_loopback_address() -> Ipv4Addr {
     static COUNT: AtomicU8 = AtomicU8::new(2);
     if !cfg!(target_os = "linux") {
         return Ipv4Addr::LOCALHOST;
@@ -53,6 +54,11 @@ pub(crate) fn wait_for<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T
     }
 }
 
+/// Waits until a command has ended, and returns its exit code.
+pub(crate) fn exit_code(command: &mut KillOnDrop) -> i32 {
+    wait_for("the end of a command", || command.0.try_wait().unwrap()).code().unwrap()
+}
+
 /// Sends a signal to a process that `ps --json` shows.
 pub(crate) fn signal(process: &Value, signal: Signal) {
     signals::send(Pid::from_raw(process["pid"].as_i64().unwrap() as i32).unwrap(), signal).unwrap();
@@ -75,7 +81,7 @@ impl Sandbox {
         let mut words: Vec<_> = line.split_whitespace().collect();
         // Use a long timeout unless the test sets one, so that a busy machine causes no false
         // suspicion.
-        if words[0] == "run" && !line.contains("--timeout-ms") {
+        if matches!(words[0], "run" | "up") && !line.contains("--timeout-ms") {
             words.splice(1..1, ["--timeout-ms", "10000"]);
         }
         let expand = |word| match word {
@@ -111,6 +117,25 @@ impl Sandbox {
             "{line}: {result:?}"
         );
         result
+    }
+
+    /// Starts a command whose standard error goes to the file `messages`.
+    pub(crate) fn background(&self, line: &str) -> KillOnDrop {
+        let messages = fs::File::create(self.path("messages")).unwrap();
+        KillOnDrop(self.command(line).stderr(messages).spawn().unwrap())
+    }
+
+    pub(crate) fn wait_for_message(&self, words: &str) {
+        let has_words = || fs::read_to_string(self.path("messages")).unwrap().contains(words);
+        wait_for(words, || has_words().then_some(()));
+    }
+
+    /// The files and folders of all guests on the host.
+    pub(crate) fn stored_files(&self) -> Vec<PathBuf> {
+        fs::read_dir(self.path("state/synod/vm"))
+            .unwrap()
+            .map(|file| file.unwrap().path())
+            .collect()
     }
 
     /// The output of `ps --json` for the only machine.

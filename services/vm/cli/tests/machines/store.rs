@@ -24,13 +24,21 @@ pub(crate) struct Store(BufReader<TcpStream>);
 
 impl Store {
     pub(crate) fn connect(machine: &Value) -> Self {
-        let socket = TcpStream::connect(machine["listeners"][0].as_str().unwrap()).unwrap();
+        Self::on(TcpStream::connect(machine["listeners"][0].as_str().unwrap()).unwrap())
+    }
+
+    pub(crate) fn on(socket: TcpStream) -> Self {
         socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         Self(BufReader::new(socket))
     }
 
     pub(crate) fn send(&mut self, command: &str) {
         self.0.get_mut().write_all(format!("{command}\n").as_bytes()).unwrap();
+    }
+
+    /// Closes the connection for writing, so that the guest turns to its next client.
+    pub(crate) fn finish(&self) {
+        self.0.get_ref().shutdown(std::net::Shutdown::Write).unwrap();
     }
 
     /// The guest's count of commands, and the result of the last one.

@@ -1,10 +1,11 @@
 //! The stored state from which a guest can continue, on any host that has been a member.
 
-use std::fs;
 use std::net::SocketAddr;
 
 use synod_io::file::sync_dir;
+use synod_vm_core::{Ending, Outcome};
 
+use super::earlier::CLEARED;
 use crate::error::cannot;
 use crate::relay::Settings;
 use crate::restart::MACHINE;
@@ -15,23 +16,71 @@ use crate::{Error, Home, Result};
 const UNSTARTED: &str = "unstarted";
 /// The file that shows that the guest has ended, on a host without the relay's `outcome`.
 const ENDED: &str = "ended";
+/// The file that shows that the guest was stopped, and that its state is kept for a restart.
+const STOPPED: &str = "stopped";
+/// A file that is removed to make room for the record of the guest's end, even on a full disk.
+const RESERVE: &str = "reserve";
+const RESERVE_BYTES: usize = 32 << 10;
 
 impl Home {
-    /// Whether the guest has started and not ended, so that a restart would continue it.
+    /// Whether the guest has started and not ended for good, so that a restart would continue it.
     #[must_use]
     pub fn has_unfinished_guest(&self) -> bool {
         let has = |name| self.dir.join(name).exists();
-        has(MACHINE) && !has(UNSTARTED) && !self.has_ended()
+        has(MACHINE) && !has(UNSTARTED) && (!self.has_ended() || self.is_stopped())
     }
 
     /// Whether this host knows that the guest has exited or was stopped.
-    pub(crate) fn has_ended(&self) -> bool {
-        self.outcome().is_some() || self.dir.join(ENDED).exists()
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        self.outcome().is_some() || self.dir.join(ENDED).exists() || self.is_stopped()
+    }
+
+    /// Whether the guest was stopped, and its state is kept for a restart.
+    #[must_use]
+    pub fn is_stopped(&self) -> bool {
+        self.dir.join(STOPPED).exists()
+    }
+
+    /// Records that the guest is stopped, and that its state is kept for a restart.
+    pub fn note_stopped(&self) -> Result<()> {
+        self.write(STOPPED, b"")
+    }
+
+    /// The guest's outcome, if that is a trap or an exit code other than 0.
+    #[must_use]
+    pub fn failure(&self) -> Option<Outcome> {
+        self.outcome().filter(|outcome| outcome.ending.is_failure())
+    }
+
+    pub(crate) fn write_outcome(&self, outcome: &Outcome) -> Result<()> {
+        let mut bytes = Vec::new();
+        synod_codec::encode(outcome, &mut bytes);
+        self.write("outcome", &bytes)
+    }
+
+    /// Records the end of a guest whose logs stay. See [`Closure::Kept`].
+    pub(crate) fn note_kept(&self, outcome: Option<&Outcome>) -> Result<()> {
+        self.remove_file(RESERVE)?;
+        // The outcome comes last. Alone, it would pass this guest off as killed or as saved.
+        match outcome.map(|outcome| &outcome.ending) {
+            None | Some(Ending::Stopped) => self.note_stopped()?,
+            Some(Ending::Exited(0)) => self.set_unsaved(true)?,
+            Some(_) => {}
+        }
+        outcome.map_or(Ok(()), |outcome| self.write_outcome(outcome))
     }
 
     /// Records that a new guest has no state yet.
     pub(crate) fn note_created(&self) -> Result<()> {
         self.write(UNSTARTED, b"")
+    }
+
+    /// A guest runs without the reserve if the disk is full already.
+    pub(crate) fn reserve_space(&self) {
+        if !self.dir.join(RESERVE).exists() {
+            self.write(RESERVE, &vec![0; RESERVE_BYTES]).ok();
+        }
     }
 
     /// Records that the guest may have state from now on.
@@ -45,7 +94,11 @@ impl Home {
 
     /// Forgets the end of a guest that runs again.
     pub(crate) fn remove_outcome(&self) -> Result<()> {
-        self.remove_file("outcome").and(self.remove_file(ENDED))
+        self.keep_log_of_failure()?;
+        // A request to continue from before the failure is done with the failure.
+        ["outcome", ENDED, STOPPED, CLEARED, crate::up::REWIND]
+            .iter()
+            .try_for_each(|name| self.remove_file(name))
     }
 
     /// Stores all that this host needs to restart the guest without the first one. `address` is
@@ -79,22 +132,24 @@ impl Home {
             welcome.store_whole(self)?;
         }
         Settings::of_member(address, &welcome.run.ports).write_for_member(self)?;
+        self.reserve_space();
         self.remove_outcome().and(self.note_started())
     }
 
     /// Updates the home after its replica has learned that the machine has ended.
-    pub(crate) fn leave(&self, closure: Closure) {
-        // A restart needs the settings and the members' addresses. A relay on this host updates
-        // the home when it has finished.
-        if closure == Closure::Lost || self.has_relay() {
-            return;
-        }
-        self.forget_members();
-        if closure == Closure::Saved && Settings::read(self).is_none() {
-            fs::remove_dir_all(&self.dir).ok();
-        } else {
-            // Without this file, the next start tries a restart, and reports that it finds no log.
-            self.write(ENDED, b"").ok();
+    pub(crate) fn leave(&self, closure: &Closure) -> Result<()> {
+        // A relay on this host has updated the home. A restart needs the members' addresses, so
+        // only a guest that is given up loses them.
+        match closure {
+            _ if self.has_relay() => Ok(()),
+            Closure::Lost => Ok(()),
+            Closure::Kept(outcome) => self.note_kept(outcome.as_ref()),
+            Closure::Saved if Settings::read(self).is_none() => self.remove_current(),
+            Closure::Saved => {
+                self.forget_members();
+                // Without this file, the next start tries a restart, and reports that it finds no log.
+                self.write(ENDED, b"")
+            }
         }
     }
 }

@@ -8,8 +8,9 @@ use synod_io::driver::Driver;
 use synod_vm_core::{Message, Request, Standing, Status, Vm};
 use tokio::time::timeout;
 
-use super::Mesh;
+use super::{Condition, Mesh};
 use crate::address::Address;
+use crate::arbiter::Route;
 use crate::control::{self, Command, Replica, Reply, Report};
 use crate::wire::{Admission, Connection, Contact, Hello, LinkMessage, TIMEOUT, Welcome, put};
 use crate::{Error, Result, Ticket};
@@ -24,20 +25,24 @@ pub(crate) struct Admitted {
     pub(crate) contacts: Vec<Contact>,
     /// This host's address on the way to the member that admitted it.
     pub(crate) local: SocketAddr,
+    /// Whether the guest has a primary already.
+    pub(crate) is_live: bool,
 }
 
 /// Finds a member of the machine, and has it admit this process.
 pub(crate) async fn join(ticket: &Ticket) -> Result<Admitted> {
-    let address = control::find(&ticket.with_known_members()).await?.address;
+    let control::Found { address, report } = control::find(&ticket.with_known_members()).await?;
+    let (route, is_live) = (Route::of(ticket.key)?, report.primary().is_some());
     let joined = async {
         let mut connection = Connection::open(address, ticket.key, Hello::Join).await?;
         let admission = timeout(TIMEOUT, connection.reader.receive::<Admission>()).await??;
-        let Admission { id, mut contacts, run } = admission;
+        let Admission { id, mut contacts, run, arbiter } = admission;
+        route.add(&arbiter);
         let welcome = connection.reader.receive_steadily::<Welcome>().await?;
         // The first contact is the member that answers, and this address is known to reach it.
         contacts.iter_mut().take(1).for_each(|contact| contact.address = address);
         let welcome = Welcome { id, run, ..welcome };
-        io::Result::Ok(Admitted { welcome, contacts, local: connection.local })
+        io::Result::Ok(Admitted { welcome, contacts, local: connection.local, is_live })
     };
     joined.await.map_err(|error| Error::Halted(format!("cannot join at {address}: {error}")))
 }
@@ -49,7 +54,10 @@ impl Mesh {
         let others = self.peers.values().map(|peer| &peer.contact);
         let contacts = [&self.own].into_iter().chain(others).cloned().collect();
         let welcome = self.welcome.clone();
-        let admission = Admission { id: self.highest_id, contacts, run: welcome.run.clone() };
+        let arbiter =
+            Route::of(self.key).map(|route| route.members(welcome.machine)).unwrap_or_default();
+        let admission =
+            Admission { id: self.highest_id, contacts, run: welcome.run.clone(), arbiter };
         self.broadcast(&self.gossip());
         tokio::spawn(async move {
             connection.writer.send(&admission).await?;
@@ -84,7 +92,18 @@ impl Mesh {
         });
         let relay = relays.into_iter().max_by_key(|relay| relay.id);
         let listeners = relay.and_then(|relay| self.contact(NodeId(relay.id))?.listeners.clone());
+        let remarks = replicas.iter().flat_map(|replica| {
+            let remarks =
+                self.condition_of(NodeId(replica.id)).into_iter().flat_map(Condition::remarks);
+            remarks.map(|remark| (replica.id, remark.clone()))
+        });
+        let of_relay = relay.and_then(|relay| self.condition_of(NodeId(relay.id)));
         Report {
+            remarks: remarks.collect(),
+            is_restart: self.welcome.restart.is_some(),
+            is_replicated: self.welcome.config.replicated,
+            is_relay_full: of_relay.is_some_and(|condition| condition.is_full),
+            arbiter: self.welcome.arbiter.clone(),
             pid: self.own.pid,
             member: self.own.id.0,
             name: self.welcome.name.clone(),
@@ -121,7 +140,9 @@ impl Mesh {
             }
             Command::KillPrimary => (pair?.0, LinkMessage::Kill),
             Command::KillBackup => (pair?.1, LinkMessage::Kill),
-            Command::Stop | Command::Attach => return Err("has no relay that answers".into()),
+            Command::Stop | Command::StopAndKeep | Command::Attach => {
+                return Err("has no relay that answers".into());
+            }
         };
         if let Some(why) = report.backup().and_then(|backup| objection(command, backup.status)) {
             return Err(why);

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use crate::outlet::{Drain, Outlet};
 
 /// Further clients wait in the kernel's backlog.
-const MAX_CONNECTIONS: u32 = 1024;
+pub(super) const MAX_CONNECTIONS: u32 = 1024;
 /// Time for a client to read the remaining data after the guest closed the connection.
 const LINGER: Duration = Duration::from_secs(30);
 /// Time after which an idle client whose host does not answer has vanished.
@@ -67,9 +67,15 @@ impl Owed {
     }
 }
 
+/// The id of a relay's first connection, in a run that begins with this epoch. Every run numbers its
+/// relays from 0, and the guest may still hold a broken connection of an earlier run.
+pub(super) fn first_connection(relay: NodeId, epoch: u64) -> StreamId {
+    StreamId(StreamId::first_of(relay).0 + ((epoch % (1 << 10)) << 29))
+}
+
 impl Clients {
     pub(super) fn new(
-        relay: NodeId,
+        first: StreamId,
         sockets: Vec<TcpListener>,
         inputs: mpsc::Sender<Inbound>,
     ) -> (Self, mpsc::Receiver<Accepted>) {
@@ -92,7 +98,7 @@ impl Clients {
             Self {
                 open: BTreeMap::new(),
                 unflushed: Vec::new(),
-                next: StreamId::first_of(relay),
+                next: first,
                 limit,
                 listeners,
                 inputs,
@@ -103,6 +109,11 @@ impl Clients {
 
     pub(super) fn count(&self) -> usize {
         self.open.len()
+    }
+
+    /// Whether further clients must wait.
+    pub(super) fn is_full(&self) -> bool {
+        self.limit.available_permits() == 0
     }
 
     /// Adds a client. Returns the input that notifies the guest.
@@ -225,7 +236,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (inputs, _received) = mpsc::channel(1);
-        let (mut clients, mut arrivals) = Clients::new(NodeId(0), vec![listener], inputs);
+        let (mut clients, mut arrivals) =
+            Clients::new(StreamId::FIRST_CONNECTION, vec![listener], inputs);
         let accepted = arrivals.recv().await.unwrap();
         let socket = SockRef::from(&accepted.socket).try_clone().unwrap();
         clients.add(accepted);

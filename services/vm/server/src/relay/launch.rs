@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use synod_tls::Connector;
 use tokio::process::{Child, Command};
 
 use crate::{Error, Result, Ticket};
@@ -16,6 +17,7 @@ pub const TICKET: &str = "SYNOD_VM_TICKET";
 fn replica(command: &[OsString], ticket: &Ticket) -> Command {
     let mut replica = Command::new(&command[0]);
     replica.args(&command[1..]).env(TICKET, ticket.to_string());
+    replica.envs(Connector::current().environment());
     // Ctrl-C is for the relay, which needs its replicas to stop the guest.
     replica.stdin(Stdio::null()).stdout(Stdio::null()).process_group(0);
     replica

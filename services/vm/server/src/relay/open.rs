@@ -13,21 +13,24 @@ use synod_tls::address::resolvable;
 use synod_vm_core::{Config, Request, Vm};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
-use super::clients::Clients;
+use super::clients::{Clients, first_connection};
 use super::console::Console;
 use super::{Queues, Relay, Settings, spawn_local};
 use crate::address::Address;
+use crate::arbiter::{Claims, Route};
 use crate::error::cannot;
 use crate::folders::Writer;
 use crate::mesh::{self, Admitted, Mesh};
-use crate::restart::Election;
-use crate::wire::{Contact, Run, Welcome, with_port};
+use crate::restart::{Election, no_arbiter};
+use crate::wire::{Contact, Run, TIMEOUT, Welcome, with_port};
 use crate::{Arbiter, Error, Home, Image, Result, Ticket};
 
 /// The settings of a virtual machine to run.
 pub struct Plan {
-    /// The machine's directory, which the caller has [taken](Home::take).
+    /// The machine's directory, which the caller has [locked](Home::lock_if_idle). The relay replaces
+    /// an earlier guest there, as [`Home::take`] does, once nothing else can keep it from starting.
     pub home: Home,
     /// The guest to run.
     pub image: Image,
@@ -94,8 +97,8 @@ impl Sockets {
         self.listeners.iter().map(ToString::to_string).collect()
     }
 
-    fn new_run(&self) -> Run {
-        Run { id: random::u64(), ports: self.listeners.clone() }
+    fn new_run(&self, generation: Option<u64>) -> Run {
+        Run { id: random::u64(), ports: self.listeners.clone(), generation }
     }
 
     /// An address at which this host reaches `members`.
@@ -129,6 +132,36 @@ fn raise_descriptor_limit() {
     .ok();
 }
 
+/// Writes the marker of a new guest, and removes the last guest from the home.
+async fn mark_and_clear(home: &Home, welcome: &mut Welcome, ticket: &Ticket) -> Result<()> {
+    let has_same_key = home.ticket().is_some_and(|old| old.key == ticket.key);
+    let clear = || {
+        if !has_same_key {
+            home.remove_route();
+        }
+        home.clear(&[])
+    };
+    // An arbiter elsewhere may fail, and the last guest must then stay. The home as the arbiter
+    // would lose the new marker.
+    let is_own_arbiter = matches!(&welcome.arbiter, Arbiter::Directory(dir) if *dir == home.dir);
+    if is_own_arbiter {
+        clear()?;
+    }
+    welcome.arbiter.offer_to(ticket)?;
+    let claims = Claims::new(welcome, ticket.key)?;
+    let marked = claims.mark(0, Vm::RELAY).await;
+    if marked.is_err() && !has_same_key {
+        Route::of(ticket.key)?.remove();
+    }
+    welcome.run.generation = Some(marked.map_err(no_arbiter)?);
+
+    // A service that keeps failing would otherwise fill the arbiter.
+    if let Some(failed) = home.abandoned().first().filter(|_| home.is_cleared()) {
+        timeout(TIMEOUT, claims.of_machine(*failed).forget()).await.ok();
+    }
+    if is_own_arbiter { Ok(()) } else { clear() }
+}
+
 impl Relay {
     /// Opens the first relay of a machine: opens all listeners, and checks that the arbiter answers.
     pub async fn open(plan: Plan) -> Result<Self> {
@@ -147,10 +180,20 @@ impl Relay {
         let machine = random::u64();
         let addresses = vec![sockets.reachable_address().to_string()];
         let ticket = Ticket { key, addresses };
-        let marked = arbiter.mark(machine, 0, Vm::RELAY).await;
-        marked.map_err(|why| {
-            Error::Unreachable(format!("the arbiter does not answer ({why}); nothing was started"))
-        })?;
+        let mut welcome = Welcome {
+            id: Vm::RELAY,
+            name: home.name.clone(),
+            machine,
+            config,
+            arbiter,
+            image,
+            restart: None,
+            address: plan.address,
+            run: sockets.new_run(None),
+        };
+        mark_and_clear(&home, &mut welcome, &ticket).await?;
+        home.write("ticket", ticket.to_string().as_bytes())?;
+
         let settings = Settings {
             ports: sockets.ports(),
             listen: listen.map(|_| sockets.address.to_string()),
@@ -161,20 +204,7 @@ impl Relay {
         };
         home.note_created()?;
         settings.write(&home)?;
-        home.write("ticket", ticket.to_string().as_bytes())?;
         home.set_unsaved(!settings.folders.is_empty())?;
-        let name = home.name.clone();
-        let mut welcome = Welcome {
-            id: Vm::RELAY,
-            name,
-            machine,
-            config,
-            arbiter,
-            image,
-            restart: None,
-            address: plan.address,
-            run: sockets.new_run(),
-        };
         welcome.store(&home, settings.is_local())?;
         let mut relay = Self::new(home, ticket, settings, sockets, welcome, Vec::new())?;
         if let Some(command) = command {
@@ -196,12 +226,12 @@ impl Relay {
         let address = settings.listen.as_deref().unwrap_or("127.0.0.1:0");
         let sockets = Sockets::bind(address, &settings.ports).await?;
         let ticket = Ticket { key, addresses: vec![sockets.reachable_address().to_string()] };
-        welcome.run = sockets.new_run();
+        welcome.run = sockets.new_run(welcome.run.generation);
+        home.remove_outcome()?;
         settings.write(&home)?;
         welcome.store(&home, is_local)?;
         home.write("ticket", ticket.to_string().as_bytes())?;
         home.set_unsaved(!settings.folders.is_empty())?;
-        home.remove_outcome()?;
         let mut relay = Self::new(home, ticket, settings, sockets, welcome, Vec::new())?;
         relay.election = Some(election);
         if is_local {
@@ -229,7 +259,7 @@ impl Relay {
         if let Some(home) = Home::with_ticket(ticket).filter(Home::has_relay) {
             return Err(has_relay(&home));
         }
-        let Admitted { welcome, contacts, local } = mesh::join(ticket).await?;
+        let Admitted { welcome, contacts, local, .. } = mesh::join(ticket).await?;
         let known = Home::with_ticket(ticket).and_then(|home| Settings::read(&home));
         let mut settings = Settings { is_detached, owns_guest: false, ..known.unwrap_or_default() };
         let (name, wanted) = (&welcome.name, welcome.image.setup.listeners as usize);
@@ -286,9 +316,14 @@ impl Relay {
             pid: std::process::id(),
             listeners: Some(welcome.address.as_ref().map_or(sockets.listeners, Address::listeners)),
         };
-        let (clients, accepted) = Clients::new(id, sockets.clients, input.clone());
+        home.reserve_space();
+        let first = first_connection(id, welcome.stored_epoch(0));
+        let (clients, accepted) = Clients::new(first, sockets.clients, input.clone());
         let mut driver = Driver::start(Vm::new((id, welcome.config, Sound)), random::u64());
         driver.request(Request::Relay);
+        // A program in the foreground of one host ends with its command, as any other does.
+        let gives_up_state =
+            settings.owns_guest && settings.is_local() && welcome.restart.is_none();
         let has_folders = settings.folders.len() == welcome.image.setup.folders.len();
         let (warning, warnings) = mpsc::channel(4);
         let host = has_folders.then(|| Writer::start(settings.folders, &home, input, warning));
@@ -310,6 +345,8 @@ impl Relay {
             has_started: id != Vm::RELAY,
             announces_backups: id != Vm::RELAY,
             deserted_rounds: 0,
+            warned_at: None,
+            gives_up_state,
             outcome: None,
             deadline: None,
             failure: None,

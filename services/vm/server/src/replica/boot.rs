@@ -33,11 +33,11 @@ pub(super) async fn boot(
     if let (None, Some(restart)) = (primary, context.welcome.restart) {
         let old_log =
             old_log.ok_or_else(|| Error::Halted("the relay has chosen no log for it".into()))?;
-        context.welcome.check_unclaimed(restart).await?;
+        restart.check_unclaimed(&context.claims).await?;
         let shared = context.clone();
         let resumed = synod_io::task::spawn_blocking(move || resume::resume(&shared, &old_log));
         let (log, position) = resumed.await.expect("a panic ends the process")?;
-        context.welcome.claim_restart(restart, context.claimant).await?;
+        restart.claim(&context.claims, context.claimant).await?;
         return Ok(TaskEvent::Booted { log, position, peer: None });
     }
     let (mut peer, mut snapshot) = (None, None);

@@ -35,6 +35,8 @@ struct State {
     guest: Activity,
     /// Whether the replica's thread will poll again without being woken.
     is_watched: bool,
+    /// Whether the guest has ended in a log that it has resumed, and only has its result to deliver.
+    has_ended: bool,
     /// Pending snapshot requests.
     snapshot_requests: Vec<oneshot::Sender<(Bytes, Position)>>,
 }
@@ -65,11 +67,25 @@ impl Channel {
     /// Leaves an order for the guest. A sleeping guest sees it after [`wake`](Self::wake).
     pub(super) fn order(&self, order: Order) {
         let mut state = self.lock();
+        // A guest that has ended gives no snapshot, so it would wait for its first backup for ever.
+        if state.has_ended && matches!(order, Order::Pause(true)) {
+            return;
+        }
         match (state.guest, &order) {
             (Activity::Running, _) | (Activity::Resting, Order::Replay(_)) => {}
             _ => state.guest = Activity::Due,
         }
         state.buffer.order(order);
+    }
+
+    /// See [`Buffer::log_time`].
+    pub(super) fn log_time(&self) {
+        self.lock().buffer.log_time();
+        self.ordered.notify_one();
+    }
+
+    pub(super) fn note_ended(&self) {
+        self.lock().has_ended = true;
     }
 
     /// Wakes the guest if an order requires that.
@@ -127,10 +143,8 @@ impl Source for Arc<Channel> {
                 state.buffer.collect(world);
                 return Err(Interrupt::Snapshot);
             }
-            // A replay takes its time from the log.
             let is_live = state.buffer.is_live();
-            let time = if is_live { self.time() } else { Time::default() };
-            let served = state.buffer.serve(world, need, time, random::fill);
+            let served = state.buffer.serve(world, need, self.time(), random::fill);
             let Served::Wait(at_most) =
                 served.map_err(|divergence| Interrupt::Failed(divergence.into()))?
             else {

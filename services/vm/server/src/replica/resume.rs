@@ -1,14 +1,15 @@
 //! Starts a first primary's guest from a stored log, for a restart.
 //!
 //! The guest replays the old log, which is copied into a new one and never changed. Its outputs are
-//! dropped, because clients may have seen them.
+//! dropped, because clients may have seen them. A guest that ends within the log goes live at that
+//! point, so that it delivers its files and its outcome again.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use synod_engine::Sound;
-use synod_vm_core::{Buffer, Entry, Inbound, Need, Order, Position, Vm, World};
+use synod_vm_core::{Buffer, Entry, Inbound, Need, Order, Position, Rewind, Vm, World};
 
 use super::channel::Channel;
 use super::{Context, TaskEvent, boot};
@@ -16,6 +17,7 @@ use crate::guest::{Guest, Interrupt, Source};
 use crate::log::{Header, Log, Reader, Role, draft_path};
 use crate::mesh::Mesh;
 use crate::restart::{self, Summary};
+use crate::rewind::{self, Finding};
 use crate::wire::LinkMessage;
 use crate::{Error, Result};
 
@@ -56,18 +58,26 @@ pub(super) fn resume(context: &Context, old_log: &Summary) -> Result<(Log, Posit
             "{path} is newer than the arbiter's record; force the restart on this machine"
         )));
     }
+    // A guest whose input cannot be withdrawn fails again, and every host reports that.
+    let finding = old_log.must_rewind.then(|| rewind::find(&old_log.path, &|_| ())).transpose()?;
+    let (end, rewind) = match finding {
+        Some(Finding::Possible(cut)) => (cut.end, Some(cut.rewind)),
+        _ => (old_log.end, None),
+    };
+
     let (old, Header { machine, first, snapshot, .. }) = Reader::open(&old_log.path)?;
     let guest = Guest::new(&welcome.image, snapshot.as_ref())?;
     // The old log may have this replica's path.
     let new = Log::create(&draft, &Header { machine, first, image: &welcome.image, snapshot })?;
     let (done, replayed) = mpsc::channel();
-    let replay = Some(Replay { old, end: old_log.end, batch: VecDeque::new(), new, done });
+    let (batch, consumed) = (VecDeque::new(), Vec::new());
+    let replay = Some(Replay { old, end, rewind, batch, consumed, new, done });
     boot::spawn(context, guest, Resuming { replay, channel: context.channel.clone() })?;
     let Ok((mut log, position)) = replayed.recv() else {
         std::fs::remove_file(draft).ok();
         let path = old_log.path.display();
         return Err(Error::Halted(format!(
-            "the guest ends within {path}; `synod vm replay` recovers its files"
+            "{path} cannot be replayed; `synod vm replay` shows why"
         )));
     };
     log.append_role(Role {
@@ -89,22 +99,33 @@ struct Replay {
     old: Reader,
     /// The number after the last entry to replay.
     end: u64,
+    /// An input to add to that entry.
+    rewind: Option<Rewind>,
     batch: VecDeque<Entry>,
+    /// The entries that the guest has consumed, and that the new log lacks.
+    consumed: Vec<Entry>,
     new: Log,
     done: mpsc::Sender<(Log, Position)>,
 }
 
 impl Replay {
     /// The next entry, or `None` at the end.
-    fn next(&mut self) -> Result<Option<Entry>> {
-        if self.batch.is_empty() && self.new.end() < self.end {
-            let shrunk = || Error::File("a stored log has shrunk during the restart".into());
-            let mut batch = self.old.batch()?.ok_or_else(shrunk)?;
-            batch.truncate((self.end - self.new.end()) as usize);
-            self.new.append(&batch)?;
-            self.batch = batch.into();
+    fn next(&mut self) -> Result<Option<&Entry>> {
+        let number = self.new.end() + self.consumed.len() as u64;
+        if number >= self.end {
+            return Ok(None);
         }
-        Ok(self.batch.pop_front())
+        if self.batch.is_empty() {
+            self.new.append(&std::mem::take(&mut self.consumed))?;
+            self.batch = self.old.batch()?.unwrap_or_default().into();
+        }
+        let shrunk = || Error::File("a stored log has shrunk during the restart".into());
+        let mut entry = self.batch.pop_front().ok_or_else(shrunk)?;
+        if number + 1 == self.end {
+            entry.inputs.extend(self.rewind.as_ref().map(Inbound::from));
+        }
+        self.consumed.push(entry);
+        Ok(self.consumed.last())
     }
 
     /// Logs the switch to the new relay, which breaks the guest's old connections.
@@ -114,7 +135,8 @@ impl Replay {
         buffer.order(Order::Deliver(vec![Inbound::Restarted, Inbound::Attached(Vm::RELAY)]));
         buffer.serve(world, Need::Now, channel.time(), |_| ())?;
         world.take_outputs().for_each(drop);
-        self.new.append(&buffer.take().unwrap_or_default().entries)
+        self.consumed.extend(buffer.take().unwrap_or_default().entries);
+        self.new.append(&self.consumed)
     }
 }
 
@@ -122,10 +144,10 @@ impl Source for Resuming {
     fn serve(&mut self, world: &mut World, need: Need) -> std::result::Result<(), Interrupt> {
         let Some(replay) = &mut self.replay else { return self.channel.serve(world, need) };
         world.take_outputs().for_each(drop);
-        if let Some(entry) = replay.next().map_err(Interrupt::Failed)? {
-            return world
-                .take_in(&entry)
-                .map_err(|divergence| Interrupt::Failed(divergence.into()));
+        if world.ending().is_some() {
+            self.channel.note_ended();
+        } else if let Some(entry) = replay.next().map_err(Interrupt::Failed)? {
+            return world.take_in(entry).map_err(|divergence| Interrupt::Failed(divergence.into()));
         }
         replay.attach(world, &self.channel).map_err(Interrupt::Failed)?;
         let Replay { new, done, .. } = self.replay.take().expect("it was checked above");

@@ -10,15 +10,16 @@ use std::time::Duration;
 
 use synod_engine::{Engine, NodeId, Sound};
 use synod_io::driver::Driver;
-use synod_vm_core::Vm;
+use synod_vm_core::{ArbiterFault, Vm};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::local::{self, Local};
-use super::{Channel, Context, End, Heartbeats, OldLogs, Replica, health};
+use super::{Channel, Context, End, Heartbeats, OldLogs, Replica};
 use crate::address::{Address, Front};
+use crate::arbiter::{Claims, Witness};
 use crate::engine::Program;
 use crate::mesh::{self, Admitted, Mesh};
 use crate::wire::{Closure, Contact, Welcome, with_port};
@@ -52,10 +53,10 @@ async fn bind(ticket: &Ticket, host: SocketAddr) -> io::Result<(TcpListener, Udp
 
 /// Refuses a host whose arbiter is not the one that the guest's other hosts use. An arbiter that
 /// does not answer is no reason to refuse: it is checked again, and every claim requires the marker.
-async fn require_marker(welcome: &Welcome) -> Result<()> {
-    let marked = timeout(MARKER_TIMEOUT, welcome.arbiter.is_marked(welcome.machine)).await;
-    let is_missing = matches!((&welcome.arbiter, &marked), (Arbiter::Directory(_), Ok(Err(_))));
-    if is_missing || marked == Ok(Ok(false)) {
+async fn require_marker(welcome: &Welcome, claims: &Claims) -> Result<()> {
+    let Ok(Err(fault)) = timeout(MARKER_TIMEOUT, claims.verify()).await else { return Ok(()) };
+    let is_directory = matches!(welcome.arbiter, Arbiter::Directory(_));
+    if fault.kind == ArbiterFault::Unmarked || is_directory && !fault.needs_new_marker() {
         return Err(Error::Usage(format!(
             "the arbiter {} lacks the marker of {}, so it is not the one that the guest's other machines use, \
              or it was emptied; is its file system mounted? This machine has not joined",
@@ -71,16 +72,23 @@ async fn require_marker(welcome: &Welcome) -> Result<()> {
 ///
 /// The guest cannot be interrupted: the process must end when this returns.
 pub async fn serve(ticket: &Ticket, place: Place, interface: Option<&str>) -> Result<End> {
-    let Admitted { welcome, contacts, local: host } = mesh::join(ticket).await?;
+    let Admitted { welcome, contacts, local: host, is_live } = mesh::join(ticket).await?;
     let (id, key, welcome) = (welcome.id, ticket.key, Arc::new(welcome));
     let own_address = Address::on_this_machine(welcome.address.as_ref(), interface)?;
     let front = own_address.as_ref().map(Front::open).transpose()?;
     let is_joined = matches!(place, Place::Joined(_));
+    let claims = Claims::new(&welcome, key)?;
     if is_joined {
-        require_marker(&welcome).await?;
+        require_marker(&welcome, &claims).await?;
     }
     let home = Home::adopt(&welcome.name, ticket)?;
     let _lock = home.hold_for_replica()?;
+    let witness = Witness::take(&home)?;
+    // The backup of a live primary can only claim an epoch that is still to come, so earlier writes
+    // do not matter. This lets a host return whose own disk was put back.
+    if is_live {
+        witness.waive().await;
+    }
     let program = Program::load(&welcome.image, &|_| ())?;
 
     // Peers reach this host the way the member that admitted it does.
@@ -106,6 +114,7 @@ pub async fn serve(ticket: &Ticket, place: Place, interface: Option<&str>) -> Re
         // The highest bit keeps the name apart from the ids that earlier releases have stored.
         claimant: NodeId(synod_io::random::u64() | 1 << 63),
         welcome,
+        claims: claims.with_witness(witness),
         program,
         log,
         log_readers: Arc::new(()),
@@ -113,7 +122,6 @@ pub async fn serve(ticket: &Ticket, place: Place, interface: Option<&str>) -> Re
         heartbeat_port,
         task_events,
     });
-    synod_io::task::spawn(health::watch_arbiter(context.clone()));
     let replica = Replica {
         context,
         driver,
@@ -121,7 +129,6 @@ pub async fn serve(ticket: &Ticket, place: Place, interface: Option<&str>) -> Re
         local,
         front,
         heartbeats: Heartbeats::new(socket, id),
-        arbiter_fault: None,
         isolated_rounds: 0,
         recorder: None,
         old_logs: OldLogs::Unknown,
@@ -135,6 +142,6 @@ pub async fn serve(ticket: &Ticket, place: Place, interface: Option<&str>) -> Re
     let mut task = JoinSet::new();
     task.spawn(replica.serve(inbox, finished));
     let closure = task.join_all().await.pop().expect("one task was spawned")?;
-    home.leave(closure);
+    home.leave(&closure)?;
     Ok(if closure == Closure::Saved { End::Saved } else { End::Disconnected })
 }

@@ -20,6 +20,8 @@ pub(crate) struct Summary {
     pub(crate) end: u64,
     /// The reason why the log ends before its guest did.
     flaw: Option<String>,
+    /// Set by the relay that chooses this log, if the guest continues from before its failure.
+    pub(crate) must_rewind: bool,
 }
 
 impl Summary {
@@ -46,7 +48,7 @@ impl Summary {
                 break None;
             }
         };
-        Ok(Some(Self { path: path.to_owned(), role: reader.role, end, flaw }))
+        Ok(Some(Self { path: path.to_owned(), role: reader.role, end, flaw, must_rewind: false }))
     }
 
     pub(crate) fn epoch(&self) -> Option<u64> {
@@ -118,6 +120,7 @@ mod tests {
             role: Some(Role { replica, epoch, is_primary }),
             end,
             flaw: None,
+            must_rewind: false,
         }
     }
 

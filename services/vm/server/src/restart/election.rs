@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use synod_engine::NodeId;
 
 use super::choice::{Evidence, Summary};
-use super::stale;
+use super::{Options, stale};
 
 /// Rounds of the mesh for which further logs are awaited once the last primary's has been reported.
 /// After a power loss, a backup's log may be the longer one.
@@ -17,6 +17,7 @@ pub(crate) struct Election {
     name: String,
     evidence: Evidence,
     is_forced: bool,
+    must_rewind: bool,
     /// Whether the machine runs on one host, so that the first report is the only one.
     is_local: bool,
     logs: BTreeMap<NodeId, Vec<Summary>>,
@@ -29,12 +30,13 @@ pub(crate) struct Election {
 }
 
 impl Election {
-    pub(super) fn new(name: String, evidence: Evidence, is_forced: bool, is_local: bool) -> Self {
+    pub(super) fn new(name: String, evidence: Evidence, options: &Options, is_local: bool) -> Self {
         let (logs, quiet_rounds) = (BTreeMap::new(), 0);
         Self {
             name,
             evidence,
-            is_forced,
+            is_forced: options.is_forced,
+            must_rewind: options.is_before_failure,
             is_local,
             logs,
             quiet_rounds,
@@ -69,7 +71,9 @@ impl Election {
         };
         if is_due {
             let (replica, best) = logs.max_by_key(|(_, log)| log.rank())?;
-            self.chosen = Some((replica, best.clone()));
+            let mut chosen = best.clone();
+            chosen.must_rewind = self.must_rewind;
+            self.chosen = Some((replica, chosen));
             let doubt = objection.map(|why| format!(", although {why}")).unwrap_or_default();
             return Some(format!("replica {} replays {}{doubt}", replica.0, best.path.display()));
         }

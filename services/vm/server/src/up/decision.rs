@@ -14,6 +14,10 @@ pub(super) struct Survey {
     pub(super) hosts: Vec<(SocketAddr, Result<Presence, ErrorMessage>)>,
     /// Whether the user has asked this host for a forced restart that has not begun.
     pub(super) must_force: bool,
+    /// Whether the user has asked this host to continue the guest from before its failure.
+    pub(super) must_rewind: bool,
+    /// The host that has the guest's folders, if there are any.
+    pub(super) folder_host: Option<SocketAddr>,
 }
 
 #[derive(PartialEq, Eq, Debug)]
@@ -35,6 +39,16 @@ impl Survey {
         self.present().flat_map(|(_, presence)| &presence.members)
     }
 
+    /// The ids of the guests that were given up. A host that was off while the owner continued a
+    /// guest is wrong about it, so only the hosts of a running guest count while there is one.
+    pub(super) fn abandoned(&self) -> Vec<u64> {
+        let is_running = self.members().any(|member| member.stage >= Stage::Starting);
+        let knows =
+            |presence: &&Presence| !is_running || presence.has_logs && !presence.members.is_empty();
+        let hosts = self.present().map(|(_, presence)| presence).filter(knows);
+        hosts.flat_map(|presence| presence.abandoned.iter().copied()).collect()
+    }
+
     pub(super) fn decide(&self) -> Decision {
         let best = self.members().max_by_key(|member| member.stage);
         match best.map(|member| (member, member.stage)) {
@@ -42,6 +56,9 @@ impl Survey {
                 if self.must_force =>
             {
                 return Decision::Open(Task::ForcedRestart);
+            }
+            None | Some((_, Stage::Idle)) if self.must_rewind => {
+                return Decision::Open(Task::Restart);
             }
             None | Some((_, Stage::Idle)) => {}
             Some((member, _)) => return Decision::Join(*member),
@@ -65,7 +82,13 @@ impl Survey {
             .iter()
             .filter_map(|(host, presence)| Some(format!("{host} ({})", presence.as_ref().err()?)));
         let absent: Vec<_> = absent.collect();
-        if !absent.is_empty() {
+        // A guest starts only on two hosts. If all others have just given one up, a single absent
+        // host can therefore have no later one.
+        let is_afresh =
+            absent.len() == 1 && self.present().all(|(_, presence)| presence.is_cleared);
+        let lacks_folders =
+            self.folder_host.is_some_and(|first| self.present().all(|(host, _)| host != first));
+        if !absent.is_empty() && (!is_afresh || lacks_folders) {
             return Decision::Wait(format!(
                 "waits for {}, which may have its state",
                 absent.join(" and ")
@@ -86,26 +109,39 @@ mod tests {
 
     use super::*;
 
-    const EMPTY: Option<Presence> =
-        Some(Presence { has_logs: false, can_restart: false, members: Vec::new() });
-    const STORED: Option<Presence> =
-        Some(Presence { has_logs: true, can_restart: true, members: Vec::new() });
+    const fn presence(has_state: bool, is_cleared: bool) -> Presence {
+        Presence {
+            has_logs: has_state,
+            can_restart: has_state,
+            members: Vec::new(),
+            abandoned: Vec::new(),
+            is_cleared,
+        }
+    }
+
+    const EMPTY: Option<Presence> = Some(presence(false, false));
+    const STORED: Option<Presence> = Some(presence(true, false));
+    const CLEARED: Option<Presence> = Some(presence(false, true));
 
     fn host(index: usize) -> SocketAddr {
         ([10, 0, 0, index as u8 + 1], 7500).into()
     }
 
     fn decide(own: usize, hosts: &[Option<Presence>], must_force: bool) -> Decision {
+        Survey { must_force, ..survey(own, hosts) }.decide()
+    }
+
+    fn survey(own: usize, hosts: &[Option<Presence>]) -> Survey {
         let answer = |(index, presence): (usize, &Option<Presence>)| {
             (host(index), presence.clone().ok_or(ErrorMessage::from("off")))
         };
-        Survey { own: host(own), hosts: hosts.iter().enumerate().map(answer).collect(), must_force }
-            .decide()
+        let hosts = hosts.iter().enumerate().map(answer).collect();
+        Survey { own: host(own), hosts, must_force: false, must_rewind: false, folder_host: None }
     }
 
     fn running(run: u64, stage: Stage) -> (Member, Option<Presence>) {
         let member = Member { run, stage, address: host(0), pid: 1 };
-        (member, Some(Presence { has_logs: true, can_restart: true, members: vec![member] }))
+        (member, Some(Presence { members: vec![member], ..presence(true, false) }))
     }
 
     #[test]
@@ -115,6 +151,17 @@ mod tests {
             [(1, [EMPTY, EMPTY, EMPTY]), (0, [EMPTY, EMPTY, None]), (0, [EMPTY, STORED, EMPTY])]
         {
             assert!(matches!(decide(own, &hosts, false), Decision::Wait(_)));
+        }
+    }
+
+    #[test]
+    fn a_guest_starts_afresh_without_one_host_if_all_others_have_given_up_the_last() {
+        assert_eq!(decide(1, &[None, CLEARED, CLEARED], false), Decision::Open(Task::Create));
+        let with_folders =
+            Survey { folder_host: Some(host(0)), ..survey(1, &[None, CLEARED, CLEARED]) };
+        assert!(matches!(with_folders.decide(), Decision::Wait(_)));
+        for hosts in [[CLEARED, EMPTY, None], [CLEARED, None, None]] {
+            assert!(matches!(decide(0, &hosts, false), Decision::Wait(_)));
         }
     }
 

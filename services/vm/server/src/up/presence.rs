@@ -26,6 +26,10 @@ pub(super) struct Presence {
     /// Whether the host has the guest's settings, and is ready to open the relay of a restart.
     pub(super) can_restart: bool,
     pub(super) members: Vec<Member>,
+    /// The ids of the failed guests that the host has given up.
+    pub(super) abandoned: Vec<u64>,
+    /// Whether the host has given up a guest, and has had no part in one since.
+    pub(super) is_cleared: bool,
 }
 
 /// A relay or a replica that has answered its host's supervisor.

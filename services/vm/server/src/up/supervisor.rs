@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use synod_vm_core::Outcome;
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
@@ -14,13 +15,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::decision::{Decision, Survey};
 use super::presence::{self, Member, Presence, Stage};
-use super::{FORCE, Group, SUPERVISOR, TASK, Task};
+use super::{FORCE, Group, SUPERVISOR, TASK, Task, has_request, waits_for_owner};
 use crate::control::Report;
 use crate::relay::{Settings, backoff, launch};
+use crate::wire::Welcome;
 use crate::{Error, Home, Result, Ticket, remove_log};
 
 /// Interval between rounds until this host takes part in a live guest, and afterwards.
-const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// A child that has run for this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
@@ -87,8 +89,9 @@ struct Supervisor<'a> {
     relay: Slot,
     /// The task of the last relay.
     task: Option<Task>,
-    /// Whether a replica of this supervisor has taken part in the guest.
-    has_served: bool,
+    /// The end that the home had when this supervisor started, until the home has had another state.
+    /// Only a later end makes the supervisor exit.
+    old_end: Option<(Option<Outcome>, bool)>,
     /// The last time at which this host reached a guest, and at which that guest had a relay.
     saw_guest_at: Instant,
     saw_relay_at: Instant,
@@ -97,8 +100,14 @@ struct Supervisor<'a> {
     last_notice: String,
 }
 
+/// The guest's outcome and whether it is stopped, if this host knows that it has ended.
+fn end_of(home: &Home) -> Option<(Option<Outcome>, bool)> {
+    home.has_ended().then(|| (home.outcome(), home.is_stopped()))
+}
+
 impl Group {
-    /// Keeps the guest running until it has exited or was stopped. The caller holds the
+    /// Keeps the guest running until it has exited or was stopped; the home then has its outcome.
+    /// The caller holds the
     /// [lock](Self::lock). The commands start a replica and a relay, and `notify` prints a line for
     /// the user. Dropping the future ends this host's part, and the guest continues elsewhere.
     pub async fn supervise(
@@ -121,7 +130,7 @@ impl Group {
             replica: Slot::default(),
             relay: Slot::default(),
             task: None,
-            has_served: false,
+            old_end: end_of(&self.home()),
             saw_guest_at: Instant::now(),
             saw_relay_at: Instant::now(),
             presence,
@@ -140,11 +149,11 @@ impl Supervisor<'_> {
         loop {
             self.relay.reap();
             let exit = self.replica.reap();
-            // A replica succeeds only if the guest has ended and its folders are written.
+            // A replica succeeds only if no host needs the logs any more.
             let is_saved = exit.is_some_and(|status| status.success());
-            if is_saved
-                || self.has_served && self.replica.child.is_none() && self.group.home().has_ended()
-            {
+            let end = end_of(&self.group.home());
+            self.old_end.take_if(|old| end.as_ref() != Some(old));
+            if is_saved || end.is_some() && self.old_end.is_none() && self.replica.child.is_none() {
                 return self.close(is_saved).await;
             }
             let is_settled = self.round().await?;
@@ -156,11 +165,16 @@ impl Supervisor<'_> {
         if let Some((relay, _)) = &mut self.relay.child {
             timeout(CLOSE_TIMEOUT, relay.wait()).await.ok();
         }
+        let home = self.group.home();
         if is_saved {
             self.group.logs().iter().for_each(|log| remove_log(log));
-            self.announce("has ended");
+        }
+        if home.is_stopped() {
+            self.announce("was stopped, and keeps its state");
+        } else if home.failure().is_none() && (home.is_unsaved() || !self.group.logs().is_empty()) {
+            return Err(Error::Halted(format!("{} {}", home.name, self.unsaved_advice())));
         } else {
-            self.announce(&self.unsaved_advice());
+            self.announce("has ended");
         }
         Ok(())
     }
@@ -195,7 +209,12 @@ impl Supervisor<'_> {
         hosts.push((self.group.own, Ok(own.clone())));
         let is_forcing = self.relay.child.is_some() && self.task == Some(Task::ForcedRestart);
         let must_force = home.dir.join(FORCE).exists() && !is_forcing;
-        let survey = Survey { own: self.group.own, hosts, must_force };
+        let must_rewind = has_request(&home);
+        let folder_host = self.group.has_folders.then(|| self.group.hosts[0]);
+        let survey = Survey { own: self.group.own, hosts, must_force, must_rewind, folder_host };
+        if self.follow_abandonment(&home, &survey).await {
+            return Ok(false);
+        }
 
         match survey.decide() {
             Decision::Join(best) => {
@@ -227,14 +246,31 @@ impl Supervisor<'_> {
                 let keeps_relay = self.saw_guest_at.elapsed() < IDLE_RELAY_TIME;
                 let relay = own.members.iter().find(|member| self.relay.holds(member)).copied();
                 self.end_members(|member| !keeps_relay || Some(*member) != relay).await;
-                let is_unsaved = own.has_logs && home.has_ended();
-                self.announce(&if is_unsaved { self.unsaved_advice() } else { why });
+                let is_unsaved = own.has_logs && home.has_ended() && !home.is_stopped();
+                let why = if is_unsaved { self.unsaved_advice() } else { why };
+                self.announce(&waits_for_owner(&home).unwrap_or(why));
             }
         }
 
-        self.has_served |= live.is_some();
         self.keep_relay(&home, live.map(|index| &reports[index].1))?;
         Ok(live.is_some())
+    }
+
+    /// Gives up the stored guest if another host has, because this one may have missed its failure.
+    /// Returns whether it does so.
+    async fn follow_abandonment(&mut self, home: &Home, survey: &Survey) -> bool {
+        // A host whose replica reaches the guest has asked no other, and need not read its settings.
+        let abandoned = if survey.hosts.len() > 1 { survey.abandoned() } else { Vec::new() };
+        let is_abandoned = |stored: Welcome| abandoned.contains(&stored.machine);
+        if abandoned.is_empty() || !Welcome::load(home).is_some_and(is_abandoned) {
+            return false;
+        }
+        self.end_members(|_| true).await;
+        // This fails while a process of the guest is left, and is repeated in the next round.
+        if home.abandon().is_ok() {
+            self.announce("was given up on another machine");
+        }
+        true
     }
 
     /// Builds this host's presence, with one member for each report, and offers it to the others.
@@ -254,7 +290,13 @@ impl Supervisor<'_> {
             members.iter().any(|member| self.relay.holds(member) && member.stage == Stage::Idle);
         let can_restart =
             home.has_unfinished_guest() && !self.relay.is_backing_off() && !has_old_relay;
-        let presence = Presence { has_logs: !self.group.logs().is_empty(), can_restart, members };
+        let presence = Presence {
+            has_logs: !self.group.logs().is_empty(),
+            can_restart,
+            members,
+            abandoned: home.abandoned(),
+            is_cleared: home.is_cleared(),
+        };
         self.presence.send_replace(presence.clone());
         presence
     }

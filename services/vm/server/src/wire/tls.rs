@@ -29,7 +29,7 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufRead
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 /// The version of the messages inside a connection, which the handshake compares (ALPN).
-const PROTOCOL: &[u8] = b"synod-vm/3";
+const PROTOCOL: &[u8] = b"synod-vm/4";
 /// The PKCS #8 encoding of an Ed25519 key, up to its 32 bytes of seed (RFC 8410, section 7).
 const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 /// The size of a read from the socket, and of the data that is encrypted in one step.

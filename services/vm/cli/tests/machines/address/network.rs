@@ -15,7 +15,7 @@ use crate::sandbox::wait_for;
 use crate::signals;
 
 /// A network namespace. Dropping it kills the processes in it.
-pub(super) struct Namespace {
+pub(crate) struct Namespace {
     /// The process that created the namespace. It ends when the test does.
     holder: Child,
     file: File,
@@ -28,7 +28,7 @@ fn namespace_of(pid: impl std::fmt::Display) -> Option<PathBuf> {
 
 impl Namespace {
     /// Returns `None` without the programs or the privileges.
-    pub(super) fn new() -> Option<Self> {
+    pub(crate) fn new() -> Option<Self> {
         let mut command = Command::new("unshare");
         command.args(["--net", "sh", "-c", "ip link set lo up && echo && exec cat"]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
@@ -42,7 +42,7 @@ impl Namespace {
     }
 
     /// Runs `work` in the namespace. The sockets and processes that it creates stay there.
-    pub(super) fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+    pub(crate) fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         let enter_and_work = || {
             move_into_link_name_space(self.file.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
             work()
@@ -50,17 +50,17 @@ impl Namespace {
         thread::scope(|scope| scope.spawn(enter_and_work).join().unwrap())
     }
 
-    pub(super) fn shell(&self, script: &str) {
+    pub(crate) fn shell(&self, script: &str) {
         let status = self.within(|| Command::new("sh").args(["-ec", script]).status().unwrap());
         assert!(status.success(), "{script}");
     }
 
-    pub(super) fn has(&self, pid: impl std::fmt::Display) -> bool {
+    pub(crate) fn has(&self, pid: impl std::fmt::Display) -> bool {
         namespace_of(pid).as_ref() == Some(&self.name)
     }
 
     /// Sends a signal to the processes in the namespace. Returns their number.
-    pub(super) fn signal(&self, signal: Signal) -> usize {
+    pub(crate) fn signal(&self, signal: Signal) -> usize {
         let names = fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.file_name());
         let pids = names.filter_map(|name| name.to_str()?.parse().ok());
         let inside = pids.filter(|pid: &i32| self.has(pid)).filter_map(Pid::from_raw);
@@ -76,10 +76,10 @@ impl Drop for Namespace {
 }
 
 /// A switch for 10.77.0.0/24. It is also the router 10.77.0.254, which leads to 10.77.1.0/24.
-pub(super) struct Switch(Namespace);
+pub(crate) struct Switch(Namespace);
 
 impl Switch {
-    pub(super) fn new() -> Option<Self> {
+    pub(crate) fn new() -> Option<Self> {
         let namespace = Namespace::new()?;
         namespace.shell(
             "ip link add switch address 02:00:00:00:00:fe up type bridge
@@ -90,7 +90,7 @@ impl Switch {
     }
 
     /// Plugs in a new machine with the address 10.77.0.`number`.
-    pub(super) fn plug(&self, number: usize, interface: &str) -> Namespace {
+    pub(crate) fn plug(&self, number: usize, interface: &str) -> Namespace {
         let machine = Namespace::new().unwrap();
         self.0.shell(&format!(
             "ip link add port{number} master switch up type veth \
@@ -104,7 +104,7 @@ impl Switch {
     }
 
     /// Gives a machine the second interface `guest0`, which has no address of its own.
-    pub(super) fn plug_second(&self, number: usize, machine: &Namespace) {
+    pub(crate) fn plug_second(&self, number: usize, machine: &Namespace) {
         self.0.shell(&format!(
             "ip link add second{number} master switch up type veth peer name guest0 netns {}",
             machine.holder.id()
@@ -114,12 +114,12 @@ impl Switch {
     }
 
     /// Sets the switch's end of a second link `up` or `down`.
-    pub(super) fn set_second(&self, number: usize, state: &str) {
+    pub(crate) fn set_second(&self, number: usize, state: &str) {
         self.0.shell(&format!("ip link set second{number} {state}"));
     }
 
     /// Creates a machine behind the router. The small MTU of its link requires path MTU discovery.
-    pub(super) fn plug_behind_router(&self) -> Namespace {
+    pub(crate) fn plug_behind_router(&self) -> Namespace {
         let machine = Namespace::new().unwrap();
         self.0.shell(&format!(
             "ip link add far up type veth peer name eth0 netns {}
@@ -132,16 +132,16 @@ impl Switch {
     }
 
     /// Has the switch send every frame to every port.
-    pub(super) fn flood(&self) {
+    pub(crate) fn flood(&self) {
         self.0.shell("ip link set switch type bridge ageing_time 0");
     }
 
-    pub(super) fn unplug(&self, number: usize) {
+    pub(crate) fn unplug(&self, number: usize) {
         self.0.shell(&format!("ip link set port{number} down"));
     }
 
     /// Removes the port of a machine that was unplugged.
-    pub(super) fn remove(&self, number: usize) {
+    pub(crate) fn remove(&self, number: usize) {
         self.0.shell(&format!("ip link delete port{number}"));
     }
 }
