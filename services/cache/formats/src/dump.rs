@@ -23,6 +23,9 @@ use crc::{CRC_64_REDIS, Crc, Table};
 
 /// The RDB version of Redis 7.2 and Valkey 8. Later servers of both projects accept it.
 const WRITTEN_VERSION: u16 = 11;
+/// The RDB versions of Redis 7.0, and of Redis 5 and 6.
+const REDIS_7_0_VERSION: u16 = 10;
+const REDIS_5_VERSION: u16 = 9;
 /// The newest RDB version of Redis that is read. Versions add types and never change old ones.
 const MAX_REDIS_VERSION: u16 = 14;
 /// The RDB version of Valkey 9.
@@ -55,6 +58,8 @@ mod kind {
     /// Valkey uses only the first type of this range.
     pub(super) const FIRST_FIELD_EXPIRY: u8 = 22;
     pub(super) const LAST_FIELD_EXPIRY: u8 = 25;
+    pub(super) const STREAM_4: u8 = 26;
+    pub(super) const STREAM_5: u8 = 27;
 }
 
 /// The value of one key. Decoded members and fields are distinct, and in the payload's order.
@@ -164,14 +169,27 @@ impl std::error::Error for Error {}
 /// The payload for `value`. Redis 7.2 and later and Valkey accept it in `RESTORE`.
 #[must_use]
 pub fn encode(value: &Value) -> Vec<u8> {
+    encode_for(value, (7, 2))
+}
+
+/// The payload for a server with this major and minor version of Redis, from 5.0 on.
+///
+/// A stream loses the times at which its consumers were active below 7.2, and its counters below 7.0.
+#[must_use]
+pub fn encode_for(value: &Value, redis_version: (u32, u32)) -> Vec<u8> {
+    let (version, stream_kind) = match redis_version {
+        (..7, _) => (REDIS_5_VERSION, kind::STREAM_1),
+        (7, ..2) => (REDIS_7_0_VERSION, kind::STREAM_2),
+        _ => (WRITTEN_VERSION, kind::STREAM_3),
+    };
     let mut payload = Vec::new();
-    write::value(&mut payload, value);
-    payload.extend(WRITTEN_VERSION.to_le_bytes());
+    write::value(&mut payload, value, stream_kind);
+    payload.extend(version.to_le_bytes());
     payload.extend(CHECKSUM.checksum(&payload).to_le_bytes());
     payload
 }
 
-/// Reads a payload of Redis 5 to 8 or Valkey 7 to 9.
+/// Reads a payload of Redis 5 to 8.8 or Valkey 7 to 9.
 ///
 /// # Errors
 /// Fails if the payload is damaged or unsupported, or if its value takes more than `max_bytes`.

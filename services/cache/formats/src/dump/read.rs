@@ -40,9 +40,11 @@ pub(super) fn value(input: &mut Input<'_>) -> Result<Value, Error> {
         kind::SORTED_SET_LISTPACK => {
             Value::SortedSet(pairs(input, Packing::Listpack, parse_score)?)
         }
-        version @ (kind::STREAM_1 | kind::STREAM_2 | kind::STREAM_3) => {
-            Value::Stream(stream::read(input, version)?)
-        }
+        version @ (kind::STREAM_1
+        | kind::STREAM_2
+        | kind::STREAM_3
+        | kind::STREAM_4
+        | kind::STREAM_5) => Value::Stream(stream::read(input, version)?),
         kind::MODULE_1 | kind::MODULE_2 => return Err(Error::Module),
         kind::FIRST_FIELD_EXPIRY..=kind::LAST_FIELD_EXPIRY => return Err(Error::FieldExpiry),
         other => return Err(Error::UnknownType(other)),

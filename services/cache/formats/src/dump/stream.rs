@@ -5,7 +5,8 @@
 //! differences of its id from the base, its data, and the number of items that it took.
 //!
 //! Version 2 (Redis 7.0) added the counters for the lag of groups. Version 3 (Redis 7.2) added the
-//! time at which a consumer was last active.
+//! time at which a consumer was last active. Version 4 (Redis 8.6) ends with the ids of idempotent
+//! producers, which are not read. Version 5 (Redis 8.8) added the entries that `XNACK` has released.
 
 use std::collections::BTreeMap;
 
@@ -112,7 +113,17 @@ fn read_group(input: &mut Input<'_>, version: u8) -> Result<Group, Error> {
         let pending = Pending { id, delivered_ms: read_time(input)?, deliveries: input.number()? };
         require(unowned.insert(id, pending).is_none())?;
     }
-    let consumers = input.repeat(|input| read_consumer(input, version, &mut unowned))?;
+    let mut consumers = input.repeat(|input| read_consumer(input, version, &mut unowned))?;
+    if version >= kind::STREAM_5 {
+        // A released entry has no owner, and `XPENDING` shows an empty name for it. Here every
+        // entry needs an owner, so a consumer of that name gets it. Others can still claim it.
+        let released = read_owned(input, &mut unowned)?;
+        match consumers.iter_mut().find(|consumer| consumer.name.is_empty()) {
+            Some(nameless) => nameless.pending.extend(released),
+            None if released.is_empty() => {}
+            None => consumers.push(Consumer { pending: released, ..Consumer::default() }),
+        }
+    }
     require(unowned.is_empty() && are_distinct(&consumers, |consumer| &consumer.name))?;
     Ok(Group { name, last_id, entries_read, consumers })
 }
@@ -126,10 +137,17 @@ fn read_consumer(
     let name = input.element()?;
     let seen_ms = read_time(input)?;
     let active_ms = known(if version >= kind::STREAM_3 { read_time(input)? } else { seen_ms });
-    let pending = input.repeat(|input| {
+    Ok(Consumer { name, seen_ms, active_ms, pending: read_owned(input, unowned)? })
+}
+
+/// Reads a list of ids, and takes these entries out of `unowned`.
+fn read_owned(
+    input: &mut Input<'_>,
+    unowned: &mut BTreeMap<u128, Pending>,
+) -> Result<Vec<Pending>, Error> {
+    input.repeat(|input| {
         unowned.remove(&u128::from_be_bytes(input.cursor.array()?)).ok_or(Error::BadFormat)
-    })?;
-    Ok(Consumer { name, seen_ms, active_ms, pending })
+    })
 }
 
 fn read_time(input: &mut Input<'_>) -> Result<u64, Error> {

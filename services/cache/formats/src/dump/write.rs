@@ -12,7 +12,7 @@ const MAX_NODE_BYTES: usize = 4096;
 
 type Entry = (u128, Vec<Vec<u8>>);
 
-pub(super) fn value(out: &mut Vec<u8>, value: &Value) {
+pub(super) fn value(out: &mut Vec<u8>, value: &Value, stream_kind: u8) {
     match value {
         Value::Text(text) => {
             out.push(kind::TEXT);
@@ -41,8 +41,8 @@ pub(super) fn value(out: &mut Vec<u8>, value: &Value) {
             });
         }
         Value::Stream(contents) => {
-            out.push(kind::STREAM_3);
-            stream(out, contents);
+            out.push(stream_kind);
+            stream(out, contents, stream_kind);
         }
     }
 }
@@ -75,14 +75,16 @@ fn id(out: &mut Vec<u8>, id: u128) {
     number(out, sequence);
 }
 
-fn stream(out: &mut Vec<u8>, stream: &Stream) {
+fn stream(out: &mut Vec<u8>, stream: &Stream, version: u8) {
     repeat(out, &split_into_nodes(&stream.entries), |out, entries| node(out, entries));
     number(out, stream.entries.len() as u64);
     id(out, stream.last_id);
-    id(out, stream.entries.first().map_or(0, |(first_id, _)| *first_id));
-    id(out, stream.max_deleted_id);
-    number(out, stream.entries_added);
-    repeat(out, &stream.groups, group);
+    if version >= kind::STREAM_2 {
+        id(out, stream.entries.first().map_or(0, |(first_id, _)| *first_id));
+        id(out, stream.max_deleted_id);
+        number(out, stream.entries_added);
+    }
+    repeat(out, &stream.groups, |out, contents| group(out, contents, version));
 }
 
 fn split_into_nodes(mut entries: &[Entry]) -> Vec<&[Entry]> {
@@ -131,10 +133,12 @@ fn node(out: &mut Vec<u8>, entries: &[Entry]) {
     string(out, &listpack.finish());
 }
 
-fn group(out: &mut Vec<u8>, group: &Group) {
+fn group(out: &mut Vec<u8>, group: &Group, version: u8) {
     string(out, &group.name);
     id(out, group.last_id);
-    number(out, group.entries_read.unwrap_or(UNKNOWN));
+    if version >= kind::STREAM_2 {
+        number(out, group.entries_read.unwrap_or(UNKNOWN));
+    }
 
     let mut pending: Vec<_> =
         group.consumers.iter().flat_map(|consumer| &consumer.pending).collect();
@@ -148,7 +152,9 @@ fn group(out: &mut Vec<u8>, group: &Group) {
     repeat(out, &group.consumers, |out, consumer| {
         string(out, &consumer.name);
         out.extend(consumer.seen_ms.to_le_bytes());
-        out.extend(consumer.active_ms.unwrap_or(UNKNOWN).to_le_bytes());
+        if version >= kind::STREAM_3 {
+            out.extend(consumer.active_ms.unwrap_or(UNKNOWN).to_le_bytes());
+        }
         repeat(out, &consumer.pending, |out, entry| out.extend(entry.id.to_be_bytes()));
     });
 }

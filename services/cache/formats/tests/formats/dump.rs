@@ -3,7 +3,9 @@
 use crc::{CRC_64_REDIS, Crc};
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_pcg::Pcg64;
-use synod_cache_formats::dump::{Consumer, Error, Group, Pending, Stream, Value, decode, encode};
+use synod_cache_formats::dump::{
+    Consumer, Error, Group, Pending, Stream, Value, decode, encode, encode_for,
+};
 
 use crate::{captured, from_hex};
 
@@ -200,5 +202,36 @@ fn damaged_payloads_with_a_correct_checksum_never_panic() {
                 assert_eq!(decode(&encode(&value), 2 * LIMIT), Ok(value));
             }
         }
+    }
+}
+
+#[test]
+fn a_stream_of_redis_8_8_keeps_the_entry_that_xnack_has_released() {
+    // Redis 8.8.0 wrote this after three entries were read by `c`, and the first was released.
+    let payload = from_hex(
+        "1b011000000000000000010000000000000001c327301130000000140003010001010181610200010220 \
+         0a400c000420090001e00009401520130101ff0303010101000003010167030103030000000000000001 \
+         000000000000000100000000000000000100000000000000020000000000000001b03ad0e0a201000001 \
+         00000000000000030000000000000001b03ad0e0a201000001010163b03ad0e0a2010000b03ad0e0a201 \
+         000002000000000000000200000000000000010000000000000003000000000000000101000000000000 \
+         0001000000000000000140644064000000 0e00 23300ab90bb74e15",
+    );
+    let Ok(Value::Stream(stream)) = decode(&payload, LIMIT) else { panic!("not a stream") };
+    let consumers = stream.groups[0].consumers.iter();
+    let owners =
+        consumers.flat_map(|owner| owner.pending.iter().map(|entry| (&owner.name[..], entry.id)));
+    assert_eq!(stream.entries.len(), 3);
+    assert_eq!(Vec::from_iter(owners), [(&b"c"[..], id(2, 1)), (b"c", id(3, 1)), (b"", id(1, 1))]);
+}
+
+#[test]
+fn older_servers_get_their_own_version_of_a_stream() {
+    let original = captured_stream();
+    for (redis_version, kind, version) in [((6, 2), 15, 9), ((7, 0), 19, 10), ((8, 8), 21, 11)] {
+        let payload = encode_for(&Value::Stream(original.clone()), redis_version);
+        assert_eq!((payload[0], payload[payload.len() - 10]), (kind, version));
+        let Ok(Value::Stream(stream)) = decode(&payload, LIMIT) else { panic!("not a stream") };
+        assert_eq!(stream.entries, original.entries);
+        assert_eq!(stream.groups[0].consumers[0], original.groups[0].consumers[0]);
     }
 }
