@@ -1,13 +1,14 @@
 //! `synod cache`: the command line of the cache.
 //!
-//! `keys` reads and writes, `status` shows the nodes and shards, and `import` copies from Redis.
+//! `keys` reads and writes, `status` shows the nodes and shards, and `transfer` moves keys from
+//! and to Redis.
 
 mod declaration;
-mod import;
 mod keys;
 #[cfg(feature = "kit")]
 pub mod kit;
 mod status;
+mod transfer;
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -98,8 +99,10 @@ enum Command {
         #[command(flatten)]
         escape: EscapeArgs,
     },
-    /// Copy the keys of a running Redis or Valkey into the durable mode, with their lifetimes
-    Import(import::ImportArgs),
+    /// Move in from a running Redis or Valkey: check, copy the keys into the durable mode, and compare
+    Import(transfer::ImportArgs),
+    /// Move out to a running Redis or Valkey: check, copy the keys of the durable mode, and compare
+    Export(transfer::ExportArgs),
 }
 
 /// Runs the command.
@@ -111,10 +114,13 @@ pub async fn run(CacheArgs { cluster, durable, command }: CacheArgs) -> Result<E
     };
     let limit = |timeout_ms| Duration::from_millis(timeout_ms).min(MAX_TIMEOUT);
     let is_durable = match &command {
-        Command::Import(args) if args.sharded && durable => {
-            return Err(Failure::usage("give either --durable or --sharded").in_json(json));
+        Command::Import(transfer::ImportArgs { options, .. })
+        | Command::Export(transfer::ExportArgs { options, .. }) => {
+            if options.sharded && durable {
+                return Err(Failure::usage("give either --durable or --sharded").in_json(json));
+            }
+            !options.sharded
         }
-        Command::Import(args) => !args.sharded,
         _ => durable,
     };
     let cache = Client::new(nodes, limit(target.options.timeout_ms));
@@ -139,7 +145,8 @@ pub async fn run(CacheArgs { cluster, durable, command }: CacheArgs) -> Result<E
             let pattern = prefix.as_deref().map_or(pattern.into_encoded_bytes(), keys::pattern_of);
             keys::list(&cache, &pattern, limit.unwrap_or(usize::MAX), escape, json).await
         }
-        Command::Import(args) => import::run(&cache, &args, json).await,
+        Command::Import(args) => transfer::import(&cache, &args, json).await,
+        Command::Export(args) => transfer::export(&cache, &args, json).await,
     };
     let service = if is_durable { "redis" } else { "cache" };
     result.map_err(|failure| {

@@ -177,6 +177,14 @@ impl Client {
         Ok(results)
     }
 
+    /// The address of a port that takes commands.
+    ///
+    /// # Errors
+    /// If no port can be reached in time.
+    pub async fn address(&self) -> Result<String, Error> {
+        Ok(self.connection(Instant::now() + self.timeout).await?.0)
+    }
+
     /// Returns an idle connection, or opens one.
     async fn connection(&self, deadline: Instant) -> Result<(String, Connection), Error> {
         while let Some((address, mut connection)) = lock(&self.idle).pop() {
@@ -245,8 +253,11 @@ impl Client {
         Err(failure)
     }
 
-    /// Connects, and logs in if there is a credential.
-    async fn open(&self, address: &str) -> Result<Connection, Error> {
+    /// Connects to a port of the cache, and logs in if there is a credential. There is no timeout.
+    ///
+    /// # Errors
+    /// If the port cannot be reached, or refuses the login.
+    pub async fn open(&self, address: &str) -> Result<Connection, Error> {
         let not_sent = |why| Error::new(Outcome::NotSent, address, why);
         let mut connection = Connection::open(&self.connector, address).await.map_err(not_sent)?;
         let greeting: &[&[u8]] = match self.connector.credential() {

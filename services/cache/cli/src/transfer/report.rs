@@ -1,0 +1,181 @@
+//! The findings of a move. Lines are printed as they arise, or as one JSON object at the end.
+
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use clap::ValueEnum;
+use serde_json::{Value, json};
+use synod_cli::output::{bytes_as_json, counted};
+use synod_cli::{note, outln};
+
+/// The number of keys that are named for each kind of finding.
+const NAMED_KEYS: u64 = 20;
+/// The number of bytes of a key that are shown.
+const SHOWN_BYTES: usize = 200;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A way in which the target differs from what the source's clients rely on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(super) enum Gap {
+    Commands,
+    AdminCommands,
+    Functions,
+    Scripts,
+    Cluster,
+    Slots,
+    KeyspaceEvents,
+    Eviction,
+    Persistence,
+    Password,
+    Users,
+    Tls,
+    Connections,
+    Memory,
+    Databases,
+    KeyTypes,
+    KeySizes,
+    FieldLifetimes,
+    EmptySource,
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.to_possible_value().expect("no gap is hidden").get_name())
+    }
+}
+
+impl Gap {
+    /// Whether the gap breaks clients, or opens or loses data.
+    fn needs_consent(self) -> bool {
+        !matches!(self, Self::AdminCommands | Self::Scripts | Self::Persistence)
+    }
+}
+
+/// A reason to name a key in the output.
+#[derive(Clone, Copy)]
+pub(super) enum Finding {
+    Refused,
+    LeftOut,
+    Deleted,
+    Different,
+    Extra,
+}
+
+/// A key as messages show it.
+pub(super) fn shown(database: u64, key: &[u8]) -> String {
+    let cut = if key.len() > SHOWN_BYTES { "..." } else { "" };
+    format!("\"{}{cut}\" in database {database}", key[..key.len().min(SHOWN_BYTES)].escape_ascii())
+}
+
+#[derive(Default)]
+pub(super) struct Report {
+    is_json: bool,
+    pub copied: u64,
+    pub copied_bytes: u64,
+    pub equal: u64,
+    pub has_source_changed: bool,
+    /// The gaps that need consent, and do not have it.
+    pub open_gaps: Vec<Gap>,
+    /// The number of keys for each [`Finding`].
+    counts: [u64; 5],
+    gaps: Vec<Value>,
+    not_checked: Vec<String>,
+    named: Vec<Value>,
+    /// The time of the last line on progress.
+    progress_at: Option<Instant>,
+}
+
+impl Report {
+    pub(super) fn new(is_json: bool) -> Self {
+        Self { is_json, ..Self::default() }
+    }
+
+    pub(super) fn line(&self, line: impl fmt::Display) {
+        if !self.is_json {
+            outln!("{line}");
+        }
+    }
+
+    pub(super) fn gap(&mut self, gap: Gap, is_accepted: bool, text: &str) {
+        self.line(format_args!("gap {gap}: {text}"));
+        if gap.needs_consent() && !is_accepted {
+            self.open_gaps.push(gap);
+        }
+        self.gaps.push(json!({
+            "name": gap.to_string(), "text": text, "needs_consent": gap.needs_consent(), "accepted": is_accepted,
+        }));
+    }
+
+    pub(super) fn not_checked(&mut self, what: &str) {
+        // The primaries of a cluster usually hide the same facts.
+        if !self.not_checked.iter().any(|earlier| earlier == what) {
+            self.line(format_args!("not checked: {what}"));
+            self.not_checked.push(what.into());
+        }
+    }
+
+    pub(super) fn count(&self, finding: Finding) -> u64 {
+        self.counts[finding as usize]
+    }
+
+    pub(super) fn note_key(&mut self, finding: Finding, database: u64, key: &[u8], why: &str) {
+        self.counts[finding as usize] += 1;
+        if self.count(finding) > NAMED_KEYS {
+            return;
+        }
+        let (step, label) = match finding {
+            Finding::Refused => ("copy", "not copied"),
+            Finding::LeftOut => ("compare", "left out"),
+            Finding::Deleted => ("copy", "deleted"),
+            Finding::Different => ("compare", "differs"),
+            Finding::Extra => ("compare", "extra"),
+        };
+        self.line(format_args!("{step}: {label}: {}: {why}", shown(database, key)));
+        self.named.push(json!({ "finding": label, "database": database, "key": bytes_as_json(key), "why": why }));
+    }
+
+    /// Prints to standard error, unless the last such line is recent.
+    pub(super) fn progress(&mut self, line: fmt::Arguments<'_>) {
+        if self.progress_at.get_or_insert_with(Instant::now).elapsed() >= PROGRESS_INTERVAL {
+            self.progress_at = Some(Instant::now());
+            note!("{line}");
+        }
+    }
+
+    pub(super) fn sum_up_copy(&self) {
+        self.line(format_args!(
+            "copy: copied {}, {}; {} not copied, {} deleted",
+            counted(self.copied, "key"),
+            synod_io::size::format(self.copied_bytes),
+            self.count(Finding::Refused),
+            self.count(Finding::Deleted),
+        ));
+    }
+
+    pub(super) fn sum_up_comparison(&self) {
+        self.line(format_args!(
+            "compare: {} equal, {} different, {} left out, {} only in the target",
+            counted(self.equal, "key"),
+            self.count(Finding::Different),
+            self.count(Finding::LeftOut),
+            counted(self.count(Finding::Extra), "key"),
+        ));
+    }
+
+    pub(super) fn as_json(&self) -> Value {
+        json!({
+            "gaps": self.gaps,
+            "not_checked": self.not_checked,
+            "keys": self.copied,
+            "bytes": self.copied_bytes,
+            "refused": self.count(Finding::Refused),
+            "deleted": self.count(Finding::Deleted),
+            "equal": self.equal,
+            "different": self.count(Finding::Different),
+            "left_out": self.count(Finding::LeftOut),
+            "extra": self.count(Finding::Extra),
+            "named": self.named,
+            "source_changed": self.has_source_changed,
+        })
+    }
+}
