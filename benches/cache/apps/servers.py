@@ -96,6 +96,7 @@ class Synod(Servers):
             members += f'[[node]]\nid = {node}\nclient = "127.0.0.1:{base + node}"\n'
             members += f'peer = "127.0.0.1:{base + 10 + node}"\nhttp = "127.0.0.1:{base + 20 + node}"\n'
 
+        (folder / "cluster.toml").write_text(members)
         for node in nodes:
             settings = f'id = {node}\ndir = "node{node}"\nservices = ["kv", "redis"]\n'
             (folder / f"node{node}.toml").write_text(settings + members)
