@@ -107,11 +107,16 @@ fn jvm_flags() -> String {
     })
 }
 
-/// The keys of `[zookeeper]` that stand for ZooKeeper's configuration. Changes nothing.
-pub(crate) fn settings_of(config: &Path) -> std::result::Result<serde_json::Value, ErrorMessage> {
-    let (translation, _) = translate(config, &jvm_flags())?;
+/// The keys of `[zookeeper]` that stand for ZooKeeper's configuration, and the settings that a server
+/// would refuse. The file may come from another machine. Changes nothing.
+pub(crate) fn settings_of(
+    config: &Path,
+) -> std::result::Result<(serde_json::Value, Vec<String>), ErrorMessage> {
+    let mut properties = Properties::read(config, &jvm_flags(), Reading::OfCopy)?;
+    let translation = Translation::with_refusals(&mut properties)?;
     let entries = translation.settings.iter().filter_map(|setting| setting.entry_of("zookeeper"));
-    Ok(entries.map(|(key, value)| (key, serde_json::json!(value))).collect())
+    let settings = entries.map(|(key, value)| (key, serde_json::json!(value))).collect();
+    Ok((settings, properties.refusals))
 }
 
 fn warn(warning: &str, log_format: LogFormat) {

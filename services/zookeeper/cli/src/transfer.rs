@@ -17,6 +17,7 @@ use synod_cli::{note, outln};
 use synod_net::http::{Client, Request, Response, Timeouts};
 use synod_net::{Error, Outcome};
 use synod_tls::Connector;
+use synod_zookeeper_client::Client as Session;
 use synod_zookeeper_core::jute::Writer;
 use synod_zookeeper_core::{Error as CallError, Request as Call, State, Tree};
 use synod_zookeeper_files::{Directory, write_snapshot};
@@ -30,6 +31,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Minimum time for which one request is repeated. It outlasts an election.
 const MIN_RETRY_TIME: Duration = Duration::from_secs(30);
 const MAX_METRICS_BYTES: usize = 16 << 20;
+const UNCHANGED: &str = "nothing was changed";
 
 #[derive(Args, Debug)]
 pub(crate) struct ImportArgs {
@@ -201,27 +203,52 @@ pub(crate) async fn import(target: &TargetArgs, args: &ImportArgs) -> Result<Exi
     // Servers under `serve` that wait for their first data export nothing, and have no nodes.
     let is_empty = nodes.status["znode_count"] == Tree::default().node_count();
     let present = if is_empty { State::default() } else { nodes.download().await? };
-    if let Some(exit) = check(target, args, &nodes, (&state, &present)).await? {
+    let paths = check::added_paths(&present);
+    let mut session = None;
+    if moving.replaces() && !paths.is_empty() {
+        // Under `serve`, this installs the connector of the ports for clients. `Nodes` keeps its own.
+        let (servers, options) = target.servers().await?;
+        session = Some(Session::new(servers, options));
+    }
+    let prepared = async {
+        let exit = check(target, args, &nodes, (&state, &present), session.as_ref()).await?;
+        if let (None, Some(session)) = (exit, &session) {
+            clear(session, &paths).await?;
+        }
+        Ok::<_, Failure>(exit)
+    };
+    let prepared = prepared.await;
+    if let Some(session) = &session {
+        session.close().await;
+    }
+    if let Some(exit) = prepared? {
         return Ok(exit);
     }
-
-    let is_cleared = clear(target, &check::added_paths(&present)).await?;
     drop(present);
-    let upload = nodes.upload(&state).await?;
+
+    // A failed request describes only its own effect, and not the deletion before it.
+    let with_effect = |failure: Failure| {
+        if session.is_none() || !failure.what.contains(UNCHANGED) {
+            return failure;
+        }
+        let is_kept = matches!(failure.exit, Exit::No | Exit::NotDone);
+        let what = failure.what.replace(UNCHANGED, "synod's tree is empty");
+        Failure::new(if is_kept { failure.exit } else { Exit::Unknown }, what)
+    };
+    let upload = nodes.upload(&state).await.map_err(with_effect)?;
     // ZooKeeper may still run. Its writes must stop the import before the copy becomes visible.
-    let effect = if is_cleared { "synod's tree is empty" } else { "nothing was changed" };
-    let (latest, _) = read(args)?;
+    let (latest, _) = read(args).map_err(with_effect)?;
     if latest.zxid != state.zxid && !moving.live {
         let what =
-            format!("ZooKeeper was written during the copy; stop it, or use --live; {effect}");
-        return Err(Failure::new(Exit::No, what));
+            format!("ZooKeeper was written during the copy; stop it, or use --live; {UNCHANGED}");
+        return Err(with_effect(Failure::new(Exit::No, what)));
     }
-    nodes.finish(upload).await?;
+    nodes.finish(upload).await.map_err(with_effect)?;
     moving::report(is_json, format_args!("copy: {} nodes", state.tree.node_count()));
 
     let copy = nodes.download().await.map_err(|failure| {
-        let what =
-            format!("the tree is imported, but NOT compared: {}; run --compare", failure.what);
+        let why = failure.what.replace(&format!("; {UNCHANGED}"), "");
+        let what = format!("the tree is imported, but NOT compared: {why}; run --compare");
         Failure::new(Exit::Unknown, what)
     })?;
     let comparison = compare::run(&latest, &copy);
@@ -240,6 +267,7 @@ async fn check(
     args: &ImportArgs,
     nodes: &Nodes,
     (state, present): (&State, &State),
+    session: Option<&Session>,
 ) -> Result<Option<Exit>> {
     let mut findings = Findings::new(&args.moving, target.cluster.json);
     let (count, size_bytes) = (state.tree.node_count(), state.tree.data_bytes());
@@ -257,37 +285,29 @@ async fn check(
     let offered = &nodes.status["settings"];
     check::tree(state, offered, &mut findings);
     check::settings(args.config.as_deref(), offered, &mut findings);
-    let has_login =
-        target.digest.is_some() || offered["skip_acl"] == true || offered["users"] == true;
-    check::target((state, present), &args.moving, has_login, &mut findings);
+    check::target((state, present), &args.moving, &mut findings);
+    if let Some(session) = session {
+        check::deletions(present, session, &mut findings).await?;
+    }
     findings.conclude()
 }
 
-/// Deletes the nodes of a rehearsal. Returns whether there were any.
-async fn clear(target: &TargetArgs, paths: &[String]) -> Result<bool> {
-    if paths.is_empty() {
-        return Ok(false);
-    }
-    // Under `serve`, this installs the connector of the ports for clients. `Nodes` keeps its own.
-    let (servers, options) = target.servers().await?;
-    let client = synod_zookeeper_client::Client::new(servers, options);
+/// Deletes the nodes of a rehearsal.
+async fn clear(session: &Session, paths: &[String]) -> Result<()> {
     let mut progress = Progress::new("copy", "old nodes deleted");
-    let mut failure = None;
     for path in paths {
-        match client.call(&Call::Delete { path, version: -1 }).await {
+        match session.call(&Call::Delete { path, version: -1 }).await {
             // A node may have expired meanwhile.
             Ok(_) | Err(CallError::NoNode) => progress.advance(1),
             Err(error) => {
                 let what = format!(
                     "cannot delete {path} in synod: {error}; other nodes may be deleted, and the import can be repeated"
                 );
-                failure = Some(Failure::new(Exit::Unknown, what));
-                break;
+                return Err(Failure::new(Exit::Unknown, what));
             }
         }
     }
-    client.close().await;
-    failure.map_or(Ok(true), Err)
+    Ok(())
 }
 
 pub(crate) async fn export(target: &TargetArgs, data_dir: &Path) -> Result<Exit> {

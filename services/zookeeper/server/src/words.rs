@@ -134,13 +134,18 @@ pub(crate) fn figures(facts: &Facts) -> Vec<(&'static str, Value)> {
         ("global_sessions", json!(state.sessions.len())),
         ("quorum_size", json!(log.members.quorum().iter().count())),
         ("uptime", json!(facts.shared.started.elapsed().as_millis() as u64)),
+        // ZooKeeper's default provider of metrics puts `cnt` and `sum` first, and that for
+        // Prometheus puts `count` and `sum` last. Tools read either form.
         ("election_time_count", json!(facts.elections.load(Relaxed))),
+        ("cnt_election_time", json!(facts.elections.load(Relaxed))),
         // ZooKeeper's leader holds the syncs of all servers. Here each server holds its own.
         ("pending_syncs", json!(server.pending_syncs())),
     ];
     if let Some(io) = &facts.io {
         figures.extend([
             ("fsynctime_sum", json!(io.sync_us.get() as f64 / 1e3)),
+            ("sum_fsynctime", json!(io.sync_us.get() / 1_000)),
+            ("sum_snapshottime", json!(io.snapshot_us.get() / 1_000)),
             ("fsync_threshold_exceed_count", json!(io.slow_syncs.get())),
             ("snapshottime_sum", json!(io.snapshot_us.get() as f64 / 1e3)),
         ]);

@@ -64,7 +64,29 @@ async fn the_check_names_each_gap_and_the_copy_needs_consent() {
         3,
         &["gap protected:"],
     );
+    for step in [&["--check"][..], &[]] {
+        let flags = [&accept[..], &["--replace", "--digest", "app:typo"], step].concat();
+        expect(
+            &import(&cluster, &old, &flags),
+            if step.is_empty() { 3 } else { 1 },
+            &["gap protected:"],
+        );
+    }
     assert_eq!(children(&client(&servers), "/").await, ["closed", "large", "zookeeper"]);
+
+    // The two files come from another machine. A refused setting hides no other gap.
+    let copied = old.path("copied.cfg");
+    std::fs::write(old.path("copied.dynamic"), "server.1=a:1:2;2181\nserver.2=b:1:2;2181").unwrap();
+    for (more, is_refused) in [("", false), ("authProvider.1=Custom", true)] {
+        let text = format!(
+            "dataDir=/nonexistent\ndynamicConfigFile=/nonexistent/copied.dynamic\n\
+             enforce.auth.enabled=true\nenforce.auth.schemes=digest\n{more}"
+        );
+        std::fs::write(&copied, text).unwrap();
+        let ran = import(&cluster, &old, &["--check", "--config", copied.to_str().unwrap()]);
+        expect(&ran, 1, &["gap logins:"]);
+        assert_eq!(ran.out.contains("gap settings:"), is_refused, "{ran:?}");
+    }
 }
 
 #[tokio::test]
@@ -152,6 +174,10 @@ async fn the_figures_of_common_alerts_follow_syncs_snapshots_and_elections() {
     .await;
     assert!(before["fsynctime_sum"] > 0.0 && before["election_time_count"] >= 1.0, "{before:?}");
     assert!(before["pending_syncs"] == 0.0 && before.contains_key("fsync_threshold_exceed_count"));
+    assert!(before["cnt_election_time"] >= 1.0);
+    for name in ["fsynctime", "snapshottime"] {
+        assert!(before[&format!("sum_{name}")] + 1.0 >= before[&format!("{name}_sum")].floor());
+    }
 
     cluster.kill(leader + 1);
     until("the election is counted", async || {

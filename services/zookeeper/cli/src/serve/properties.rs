@@ -60,6 +60,8 @@ pub(super) enum Reading {
     Strict,
     /// They keep their effect, with a warning, unless they bypass ACLs.
     AsBefore,
+    /// Like `Strict`, for a file that may be a copy, whose paths belong to another machine.
+    OfCopy,
 }
 
 /// The flags that ZooKeeper's JVM would get, given the values of the environment's variables.
@@ -115,8 +117,13 @@ impl Properties {
 
         properties.parse(&read_text(path)?);
         if let Some(dynamic) = properties.take("dynamicConfigFile") {
+            let mut dynamic = std::path::PathBuf::from(dynamic);
+            // ZooKeeper writes that file beside `zoo.cfg`, so a copy of both has it there too.
+            if reading == Reading::OfCopy && !dynamic.exists() {
+                dynamic = path.with_file_name(dynamic.file_name().unwrap_or_default());
+            }
             properties
-                .load_members(Path::new(&dynamic), &path.with_added_extension("dynamic.next"))
+                .load_members(&dynamic, &path.with_added_extension("dynamic.next"))
                 .context("dynamicConfigFile")?;
         }
         SCRIPTS.iter().for_each(|name| properties.check_script(&path.with_file_name(name)));
@@ -226,7 +233,7 @@ impl Properties {
         let why = format!("{written} has no effect in ZooKeeper: remove it, or write {spelling}");
         if is_tuning(key) {
             self.warnings.push(why);
-        } else if self.reading == Reading::Strict || bypasses_acls(key) {
+        } else if self.reading != Reading::AsBefore || bypasses_acls(key) {
             self.refusals.push(why);
         } else {
             // To drop the setting could end a protection that the server has had so far.
@@ -238,7 +245,7 @@ impl Properties {
     /// Refuses a spelling that earlier releases have accepted, or warns of it.
     pub(super) fn disapprove(&mut self, why: String) {
         match self.reading {
-            Reading::Strict => self.refusals.push(why),
+            Reading::Strict | Reading::OfCopy => self.refusals.push(why),
             Reading::AsBefore => {
                 self.warnings.push(format!(
                     "read as before the upgrade, but refused for an empty server: {why}"

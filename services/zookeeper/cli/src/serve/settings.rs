@@ -8,7 +8,7 @@ use synod_error::{ErrorMessage, message};
 use synod_zookeeper_core::ensemble::{Ensemble, Member};
 
 use super::checks;
-use super::properties::Properties;
+use super::properties::{Properties, Reading};
 use super::takeover::Guards;
 use super::unused_settings::judge_rest;
 
@@ -80,10 +80,26 @@ fn address(
 impl Translation {
     /// Takes all properties. An error lists everything that is refused.
     pub(super) fn of(properties: &mut Properties) -> Result<Self, ErrorMessage> {
+        let translation = Self::with_refusals(properties)?;
+        if properties.refusals.is_empty() {
+            Ok(translation)
+        } else {
+            Err(properties.refusals.join("; ").into())
+        }
+    }
+
+    /// Takes all properties, and leaves the refusals in them.
+    pub(super) fn with_refusals(properties: &mut Properties) -> Result<Self, ErrorMessage> {
         let data_dir = absolute(&properties.take("dataDir").ok_or("dataDir is not set")?);
         let log_dir = properties.take("dataLogDir").map(|dir| absolute(&dir));
         let ensemble = servers(properties);
-        let id = own_id(&data_dir, &ensemble)?;
+        let id = match own_id(&data_dir, &ensemble) {
+            // The id only selects the address for clients, so any server stands for a copy's own.
+            Err(_) if properties.reading == Reading::OfCopy => {
+                ensemble.voters().next().unwrap_or(1)
+            }
+            id => id?,
+        };
         checks::run(properties, &ensemble, &data_dir.join("myid"));
         let overrides =
             properties.take_all("synod.").into_iter().map(|(key, value)| format!("{key}={value}"));
@@ -115,11 +131,7 @@ impl Translation {
         translation.logins(properties);
         translation.monitoring(properties);
         judge_rest(properties);
-        if properties.refusals.is_empty() {
-            Ok(translation)
-        } else {
-            Err(properties.refusals.join("; ").into())
-        }
+        Ok(translation)
     }
 
     fn set(&mut self, key: &str, value: impl Into<serde_json::Value>) {

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::Value;
+use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::moving::{Findings, MoveArgs, Verdict};
-use synod_zookeeper_core::{Acl, CONFIG, Node, State, Tree, parent};
+use synod_zookeeper_client::Client;
+use synod_zookeeper_core::{CONFIG, Error, Node, Request, State, Tree, parent};
 
 use super::compare;
 
@@ -23,6 +25,9 @@ pub(super) const GAPS: [&str; 11] = [
     "memory",
     "disk",
 ];
+
+/// A version that a node reaches only after 2^32 - 2 writes. -1 would match any version.
+const NO_VERSION: i32 = -2;
 
 /// Checks the ACLs and the sizes of the nodes. `offered` has the settings from the target's status.
 pub(super) fn tree(state: &State, offered: &Value, findings: &mut Findings<'_>) {
@@ -84,17 +89,18 @@ pub(super) fn settings(config: Option<&Path>, offered: &Value, findings: &mut Fi
     let Some(config) = config else {
         return findings.not_checked("required logins, TLS and limits; name zoo.cfg with --config");
     };
-    let wanted = match crate::serve::settings_of(config) {
-        Ok(wanted) => wanted,
-        Err(why) => {
-            findings.gap(
-                "settings",
-                format!("synod cannot follow {}: {why}", config.display()),
-                "Make sure that no client depends on this, and accept",
-            );
-            return findings.not_checked("the other settings in that file");
-        }
-    };
+    let (wanted, refusals) = crate::serve::settings_of(config)
+        .unwrap_or_else(|why| (Value::Null, vec![why.to_string()]));
+    if !refusals.is_empty() {
+        findings.gap(
+            "settings",
+            format!("synod cannot follow {}: {}", config.display(), refusals.join("; ")),
+            "Make sure that no client depends on this, and accept",
+        );
+    }
+    if wanted.is_null() {
+        return findings.not_checked("the other settings in that file");
+    }
     findings.not_checked(
         "flags of ZooKeeper's JVM, unless they are in this command's SERVER_JVMFLAGS or JVMFLAGS",
     );
@@ -129,12 +135,10 @@ pub(super) fn settings(config: Option<&Path>, offered: &Value, findings: &mut Fi
     }
 }
 
-/// Checks that the `present` tree is empty, or may be replaced. `has_login` is true if the command
-/// may be allowed more than an anonymous client.
+/// Checks that the `present` tree is empty, or may be replaced.
 pub(super) fn target(
     (state, present): (&State, &State),
     args: &MoveArgs,
-    has_login: bool,
     findings: &mut Findings<'_>,
 ) {
     let count = added_paths(present).len();
@@ -157,18 +161,38 @@ pub(super) fn target(
             "An import replaces the whole tree, so add --delete-extra",
         ),
     }
+}
 
-    // The old nodes are deleted as by any client, and the parent's ACL decides about that.
-    let allows =
-        |entry: &Acl| entry.identity.scheme == "world" && entry.permissions & Acl::DELETE != 0;
-    let is_protected = |path: &String| {
+/// Checks that `session` may delete all nodes of the `present` tree.
+pub(super) async fn deletions(
+    present: &State,
+    session: &Client,
+    findings: &mut Findings<'_>,
+) -> Result<()> {
+    // Only the server knows the super users, and this client's address and certificate. It checks
+    // the parent's ACL before the version, so a deletion with a wrong version tests each ACL.
+    let mut tested = BTreeSet::new();
+    for path in &added_paths(present) {
         let acl = parent(path).and_then(|parent| present.tree.get(parent)).map(Node::acl);
-        acl.is_some_and(|acl| !acl.is_empty() && !acl.iter().any(allows))
-    };
-    if !has_login && let Some(path) = added_paths(present).into_iter().find(is_protected) {
-        let what = format!("an ACL keeps this command from replacing {path}");
-        findings.obstacle("protected", what, "Give --digest of a user in `super_users`");
+        if tested.contains(&acl) {
+            continue;
+        }
+        match session.call(&Request::Delete { path, version: NO_VERSION }).await {
+            Err(Error::BadVersion) => drop(tested.insert(acl)),
+            // The node has expired meanwhile.
+            Ok(_) | Err(Error::NoNode) => {}
+            Err(Error::NoAuth) => {
+                let what = format!("an ACL keeps this command from replacing {path}");
+                findings.obstacle("protected", what, "Give --digest of a user in `super_users`");
+                break;
+            }
+            Err(error) => {
+                let what = format!("cannot replace {path} in synod: {error}; nothing was changed");
+                return Err(Failure::new(Exit::NotDone, what));
+            }
+        }
     }
+    Ok(())
 }
 
 /// The paths that an empty tree lacks. Children come before their parents.
