@@ -3,6 +3,7 @@
 //! The store shows nothing before the last step, so a failed import can simply be repeated.
 //! `source` reads etcd, `check` names the gaps, `once` copies, and `compare` reads both sides again.
 //! `follow` and `feed` keep the copy up to date until the operator switches over.
+//! `users` moves the `rights`, and `record` remembers what came from etcd.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -11,29 +12,32 @@ use bytes::Bytes;
 use clap::{ArgGroup, Args};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::moving::{MoveArgs, Progress};
-use synod_cli::note;
 use synod_cli::target::ClusterArgs;
 use synod_kv_client::mvcc::{
     Configure, Delete, Error, Import, KeyValue, LeaseId, NO_LEASE, Output, Range, Read, Write,
 };
 use synod_kv_client::{Clerk, RequestError, Span};
 use synod_kv_etcd::AWAITS_AUTHENTICATION;
-use synod_kv_etcd::files::copy_users;
-use synod_kv_etcd::messages::AuthEnableRequest;
+use synod_tls::Connector;
 
 use compare::Scan;
 use source::Source;
+use users::Users;
 
 mod check;
 mod compare;
 mod feed;
 mod follow;
 mod once;
+mod record;
+mod rights;
 mod source;
+mod users;
 
 /// Maximum size of the keys in one command, unless it has only one.
 const STEP_BYTES: usize = 512 << 10;
 const STEP_LEASES: usize = 4_096;
+const CLEARED: &str = "synod's earlier keys and leases are deleted, or some of them";
 
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("users").conflicts_with("follow")))]
@@ -57,14 +61,14 @@ pub(crate) struct ImportArgs {
     #[arg(long, conflicts_with_all = ["check", "compare", "live"])]
     follow: bool,
     /// After etcd's clients have stopped: copy the last changes, compare the keys, and serve them
-    #[arg(long, conflicts_with_all = ["follow", "check", "compare", "accept", "replace", "delete_extra", "live"])]
+    #[arg(long, conflicts_with_all = ["follow", "check", "compare", "accept", "replace", "live"])]
     switch_over: bool,
     /// With --switch-over: etcd is lost, so serve what was copied without a check
     #[arg(long, requires = "switch_over", conflicts_with_all = ["follow", "users"])]
     force: bool,
     /// Copy users, roles and password hashes too, through this client URL of synod. The
     /// certificates for etcd are used
-    #[arg(long, value_name = "ENDPOINT", group = "users", conflicts_with = "compare")]
+    #[arg(long, value_name = "ENDPOINT", group = "users")]
     users_to: Option<String>,
     /// With --switch-over: leave etcd's users behind
     #[arg(long, requires = "switch_over", group = "users")]
@@ -75,14 +79,17 @@ pub(crate) struct ImportArgs {
 
 pub(super) async fn run(args: &ImportArgs, cluster: &ClusterArgs) -> Result<Exit> {
     args.moving.validate(&check::GAPS)?;
-    if args.force {
+    if args.switch_over && args.moving.delete_extra && args.users_to.is_none() {
+        let why = "with --switch-over, --delete-extra deletes only rights, and needs --users-to";
+        return Err(Failure::usage(format!("{why}; nothing was changed")));
+    } else if args.force {
         return follow::force(&connect(cluster).await?, cluster).await;
     }
-    let source = Source::open(args).await?;
+    let mut source = Source::open(args).await?;
     let clerk = connect(cluster).await?;
-    let outcome = import(source, &clerk, cluster).await;
+    let outcome = import(&mut source, &clerk, cluster).await;
     clerk.close().await;
-    outcome
+    outcome.map_err(|failure| source.with_effects(failure))
 }
 
 async fn connect(cluster: &ClusterArgs) -> Result<Clerk> {
@@ -90,29 +97,67 @@ async fn connect(cluster: &ClusterArgs) -> Result<Clerk> {
 }
 
 /// Checks, and then copies in the way that the arguments ask for.
-async fn import(source: Source<'_>, clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
+async fn import(source: &mut Source<'_>, clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
     let args = source.args;
+    check_access(clerk).await?;
+    source.store_id = check::store_id(cluster).await?;
     if args.switch_over {
-        return follow::switch_over(&source, clerk, cluster).await;
+        return follow::switch_over(source, clerk, cluster).await;
     } else if args.moving.compare {
-        let original = Scan::of_etcd(&source, source.count().await?.0);
-        let comparison = compare::run(&source, original, Scan::of_store(clerk, 0)).await?;
-        return Ok(comparison.conclude(&args.moving, cluster.json));
+        return only_compare(source, clerk, cluster).await;
     }
 
     // A copy that is resumed has passed its check, and must not wait for another scan.
     let is_resumed = args.follow && follow::has_copy(clerk).await?;
+    let mut users = Users::open(source, clerk).await?;
     if !is_resumed {
-        if let Some(exit) = check::run(&source, clerk, cluster).await? {
+        if let Some(exit) = check::run(source, clerk, users.as_ref(), cluster).await? {
             return Ok(exit);
-        } else if args.moving.replaces() {
-            clear(&source, clerk).await?;
+        }
+        // The users come first, so that a snapshot that cannot be used costs no keys.
+        if let Some(users) = &mut users {
+            users.copy().await?;
+        }
+        if args.moving.replaces() {
+            clear(source, clerk).await?;
         }
     }
-    match args.follow {
-        true => follow::run(source, clerk, cluster).await,
-        false => once::run(&source, clerk, cluster).await,
+    if !args.follow {
+        return once::run(source, clerk, users, cluster).await;
     }
+    drop(users);
+    follow::run(source, clerk, cluster).await
+}
+
+/// Names the remedy if a copy of the users has closed the store to this command.
+async fn check_access(clerk: &Clerk) -> Result<()> {
+    match clerk.evaluate(Read::Stats).await {
+        Err(error) if error.is_denial() && Connector::current().tls().is_none() => {
+            let what = "synod requires a user, and without TLS this command cannot log in there; run \
+                        `etcdctl auth disable` at synod, which opens the keys to all until `auth \
+                        enable`; nothing was changed";
+            Err(Failure::new(Exit::NotDone, what))
+        }
+        // The following steps report any other failure.
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+async fn only_compare(source: &Source<'_>, clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
+    let header = source.header().await.map_err(|status| source.failed(status.message))?;
+    if source.store_id == Some(header.cluster_id) {
+        return Err(source.failed("it has synod's cluster id; check --etcd and --cluster"));
+    }
+    let are_users_equal = match Users::open(source, clerk).await? {
+        Some(users) => users.compare().await?,
+        None => true,
+    };
+
+    let original = Scan::of_etcd(source, header.revision as u64);
+    let copied = record::copied_revision(clerk).await?;
+    let comparison = compare::run(source, original, Scan::of_store(clerk, 0), copied).await?;
+    let exit = comparison.conclude(&source.args.moving, cluster.json);
+    Ok(if are_users_equal || source.args.moving.live { exit } else { Exit::No })
 }
 
 /// Deletes the keys and leases of a rehearsal.
@@ -129,7 +174,7 @@ async fn clear(source: &Source<'_>, clerk: &Clerk) -> Result<()> {
         let Some(last) = page.keys.last() else { break };
         let end = Some([&last.key()[..], &[0]].concat().into());
         let keys = Span::Range { start: page.keys[0].key().clone(), end };
-        source.effect.set("synod's earlier keys are deleted, and the import can be repeated");
+        source.record_effect(CLEARED);
         clerk.execute(Write::Delete(Delete { keys, prev: false })).await?;
         progress.advance(page.keys.len());
     }
@@ -137,6 +182,7 @@ async fn clear(source: &Source<'_>, clerk: &Clerk) -> Result<()> {
         return Err(source.failed("synod listed no leases"));
     };
     for lease in leases {
+        source.record_effect(CLEARED);
         match clerk.execute(Write::Revoke { lease }).await {
             Ok(_) | Err(RequestError::Store(Error::LeaseNotFound)) => {}
             Err(error) => return Err(error.into()),
@@ -154,46 +200,6 @@ async fn close_keys(clerk: &Clerk, is_closed: bool) -> Result<()> {
 
 async fn step(clerk: &Clerk, step: Import) -> Result<Output> {
     Ok(clerk.execute(Write::Import(step)).await?.output)
-}
-
-/// The users that were copied.
-struct Users {
-    target: synod_kv_etcd::client::Client,
-    count: usize,
-    are_required: bool,
-}
-
-impl Users {
-    /// Copies etcd's users, if the arguments ask for that.
-    async fn copy(source: &Source<'_>) -> Result<Option<Self>> {
-        let Some(endpoint) = &source.args.users_to else { return Ok(None) };
-        let target = source::connect(source.args, endpoint).await?;
-        let (count, are_required) =
-            copy_users(&source.client, &target).await.map_err(|status| {
-                let what = format!(
-                    "the users were not copied: {}; no keys are served yet",
-                    status.message
-                );
-                Failure::new(Exit::NotDone, what)
-            })?;
-        Ok(Some(Self { target, count, are_required }))
-    }
-
-    /// Enables authentication if etcd had it. This comes last, because it locks this command out.
-    async fn enable(self) -> Result<()> {
-        if self.are_required {
-            source::call(&self.target, &AuthEnableRequest {}).await.map_err(|status| {
-                let why = status.message;
-                let what = format!(
-                    "the keys are served WITHOUT authentication ({why}); run `etcdctl auth enable`"
-                );
-                Failure::new(Exit::Unknown, what)
-            })?;
-        }
-        let state = if self.are_required { "enabled" } else { "disabled" };
-        note!("copied {} users; authentication is {state}, as in etcd", self.count);
-        Ok(())
-    }
 }
 
 /// An import that has begun.

@@ -118,4 +118,14 @@ async fn the_command_line_takes_certificates_of_any_name_and_leaves_no_plain_way
     assert!(target.synod(&with("root")).err.contains("--accept tls,users"));
     let ran = target.synod(&(with("root") + " --accept tls,users"));
     assert!(ran.out.ends_with("\nimported 2 keys and 0 leases at revision 3\n"), "{ran:?}");
+
+    // This target has TLS for its clients, and none at the peer port, which the command uses.
+    let mut target = Members::of_synod(1);
+    let (port, own) = (target.ports[0], certs.join("db").display().to_string());
+    target.spawn(&format!(
+        "--cert-file {own}.pem --key-file {own}.key --listen-client-urls https://127.0.0.1:{port} \
+         --advertise-client-urls https://127.0.0.1:{port}"
+    ));
+    let check = with("root") + " --accept users --check";
+    until("no gap is left", async || (target.synod(&check).code == Some(0)).then_some(())).await;
 }

@@ -9,13 +9,15 @@ use synod_cli::target::ClusterArgs;
 use synod_kv_client::mvcc::{Error, Output, Read};
 use synod_kv_client::{Clerk, RequestError};
 use synod_kv_core::limits::{MAX_PAIR_BYTES, MAX_TXN_ACTIONS};
-use synod_kv_etcd::Code;
-use synod_kv_etcd::messages::{AlarmRequest, AlarmType, AuthStatusRequest, AuthUserListRequest};
+use synod_kv_etcd::messages::{AlarmRequest, AlarmType, AuthStatusRequest, AuthenticateRequest};
+use synod_kv_etcd::{Code, MemberInfo};
 use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
 
 use super::compare::{self, Scan};
+use super::record;
 use super::source::{self, Source};
+use super::users::Users;
 
 /// The gaps that `--accept` takes.
 pub(super) const GAPS: [&str; 9] =
@@ -32,6 +34,7 @@ const MAX_PAGE_BYTES: usize = 16 << 20;
 pub(super) async fn run(
     source: &Source<'_>,
     clerk: &Clerk,
+    users: Option<&Users<'_>>,
     cluster: &ClusterArgs,
 ) -> Result<Option<Exit>> {
     let mut findings = Findings::new(&source.args.moving, cluster.json);
@@ -46,10 +49,21 @@ pub(super) async fn run(
         let what = format!("the keys exceed synod's quota of {quota} bytes, so it refuses writes");
         findings.gap("quota", what, "Raise --quota-backend-bytes");
     }
+    tls(source, clerk, &mut findings).await?;
     logins(source, &mut findings).await;
+    if let Some(users) = users {
+        users.check(&mut findings).await?;
+    }
     usage(source, &mut findings).await?;
-    target(source, clerk, &nodes, revision, &mut findings).await?;
+    target(source, clerk, revision, &mut findings).await?;
     findings.conclude()
+}
+
+/// The id of synod's cluster, as etcd's API shows it. `None` if no node gives its status.
+pub(super) async fn store_id(cluster: &ClusterArgs) -> Result<Option<u64>> {
+    let status = page(Connector::current(), &cluster.target()?.addresses, "/status").await;
+    let status: Value = serde_json::from_str(&status.unwrap_or_default()).unwrap_or_default();
+    Ok(status["cluster"].as_str().and_then(|id| u64::from_str_radix(id, 16).ok()))
 }
 
 /// The page of the first server that gives it.
@@ -108,16 +122,28 @@ async fn sizes(
     Ok((count, total_bytes))
 }
 
-async fn logins(source: &Source<'_>, findings: &mut Findings<'_>) {
-    let args = source.args;
-    let has_tls = Connector::current().tls().is_some()
-        || args.users_to.as_ref().is_some_and(|url| url.starts_with("https://"));
-    if args.cacert.is_some() && !has_tls {
-        let what = "etcd has TLS, but this command reaches synod without it. If synod's clients do \
-                    too, those with https fail, and no certificate protects the keys";
+async fn tls(source: &Source<'_>, clerk: &Clerk, findings: &mut Findings<'_>) -> Result<()> {
+    if source.args.cacert.is_none() {
+        return Ok(());
+    }
+    // Under etcd's command line, clients and peers have separate settings, and the members publish
+    // their URLs. Other nodes serve clients on the port that this command uses.
+    let metadata = record::metadata(clerk).await?;
+    let prefix = format!("member/{:016x}/", source.store_id.unwrap_or_default());
+    let published = metadata.iter().filter(|(name, _)| name.starts_with(&prefix));
+    let members = published.filter_map(|(_, json)| serde_json::from_slice::<MemberInfo>(json).ok());
+    let urls = members.flat_map(|member| member.client_urls).chain(source.args.users_to.clone());
+    let has_https = urls.map(|url| url.starts_with("https://")).reduce(|any, next| any || next);
+    if !has_https.unwrap_or_else(|| Connector::current().tls().is_some()) {
+        let what = "etcd has TLS, but synod serves its clients without it. Those with https fail, \
+                    and no certificate protects the keys";
         findings.gap("tls", what, "Give synod TLS");
     }
+    Ok(())
+}
 
+async fn logins(source: &Source<'_>, findings: &mut Findings<'_>) {
+    let args = source.args;
     // The switch-over asks about the users, because they are copied only then.
     if args.users_to.is_some() || args.follow {
         return;
@@ -126,10 +152,12 @@ async fn logins(source: &Source<'_>, findings: &mut Findings<'_>) {
         Ok(status) => Some(status.enabled),
         // etcd takes passwords and denies calls only while authentication is enabled.
         Err(status) if args.user.is_some() || status.code == Code::PermissionDenied => Some(true),
-        // etcd 3.4 lacks that call.
-        Err(_) => match source::call(&source.client, &AuthUserListRequest {}).await {
-            Ok(list) => Some(!list.users.is_empty()),
-            Err(status) => (status.code == Code::PermissionDenied).then_some(true),
+        // etcd 3.4 lacks that call. It refuses a login with one code while authentication is
+        // disabled, and with another because no user has the empty name.
+        Err(_) => match source::call(&source.client, &AuthenticateRequest::default()).await {
+            Err(status) if status.code == Code::FailedPrecondition => Some(false),
+            Err(status) if status.code == Code::InvalidArgument => Some(true),
+            Ok(_) | Err(_) => None,
         },
     };
     match is_enabled {
@@ -184,19 +212,25 @@ async fn usage(source: &Source<'_>, findings: &mut Findings<'_>) -> Result<()> {
     // A value follows its flag as the next word, or after an equals sign.
     let words = words.iter().filter_map(Value::as_str).flat_map(|word| word.splitn(2, '='));
     let words = Vec::from_iter(words.map(|word| word.trim_start_matches('-')));
+    let value = |flag: &str| words.windows(2).rfind(|pair| pair[0] == flag).map(|pair| pair[1]);
     for (flag, default) in
         [("max-txn-ops", MAX_TXN_ACTIONS), ("max-request-bytes", DEFAULT_REQUEST_BYTES)]
     {
-        let given = words
-            .windows(2)
-            .rfind(|pair| pair[0] == flag)
-            .and_then(|pair| pair[1].parse::<usize>().ok());
+        let given = value(flag).and_then(|text| text.parse::<usize>().ok());
         if let Some(given) = given.filter(|given| *given > default) {
             let what = format!(
                 "etcd has --{flag} {given}, and by default synod refuses requests above {default}"
             );
             findings.gap("limits", what, "Start synod as `etcd` with that flag, and accept");
         }
+    }
+    // The history has a limit of its own here, so no client breaks without this flag.
+    if let Some(retention) = value("auto-compaction-retention").filter(|text| *text != "0") {
+        let mode = value("auto-compaction-mode").unwrap_or("periodic");
+        findings.fact(format!(
+            "etcd has --auto-compaction-mode {mode} --auto-compaction-retention {retention}; unless \
+             synod is started as `etcd` with these flags, it compacts only at the limit of `synod kv history`"
+        ));
     }
     findings.not_checked("settings in etcd's environment or configuration file");
     Ok(())
@@ -206,7 +240,6 @@ async fn usage(source: &Source<'_>, findings: &mut Findings<'_>) -> Result<()> {
 async fn target(
     source: &Source<'_>,
     clerk: &Clerk,
-    nodes: &[String],
     revision: u64,
     findings: &mut Findings<'_>,
 ) -> Result<()> {
@@ -232,16 +265,16 @@ async fn target(
     }
 
     // A store that is replaced by itself would be emptied before it is read.
-    let status = page(Connector::current(), nodes, "/status").await.unwrap_or_default();
-    let status: Value = serde_json::from_str(&status).unwrap_or_default();
     let source_id =
         source.header().await.map_err(|status| source.failed(status.message))?.cluster_id;
-    if status["cluster"].as_str().is_none_or(|own| own == format!("{source_id:016x}")) {
+    if source.store_id.is_none_or(|own| own == source_id) {
         let what = "synod has the cluster id of the source, or its /status cannot be read";
         findings.obstacle("same-cluster", what, "Check --etcd and --cluster");
     } else if has_data {
+        let copied = record::copied_revision(clerk).await?;
         let comparison =
-            compare::run(source, Scan::of_etcd(source, revision), Scan::of_store(clerk, 0)).await?;
+            compare::run(source, Scan::of_etcd(source, revision), Scan::of_store(clerk, 0), copied)
+                .await?;
         let count = comparison.count(Verdict::Extra);
         let what = format!("only synod has {count} keys: {}", comparison.names(Verdict::Extra));
         match count {

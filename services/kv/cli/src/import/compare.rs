@@ -62,10 +62,12 @@ impl Reader<'_> {
 }
 
 /// Compares the values, revisions, versions and leases of etcd's `original` keys with a `copy`.
+/// The keys of that copy came from etcd if they are not newer than `copied_revision`.
 pub(super) async fn run(
     source: &Source<'_>,
     mut original: Scan<'_>,
     mut copy: Scan<'_>,
+    copied_revision: u64,
 ) -> Result<Comparison> {
     let mut comparison = Comparison::default();
     let mut progress = Progress::new("compare", "keys");
@@ -85,8 +87,11 @@ pub(super) async fn run(
             Ordering::Equal => Verdict::Different,
             Ordering::Less => Verdict::Missing,
             // Leases expire while their holders are stopped. The copy's leases begin later, so
-            // etcd's end first.
-            Ordering::Greater if has_ended(source, key.lease(), &mut ended).await? => {
+            // etcd's end first. etcd does not know a lease of synod's own clients either.
+            Ordering::Greater
+                if key.mod_revision() <= copied_revision
+                    && has_ended(source, key.lease(), &mut ended).await? =>
+            {
                 Verdict::Expired
             }
             Ordering::Greater => Verdict::Extra,

@@ -21,7 +21,8 @@ use tokio::time::sleep;
 
 use super::feed::{Break, Feed, Previous};
 use super::source::Source;
-use super::{Loader, Users, close_keys, step};
+use super::users::Users;
+use super::{Loader, close_keys, record, step};
 
 /// Interval at which an idle follower checks both clusters, and a failed one connects again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,7 +36,7 @@ const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_ATTEMPTS: u32 = 10;
 
 pub(super) async fn run(
-    mut source: Source<'_>,
+    source: &mut Source<'_>,
     clerk: &Clerk,
     cluster: &ClusterArgs,
 ) -> Result<Exit> {
@@ -43,10 +44,10 @@ pub(super) async fn run(
     let mut following = None;
     loop {
         if following.is_none() {
-            following = Some(attach(&source, clerk, is_copy_usable).await?);
+            following = Some(attach(source, clerk, is_copy_usable).await?);
         }
         let import = following.expect("it was just set");
-        match follow(&source, clerk, import, cluster).await {
+        match follow(source, clerk, import, cluster).await {
             ended if ended.is_end() => return report_end(clerk, cluster).await,
             Break::Compacted => {
                 note!("etcd has compacted changes that the store lacks; copying all keys again");
@@ -57,9 +58,11 @@ pub(super) async fn run(
                 note!("etcd at {}: {}; trying again", source.args.etcd, status.message);
                 sleep(CHECK_INTERVAL).await;
                 // A new connection also replaces an expired token. The next round reports a failure.
-                source = Source::open(source.args).await.unwrap_or(source);
+                if let Ok(reopened) = Source::open(source.args).await {
+                    source.client = reopened.client;
+                }
             }
-            other => return Err(other.into_failure(&source)),
+            other => return Err(other.into_failure(source)),
         }
     }
 }
@@ -81,6 +84,7 @@ async fn attach(source: &Source<'_>, clerk: &Clerk, is_copy_usable: bool) -> Res
     let mut loader = Loader::begin(source, clerk, revision).await?;
     let import = loader.import;
     begin_following(clerk, import, header.cluster_id).await?;
+    source.record_effect("synod has a copy, or a part of it, and serves no keys");
     loader.load_keys(revision).await?;
     let (leases, changes) = (Vec::new(), Vec::new());
     step(clerk, Import::Advance { import, after: 0, through: revision, leases, changes }).await?;
@@ -216,6 +220,8 @@ pub(super) async fn switch_over(
         );
     }
 
+    let mut users = Users::open(source, clerk).await?;
+
     // The checksum comes from a new read of etcd, so it shows any event that the import has missed.
     let mut proof = Proof { scanned: header.revision as u64, checksum: Checksum::default() };
     let mut pages = source.pages(proof.scanned);
@@ -224,7 +230,10 @@ pub(super) async fn switch_over(
         scanned.advance(page.len());
         page.iter().for_each(|key| proof.checksum.add(key));
     }
-    let users = Users::copy(source).await?;
+    if let Some(users) = &mut users {
+        users.copy().await?;
+        users.verify().await?;
+    }
     close_keys(clerk, users.as_ref().is_some_and(|users| users.are_required)).await?;
     let feed = Feed::open((source, clerk), import, following.revision, Previous::Included).await;
     let mut feed = feed.map_err(|status| source.failed(status.message))?;
@@ -234,6 +243,8 @@ pub(super) async fn switch_over(
     sleep(QUIET_TIME.saturating_sub(started.elapsed())).await;
 
     let revision = proof.switch(source, clerk, import, &mut feed).await?;
+    source.record_effect("synod serves the copy");
+    record::set_copied_revision(clerk, feed.revision).await;
     let (keys, etcd_revision) = (proof.checksum.keys(), feed.revision);
     match cluster.json {
         true => print_json(
@@ -325,6 +336,7 @@ pub(super) async fn force(clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> 
     let Following { import, revision: etcd_revision, .. } = copied(clerk).await?;
     let switch = Import::Switch { import, revision: etcd_revision, expected: None };
     let revision = clerk.execute(Write::Import(switch)).await?.revision;
+    record::set_copied_revision(clerk, etcd_revision).await;
     match cluster.json {
         true => print_json(&json!({ "revision": revision, "etcd_revision": etcd_revision })),
         false => {

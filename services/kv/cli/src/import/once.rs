@@ -11,9 +11,15 @@ use synod_kv_client::mvcc::{Import, Write};
 
 use super::compare::{self, Scan};
 use super::source::Source;
-use super::{Loader, Users, close_keys, step};
+use super::users::Users;
+use super::{Loader, close_keys, record, step};
 
-pub(super) async fn run(source: &Source<'_>, clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
+pub(super) async fn run(
+    source: &Source<'_>,
+    clerk: &Clerk,
+    users: Option<Users<'_>>,
+    cluster: &ClusterArgs,
+) -> Result<Exit> {
     let is_live = source.args.moving.live;
     let (revision, count) = source.count().await?;
     let mut loader = Loader::begin(source, clerk, revision).await?;
@@ -21,33 +27,33 @@ pub(super) async fn run(source: &Source<'_>, clerk: &Clerk, cluster: &ClusterArg
     let loaded = async {
         loader.load_leases().await?;
         loader.load_keys(revision).await?;
-        let users = Users::copy(source).await?;
+        if let Some(users) = &users {
+            users.verify().await?;
+        }
         if !is_live && let (_, Some(writes)) = writes_since(source, revision).await? {
             writes.print(cluster.json);
             let why = "it was written during the copy; stop its clients, or use --follow or --live";
             return Err(Failure::new(Exit::No, source.failed(why).what));
         }
         // The comparison takes time, and authentication is enabled only after it.
-        close_keys(clerk, users.as_ref().is_some_and(|users| users.are_required)).await?;
-        Ok(users)
+        close_keys(clerk, users.as_ref().is_some_and(|users| users.are_required)).await
     };
-    let users = match loaded.await {
-        Ok(users) => users,
-        Err(failure) => {
-            // If this fails too, the next write or import discards what was loaded.
-            step(clerk, Import::Abort { import }).await.ok();
-            return Err(failure);
-        }
-    };
+    if let Err(failure) = loaded.await {
+        // If this fails too, the next write or import discards what was loaded.
+        step(clerk, Import::Abort { import }).await.ok();
+        return Err(failure);
+    }
     let finished = clerk.execute(Write::Import(Import::Finish { import, keys: count })).await?;
-    source.effect.set("synod serves the copy, which is NOT compared; run --compare");
+    source.record_effect("synod serves the copy; --compare shows whether it is equal");
+    record::set_copied_revision(clerk, revision).await;
     let leases = loader.leases.len();
     report(cluster.json, format_args!("copy: {count} keys and {leases} leases"));
 
     let compared = async {
         // Both sides are read at the revision of the copy, so neither expiry nor new clients interfere.
         let copy = Scan::of_store(clerk, finished.revision);
-        let comparison = compare::run(source, Scan::of_etcd(source, revision), copy).await?;
+        let comparison =
+            compare::run(source, Scan::of_etcd(source, revision), copy, revision).await?;
         Ok::<_, Failure>((comparison, writes_since(source, revision).await?))
     };
     let compared = compared.await;
@@ -90,8 +96,12 @@ async fn writes_since(source: &Source<'_>, revision: u64) -> Result<(u64, Option
     if latest == revision {
         return Ok((latest, None));
     }
-    let changes =
-        compare::run(source, Scan::of_etcd(source, latest), Scan::of_etcd(source, revision))
-            .await?;
+    let changes = compare::run(
+        source,
+        Scan::of_etcd(source, latest),
+        Scan::of_etcd(source, revision),
+        revision,
+    )
+    .await?;
     Ok((latest, Some(changes).filter(|changes| !changes.is_equal())))
 }

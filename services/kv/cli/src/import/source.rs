@@ -1,6 +1,6 @@
 //! The etcd that an import reads.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -27,16 +27,19 @@ const FIRST_PAGE_KEYS: usize = 16;
 const MAX_PAGE_KEYS: usize = 4_096;
 /// As the start and the end of a range, this means all keys.
 pub(super) const ZERO: Bytes = Bytes::from_static(&[0]);
+const UNCHANGED: &str = "nothing was changed";
 
 pub(super) struct Source<'a> {
     pub(super) args: &'a ImportArgs,
     pub(super) client: Client,
+    /// The id of the cluster that gets the copy, if it is known.
+    pub(super) store_id: Option<u64>,
     /// The changes that the command has made so far, as the last words of its errors.
-    pub(super) effect: Cell<&'static str>,
+    effects: RefCell<Vec<&'static str>>,
 }
 
 fn usage(why: impl Display) -> Failure {
-    Failure::usage(format!("{why}; nothing was changed"))
+    Failure::usage(format!("{why}; {UNCHANGED}"))
 }
 
 /// The connector for a server of etcd's API, with the certificates in `args` if its URL has https.
@@ -72,7 +75,7 @@ impl<'a> Source<'a> {
             return Err(usage("--cacert needs https"));
         }
         let client = connect(args, &args.etcd).await?;
-        let mut source = Self { args, client, effect: Cell::new("nothing was changed") };
+        let mut source = Self { args, client, store_id: None, effects: RefCell::default() };
         if let Some(user) = &args.user {
             let (name, password) = match (user.split_once(':'), std::env::var("ETCDCTL_PASSWORD")) {
                 (_, Ok(password)) => (user.clone(), password),
@@ -96,8 +99,33 @@ impl<'a> Source<'a> {
     }
 
     pub(super) fn failed(&self, why: impl Display) -> Failure {
-        let what = format!("etcd at {}: {why}; {}", self.args.etcd, self.effect.get());
+        let what = format!("etcd at {}: {why}; {}", self.args.etcd, self.effects());
         Failure::new(Exit::NotDone, what)
+    }
+
+    pub(super) fn record_effect(&self, effect: &'static str) {
+        let mut effects = self.effects.borrow_mut();
+        if !effects.contains(&effect) {
+            effects.push(effect);
+        }
+    }
+
+    pub(super) fn effects(&self) -> String {
+        let effects = self.effects.borrow();
+        if effects.is_empty() { UNCHANGED.into() } else { effects.join("; ") }
+    }
+
+    /// Corrects a failure that describes only its own request, after earlier ones have had effects.
+    pub(super) fn with_effects(&self, failure: Failure) -> Failure {
+        let effects = self.effects();
+        // The answer "no" comes from a comparison, which describes the state itself.
+        if effects == UNCHANGED || failure.exit == Exit::No || failure.what.contains(&effects) {
+            return failure;
+        }
+        // The other exit codes promise that nothing was changed.
+        let exit = if failure.exit == Exit::NotDone { Exit::NotDone } else { Exit::Unknown };
+        let what = failure.what.replace(&format!("; {UNCHANGED}"), "");
+        Failure::new(exit, format!("{what}; {effects}"))
     }
 
     /// The current revision, and the number of keys at it.
