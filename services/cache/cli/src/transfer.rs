@@ -7,13 +7,14 @@
 //! | `args.rs`, `report.rs` | the command line, and the output |
 //! | `server.rs`, `link.rs` | the two sides, and connections to them |
 //! | `check.rs`, `survey.rs` | the gaps; the types and sizes of keys |
-//! | `passes.rs` | the walks over all keys |
+//! | `passes.rs`, `extra.rs` | the walks over all keys; the keys that only the target has |
 //! | `batch.rs`, `pieces.rs` | small keys with `MGET` and `DUMP`; any key with ordinary commands |
 //! | `lifetime.rs`, `groups.rs` | expiry, and the consumer groups of streams |
 
 mod args;
 mod batch;
 mod check;
+mod extra;
 mod groups;
 mod lifetime;
 mod link;
@@ -33,9 +34,9 @@ use synod_io::sync::lock;
 
 use self::args::{Address, MoveOptions};
 pub(crate) use self::args::{ExportArgs, ImportArgs};
+use self::extra::Extra;
 use self::lifetime::Lifetime;
 use self::link::{Error, Link};
-use self::passes::Extra;
 use self::report::{Finding, Gap, Report};
 use self::server::{Route, Server};
 use self::survey::Survey;
@@ -130,7 +131,7 @@ pub(crate) async fn export(cache: &Client, args: &ExportArgs, json: bool) -> Res
             "belongs to a Redis Cluster: export to a single server, and use `redis-cli --cluster import`",
         )
     } else if target.version < (6, 2) {
-        Some("is older than Redis 6.2")
+        Some("is older than Redis 6.2, or hides its version")
     } else if target.info.number("slave_read_only") > 0 && !options.compare {
         Some("is a replica: name its primary")
     } else {
@@ -226,6 +227,11 @@ impl<'a> Move<'a> {
         self.options.accept.contains(&gap)
     }
 
+    /// Whether fields of hashes may expire in the source, and the user accepts that their copies stay.
+    fn may_lose_fields(&self, source: &Server<'_>) -> bool {
+        source.has_field_lifetimes() && self.accepts(Gap::FieldLifetimes)
+    }
+
     /// Whether the keys of this database move.
     fn covers(&self, database: u64) -> bool {
         database < self.target_databases && self.database.is_none_or(|only| only == database)
@@ -233,7 +239,7 @@ impl<'a> Move<'a> {
 
     /// The databases of the source that have keys, and that the user wants to move.
     fn filled_databases(&self) -> impl Iterator<Item = u64> {
-        let filled = self.sources.iter().flat_map(|source| source.info.databases());
+        let filled = self.sources.iter().flat_map(|source| source.filled.iter().copied());
         filled.filter(|database| self.database.is_none_or(|only| only == *database))
     }
 
@@ -256,14 +262,12 @@ impl<'a> Move<'a> {
             return Ok(self.judge());
         }
 
-        let occupied = self
-            .target
-            .info
-            .databases()
-            .find(|database| self.filled_databases().any(|filled| filled == *database));
-        if let Some(database) = occupied.filter(|_| !self.options.replace) {
+        let mut occupied = Vec::from_iter(self.target.filled.iter().copied());
+        occupied.retain(|database| self.filled_databases().any(|filled| filled == *database));
+        if let Some(database) = occupied.first().copied().filter(|_| !self.options.replaces()) {
+            lock(&self.report).needs_replace = occupied;
             let why = format!(
-                "database {database} of the target has keys. Use --replace to copy into it, and add --delete-extra after a rehearsal"
+                "database {database} of the target has keys. Use --replace to copy into it, or --delete-extra after a rehearsal"
             );
             if !self.options.check {
                 return Err(unchanged(Exit::NotDone, why));
@@ -303,7 +307,7 @@ impl<'a> Move<'a> {
     async fn copy_and_compare(&self) -> link::Result<()> {
         // Deleting comes first, because it makes room.
         if self.options.delete_extra {
-            self.find_extra(Extra::Delete).await?;
+            self.find_extra("copy", Extra::Delete).await?;
         }
         self.copy().await?;
         lock(&self.report).sum_up_copy();
@@ -326,13 +330,13 @@ impl<'a> Move<'a> {
         let [refused, different, extra] = [Finding::Refused, Finding::Different, Finding::Extra]
             .map(|finding| report.count(finding));
         if extra > 0 {
-            report.line("compare: extra keys may be finished jobs or ended sessions. --replace --delete-extra deletes them");
+            report.line("compare: extra keys may be finished jobs or ended sessions. --delete-extra deletes them");
         }
         if report.has_source_changed {
             report.line("compare: the source was written meanwhile");
         }
 
-        let repeat = "Stop the writers on both sides, and copy again with --replace --delete-extra";
+        let repeat = "Stop the writers on both sides, and copy again with --delete-extra";
         let beyond = self
             .filled_databases()
             .find(|database| !self.covers(*database) && !self.accepts(Gap::Databases));
@@ -346,8 +350,10 @@ impl<'a> Move<'a> {
             format!(
                 "the source, in some database, was written during the move, so the copy may lack changes. {repeat}; or accept this with --live"
             )
-        } else if different > 0 || (extra > 0 && self.options.compare) {
-            // After a copy, extra keys are no failure: --replace also merges several sources.
+        } else if different > 0
+            || (extra > 0 && (self.options.compare || self.options.delete_extra))
+        {
+            // After --replace, extra keys are no failure: that flag also merges several sources.
             format!("the two sides differ in {}. {repeat}", counted(different + extra, "key"))
         } else {
             return None;

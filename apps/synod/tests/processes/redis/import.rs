@@ -1,6 +1,7 @@
 //! `synod cache import` and `export`, with real servers that `.ci/peers` installs.
 //! `benches/cache/apps/move-data` compares random data with code of its own.
 
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -107,13 +108,17 @@ async fn keys_of_a_rehearsal_are_reported_and_deleted_on_request() {
         ["2 keys only in the target", "\"session\" in database 0", "\"queue\" in database 2"];
     expect(&cluster, server, "import --replace", 0, &surplus);
     expect(&cluster, server, "import --compare", 1, &surplus);
-    expect(&cluster, server, "import --delete-extra", 2, &["--replace"]);
+    expect(&cluster, server, "import --check --json", 0, &["\"needs_replace\":[0]"]);
+    let doomed =
+        ["delete 1 key in database 0", "delete 1 key in database 2", "no keys in database 2"];
+    expect(&cluster, server, "import --check --delete-extra", 1, &doomed);
+    expect(&cluster, server, "import --delete-extra", 3, &["--accept empty-source"]);
     ours.expect(&[("MGET kept session", "*2 $1 2 $2 in")]).await;
 
     // A URL with a database leaves the others alone.
     expect(&cluster, &format!("{server}/0"), "import --replace --delete-extra", 0, &["1 deleted"]);
     ours.expect(&[("KEYS *; SELECT 2; LLEN queue", "*1 $4 kept +OK :1")]).await;
-    expect(&cluster, server, "import --replace --delete-extra", 0, &["1 deleted"]);
+    expect(&cluster, server, "import --delete-extra --accept empty-source", 0, &["1 deleted"]);
     expect(&cluster, server, "import --compare --json", 0, &["\"equal\":1", "\"extra\":0"]);
 
     peer.client.send("FLUSHALL").await;
@@ -248,6 +253,12 @@ async fn a_list_above_the_limit_on_requests_travels_in_pieces() {
     expect(&cluster, &peer.address, "import --accept key-sizes", 0, &["1 key equal", "1 left out"]);
     ours.expect(&[("LLEN list; EXISTS bits", ":670 :0")]).await;
 
+    // A key that is left out must not keep the value of a rehearsal.
+    ours.send("SET bits rehearsed").await;
+    expect(&cluster, &peer.address, "import --replace --accept key-sizes", 0, &["extra: \"bits\""]);
+    expect(&cluster, &peer.address, "import --delete-extra --accept key-sizes", 0, &["1 deleted"]);
+    ours.expect(&[("EXISTS bits", ":0")]).await;
+
     // The copy would delete the list before reading it.
     let own = locate(&cluster, 1).await.0;
     expect(&cluster, &own, "import --replace", 2, &["are the same"]);
@@ -256,4 +267,124 @@ async fn a_list_above_the_limit_on_requests_travels_in_pieces() {
 
     let ran = cluster.synod(&["cache", "import", "dump.rdb"]);
     assert!(ran.code == Some(2) && ran.err.contains("--dbfilename"), "{ran:?}");
+}
+
+#[tokio::test]
+#[ignore = "ci: needs Redis 8"]
+async fn keys_and_fields_may_expire_during_the_move() {
+    let Some(mut peer) = Peer::start(REDIS_8, &[]).await else { return };
+    let (cluster, server) = (start(1, "").await, &peer.address);
+    let mut ours = connect(&cluster, 1).await;
+    // The lifetimes are staggered, so that some end in each step of the move.
+    let each = |body: &str| format!("EVAL for\ti=1,3000\tdo\tredis.call({body})end 0");
+    peer.client.send(&format!("SET kept 1; {}", each("'set',i,'queued'"))).await;
+    expect(&cluster, server, "import", 0, &["3001 keys equal"]);
+    peer.client.send(&each("'set',i,'finished','px',i")).await;
+    expect(&cluster, server, "import --delete-extra", 0, &[]);
+    until("only the lasting key is left", async || {
+        (ours.send("DBSIZE").await == ":1").then_some(())
+    })
+    .await;
+
+    peer.client.send(&each("'hset','h'..i,'a',1,'b',2")).await;
+    peer.client.send(&each("'hpexpire','h'..i,2*i,'fields',1,'b'")).await;
+    let words = "import --replace --accept commands,field-lifetimes";
+    expect(&cluster, server, words, 0, &["3001 keys equal"]);
+    ours.send("HSET h1 b 2").await;
+    let words = "import --compare --accept field-lifetimes";
+    expect(&cluster, server, words, 1, &["may have expired in the source"]);
+}
+
+#[tokio::test]
+#[ignore = "ci: needs valkey-server"]
+async fn a_user_with_few_rights_is_enough() {
+    let Some(mut peer) = Peer::start(VALKEY, &["--rdbcompression", "no"]).await else { return };
+    let (cluster, server) = (start(1, "").await, &format!("mover:p@{}", peer.address));
+    let mut ours = connect(&cluster, 1).await;
+    peer.client.send(&format!("SETBIT large 160000000 1; {EVERY_TYPE}")).await;
+    peer.client.send("ACL SETUSER mover on >p ~* +scan +pttl +info +select").await;
+    expect(&cluster, server, "import --check", 3, &["Allow DUMP"]);
+
+    peer.client.send("ACL SETUSER mover +dump").await;
+    expect(&cluster, server, "import", 0, &["8 keys equal", "Allow +@read"]);
+
+    // Without `INFO`, nothing lists the databases.
+    peer.client.send("ACL SETUSER mover -info").await;
+    ours.send("FLUSHALL; SET surplus 1").await;
+    let parts = ["8 keys equal", "1 deleted", "because it refuses INFO"];
+    expect(&cluster, server, "import --delete-extra", 0, &parts);
+    ours.expect(&[("STRLEN large; SELECT 7; DBSIZE", ":20000001 +OK :7")]).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: needs valkey-server"]
+async fn a_full_target_is_foreseen_and_keeps_no_part_of_a_key() {
+    let flags = ["--maxmemory", "12mb", "--rename-command", "RESTORE", ""];
+    let Some(mut peer) = Peer::start(VALKEY, &flags).await else { return };
+    let (cluster, server) = (start(1, "").await, &peer.address);
+    let mut ours = connect(&cluster, 1).await;
+    peer.client.send("RPUSH list a").await;
+    expect(&cluster, server, "import", 0, &[]);
+    for _ in 0..80 {
+        ours.0.call(&[b"RPUSH", b"list", &vec![b'x'; 100_000]]).await.unwrap();
+    }
+    peer.client.send("SETBIT other 48000000 1").await;
+
+    // The import's own `RESTORE` is no gap, and only a key that stays takes room.
+    expect(&cluster, server, "export --check --delete-extra", 0, &["whether clients need RESTORE"]);
+    expect(&cluster, server, "export --check --replace", 1, &["--accept memory;"]);
+    expect(&cluster, server, "export --replace --accept memory", 4, &["needs more memory"]);
+    peer.client.expect(&[("KEYS *", "*1 $5 other")]).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: needs valkey-server"]
+async fn the_import_waits_for_a_source_that_loads_and_samples_its_keys() {
+    let flags = "--enable-debug-command yes --key-load-delay 2000 --loading-process-events-interval-bytes 1024";
+    let Some(mut peer) = Peer::start(VALKEY, &Vec::from_iter(flags.split(' '))).await else {
+        return;
+    };
+    let cluster = start(1, "").await;
+    peer.client
+        .send("DEBUG POPULATE 1000; CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 100000")
+        .await;
+    let mut reloader = std::net::TcpStream::connect(&peer.address).unwrap();
+    reloader.write_all(b"DEBUG RELOAD\r\n").unwrap();
+    until("the peer loads", async || {
+        peer.client.send("INFO").await.contains("loading:1").then_some(())
+    })
+    .await;
+    expect(&cluster, &peer.address, "import", 0, &["1000 keys equal"]);
+
+    // Redis would visit every element of a huge key at once.
+    let served = peer.client.send("SLOWLOG GET -1").await;
+    assert!(served.contains("SAMPLES") && !served.contains("SAMPLES $1 0"));
+}
+
+#[tokio::test]
+#[ignore = "ci: needs valkey-server"]
+async fn the_sharded_cache_names_commands_across_slots_and_is_not_empty_when_down() {
+    let Some(mut peer) = Peer::start(VALKEY, &[]).await else { return };
+    let settings = "services = ['kv', 'cache']\ncache.listen = '127.0.0.1:0'\ncache.plain_listen = '127.0.0.1:0'";
+    let (mut cluster, server) = (Cluster::start_with(3, settings).await, &peer.address);
+    peer.client
+        .send("MSET a 1 b 2 c 3 d 4; MGET a b; RENAME a e; BRPOP x y 0.01; ZUNION 2 x y")
+        .await;
+    let gap = ["gap slots: the source has served BRPOP, RENAME, ZUNION, which"];
+    expect(&cluster, server, "import --sharded --check", 1, &gap);
+    expect(&cluster, server, "import --sharded --accept slots", 0, &["4 keys equal"]);
+
+    let finder =
+        super::Finder::new(vec![cluster.https[0].clone()], std::time::Duration::from_secs(10));
+    let hosts = finder.status().await.unwrap().hosts;
+    let mut survivor = Client::open(&hosts[0].plain).await;
+    [2, 3].into_iter().for_each(|node| cluster.kill(node));
+    until("INFO lists no keys", async || {
+        (!survivor.send("INFO keyspace").await.contains("db0")).then_some(())
+    })
+    .await;
+    peer.client.send("FLUSHALL").await;
+    let url = format!("redis://{server}");
+    let ran = cluster.synod(&["cache", "export", &url, "--sharded", "--accept", "eviction"]);
+    assert!(ran.code != Some(0) && ran.err.contains("nothing was changed"), "{ran:?}");
 }

@@ -65,9 +65,9 @@ pub(crate) struct MoveOptions {
     /// Copy into databases that have keys, and overwrite those with the same names. Keys that only
     /// the target has are reported, and stay
     #[arg(long)]
-    pub(super) replace: bool,
-    /// With --replace, delete the keys that only the target has
-    #[arg(long, requires = "replace")]
+    replace: bool,
+    /// Like --replace, and delete the keys that only the target has
+    #[arg(long)]
     pub(super) delete_extra: bool,
     /// Succeed even if the source is written meanwhile, and only report differences. The copy then
     /// mixes older and newer keys
@@ -76,6 +76,13 @@ pub(crate) struct MoveOptions {
     /// Use the sharded cache instead of the durable mode
     #[arg(long)]
     pub(crate) sharded: bool,
+}
+
+impl MoveOptions {
+    /// Whether the target may have keys.
+    pub(super) fn replaces(&self) -> bool {
+        self.replace || self.delete_extra
+    }
 }
 
 /// A parsed URL. Messages never quote the URL, which may hold a password.

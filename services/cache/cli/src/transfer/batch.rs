@@ -7,12 +7,26 @@ use synod_cache_formats::dump::{self, Value};
 
 use super::lifetime::Lifetime;
 use super::link::{Error, Link, MAX_REPLY_BYTES, Pipeline, REPLY_BYTES, Replies, Result};
+use super::pieces::MAX_VALUE_BYTES;
 use super::{Copied, Verdict, groups};
 
-/// Limit on a decoded value. A compact payload can expand 30 times.
-const DECODED_BYTES: usize = 8 << 20;
 /// The number of keys in one `MGET`. The durable mode runs a command twice if its reply is large.
 const MGET_KEYS: usize = 64;
+
+/// Limits on the memory of a batch.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    reply_bytes: usize,
+    /// Limit on a decoded value. A compact payload can expand 30 times.
+    decoded_bytes: usize,
+}
+
+impl Limits {
+    pub(super) const USUAL: Self = Self { reply_bytes: REPLY_BYTES, decoded_bytes: 8 << 20 };
+    /// For a single key that the user has no right to read in pieces.
+    pub(super) const WHOLE_KEY: Self =
+        Self { reply_bytes: MAX_VALUE_BYTES, decoded_bytes: 1 << 30 };
+}
 
 /// The replies for a batch.
 struct Fetched {
@@ -33,10 +47,10 @@ enum Content<'a> {
 }
 
 impl Content<'_> {
-    fn decode(self) -> Option<Value> {
+    fn decode(self, limits: Limits) -> Option<Value> {
         match self {
             Self::Text(text) => Some(Value::Text(text.into())),
-            Self::Payload(payload) => dump::decode(payload, DECODED_BYTES).ok(),
+            Self::Payload(payload) => dump::decode(payload, limits.decoded_bytes).ok(),
             Self::Missing | Self::Unread => None,
         }
     }
@@ -51,7 +65,7 @@ fn texts(replies: &Replies) -> impl Iterator<Item = Option<&[u8]>> {
 
 impl Fetched {
     /// Returns `None` if the keys are much larger than the survey has found.
-    async fn read(link: &mut Link<'_>, keys: &[&[u8]]) -> Result<Option<Self>> {
+    async fn read(link: &mut Link<'_>, keys: &[&[u8]], limits: Limits) -> Result<Option<Self>> {
         let lifetimes = Lifetime::read(link, keys).await?;
         let values = async {
             // Most keys are strings, and one `MGET` costs a server far less than a `DUMP` for each.
@@ -60,13 +74,13 @@ impl Fetched {
             for keys in keys.chunks(MGET_KEYS).filter(|_| !link.server.is_cluster) {
                 pipeline.push(&[&[&b"MGET"[..]], keys].concat());
             }
-            let found = link.exchange(&pipeline, REPLY_BYTES).await?;
+            let found = link.exchange(&pipeline, limits.reply_bytes).await?;
 
             let mut pipeline = Pipeline::default();
             for (key, _) in keys.iter().zip(texts(&found)).filter(|(_, text)| text.is_none()) {
                 pipeline.push(&[b"DUMP", key]);
             }
-            Ok((found, link.exchange(&pipeline, REPLY_BYTES).await?))
+            Ok((found, link.exchange(&pipeline, limits.reply_bytes).await?))
         };
         match values.await {
             Ok((texts, dumps)) => Ok(Some(Self { lifetimes, texts, dumps })),
@@ -95,8 +109,9 @@ pub(super) async fn copy(
     source: &mut Link<'_>,
     target: &mut Link<'_>,
     keys: &[&[u8]],
+    limits: Limits,
 ) -> Result<Vec<Option<Copied>>> {
-    let Some(fetched) = Fetched::read(source, keys).await? else {
+    let Some(fetched) = Fetched::read(source, keys, limits).await? else {
         return Ok(keys.iter().map(|_| None).collect());
     };
     let mut pipeline = Pipeline::default();
@@ -114,11 +129,13 @@ pub(super) async fn copy(
                 Some(Copied::Bytes(text.len()))
             }
             // A server refuses the payloads of later versions, so each is encoded again.
-            (_, date) => content.decode().map(|value| {
+            (_, date) => content.decode(limits).and_then(|value| {
                 let payload = dump::encode_for(&value, target.server.version);
                 let date = date.as_deref().unwrap_or("0").as_bytes();
-                pipeline.push(&[b"RESTORE", key, date, &payload, b"REPLACE", b"ABSTTL"]);
-                Copied::Bytes(payload.len())
+                (key.len() + payload.len() <= MAX_VALUE_BYTES).then(|| {
+                    pipeline.push(&[b"RESTORE", key, date, &payload, b"REPLACE", b"ABSTTL"]);
+                    Copied::Bytes(payload.len())
+                })
             }),
         });
     }
@@ -142,10 +159,11 @@ pub(super) async fn compare(
     source: &mut Link<'_>,
     target: &mut Link<'_>,
     keys: &[&[u8]],
+    limits: Limits,
 ) -> Result<Vec<Option<Verdict>>> {
     let has_counters = groups::have_counters(source.server, target.server);
     let (Some(originals), Some(copies)) =
-        tokio::try_join!(Fetched::read(source, keys), Fetched::read(target, keys))?
+        tokio::try_join!(Fetched::read(source, keys, limits), Fetched::read(target, keys, limits))?
     else {
         return Ok(keys.iter().map(|_| None).collect());
     };
@@ -157,8 +175,8 @@ pub(super) async fn compare(
                     (text != other).then_some(Verdict::VALUE)
                 }
                 // `pieces.rs` knows which keys were left out on purpose.
-                (_, Content::Missing) => original.decode().map(|_| Some(Verdict::ABSENT))?,
-                _ => difference(original.decode()?, copy.decode()?, has_counters),
+                (_, Content::Missing) => original.decode(limits).map(|_| Some(Verdict::ABSENT))?,
+                _ => difference(original.decode(limits)?, copy.decode(limits)?, has_counters),
             };
             Some(Verdict::of(difference, lifetime, copy_lifetime))
         });

@@ -8,7 +8,8 @@ use synod_io::size;
 use synod_io::sync::lock;
 
 use super::Move;
-use super::link::{Link, Result, strings, text};
+use super::extra::Extra;
+use super::link::{Error, Link, MAX_REPLY_BYTES, Pipeline, Result, strings, text};
 use super::report::Gap;
 use super::server::{Info, Server};
 
@@ -20,6 +21,12 @@ const ADMINISTRATION: &str = "acl bgrewriteaof bgsave cluster command commandlog
 /// synod takes although it has no help for it.
 const UNREPORTED: &str = "acl|users hpttl pexpiretime client|pause client|unpause \
     client|capa client|setinfo command|docs function|flush";
+/// The commands that a move sends, and that a client may need too.
+const AMBIGUOUS: &str = "dump restore xsetid";
+/// The commands whose keys the sharded cache takes from several slots.
+const SPLIT: &str = "mget mset del unlink exists touch";
+/// The commands that read a key in pieces, each with the arguments after the key.
+const PIECE_READS: &str = "TYPE,STRLEN,GETRANGE 0 0,LLEN,LRANGE 0 0,SCARD,SSCAN 0,HLEN,HSCAN 0,ZCARD,ZRANGE 0 0,XLEN,XRANGE - +";
 /// The classes of keyspace events that `A` stands for.
 const ALL_EVENTS: &str = "g$lshzxetd";
 
@@ -30,6 +37,14 @@ fn is_listed(list: &str, command: &str) -> bool {
 
 fn listing(commands: &[&String]) -> String {
     Vec::from_iter(commands.iter().map(|name| name.replace('|', " ").to_uppercase())).join(", ")
+}
+
+/// Whether an entry of `COMMAND INFO` describes a command that can have several keys.
+fn has_several_keys(entry: &[u8]) -> bool {
+    let [_, _, flags, first_key, last_key, ..] = Vec::from_iter(reply::elements(entry))[..] else {
+        return false;
+    };
+    first_key != last_key || reply::elements(flags).any(|flag| text(flag) == "movablekeys")
 }
 
 /// A setting, if the server shows it.
@@ -60,12 +75,85 @@ impl Move<'_> {
 
     /// `nodes` are all servers that take the commands of the source's clients.
     pub(super) async fn check(&self, nodes: &[Server<'_>]) -> Result<()> {
+        for server in
+            [&self.sources[0], self.target].into_iter().filter(|server| server.refuses_info)
+        {
+            self.not_checked(&format!(
+                "the memory, clients, replication and expiring fields of {server}, because it refuses INFO"
+            ));
+        }
         self.check_commands(nodes).await?;
+        self.check_rights().await?;
         self.check_settings().await?;
         self.check_logins().await?;
         self.check_databases();
         self.measure("check", self.sources).await?;
-        self.check_sizes();
+        self.check_deletions().await?;
+        self.check_sizes().await
+    }
+
+    /// Fails if the source's user cannot read keys, before the copy has changed anything.
+    async fn check_rights(&self) -> Result<()> {
+        let source = &self.sources[0];
+        let Some(&database) = source.filled.iter().find(|database| self.covers(**database)) else {
+            return Ok(());
+        };
+        let mut link = Link::new(source, database);
+        let Some(mut key) = link.first_key().await? else { return Ok(()) };
+        link.call(&[b"PTTL", &key]).await?;
+
+        // A missing key costs nothing to read. This name also matches a user's pattern for a prefix.
+        key.extend(b":synod-probe");
+        let mut refused = Vec::<&str>::new();
+        for line in ["PTTL", "DUMP"].into_iter().chain(PIECE_READS.split(',')) {
+            let mut request = Vec::from_iter(line.split(' ').map(str::as_bytes));
+            request.insert(1, &key);
+            let replies = link.exchange(&Pipeline::of(&request), MAX_REPLY_BYTES).await?;
+            if let Err(Error::Denied(_) | Error::Refused(_)) = source.check(replies.get(0)) {
+                refused.extend(line.split(' ').next());
+            }
+        }
+        let names = refused.join(", ");
+        match refused[..] {
+            [] | ["DUMP"] => {}
+            ["PTTL", ..] => self.not_checked("the rights of the source's user, which cover only some names of keys"),
+            ["DUMP", "TYPE", ..] => {
+                return Err(Error::Denied(format!("{source} refuses {names}. Allow DUMP, or +@read")));
+            }
+            ["DUMP", ..] => self.not_checked(&format!("keys of some types, because the source refuses {names}. Allow +@read")),
+            _ => self.not_checked(&format!(
+                "keys above 64 MiB or in unknown encodings, because the source refuses {names}. Allow +@read"
+            )),
+        }
+        Ok(())
+    }
+
+    async fn check_deletions(&self) -> Result<()> {
+        if !self.options.delete_extra {
+            return Ok(());
+        }
+        // A copy reports its deletions itself, and this pass would lengthen its downtime.
+        if self.options.check {
+            self.find_extra("check", Extra::Count).await?;
+            let report = lock(&self.report);
+            for (database, &count) in &report.would_delete {
+                let keys = counted(count, "key");
+                report.line(format_args!(
+                    "check: --delete-extra would delete {keys} in database {database}"
+                ));
+            }
+        }
+
+        let emptied = self.target.filled.iter().filter(|&&database| {
+            self.covers(database) && !self.filled_databases().any(|filled| filled == database)
+        });
+        let names =
+            Vec::from_iter(emptied.map(|database| format!("database {database}"))).join(", ");
+        if !names.is_empty() {
+            self.gap(Gap::EmptySource, &format!(
+                "the source has no keys in {names}, so --delete-extra would delete all of the target's there. Check the URL, or name one database in it."
+            ));
+        }
         Ok(())
     }
 
@@ -103,6 +191,7 @@ impl Move<'_> {
 
         let mut target = Link::new(self.target, 0);
         let mut lacking = Vec::new();
+        let mut atomic = Vec::new();
         for command in &served {
             let (name, subcommand) = command.split_once('|').unwrap_or((command, "help"));
             let Some(found) = target.ask(&format!("COMMAND INFO {name}")).await? else {
@@ -116,7 +205,18 @@ impl Move<'_> {
                 is_known = reply::elements(&help)
                     .any(|line| text(line).to_lowercase().split(' ').next() == Some(subcommand));
             }
-            lacking.extend((!is_known).then_some(command));
+            if !is_known && is_listed(AMBIGUOUS, command) {
+                self.not_checked(&format!(
+                    "whether clients need {}, which the target refuses, because a move sends it too",
+                    listing(&[command])
+                ));
+            } else if !is_known {
+                lacking.push(command);
+            } else if is_listed("exec eval evalsha", command)
+                || (reply::elements(&found).any(has_several_keys) && !is_listed(SPLIT, command))
+            {
+                atomic.push(command);
+            }
         }
 
         let (administration, needed): (Vec<_>, Vec<_>) =
@@ -143,11 +243,11 @@ impl Move<'_> {
         let is_cluster = self.sources[0].is_cluster;
         if is_cluster && !self.is_target_sharded {
             self.gap(Gap::Cluster, "clients of Redis Cluster cannot connect to the durable mode. Configure them for one server or for Sentinel, or use --sharded.");
-        } else if !is_cluster
-            && self.is_target_sharded
-            && ["exec", "eval", "evalsha"].iter().any(|name| served.contains(*name))
-        {
-            self.gap(Gap::Slots, "the source has served transactions or scripts, which fail across slots. Give their keys one hash tag, or use the durable mode.");
+        } else if !is_cluster && self.is_target_sharded && !atomic.is_empty() {
+            self.gap(Gap::Slots, &format!(
+                "the source has served {}, which fail with keys in several slots. Give such keys one hash tag, or use the durable mode.",
+                listing(&atomic)
+            ));
         }
         Ok(())
     }
@@ -259,7 +359,8 @@ impl Move<'_> {
         }
     }
 
-    fn check_sizes(&self) {
+    /// Names the keys that would be left out. Returns the number and size of the source's keys.
+    fn sum_up_survey(&self) -> (u64, u64) {
         let survey = lock(&self.survey);
         for (&gap, (count, example)) in &survey.unfit {
             let remedy = match gap {
@@ -274,25 +375,27 @@ impl Move<'_> {
                 ),
             );
         }
-        if survey.keys == 0
-            && self.options.delete_extra
-            && self.target.info.databases().any(|database| self.covers(database))
-        {
-            self.gap(
-                Gap::EmptySource,
-                "the source has no keys, so --delete-extra would empty the target. Check the URL.",
-            );
-        }
 
         let mut bytes = survey.bytes;
         if survey.has_hidden_sizes {
             self.not_checked("the sizes of keys, because the source refuses MEMORY USAGE");
             bytes = self.total("used_memory");
         }
-        // The keys of a rehearsal make room when they are replaced.
-        let used_bytes =
-            if self.options.replace { 0 } else { self.target.info.number("used_memory") };
-        match self.target.info.number("maxmemory") {
+        (survey.keys, bytes)
+    }
+
+    async fn check_sizes(&self) -> Result<()> {
+        let (keys, bytes) = self.sum_up_survey();
+        let max_bytes = self.target.info.number("maxmemory");
+        let mut used_bytes = self.target.info.number("used_memory");
+        // The keys of a rehearsal make room when they are replaced. Measuring them takes a pass.
+        if self.options.replaces()
+            && !self.is_target_sharded
+            && (1..bytes + used_bytes).contains(&max_bytes)
+        {
+            used_bytes = used_bytes.saturating_sub(self.freed_bytes().await?);
+        }
+        match max_bytes {
             _ if self.is_target_sharded => self.not_checked("the memory of the shards; `synod cache status` shows it"),
             0 => self.not_checked("the target's memory, because it reports no maxmemory"),
             max_bytes if bytes + used_bytes > max_bytes => self.gap(Gap::Memory, &format!(
@@ -305,8 +408,9 @@ impl Move<'_> {
         }
         lock(&self.report).line(format_args!(
             "check: the source has {} in {}",
-            counted(survey.keys, "key"),
+            counted(keys, "key"),
             size::format(bytes)
         ));
+        Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use synod_cache_client::reply;
 
-use super::link::{Link, Pipeline, Result};
+use super::link::{Error, Link, Pipeline, Result};
 use super::server::{Server, now_ms};
 
 /// The difference up to which two expiries are equal. It covers the error in the clocks' offsets.
@@ -24,6 +24,21 @@ impl Lifetime {
     pub(super) async fn read(link: &mut Link<'_>, keys: &[&[u8]]) -> Result<Vec<Self>> {
         // A date is exact however long the round trip takes. Redis 6 reports only the time that is left.
         let offset_ms = link.server.clock_offset_ms.filter(|_| link.server.version >= (7, 0));
+        match Self::read_with(link, keys, offset_ms).await {
+            // The user may have the right to `PTTL` only.
+            Err(Error::Denied(_) | Error::Refused(_)) if offset_ms.is_some() => {
+                Self::read_with(link, keys, None).await
+            }
+            lifetimes => lifetimes,
+        }
+    }
+
+    /// Reads dates if the offset of the server's clock is given, and otherwise the times that are left.
+    async fn read_with(
+        link: &mut Link<'_>,
+        keys: &[&[u8]],
+        offset_ms: Option<i64>,
+    ) -> Result<Vec<Self>> {
         let command: &[u8] = if offset_ms.is_some() { b"PEXPIRETIME" } else { b"PTTL" };
         let mut pipeline = Pipeline::default();
         keys.iter().for_each(|key| pipeline.push(&[command, key]));

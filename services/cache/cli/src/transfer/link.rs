@@ -157,6 +157,36 @@ impl<'a> Link<'a> {
         Ok(reply)
     }
 
+    /// Returns the next cursor, unless the scan has ended, and the encoded array of keys.
+    pub(super) async fn scan(&mut self, cursor: &[u8]) -> Result<(Option<Vec<u8>>, Vec<u8>)> {
+        let page = self.call(&[b"SCAN", cursor, b"COUNT", b"2000"]).await?;
+        let [cursor, keys] = Vec::from_iter(reply::elements(&page))[..] else {
+            return Err(Error::Failed(format!("{}: the reply to SCAN has no cursor", self.server)));
+        };
+        Ok((reply::bulk(cursor).filter(|next| *next != b"0").map(Vec::from), keys.into()))
+    }
+
+    /// Any key of the database, or `None` if it is empty.
+    pub(super) async fn first_key(&mut self) -> Result<Option<Vec<u8>>> {
+        let mut position = Some(b"0".to_vec());
+        while let Some(cursor) = position {
+            let (next, keys) = self.scan(&cursor).await?;
+            if let Some(key) = strings(&keys).next() {
+                return Ok(Some(key.into()));
+            }
+            position = next;
+        }
+        Ok(None)
+    }
+
+    /// Changes the database. Returns whether the server allows it.
+    pub(super) async fn select(&mut self, database: u64) -> Result<bool> {
+        if database != self.database && self.ask(&format!("SELECT {database}")).await?.is_some() {
+            self.database = database;
+        }
+        Ok(database == self.database)
+    }
+
     /// Runs a command that a hosted server may have disabled. The words are separated by spaces.
     pub(super) async fn ask(&mut self, command: &str) -> Result<Option<Vec<u8>>> {
         let request = Pipeline::of(&Vec::from_iter(command.split(' ').map(str::as_bytes)));

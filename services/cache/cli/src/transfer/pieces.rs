@@ -4,6 +4,7 @@
 
 use synod_cache_client::reply;
 use synod_cache_formats::dump::{self, Stream, Value};
+use synod_cli::moving::Progress;
 
 use super::groups::{self, id_text, parse_id};
 use super::lifetime::Lifetime;
@@ -254,9 +255,7 @@ impl Move<'_> {
         source: &mut Link<'_>,
     ) -> Result<Option<Piece>> {
         let Some(piece) = reader.next(source).await? else { return Ok(None) };
-        let server = source.server;
-        let may_expire =
-            server.version >= (7, 4) || server.info.version("valkey_version") >= (9, 0);
+        let may_expire = source.server.has_field_lifetimes();
         if reader.kind == Kind::Hash && may_expire && !self.accepts(Gap::FieldLifetimes) {
             let fields = Vec::from_iter(strings(&piece.reply).step_by(2));
             let count = fields.len().to_string();
@@ -286,20 +285,32 @@ impl Move<'_> {
             Shape::Unfit(_, why) => return Err(Error::Refused(format!("the key {why}"))),
         };
         target.call(&[b"UNLINK", key]).await?;
-        let written = self.write_pieces(reader, source, target).await;
-        if let Err(error @ (Error::Failed(_) | Error::Denied(_))) = written {
-            return Err(error);
-        }
+        let copying = async {
+            let written = self.write_pieces(reader, source, target).await;
+            if let Err(error @ (Error::Failed(_) | Error::Denied(_))) = written {
+                return Err(error);
+            }
 
-        // The lifetime comes last: the next piece would recreate a key that had expired meanwhile.
-        let lifetime = lifetime(source, key).await?;
-        if lifetime == Lifetime::Missing || written.is_err() {
-            // A part of a value must not pass for the whole.
-            target.call(&[b"UNLINK", key]).await?;
-        } else if let Some(date) = lifetime.date_at(target.server) {
-            target.call(&[b"PEXPIREAT", key, date.as_bytes()]).await?;
+            // The lifetime comes last: the next piece would recreate a key that had expired meanwhile.
+            let lifetime = lifetime(source, key).await?;
+            if lifetime == Lifetime::Missing {
+                return Ok(Copied::Gone);
+            }
+            if let Some(date) = lifetime.date_at(target.server) {
+                target.call(&[b"PEXPIREAT", key, date.as_bytes()]).await?;
+            }
+            written.map(Copied::Bytes)
+        };
+        let copied = copying.await;
+
+        // A part of a value must not pass for the whole. A full server still deletes.
+        if !matches!(copied, Ok(Copied::Bytes(_))) {
+            let deleted = target.call(&[b"UNLINK", key]).await;
+            if !matches!(copied, Err(Error::Failed(_))) {
+                deleted?;
+            }
         }
-        if lifetime == Lifetime::Missing { Ok(Copied::Gone) } else { written.map(Copied::Bytes) }
+        copied
     }
 
     /// Returns the size of the pieces.
@@ -321,10 +332,11 @@ impl Move<'_> {
         }
 
         let mut bytes = 0;
+        let mut progress = Progress::new("copy", "bytes of a large key");
         while let Some(piece) = self.next_piece(&mut reader, source).await? {
             target.run(&piece.writes(key, kind)?).await?;
             bytes += piece.reply.len();
-            self.show_piece("copy", source.database, key, bytes);
+            progress.advance(piece.reply.len());
         }
 
         // The totals are read after the entries, because a live stream may have grown.
@@ -355,6 +367,20 @@ impl Move<'_> {
         let difference = match (shape(source, key).await?, shape(target, key).await?) {
             (Shape::Missing, _) => return Ok(Verdict::Gone),
             (Shape::Unfit(gap, why), _) if self.accepts(gap) => return Ok(Verdict::LeftOut(why)),
+            // The copy keeps the fields that have expired since, and `HLEN` may count expired ones.
+            (
+                Shape::Known(Kind::Hash, length),
+                copy @ (Shape::Known(Kind::Hash, _) | Shape::Missing),
+            ) if self.may_lose_fields(source.server)
+                && copy != Shape::Known(Kind::Hash, length) =>
+            {
+                // Without a copy in this run, the further fields may have another origin.
+                let surplus =
+                    "only the target has some fields, which may have expired in the source";
+                let found =
+                    self.difference(Reader::new(key, Kind::Hash, length), source, target).await;
+                found.map(|found| found.or(self.options.compare.then_some(surplus)))
+            }
             (_, Shape::Missing) => Ok(Some(Verdict::ABSENT)),
             (Shape::Known(kind, length), copy) if copy == Shape::Known(kind, length) => {
                 self.difference(Reader::new(key, kind, length), source, target).await
@@ -380,13 +406,12 @@ impl Move<'_> {
         target: &mut Link<'_>,
     ) -> Result<Option<&'static str>> {
         let (key, kind) = (reader.key, reader.kind);
-        let mut bytes = 0;
+        let mut progress = Progress::new("compare", "bytes of a large key");
         while let Some(piece) = self.next_piece(&mut reader, source).await? {
             if !piece.is_in(target, key, kind).await? {
                 return Ok(Some(Verdict::VALUE));
             }
-            bytes += piece.reply.len();
-            self.show_piece("compare", source.database, key, bytes);
+            progress.advance(piece.reply.len());
         }
         if kind != Kind::Stream {
             return Ok(None);

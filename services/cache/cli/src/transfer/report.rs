@@ -1,18 +1,17 @@
 //! The findings of a move. Lines are printed as they arise, or as one JSON object at the end.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use serde_json::{Value, json};
+use synod_cli::outln;
 use synod_cli::output::{bytes_as_json, counted};
-use synod_cli::{note, outln};
 
 /// The number of keys that are named for each kind of finding.
 const NAMED_KEYS: u64 = 20;
 /// The number of bytes of a key that are shown.
 const SHOWN_BYTES: usize = 200;
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A way in which the target differs from what the source's clients rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -74,6 +73,10 @@ pub(super) struct Report {
     pub copied_bytes: u64,
     pub equal: u64,
     pub has_source_changed: bool,
+    /// The databases that have keys on both sides, if that needs `--replace` and the flag is missing.
+    pub needs_replace: Vec<u64>,
+    /// The number of keys that `--delete-extra` would delete, by database.
+    pub would_delete: BTreeMap<u64, u64>,
     /// The gaps that need consent, and do not have it.
     pub open_gaps: Vec<Gap>,
     /// The number of keys for each [`Finding`].
@@ -81,8 +84,6 @@ pub(super) struct Report {
     gaps: Vec<Value>,
     not_checked: Vec<String>,
     named: Vec<Value>,
-    /// The time of the last line on progress.
-    progress_at: Option<Instant>,
 }
 
 impl Report {
@@ -134,14 +135,6 @@ impl Report {
         self.named.push(json!({ "finding": label, "database": database, "key": bytes_as_json(key), "why": why }));
     }
 
-    /// Prints to standard error, unless the last such line is recent.
-    pub(super) fn progress(&mut self, line: fmt::Arguments<'_>) {
-        if self.progress_at.get_or_insert_with(Instant::now).elapsed() >= PROGRESS_INTERVAL {
-            self.progress_at = Some(Instant::now());
-            note!("{line}");
-        }
-    }
-
     pub(super) fn sum_up_copy(&self) {
         self.line(format_args!(
             "copy: copied {}, {}; {} not copied, {} deleted",
@@ -166,6 +159,8 @@ impl Report {
         json!({
             "gaps": self.gaps,
             "not_checked": self.not_checked,
+            "needs_replace": self.needs_replace,
+            "would_delete": self.would_delete,
             "keys": self.copied,
             "bytes": self.copied_bytes,
             "refused": self.count(Finding::Refused),

@@ -1,16 +1,24 @@
 //! The servers on both sides of a move, and their replies to `INFO`.
 
+use std::collections::BTreeSet;
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use synod_cache_client::{Client, Connection, Outcome, reply};
+use synod_cli::note;
 use synod_tls::Connector;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+use super::DATABASES;
 use super::args::Address;
 use super::link::{Error, Link, Result, text};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that a server may take to listen, if it was started just before the command.
+const START_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of databases that are searched for keys if `INFO` lists none.
+const MAX_PROBED_DATABASES: u64 = 256;
 
 /// This machine's clock, in milliseconds since 1970.
 pub(super) fn now_ms() -> i64 {
@@ -37,7 +45,7 @@ impl Info {
         (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
     }
 
-    /// The databases that have keys.
+    /// The databases that are listed with keys. The list may be incomplete.
     pub(super) fn databases(&self) -> impl Iterator<Item = u64> {
         self.0
             .lines()
@@ -52,13 +60,28 @@ impl Info {
             .unwrap_or(0)
     }
 
+    /// The facts in a reply to `HELLO`, under their names in `INFO`.
+    fn from_hello(hello: &[u8]) -> Self {
+        let words = Vec::from_iter(reply::elements(hello).map(text));
+        let [name, version, mode] = ["server", "version", "mode"].map(|field| {
+            let pair = words.as_chunks::<2>().0.iter().find(|pair| pair[0] == field);
+            pair.map_or("", |pair| pair[1].as_str())
+        });
+        // Every Valkey reads the payloads of Redis 7.2, and none reads later ones.
+        let compatible = if name == "valkey" { "7.2" } else { version };
+        Self(format!(
+            "redis_version:{compatible}\n{name}_version:{version}\nserver_name:{name}\nredis_mode:{mode}\ncluster_enabled:{}",
+            u8::from(mode == "cluster")
+        ))
+    }
+
     /// The reason why the server may not have all keys.
     fn lacks_keys(&self) -> Option<&'static str> {
         let has = |name, value| self.field(name) == Some(value);
         if has("redis_mode", "sentinel") || has("server_mode", "sentinel") {
             Some("is a sentinel, which has no keys: name its primary")
-        } else if has("loading", "1") || has("master_link_status", "down") {
-            Some("is loading, or is a replica that has lost its primary")
+        } else if has("master_link_status", "down") {
+            Some("is a replica that has lost its primary")
         } else if has("cluster_state", "fail") {
             Some("belongs to a cluster that does not serve all slots")
         } else {
@@ -90,6 +113,9 @@ pub(super) struct Server<'a> {
     route: Route<'a>,
     /// The reply to `INFO` before the move.
     pub info: Info,
+    pub refuses_info: bool,
+    /// The databases that had keys before the move.
+    pub filled: BTreeSet<u64>,
     /// The version of Redis that the server is compatible with.
     pub version: (u32, u32),
     pub is_cluster: bool,
@@ -110,12 +136,19 @@ impl<'a> Server<'a> {
             address: address.into(),
             route,
             info: Info::default(),
+            refuses_info: false,
+            filled: BTreeSet::new(),
             version: (0, 0),
             is_cluster: false,
             clock_offset_ms: None,
         };
+        let mut info = server.info_after_loading().await?;
+        server.refuses_info = info.0.is_empty();
         let mut link = Link::new(&server, 0);
-        let info = Info(text(&link.call(&[b"INFO"]).await?));
+        if server.refuses_info {
+            // No ACL rule can refuse `HELLO`.
+            info = Info::from_hello(&link.ask("HELLO 2").await?.unwrap_or_default());
+        }
         if let Some(why) = info.lacks_keys() {
             return Err(Error::Failed(format!("{server} {why}")));
         }
@@ -136,8 +169,57 @@ impl<'a> Server<'a> {
             has_time.then(|| 0.max(*offsets_ms.start()).min(*offsets_ms.end()));
         server.version = info.version("redis_version");
         server.is_cluster = info.field("cluster_enabled") == Some("1");
+        server.filled = server.find_databases(&info).await?;
         server.info = info;
         Ok(server)
+    }
+
+    /// Waits while the server starts and loads its file.
+    async fn info_after_loading(&self) -> Result<Info> {
+        let started = Instant::now();
+        let mut is_reported = false;
+        loop {
+            match self.fresh_info().await {
+                Ok(info) if info.field("loading") == Some("1") => {
+                    if !std::mem::replace(&mut is_reported, true) {
+                        note!("waiting until {self} has loaded its keys");
+                    }
+                }
+                Err(Error::Failed(_))
+                    if matches!(self.route, Route::Url(_)) && started.elapsed() < START_TIMEOUT => {
+                }
+                result => return result,
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// The databases that have keys. Only `SCAN` proves that one is empty: a proxy may hide the
+    /// list in `INFO`, and the sharded cache does not count shards that are down.
+    pub(super) async fn find_databases(&self, info: &Info) -> Result<BTreeSet<u64>> {
+        let mut filled = BTreeSet::from_iter(info.databases());
+        if let Route::Url(&Address { database: Some(database), .. }) = self.route {
+            filled.extend(Link::new(self, database).first_key().await?.map(|_| database));
+            return Ok(filled);
+        }
+
+        let mut link = Link::new(self, 0);
+        for database in 0..if filled.is_empty() { MAX_PROBED_DATABASES } else { DATABASES } {
+            if filled.contains(&database) {
+                continue;
+            }
+            // A server refuses the first number beyond its databases.
+            if !link.select(database).await? {
+                break;
+            }
+            filled.extend(link.first_key().await?.map(|_| database));
+        }
+        Ok(filled)
+    }
+
+    /// Whether the fields of hashes can have lifetimes.
+    pub(super) fn has_field_lifetimes(&self) -> bool {
+        self.version >= (7, 4) || self.info.version("valkey_version") >= (9, 0)
     }
 
     /// The server itself, or all primaries if it belongs to a Redis Cluster.
@@ -257,12 +339,16 @@ impl<'a> Server<'a> {
         Err(match error.split(' ').next() {
             Some("NOAUTH" | "WRONGPASS" | "NOPERM") => Error::Denied(why),
             Some("ERR" | "WRONGTYPE" | "NOGROUP") => Error::Refused(why),
+            Some("OOM") => Error::Failed(format!(
+                "{self} is full and needs more memory, such as a higher maxmemory ({error})"
+            )),
             _ => Error::Failed(why),
         })
     }
 
+    /// The reply to `INFO`. Empty if the server refuses the command.
     pub(super) async fn fresh_info(&self) -> Result<Info> {
-        Ok(Info(text(&Link::new(self, 0).call(&[b"INFO"]).await?)))
+        Ok(Info(text(&Link::new(self, 0).ask("INFO").await?.unwrap_or_default())))
     }
 }
 
@@ -276,7 +362,6 @@ mod tests {
             ("redis_mode:standalone\r\nloading:0\r\nmaster_link_status:up\r\n", false),
             ("redis_mode:sentinel\r\n", true),
             ("server_mode:sentinel\r\n", true),
-            ("loading:1\r\n", true),
             ("master_link_status:down\r\n", true),
             ("cluster_state:fail\r\n", true),
         ] {
