@@ -177,7 +177,7 @@ impl<'a> Findings<'a> {
 pub enum Verdict {
     /// Both sides have it, with the same contents and metadata.
     Equal,
-    /// One side lacks it, because its lease or session has ended.
+    /// The key or node is absent on one side, because its lease or session has ended.
     Expired,
     /// Both sides have it, and they differ.
     Different,

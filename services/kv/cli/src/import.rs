@@ -169,7 +169,7 @@ async fn clear(source: &Source<'_>, clerk: &Clerk) -> Result<()> {
     };
     let mut progress = Progress::new("copy", "old keys deleted");
     loop {
-        // One deletion of all keys could exceed the limit of a write.
+        // Deleting all keys at once could exceed the limit of a write.
         let (page, _) = clerk.page(Range { keys_only: true, ..Range::new(Span::all()) }).await?;
         let Some(last) = page.keys.last() else { break };
         let end = Some([&last.key()[..], &[0]].concat().into());

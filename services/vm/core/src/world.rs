@@ -117,7 +117,7 @@ pub struct World {
     /// The value of `calls` before the last call that read a stream or accepted a connection.
     #[serde(skip)]
     last_input_at: Option<u64>,
-    /// The same for the last call that closed a connection whose client could notice that.
+    /// The value of `calls` before the last call that closed a working connection.
     #[serde(skip)]
     last_close_at: Option<u64>,
 }

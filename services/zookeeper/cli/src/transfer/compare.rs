@@ -29,7 +29,7 @@ fn is_derived(path: &str) -> bool {
 }
 
 fn is_equal(node: &Node, copy: &Node) -> bool {
-    // These fields change when a child expires. Each child gets a verdict of its own.
+    // The expiry of a child changes these fields. Each child gets a verdict of its own.
     let own = |node: &Node| Stat { cversion: 0, num_children: 0, pzxid: 0, ..node.stat() };
     own(node) == own(copy)
         && node.created == copy.created
