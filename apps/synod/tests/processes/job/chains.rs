@@ -121,3 +121,21 @@ fn the_output_of_jobs_over_words_and_lines_is_read_exactly_unless_a_key_has_a_ta
         }
     }
 }
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn a_count_of_lines_warns_of_keys_that_the_next_job_would_split() {
+    let site = Site::new();
+    site.write("in", "Xbox\t360\nXbox\t360\nWii\t2\n");
+    for (command, must_warn) in [
+        ("count --lines in", true),
+        ("top --lines in", true),
+        ("count --lines --json in", false),
+        ("count in", false),
+    ] {
+        let ran = site.run(&Vec::from_iter(command.split(' ')));
+        let errors = String::from_utf8_lossy(&ran.stderr);
+        assert!(ran.status.success(), "{command}: {errors}");
+        assert_eq!(errors.contains("keys with a tab"), must_warn, "{command}: {errors}");
+    }
+}

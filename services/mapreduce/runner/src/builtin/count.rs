@@ -7,7 +7,7 @@ use super::items::Finder;
 use super::print::Printer;
 use super::similar::SimilarKeys;
 use super::table::Table;
-use super::warnings::Warnings;
+use super::warnings::{Kind, Warnings};
 use crate::Items;
 use crate::functions::{Emit, Failed, MapReduce};
 use crate::sort::source::Values;
@@ -45,6 +45,13 @@ impl Count {
         }
     }
 
+    fn print(&mut self, item: &[u8], count: u64, out: &mut Emit<'_>) {
+        if self.printer.splits(item) {
+            self.warnings.note(Kind::TabInKey, item);
+        }
+        self.printer.row(item, [("count", count.to_string().as_bytes())], out);
+    }
+
     fn flush(&mut self, out: &mut Emit<'_>) {
         // Any prose has words that differ only in case, so only fields are compared.
         if matches!(self.items, Finder::Field(..)) {
@@ -71,10 +78,10 @@ impl MapReduce for Count {
     fn end(&mut self, out: &mut Emit<'_>) -> Result<(), Failed> {
         self.flush(out);
         self.similar.report(&mut self.warnings);
-        self.warnings.report(out);
         for Reverse((count, Reverse(item))) in std::mem::take(&mut self.best).into_sorted_vec() {
-            self.printer.row(&item, [("count", count.to_string().as_bytes())], out);
+            self.print(&item, count, out);
         }
+        self.warnings.report(out);
         Ok(())
     }
 
@@ -100,7 +107,7 @@ impl MapReduce for Count {
     ) -> Result<(), Failed> {
         let count = values.sum();
         let Some(most) = self.most else {
-            self.printer.row(key, [("count", count.to_string().as_bytes())], out);
+            self.print(key, count, out);
             return Ok(());
         };
         let is_better = self.best.peek().is_none_or(|Reverse((least, _))| count > *least);

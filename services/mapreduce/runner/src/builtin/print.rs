@@ -88,6 +88,11 @@ impl Printer {
         out.emit(line, "");
     }
 
+    /// Whether a reader of the results would split this key. Only the keys of tables are quoted.
+    pub(super) fn splits(&self, key: &[u8]) -> bool {
+        !self.is_json && self.key_columns.is_none() && key.contains(&b'\t')
+    }
+
     fn push_key(&mut self, key: &[u8]) {
         match self.key_columns {
             None => {

@@ -44,10 +44,11 @@ pub(super) enum Kind {
     LateBackslash,
     UnclearQuotes,
     UnlikeStart,
+    TabInKey,
 }
 
 /// The description of each [`Kind`], in the same order.
-const DESCRIPTIONS: [&str; 29] = [
+const DESCRIPTIONS: [&str; 30] = [
     "lines without that field (check --field and --separator)",
     "lines that were cut inside quotes (--csv reads quotes)",
     "lines without a plain number such as -1234.5 (sorted by their leading digits, or as 0)",
@@ -77,6 +78,7 @@ const DESCRIPTIONS: [&str; 29] = [
     r#"records whose \" was not read as an escape (pass --escape '\' or --escape '"')"#,
     "files or records whose quotes may or may not enclose fields (pass --tsv --no-header, or --format text with a tab as --separator)",
     "lines with tabs or more fields, unlike the first lines (pass --separator, or --format text for white space)",
+    "keys with a tab, which another job would read as several columns (--json keeps them whole)",
 ];
 
 #[derive(Default)]
