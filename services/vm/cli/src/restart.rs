@@ -26,8 +26,9 @@ pub(crate) fn run(args: &RestartArgs, replica: Vec<OsString>) -> Result<Exit> {
             note!("synod vm: {name} continues after call {calls}, without the input that followed");
         }
     }
-    if let Some((cluster, (current, ticket))) =
-        args.cluster.as_ref().filter(|_| !is_background()).zip(restart::arbiter_of(&home))
+    if let Some(cluster) = &args.cluster
+        && !is_background()
+        && let Some((current, ticket)) = restart::arbiter_of(&home)
     {
         arbiter::update(&current, &ticket, cluster)?;
     }

@@ -110,7 +110,8 @@ impl Home {
     /// Gives up the stored guest for a new one, and returns the path of its log if this host has one.
     pub fn abandon(&self) -> Result<Option<PathBuf>> {
         let _lock = self.require_idle()?;
-        let place = self.best_log().map(|_| self.place_for_log());
+        let best = self.best_log();
+        let place = best.as_ref().map(|_| self.place_for_log());
         let mut ids = self.abandoned();
         let id = Welcome::load(self).map(|stored| stored.machine);
         ids.splice(0..0, id.filter(|id| !ids.contains(id)));
@@ -118,7 +119,6 @@ impl Home {
         self.write(ABANDONED, lines.join("\n").as_bytes())?;
 
         // The other logs go first, so that a crash here cannot make a worse one the best.
-        let best = self.best_log();
         let joined = self.ticket().map(|ticket| self.joined_logs(ticket.key)).unwrap_or_default();
         let is_best = |log: &PathBuf| Some(log) == best.as_ref();
         joined.iter().filter(|log| !is_best(log)).for_each(|log| remove_log(log));
