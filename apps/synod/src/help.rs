@@ -13,9 +13,6 @@ use crate::{aliases, features, timeout};
 
 mod notes;
 
-/// The heading of the simulators, checkers and benchmarks.
-pub(crate) const TEST_TOOLS: &str = "Test and measure";
-
 /// The headings of `--help` and of the reference page, with the program's own commands in order.
 const GROUPS: [(Heading, &str, &[&str]); 5] = [
     (Heading::Start, "Start here", &["demo", "up", "status", "ui", "down"]),
@@ -38,7 +35,7 @@ const GROUPS: [(Heading, &str, &[&str]); 5] = [
     (Heading::Standalone, "Tools that need no cluster", &["elect", "key"]),
     (
         Heading::Test,
-        TEST_TOOLS,
+        "Test and measure",
         &["lab", "sim", "swarm", "explore", "torture", "check", "bench", "paxos"],
     ),
 ];
@@ -99,7 +96,7 @@ pub(crate) fn groups(cli: &Command) -> Vec<(&'static str, Vec<&Command>)> {
 }
 
 /// A command's description up to its first semicolon or colon, so that it fits on a line.
-fn summary(command: &Command) -> String {
+pub(crate) fn summary(command: &Command) -> String {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     about.split([';', ':']).next().unwrap_or_default().to_owned()
 }

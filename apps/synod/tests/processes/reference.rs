@@ -9,7 +9,7 @@ use crate::manual::root;
 #[test]
 fn the_command_reference_is_up_to_date() {
     let ran = run(synod(&root()).arg("reference"));
-    assert!(ran.code == Some(0) && ran.out.contains("--accept-data-loss"), "{ran:?}");
+    assert!(ran.code == Some(0) && ran.out.contains("- `synod recover`: "), "{ran:?}");
     let path = root().join("docs/reference/cli.md");
     if std::env::var_os("SYNOD_REWRITE").is_some() {
         fs::write(&path, &ran.out).unwrap();
