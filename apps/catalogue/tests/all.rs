@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use synod_catalogue::{SYSTEMS, System, resembles_a_name, resolve};
 
-const TABLE_HEAD: &str = "| system | on real processes | in the lab, with a scenario to play | source |\n|---|---|---|---|\n";
+const TABLE_HEAD: &str =
+    "| system | on real processes | in the lab | source |\n|---|---|---|---|\n";
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -15,8 +16,8 @@ fn root() -> PathBuf {
 
 fn table_row(system: &System) -> String {
     let System { name, title, page, source, .. } = system;
-    let lab = system.lab.iter().map(|(name, scenario)| format!("`cargo lab {name}` {scenario}"));
-    let lab = if system.lab.is_empty() { "none".into() } else { Vec::from_iter(lab).join("; ") };
+    let lab = system.lab.iter().map(|(name, _)| format!("`cargo lab {name}`"));
+    let lab = if system.lab.is_empty() { "none".into() } else { Vec::from_iter(lab).join(", ") };
 
     // A crate is shown by its folder without the layer, and any other file by its name.
     let label = match source.strip_suffix("/src/lib.rs") {
