@@ -27,8 +27,7 @@ INTRODUCTION = """\
 
 <!-- benches/evidence/run writes this page. Do not edit it. -->
 
-[How synod is tested](testing.md) describes the methods, and [how to repeat these runs](testing.md#the-page-of-results). Measurements of speed are in
-[the benchmarks](../reference/benchmarks.md). Each run names the commit that it tested."""
+[How synod is tested](testing.md) describes the methods, and [`benches/evidence/run`](../../benches/evidence/run) repeats these runs. Each run names the commit that it tested."""
 
 
 def name(record: Record) -> str:
@@ -41,6 +40,10 @@ def failures(record: Record) -> list[str]:
     if record.get("findings"):
         return [count(record["findings"], "finding")]
     return [] if record.get("ok", True) else ["the check failed"]
+
+
+def result(record: Record) -> str:
+    return "[failed](#failures)" if failures(record) else "ok"
 
 
 def count(number: int, noun: str) -> str:
@@ -64,7 +67,7 @@ def runs_table(records: list[Record], columns: Sequence[str], figure: str, cells
     for record in records:
         names = [f"`{record[field]}`" for field in NAME_FIELDS[record["check"]]]
         figures = cells(record) if figure in record else [""] * (len(columns) - len(names))
-        rows.append([*names, *figures, "[failed](#failures)" if failures(record) else "ok", record["commit"]])
+        rows.append([*names, *figures, result(record), record["commit"]])
     return table([*columns, "result", "commit"], rows)
 
 
@@ -73,8 +76,14 @@ def swarms(records: list[Record]) -> str:
     events = sum(record.get("events", 0) for record in records)
     text = f"`synod swarm SUBJECT --seeds RUNS` made {runs:,} runs with {events / 1e6:,.0f} million events."
     text += " A *coverage point* is a rare situation that the runs should reach. Missing one is a failure from 1,000 runs on."
-    columns = ["subject", "runs", "events", "coverage points missed"]
-    return f"{text}\n\n" + runs_table(records, columns, "runs", lambda run: [run["runs"], run["events"], len(run["missed"])])
+
+    # Subjects with the same figures share a row. A run that crashed has no figures.
+    subjects: dict[tuple[object, ...], list[str]] = {}
+    for record in records:
+        figures = (record["runs"], len(record["missed"])) if "runs" in record else ("", "")
+        subjects.setdefault((*figures, result(record), record["commit"]), []).append(f"`{record['subject']}`")
+    rows = [[", ".join(names), *cells] for cells, names in subjects.items()]
+    return f"{text}\n\n" + table(["subjects", "runs of each", "coverage points missed", "result", "commit"], rows)
 
 
 def mit(records: list[Record]) -> str:
@@ -109,24 +118,26 @@ def injected_bugs(records: list[Record]) -> str:
     text += " [injected bugs](testing.md#injected-bugs)"
     text += f", half of them within {count(statistics.median_high(runs), 'run')}." if runs else "."
 
-    rows = []
+    lines = []
     for subject in dict.fromkeys(bug["protocol"] for bug in bugs):
-        own = [bug for bug in bugs if bug["protocol"] == subject]
-        found = [bug["seed"] + 1 for bug in own if bug["seed"] is not None]
-        missed = ", ".join(f"`{bug['rule']}`" for bug in own if bug["seed"] is None)
-        rows.append([f"`{subject}`", len(own), len(found), max(found, default=""), missed])
-    return f"{text}\n\n" + table(["subject", "rules", "found", "runs for the hardest", "not found"], rows)
+        if missed := [f"`{bug['rule']}`" for bug in bugs if bug["protocol"] == subject and bug["seed"] is None]:
+            lines.append(f"- `{subject}`: {', '.join(missed)}")
+    if lines:
+        text += " It did not find these:\n\n" + "\n".join(lines)
+    return text
 
 
 def torture(records: list[Record]) -> str:
     def cells(run: Record) -> list[object]:
         faults = f"{sum(run['faults'].values()):,}"
         if greeds := run["greeds"]:
-            faults += f"; {sum(greed['met_limit'] for greed in greeds)} of {count(len(greeds), 'greed')} met their limit"
+            faults += f", of which {sum(greed['met_limit'] for greed in greeds)} used up their resource"
         return [duration(run["elapsed_ms"] / 1000), faults, run["done"], f"{run['slowest_recovery_ms'] / 1000:.1f} s"]
 
     rows = runs_table(records, ["arguments", "duration", "faults", "successful calls", "slowest recovery"], "done", cells)
-    return f"[`synod torture`](torture.md) ran real processes on one machine. `--faults power` cuts the power of all nodes.\n\n{rows}"
+    text = "[`synod torture`](torture.md) ran real processes on one machine. `--faults power` cuts the power of all nodes."
+    text += " In the other runs of `all`, each fault is one service that tries to use up a shared resource."
+    return f"{text}\n\n{rows}"
 
 
 def upgrades(records: list[Record]) -> str:
@@ -136,7 +147,8 @@ def upgrades(records: list[Record]) -> str:
 
 def resources(record: Record) -> str:
     rows = []
-    for trend in record["trends"]:
+    # A restart hides a leak, so the other nodes show less. Their failures are listed all the same.
+    for trend in (trend for trend in record["trends"] if trend["of"] in ("node 1", "backups")):
         is_size = trend["resource"] in ("memory", "disk")
         figures = [f"{round(trend[field] / (MIB if is_size else 1)):,}" for field in ("earlier", "later", "growth", "limit")]
         rows.append([trend["of"], trend["resource"] + ", MiB" * is_size, *figures])

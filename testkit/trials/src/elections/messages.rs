@@ -45,7 +45,7 @@ pub const CASES: [Case; 14] = [
     Case {
         election: "Chang-Roberts",
         when: "all begin; ids rise along the ring",
-        formula: "2n-1 and n to tell",
+        formula: "2n-1 and n",
         expected: |n| real(3 * n - 1),
         counted: |n| real(ring::passes_of_all(&[ring::rising(n)]).iter().sum()),
     },
