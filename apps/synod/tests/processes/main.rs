@@ -69,6 +69,7 @@ mod serving;
 mod slips;
 mod stopping;
 mod store;
+mod syncs;
 mod tasks;
 mod torture;
 mod two_foundings;

@@ -26,13 +26,20 @@ pub(crate) fn compile(dir: &Path, source: &str) -> PathBuf {
 }
 
 impl Cluster {
-    /// Starts a node whose syncs obey [`set_hung`](Self::set_hung).
-    pub(crate) fn run_on_bad_disk(&mut self, node: usize) {
-        let library = compile(&self.path(""), HANGING_SYNCS);
+    /// The program under test with this library, for [`run_command`](Self::run_command).
+    pub(crate) fn preloaded(&self, library: &Path) -> Command {
         let program = std::env::var("SYNOD_TEST_PROGRAM");
         let program = program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_synod"));
         let mut command = synod_of(program.as_ref(), &self.path(""));
-        command.env("LD_PRELOAD", library).env("HANG", self.path("hang"));
+        command.env("LD_PRELOAD", library);
+        command
+    }
+
+    /// Starts a node whose syncs obey [`set_hung`](Self::set_hung).
+    pub(crate) fn run_on_bad_disk(&mut self, node: usize) {
+        let library = compile(&self.path(""), HANGING_SYNCS);
+        let mut command = self.preloaded(&library);
+        command.env("HANG", self.path("hang"));
         self.run_command(node, command);
     }
 
