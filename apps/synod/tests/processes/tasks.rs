@@ -232,6 +232,9 @@ fn script(name: &str, arguments: &[&str]) {
     let Ok(ran) = command.output().map(Ran::of) else {
         return synod_skip::skipped("there is no Python");
     };
+    if let Some(why) = ran.out.lines().find_map(|line| line.strip_prefix("skipped: ")) {
+        return synod_skip::skipped(why);
+    }
     println!("{}", ran.out);
     assert_eq!(ran.code, Some(0), "{}", ran.err);
 }
