@@ -12,10 +12,13 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import time
 import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
+# The exit code of a skipped script, as in Automake.
+SKIPPED = 77
 
 
 def target():
@@ -33,13 +36,24 @@ def synod():
 
 
 class Cluster:
-    """Three nodes of `synod up` in `folder`, on free ports. `raft` are lines of the nodes' `[raft]`."""
+    """Three nodes of `synod up` in `folder`, on free ports or from `port` on. `raft` are lines of the nodes' `[raft]`.
 
-    def __init__(self, program, folder, raft=None, restart=False, engine="raft", services=()):
+    With `disks`, each node has its data on one of them.
+    """
+
+    def __init__(self, program, folder, raft=None, restart=False, engine="raft", services=(), port=0, disks=()):
         self.program, self.folder, self.engine = program, pathlib.Path(folder), engine
         self.restart, self.services, self.process = restart, services, None
         shutil.rmtree(self.folder, ignore_errors=True)
+        self.port = port
         self.start()
+        if disks:
+            # `synod up` founds a cluster only in an empty folder, so the data moves afterwards.
+            self.stop()
+            for number in range(len(disks)):
+                link = self.folder / f"node{number + 1}"
+                link.symlink_to(shutil.move(link, data_folder(link, disks, number)))
+            self.start()
         if raft:
             self.stop()
             for node in sorted(self.folder.glob("node?.toml")):
@@ -50,7 +64,7 @@ class Cluster:
             self.start()
 
     def start(self):
-        up = [self.program, "up", *self.services, "--dir", str(self.folder), "--port", "0", "--json"]
+        up = [self.program, "up", *self.services, "--dir", str(self.folder), "--port", str(self.port), "--json"]
         up += ["--engine", self.engine] if self.engine != "raft" else []
         up += ["--restart"] if self.restart else []
         pipe = subprocess.PIPE
@@ -89,6 +103,11 @@ class Cluster:
                         name, value = line.split()
                         sums[name] += float(value)
         return sums
+
+
+def data_folder(usual, disks, number) -> pathlib.Path:
+    """A new folder on the disk of the node with this number, from 0. Without disks, the usual folder."""
+    return pathlib.Path(tempfile.mkdtemp(dir=disks[number]) if disks else usual)
 
 
 def lines_within(pipe, seconds):
@@ -136,9 +155,9 @@ def require(condition: object, what: str) -> None:
 
 
 def skip(why):
-    """Ends the script as skipped, which is no failure."""
+    """Ends the script as skipped, which must not count as passed."""
     print(f"skipped: {why}")
-    sys.exit(0)
+    sys.exit(SKIPPED)
 
 
 def where_and_when():

@@ -1,64 +1,25 @@
-"""Turns the headline figures into the manual's table and chart, and the README's five figures."""
+"""Keeps the published figures in `figures.jsonl`, and writes the tables of the manual and the README from that file.
 
-import html
+    python3 benches/report.py    writes the tables again, without measuring
+"""
+
+import json
 import math
-import os
-import re
 import statistics
-from collections.abc import Callable, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 import cluster as local
-from results import EARLIER_BUILD, Comparison
+from results import FLUSH_MS, ROUND_TRIP_MS, Comparison
 
+FIGURES = local.ROOT / "benches" / "figures.jsonl"
 PAGE = local.ROOT / "docs" / "reference" / "benchmarks.md"
 README = local.ROOT / "README.md"
-CHART = local.ROOT / "docs" / "images" / "speed.svg"
-BEGIN = "<!-- benches/all writes from here -->"
-END = "<!-- benches/all writes up to here -->"
+# The names of the benchmarks of `benches/all disks` begin with one of these.
+DISKS = ["fast", "slow"]
 
-# The README's figures: the start of a row's work, a part of its peer, and the README's words for both.
-README_FIGURES = [
-    (
-        "Puts through the etcd API, 1,000 in flight",
-        "etcd",
-        "**etcd API**, puts of 256 bytes, 1,000 in flight",
-        "on three nodes",
-    ),
-    (
-        "ZooKeeper: sets by 99 sessions",
-        "ZooKeeper",
-        "**ZooKeeper**, sets of 256 bytes by 99 sessions, one in flight each",
-        "on three nodes",
-    ),
-    (
-        "S3: put 4 KiB, three copies",
-        "MinIO",
-        "**S3**, puts of 4 KiB with three copies",
-        "on three servers with one part of parity",
-    ),
-    (
-        "Durable Redis: SET",
-        "two replicas",
-        "**Durable Redis**, `SET` of 256 bytes by 50 clients",
-        "with two replicas and `appendfsync always`",
-    ),
-    (
-        "Durable Redis: SET",
-        "alone",
-        "**Durable Redis**, the same load",
-        "alone, with `appendfsync always`",
-    ),
-]
-
-# The chart's layout, in pixels.
-WIDTH = 1040
-ROW = 20
-TOP = 56
-PLOT_LEFT = 640
-PLOT_RIGHT = 900
-BETTER, LEVEL, WORSE = "#1a7f37", "#6e7781", "#cf222e"
+# The rounded figures of a comparison, and where they come from.
+Row = dict[str, str]
 
 
 def rounded(value: float, digits: int) -> str:
@@ -75,116 +36,134 @@ def median(figures: Sequence[float]) -> str:
     return rounded(statistics.median(figures), 3) if figures else ""
 
 
-def cells(row: Comparison) -> dict[str, str]:
-    """The cells of a row, by column. Those that were not measured are empty."""
-    has_tails = row.ours_p99_ms and row.theirs_p99_ms
-    tails = [theirs / ours for ours, theirs in zip(row.ours_p99_ms, row.theirs_p99_ms, strict=True)] if has_tails else []
-    return {
-        "work": row.work + (f" ({row.shape})" if row.shape else ""),
-        "peer": row.peer,
-        "unit": row.unit,
-        "synod": median(row.ours),
-        "the peer": median(row.theirs),
-        "times as good": with_range(row.ratios()),
-        "synod's p99, ms": median(row.ours_p99_ms),
-        "the peer's p99, ms": median(row.theirs_p99_ms),
-        "p99, times as good": with_range(tails) if tails else "",
-        "earlier build": median(row.earlier),
-        "its p99, ms": median(row.earlier_p99_ms),
-        "times as good as that": with_range(row.ratios_to(row.earlier)) if row.earlier else "",
+def cells(comparison: Comparison) -> Row:
+    """The figures of a comparison, without those that were not measured."""
+    row = {
+        "work": comparison.work,
+        "shape": comparison.shape,
+        "peer": comparison.peer,
+        "unit": comparison.unit,
+        "ours": median(comparison.ours),
+        "theirs": median(comparison.theirs),
+        "ratio": with_range(comparison.ratios()),
+        "earlier": median(comparison.earlier),
+        "ratio_to_earlier": with_range(comparison.ratios_to(comparison.earlier)) if comparison.earlier else "",
+        "ours_p99_ms": median(comparison.ours_p99_ms),
+        "theirs_p99_ms": median(comparison.theirs_p99_ms),
+        "earlier_p99_ms": median(comparison.earlier_p99_ms),
     }
+    return {column: cell for column, cell in row.items() if cell}
 
 
-def sentence(row: Comparison) -> str:
-    return "; ".join(f"{column}: {cell}" for column, cell in cells(row).items() if cell)
+def sentence(comparison: Comparison) -> str:
+    return "; ".join(f"{column}: {cell}" for column, cell in cells(comparison).items())
 
 
-def table(comparisons: list[Comparison]) -> str:
-    rows = [cells(each) for each in comparisons]
-    columns = [column for column in next(iter(rows), {}) if any(row[column] for row in rows)]
+def table(rows: Sequence[Mapping[str, str]]) -> str:
+    columns = list(dict.fromkeys(column for row in rows for column in row))
     lines = [f"| {' | '.join(columns)} |", "|---" * len(columns) + "|"]
-    return "\n".join(lines + [f"| {' | '.join(row[column] for column in columns)} |" for row in rows])
+    return "\n".join(lines + [f"| {' | '.join(row.get(column, '') for column in columns)} |" for row in rows])
 
 
-def text(x: float, y: float, words: str, anchor: str = "start") -> str:
-    return f'<text x="{x:.0f}" y="{y:.0f}" text-anchor="{anchor}">{html.escape(words)}</text>'
+def disk(row: Row) -> str | None:
+    prefix = row["benchmark"].partition("-")[0]
+    return prefix if prefix in DISKS else None
 
 
-def chart_row(comparison: Comparison, y: int, position: Callable[[float], float]) -> list[str]:
-    ratios = comparison.ratios()
-    # A range that includes 1 shows no difference.
-    colour = BETTER if min(ratios) > 1 else WORSE if max(ratios) < 1 else LEVEL
-    low, middle, high = (position(ratio) for ratio in (min(ratios), statistics.median(ratios), max(ratios)))
-    return [
-        text(10, y + 4, comparison.work.replace("`", "")),
-        # The peer's setup follows a comma, and only the table has room for it.
-        text(PLOT_LEFT - 15, y + 4, comparison.peer.split(",")[0], "end"),
-        f'<path d="M{low:.1f} {y}H{high:.1f}" stroke="{colour}" stroke-width="2"/>',
-        f'<circle cx="{middle:.1f}" cy="{y}" r="4" fill="{colour}"/>',
-        text(PLOT_RIGHT + 12, y + 4, with_range(ratios)),
-    ]
+def title(row: Row) -> str:
+    return row["work"] + (f" ({row['shape']})" if "shape" in row else "")
 
 
-def chart(comparisons: list[Comparison], processor: str) -> str:
-    """The ratios on a logarithmic axis, on which twice as good is as far from 1 as half as good."""
-    # The chart compares synod only with other systems.
-    comparisons = [each for each in comparisons if each.peer != EARLIER_BUILD]
-    powers = [0, *(math.log2(ratio) for each in comparisons for ratio in each.ratios())]
-    first, last = math.floor(min(powers)), math.floor(max(powers)) + 1
-    height = TOP + ROW * len(comparisons)
-
-    def position(ratio: float) -> float:
-        return PLOT_LEFT + (math.log2(ratio) - first) / (last - first) * (PLOT_RIGHT - PLOT_LEFT)
-
-    shapes = [
-        f'<rect width="{WIDTH}" height="{height}" fill="white"/>',
-        text(10, 18, f"How many times as good synod is as its peer: median and range, on {processor}"),
-    ]
-    for power in range(first, last + 1):
-        x = position(2.0**power)
-        shapes.append(f'<path d="M{x:.0f} {TOP - 12}V{height - 8}" stroke="{"#d0d7de" if power else "black"}"/>')
-        shapes.append(text(x, TOP - 17, f"{2.0**power:g}", "middle"))
-    for index, each in enumerate(comparisons):
-        shapes += chart_row(each, TOP + ROW * index, position)
-    head = f'viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" font-family="sans-serif" font-size="12"'
-    return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" {head}>', *shapes, "</svg>\n"])
+def marked(ratio: str) -> str:
+    """A ratio whose median is a loss is bold."""
+    middle, space, spread = ratio.partition(" ")
+    return f"**{middle}**{space}{spread}" if float(middle.replace(",", "")) < 1 else ratio
 
 
-def readme_figures(comparisons: list[Comparison]) -> str:
-    """One list item for each of `README_FIGURES`."""
-    items = []
-    for work, peer, load, setup in README_FIGURES:
-        [row] = [each for each in comparisons if each.work.startswith(work) and peer in each.peer]
-        ratios = row.ratios()
-        verdict = "faster" if min(ratios) > 1 else "**slower**" if max(ratios) < 1 else "level"
-        shape = f" ({row.shape})" if row.shape else ""
-        # The peer's first two words are its name and version.
-        name = " ".join(row.peer.replace(",", "").split()[:2])
-        items.append(
-            f"- {load}{shape}: {median(row.ours)} {row.unit}, against {median(row.theirs)} for {name} {setup}.\n"
-            f"  synod is {verdict}, with a ratio of {with_range(ratios)}."
-        )
-    return "\n".join(items)
+def origin(rows: list[Row]) -> str:
+    """Names the commit and the machine of the rows, and the benchmarks too if these differ."""
+    benchmarks: dict[str, dict[str, None]] = {}
+    for row in rows:
+        benchmarks.setdefault(f"at commit {row['commit']} on {row['processor']}", {})[f"`{row['benchmark']}`"] = None
+    places = [place + f" ({', '.join(names)})" * (len(benchmarks) > 1) for place, names in benchmarks.items()]
+    syncs_us = sorted({int(row["sync_us"]) for row in rows})
+    sync = f"{syncs_us[0]:,}" + f" to {syncs_us[-1]:,}" * (len(syncs_us) > 1)
+    return f"Measured {', and '.join(places)}. The machine's own disk syncs 4 KiB in {sync} µs."
 
 
-def replace_generated(page: Path, generated: str) -> None:
-    before, rest = page.read_text().split(BEGIN)
-    _, after = rest.split(END)
-    page.write_text(f"{before}{BEGIN}\n{generated}\n\n{END}{after}")
+def disks_table(rows: list[Row]) -> str:
+    # The two disks of a load are neighbours.
+    titles = [title(row) for row in rows]
+    return table([
+        {
+            "write": title(row),
+            "disk": str(disk(row)),
+            "synod, per second": row["ours"],
+            "peer": row["theirs"],
+            "ratio": marked(row["ratio"]),
+            "p99 of both, ms": f"{row['ours_p99_ms']}; {row['theirs_p99_ms']}",
+        }
+        for row in sorted(rows, key=lambda row: (titles.index(title(row)), disk(row)))
+    ])  # fmt: skip
 
 
-def write(comparisons: list[Comparison], machine: dict[str, Any], earlier: str | None) -> None:
-    """Replaces the table, the chart and the README's figures.
+def others_table(rows: list[Row]) -> str:
+    return table([
+        {
+            "work": title(row),
+            "synod": f"{row['ours']} {row['unit']}",
+            "peer": f"{row['peer']}: {row['theirs']}",
+            "ratio": marked(row["ratio"]),
+            "commit": row["commit"],
+        }
+        for row in rows
+    ])  # fmt: skip
 
-    `machine` is the output of `synod bench machine`, and `earlier` names a build.
-    """
-    [model, *_] = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or [os.uname().machine]
-    processor = f"{os.cpu_count()} cores of {model}"
-    sync = machine["sync"][0]
-    setting = f"Measured on {processor}, whose disk syncs {sync['bytes']:,} bytes in {sync['p50_us']:.0f} µs."
-    earlier_note = f" The earlier build is {earlier}." if earlier else ""
 
-    replace_generated(PAGE, f"{setting}{earlier_note}\n\n{table(comparisons)}")
-    CHART.write_text(chart(comparisons, processor))
-    replace_generated(README, f"{setting}\n\n{readme_figures(comparisons)}")
-    print("wrote", ", ".join(str(path.relative_to(local.ROOT)) for path in (PAGE, CHART, README)))
+def readme_table(rows: list[Row]) -> str:
+    """A line for each work that ran on both disks, with the median ratio for each number of clients."""
+    lines = []
+    for work in dict.fromkeys(row["work"] for row in rows):
+        fast, slow = ([row for row in rows if row["work"] == work and disk(row) == kind] for kind in DISKS)
+        if fast and slow:
+            ratios = [" / ".join(marked(row["ratio"].split()[0]) for row in each) for each in (fast, slow)]
+            clients = " / ".join(row["shape"].split()[0] for row in fast)
+            lines.append({"write": work, "clients": clients, "peer": fast[0]["peer"], "fast disk": ratios[0], "slow disk": ratios[1]})
+    if not lines:
+        return ""
+    return (
+        f"The table has synod's rate divided by the peer's, and losses are bold. {origin(rows)}\n"
+        f"The slow disk is emulated: a flush takes {FLUSH_MS} ms, and a round trip on the network {ROUND_TRIP_MS} ms.\n\n{table(lines)}"
+    )
+
+
+def replace_generated(page: Path, name: str, generated: str) -> None:
+    begin, end = f"<!-- benches/all writes {name} from here -->", "<!-- benches/all writes up to here -->"
+    before, rest = page.read_text().split(begin)
+    _, after = rest.split(end, 1)
+    page.write_text(f"{before}{begin}\n{generated}\n\n{end}{after}")
+
+
+def read() -> list[Row]:
+    return [json.loads(line) for line in FIGURES.read_text().splitlines()]
+
+
+def keep(rows: list[Row], benchmarks: list[str]) -> None:
+    """Replaces the published rows of the benchmark that has produced `rows`. `benchmarks` has all names in order."""
+    others = [row for row in read() if row["benchmark"] in benchmarks and row["benchmark"] != rows[0]["benchmark"]]
+    ordered = sorted(others + rows, key=lambda row: benchmarks.index(row["benchmark"]))
+    FIGURES.write_text("".join(json.dumps(row, ensure_ascii=False) + "\n" for row in ordered))
+
+
+def write() -> None:
+    on_disks, others = [row for row in read() if disk(row)], [row for row in read() if not disk(row)]
+    replace_generated(PAGE, "the other figures", f"{origin(others)}\n\n{others_table(others)}")
+    if on_disks:
+        peers = ", ".join(dict.fromkeys(row["peer"] for row in on_disks))
+        replace_generated(PAGE, "the figures of both disks", f"{origin(on_disks)} The peers are: {peers}.\n\n{disks_table(on_disks)}")
+    if summary := readme_table(on_disks):
+        replace_generated(README, "the figures of both disks", summary)
+
+
+if __name__ == "__main__":
+    write()

@@ -11,6 +11,8 @@ VARIABLE = "BENCH_RESULTS"
 MIN_ROUNDS = 3
 # The peer of the rows that compare synod only with itself.
 EARLIER_BUILD = "the earlier build"
+# The emulated slow disk, and the network that goes with it.
+FLUSH_MS, ROUND_TRIP_MS = 5, 1
 
 
 class Comparison(NamedTuple):

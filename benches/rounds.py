@@ -1,5 +1,12 @@
 """The method of the headline rows: a warm-up, the shape that suits the peer, and long rounds in turns.
 
+- Each system first runs the load for 0.4 of a round, after its keys were written.
+- Where a load has several shapes, the peer tries each twice. All systems then get the one in which the peer was fastest.
+- The systems take turns, each after the machine has become idle.
+- A long round of writes to a log has enough of them for a snapshot. If it falls short, it is extended, and reports the
+  p99 of its longer part.
+- A client waits for each answer before its next request, so a pause counts once for each request in flight.
+
 SYNOD_EARLIER names an earlier build of synod, which then takes part in the same rounds. BENCH_SCALE multiplies all
 lengths and numbers of keys. A small one, such as 0.002, shows that a benchmark works, and its figures mean nothing.
 """
@@ -7,6 +14,7 @@ lengths and numbers of keys. A small one, such as 0.002, shows that a benchmark 
 import json
 import math
 import os
+import random
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -51,6 +59,7 @@ class Length(NamedTuple):
     seconds: float = 10
     operations: int = 0
     peer_operations: int = 0
+    settle_s: float = SETTLE_S
 
     def scaled_seconds(self, share: float = 1) -> float:
         return max(MIN_SECONDS, share * self.seconds * scale())
@@ -101,7 +110,7 @@ def idle_s() -> float:
 
 def settle(limit_s: float) -> float:
     """Waits until background work has ended, so that it does not slow down the next system. Returns the wait."""
-    start, interval_s = time.monotonic(), 0.25
+    start, interval_s = time.monotonic(), min(0.25, max(0.1, limit_s / 8))
     while time.monotonic() - start < limit_s:
         os.sync()
         before = idle_s()
@@ -111,8 +120,8 @@ def settle(limit_s: float) -> float:
     return time.monotonic() - start
 
 
-def run(load: Load, seconds: float) -> Sample:
-    settle(SETTLE_S * scale())
+def run(load: Load, seconds: float, length: Length) -> Sample:
+    settle(length.settle_s * scale())
     return load(seconds)
 
 
@@ -127,19 +136,19 @@ def best_shape(shapes: Mapping[str, Load], length: Length) -> str:
     names = list(shapes)
     if len(names) == 1:
         return names[0]
-    run(shapes[names[0]], length.scaled_seconds(WARM_UP_SHARE))
+    run(shapes[names[0]], length.scaled_seconds(WARM_UP_SHARE), length)
 
     # Trying the shapes there and back cancels a steady change of the peer's speed.
     rates = dict.fromkeys(names, 0.0)
     for name in names + names[::-1]:
-        rates[name] += run(shapes[name], length.scaled_seconds(TRY_SHARE)).rate / 2
+        rates[name] += run(shapes[name], length.scaled_seconds(TRY_SHARE), length).rate / 2
     print("the peer's rates: " + "; ".join(f"{name}: {rate:,.0f}" for name, rate in rates.items()), flush=True)
     return max(names, key=rates.__getitem__)
 
 
-def run_round(load: Load, seconds: float, operations: float) -> Sample:
+def run_round(load: Load, seconds: float, operations: float, length: Length) -> Sample:
     """Runs on until the round has its operations. To repeat a slow round instead would hide the stall that slowed it."""
-    sample = run(load, seconds)
+    sample = run(load, seconds, length)
     while (missing := operations - sample.rate * seconds) > 0:
         more_s = max(1, math.ceil(MARGIN * missing / sample.rate))
         more = load(more_s)
@@ -154,12 +163,12 @@ def measure(ours: Sequence[Load], theirs: Sequence[Load], length: Length) -> lis
     """For each load, the sample of each round. A warm-up comes first, whose rate determines the length of a round."""
     loads = [*ours, *theirs]
     least_s = length.scaled_seconds()
-    rates = [run(load, length.scaled_seconds(WARM_UP_SHARE)).rate for load in loads]
+    rates = [load(length.scaled_seconds(WARM_UP_SHARE)).rate for load in loads]
     samples: list[list[Sample]] = [[] for _ in loads]
     for number in range(results.MIN_ROUNDS):
         for index in in_turn(range(len(loads)), number):
             operations = scale() * (length.operations if index < len(ours) else length.peer_operations)
-            sample = run_round(loads[index], max(least_s, MARGIN * operations / rates[index]), operations)
+            sample = run_round(loads[index], max(least_s, MARGIN * operations / rates[index]), operations, length)
             rates[index] = sample.rate
             samples[index].append(sample)
     return samples
@@ -207,3 +216,17 @@ def drive(client: Path, flags: Mapping[str, object], seconds: float) -> Sample:
     """Runs the program of `go_client`, which fails if a request does."""
     words = [f"--{flag}={value}" for flag, value in {**flags, "seconds": seconds}.items()]
     return Sample(**json.loads(subprocess.check_output([str(client), *words])))
+
+
+def drive_native(synod: local.Cluster, service: str, operation: str, in_flight: int, keys: int, value_bytes: int, seconds: float) -> Sample:
+    """Runs `synod bench`, for a service that has no client of a peer."""
+    reads = ["--read-percent", 100] if operation == "get" else []
+    outcome = synod.bench(
+        service, "--keys", keys, "--value-bytes", value_bytes, *reads,
+        "--in-flight", in_flight, "--connections", min(10, in_flight),
+        "--seconds", seconds, "--warm-up-seconds", 0, "--seed", random.randrange(1 << 32), seconds=600 + seconds,
+    )  # fmt: skip
+    if outcome["errors"]["not_done"] or outcome["errors"]["unknown"]:
+        raise SystemExit(f"requests of `synod bench {service}` failed: {outcome['errors']}")
+    figures = outcome[f"{operation}s"]
+    return Sample(figures["per_second"], figures["p99_us"] / 1000)

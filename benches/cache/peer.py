@@ -2,6 +2,7 @@
 
 import contextlib
 import csv
+import json
 import math
 import os
 import shutil
@@ -9,14 +10,17 @@ import socket
 import statistics
 import subprocess
 import tempfile
+import urllib.request
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 import rounds
-from cluster import free_ports, until
+from cluster import Cluster, free_ports, until
 
 CLIENTS = 50
 KEYS = 100_000
 VALUE_BYTES = 64
+SYNCS = ["--appendonly", "yes", "--appendfsync", "always"]
 
 
 def tool(name: str) -> str:
@@ -54,22 +58,37 @@ def server(folder: str, *flags: str) -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def replicated(folder: str, replicas: int, *flags: str) -> Iterator[int]:
-    """Runs a primary and its replicas, all with these flags, and yields the primary's port."""
+def replicated(folder: str, replicas: int, *flags: str, disks: Sequence[Path] = ()) -> Iterator[int]:
+    """Runs a primary and its replicas, all with these flags, and yields the primary's port. Each may have one of `disks`."""
     with contextlib.ExitStack() as stack:
 
-        def start(*more: str) -> int:
-            return stack.enter_context(server(tempfile.mkdtemp(dir=folder), *flags, *more))
+        def start(number: int, *more: str) -> int:
+            return stack.enter_context(server(tempfile.mkdtemp(dir=disks[number] if disks else folder), *flags, *more))
 
-        primary = start("--repl-diskless-sync-delay", "0", "--client-output-buffer-limit", "replica 0 0 0")
-        for _ in range(replicas):
-            start("--replicaof", "127.0.0.1", str(primary))
+        primary = start(0, "--repl-diskless-sync-delay", "0", "--client-output-buffer-limit", "replica 0 0 0")
+        for number in range(1, 1 + replicas):
+            start(number, "--replicaof", "127.0.0.1", str(primary))
         until("Valkey's replicas follow", lambda: ask(primary, "info", "replication").count("state=online") == replicas)
         yield primary
 
         # A replica that needed a new copy has skipped a part of the work.
         if f"sync_full:{replicas}\n" not in ask(primary, "info", "stats"):
             raise SystemExit("a replica of Valkey lost its link during the measurement")
+
+
+def leader_and_follower(cluster: Cluster) -> list[int]:
+    """The ports of two nodes of synod's durable mode, once all nodes serve."""
+
+    def status(address: str) -> dict[str, object]:
+        with urllib.request.urlopen(f"http://{address}/redis/status", timeout=10) as answer:
+            return dict(json.load(answer))
+
+    def statuses() -> list[dict[str, object]]:
+        return [status(node["http"]) for node in cluster.nodes]
+
+    until("all nodes serve Redis clients", lambda: all(node["ready"] and node["leader"] for node in statuses()))
+    nodes = sorted(statuses(), key=lambda node: node["id"] != node["leader"])
+    return [int(str(node["address"]).split(":")[-1]) for node in nodes[:2]]
 
 
 def sample(port: int, *flags: object) -> rounds.Sample:
@@ -90,9 +109,9 @@ def whole_seconds(seconds: float) -> int:
     return math.ceil(seconds)
 
 
-def drive(port: int, test: str, keys: int, value_bytes: int, seconds: float) -> rounds.Sample:
+def drive(port: int, test: str, keys: int, value_bytes: int, seconds: float, clients: int = CLIENTS) -> rounds.Sample:
     """One round of a headline row, with one request in flight for each client."""
-    return sample(port, "-t", test, "-d", value_bytes, "-r", keys, "-c", CLIENTS, "--duration", whole_seconds(seconds))
+    return sample(port, "-t", test, "-d", value_bytes, "-r", keys, "-c", clients, "--duration", whole_seconds(seconds))
 
 
 def fill(port: int, keys: int = KEYS, value_bytes: int = VALUE_BYTES) -> None:

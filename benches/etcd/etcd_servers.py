@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
@@ -44,7 +45,7 @@ def find_leader(programs: Path, endpoints: list[str]) -> str:
 class Etcd:
     """Three nodes of etcd."""
 
-    def __init__(self, programs: Path, folder: Path, snapshot_writes: int = 100_000) -> None:
+    def __init__(self, programs: Path, folder: Path, snapshot_writes: int = 100_000, disks: Sequence[Path] = ()) -> None:
         self.programs = programs
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
@@ -56,7 +57,7 @@ class Etcd:
         for n in range(3):
             flags = {
                 "name": f"n{n}",
-                "data-dir": folder / f"n{n}",
+                "data-dir": local.data_folder(folder / f"n{n}", disks, n),
                 "listen-client-urls": self.clients[n],
                 "advertise-client-urls": self.clients[n],
                 "listen-peer-urls": peers[n],

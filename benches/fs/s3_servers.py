@@ -7,15 +7,17 @@ import subprocess
 import sys
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from local import running
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 import cluster
+import rounds
 
 KEY, SECRET = "clients", "clients-secret"
+CLIENT_ENVIRONMENT = {"AWS_EC2_METADATA_DISABLED": "true", "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
 MINIO_PORT, SEAWEEDFS_PORT, SYNOD_PORT = 9000, 8333, 7901
 MINIO_CLUSTER_PORTS = [9001, 9002, 9003]
 # In a container, the servers of a MinIO cluster need an address other than 127.0.0.1. `isolate` adds it to loopback.
@@ -33,6 +35,19 @@ def isolate(needs_synod: bool = True) -> None:
         os.execvp("unshare", ["unshare", "--net", *user, sys.executable, *sys.argv])
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     subprocess.run(["ip", "address", "replace", f"{MINIO_CLUSTER_HOST}/32", "dev", "lo"], check=True)
+
+
+def wait_for(client: Path, ports: list[int], value_bytes: int) -> None:
+    """Writes objects at each port with `rounds.go_client`, and reads them back. Servers that have just started may refuse them."""
+    endpoints = ",".join(f"127.0.0.1:{port}" for port in ports)
+    flags = {"protocol": "s3", "endpoints": endpoints, "keys": len(ports), "value-bytes": value_bytes}
+    for _ in range(60):
+        with contextlib.suppress(subprocess.CalledProcessError):
+            rounds.drive(client, flags | {"operation": "fill", "in-flight": len(ports)}, 0)
+            rounds.drive(client, flags | {"operation": "get"}, 0.1)
+            return
+        time.sleep(1)
+    raise SystemExit(f"the servers at the ports {ports} take no objects")
 
 
 @contextlib.contextmanager
@@ -57,9 +72,10 @@ def minio(folder: str) -> contextlib.AbstractContextManager[None]:
     return minio_servers(folder, "127.0.0.1", [MINIO_PORT], [f"{folder}/minio"], {})
 
 
-def minio_cluster(folder: str) -> contextlib.AbstractContextManager[None]:
+def minio_cluster(folder: str, disks: Sequence[Path] = ()) -> contextlib.AbstractContextManager[None]:
     """Three servers with a drive each. An object has two parts of data and one of parity, the most that MinIO allows."""
-    drives = [f"http://{MINIO_CLUSTER_HOST}:{port}{os.path.abspath(folder)}/minio{port}" for port in MINIO_CLUSTER_PORTS]
+    places = zip(MINIO_CLUSTER_PORTS, disks or [Path(folder)] * 3, strict=True)
+    drives = [f"http://{MINIO_CLUSTER_HOST}:{port}{os.path.abspath(disk)}/minio{port}" for port, disk in places]
     # MinIO's setting for tests admits drives that share the system's disk. The servers listen on both addresses.
     return minio_servers(folder, "", MINIO_CLUSTER_PORTS, drives, {"MINIO_CI_CD": "on"})
 

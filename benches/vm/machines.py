@@ -160,7 +160,7 @@ def in_namespace(run: Callable[[], None]) -> None:
     probe = [*UNSHARE, "setpriv", "--bounding-set=-all", "ip", "-V"]
     if not has_tools or subprocess.run(probe, capture_output=True, check=False).returncode:
         print("skipped: needs root, /dev/net/tun, ip, and unshare, nsenter and setpriv of util-linux")
-        return
+        sys.exit(77)
     # All processes end with the namespace, before the folder is removed.
     with tempfile.TemporaryDirectory() as folder:
         environment = os.environ | {"VM_BOOT_FOLDER": folder, "PYTHONUNBUFFERED": "1"}

@@ -1,8 +1,10 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
+import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -28,12 +30,17 @@ public class Load {
     static final int END = -1;
 
     public static void main(String[] arguments) {
+        // Later rounds use the same sessions, because opening and closing them takes longer than a short round.
+        Map<String, List<ZooKeeper>> groups = new HashMap<>();
         try (BufferedReader input = new BufferedReader(new InputStreamReader(System.in))) {
             for (String line = input.readLine(); line != null; line = input.readLine()) {
                 String[] words = line.split(" ");
-                List<ZooKeeper> sessions = connect(words[1].split(","), Integer.parseInt(words[2]));
+                String group = words[1] + " " + words[2];
+                if (!groups.containsKey(group)) {
+                    groups.put(group, connect(words[1].split(","), Integer.parseInt(words[2])));
+                }
+                List<ZooKeeper> sessions = groups.get(group);
                 System.out.println(round(sessions, words[0].equals("create"), Integer.parseInt(words[3]), Double.parseDouble(words[4])));
-                close(sessions);
             }
         } catch (Exception error) {
             error.printStackTrace();
@@ -51,14 +58,6 @@ public class Load {
             session.exists("/", false);
         }
         return sessions;
-    }
-
-    /** Closes the sessions at the same time, because the client sleeps for 100 ms in each. */
-    static void close(List<ZooKeeper> sessions) throws Exception {
-        inParallel(sessions, session -> {
-            session.close();
-            return new long[0];
-        });
     }
 
     static String round(List<ZooKeeper> sessions, boolean creates, int nodes, double seconds) throws Exception {

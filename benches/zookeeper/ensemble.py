@@ -1,11 +1,18 @@
 """Three servers on this machine from the same `zoo.cfg`, run by synod or by Debian's ZooKeeper."""
 
 import contextlib
+import json
+import re
 import socket
 import subprocess
+import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
+import rounds
+from cluster import data_folder
 
 JAR = Path("/usr/share/java/zookeeper.jar")
 ZOOKEEPER = ["java", "-cp", str(JAR), "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
@@ -30,15 +37,16 @@ def free_ports(count: int) -> list[int]:
 class Ensemble:
     """`command` is the server's, without the file, and `settings` are further lines. Everything listens on loopback."""
 
-    def __init__(self, command: list[str], folder: Path, settings: str = "") -> None:
+    def __init__(self, command: list[str], folder: Path, settings: str = "", disks: Sequence[Path] = ()) -> None:
         self.command, self.folder = command, folder
         ports = free_ports(9)
         self.ports = ports[:3]
         self.connect = ",".join(f"127.0.0.1:{port}" for port in self.ports)
         servers = "".join(f"server.{n + 1}=127.0.0.1:{ports[3 + n]}:{ports[6 + n]}\n" for n in range(3))
+        folder.mkdir(parents=True, exist_ok=True)
         for n, port in enumerate(self.ports):
-            data = folder / f"data{n}"
-            data.mkdir(parents=True)
+            data = data_folder(folder / f"data{n}", disks, n)
+            data.mkdir(exist_ok=True)
             (data / "myid").write_text(f"{n + 1}\n")
             (folder / f"zoo{n}.cfg").write_text(
                 f"tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={data}\nclientPort={port}\n"
@@ -57,6 +65,9 @@ class Ensemble:
             link.sendall(b"srvr")
             return link.makefile().read()
         return ""
+
+    def version(self) -> str:
+        return str(re.findall(r"\d+\.\d+\.\d+", self.summary(0))[0])
 
     def mode(self, n: int) -> str:
         """`leader` or `follower`; empty while the server does not serve."""
@@ -81,3 +92,20 @@ class Ensemble:
     def stop(self) -> None:
         for n in range(3):
             self.kill(n)
+
+
+def load_client() -> subprocess.Popen[str]:
+    """Starts `Load.java`."""
+    java = ["java", "-cp", str(JAR), str(Path(__file__).with_name("Load.java"))]
+    return subprocess.Popen(java, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+
+def drive(client: subprocess.Popen[str], operation: str, ensemble: Ensemble, modes: set[str], sessions: int, nodes: int, seconds: float) -> rounds.Sample:
+    """Runs one round in the process of `load_client`. The sessions are spread over the servers with these modes."""
+    assert client.stdin and client.stdout
+    ensemble.wait()
+    servers = ",".join(f"127.0.0.1:{port}" for n, port in enumerate(ensemble.ports) if ensemble.mode(n) in modes)
+    print(operation, servers, sessions, nodes, seconds, file=client.stdin, flush=True)
+    if not (line := client.stdout.readline()):
+        raise SystemExit(f"a request to {servers} has failed")
+    return rounds.Sample(**json.loads(line))
