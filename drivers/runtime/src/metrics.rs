@@ -221,6 +221,8 @@ pub struct IoMetrics {
     pub peer_in_bytes: Counter,
     /// Bytes sent to all peers.
     pub peer_out_bytes: Counter,
+    /// The sum of the last indexes of all logs, which rises with each entry.
+    pub log_entries: Gauge,
 }
 
 impl crate::AnyNode {
@@ -235,6 +237,7 @@ impl crate::AnyNode {
             snapshot_us: metrics.snapshot_us.clone(),
             peer_in_bytes: metrics.bytes_in.clone(),
             peer_out_bytes: metrics.bytes_out.clone(),
+            log_entries: metrics.totals.named("last_index").clone(),
         })
     }
 }
@@ -257,6 +260,11 @@ const LOG_GAUGES: [GaugeSpec; 6] = [
 struct LogGauges([Gauge; LOG_GAUGES.len()]);
 
 impl LogGauges {
+    fn named(&self, name: &str) -> &Gauge {
+        let slot = LOG_GAUGES.iter().position(|(other, ..)| *other == name);
+        &self.0[slot.expect("the gauge is in the table")]
+    }
+
     fn register(&self, registry: &mut Registry) {
         for ((name, help, _), gauge) in LOG_GAUGES.into_iter().zip(&self.0) {
             registry.register(name, help, gauge.clone());

@@ -26,19 +26,22 @@ use crate::{redis, zookeeper};
 ///
 /// The logs also sync in the background, about once a second. On a busy machine no long write escapes
 /// that, so its syncs of the logs are counted only where they are in sequence.
-const EXPECTED: [(&str, usize, Option<usize>, usize); 12] = [
+///
+/// The numbers hold on ext4 and tmpfs with 1 GiB of room. Elsewhere a chunk file's directory is synced too.
+const EXPECTED: [(&str, usize, Option<usize>, usize); 13] = [
     ("kv put", 1, Some(3), 0),
     ("Redis SET", 1, Some(3), 0),
     ("ZooKeeper set", 1, Some(3), 0),
     ("queue push", 1, Some(3), 0),
     ("store put", 2, Some(0), 3),
     ("S3 put of 4 KiB", 1, Some(3), 0),
-    ("S3 put of 200 KiB", 6, None, 6),
-    ("S3 put of 8 MiB", 8, None, 9),
-    ("S3 upload of two parts of 5 MiB", 18, None, 18),
-    ("fs put of 4 KiB", 6, None, 6),
-    ("WebHDFS create of 4 KiB", 7, None, 6),
+    ("S3 put of 200 KiB", 2, None, 3),
+    ("S3 put of 8 MiB", 2, None, 3),
+    ("S3 upload of two parts of 5 MiB", 6, None, 6),
+    ("fs put of 4 KiB", 3, None, 3),
+    ("WebHDFS create of 4 KiB", 2, None, 3),
     ("file of 4 KiB on a mount", 2, None, 0),
+    ("file of 200 KiB on a mount", 3, None, 3),
 ];
 
 /// Background work adds to the counts of some writes. A number is accepted once this many writes have had it.
@@ -214,10 +217,13 @@ async fn a_file_on_a_mount_has_the_expected_syncs() {
     }
     let cluster = start_with_files().await;
     let _mount = Mount::start(&cluster, "mounted", &[]);
-    let write = async |name: &str| {
-        let path = cluster.path("mounted").join(name);
-        spawn_blocking(|| fs::write(path, noise(3, 4 << 10))).await.unwrap().unwrap();
-    };
-    let report = check(&cluster, "file of 4 KiB on a mount", write).await;
-    assert_expected(&cluster, [report]);
+    let mut reports = Vec::new();
+    for kib in [4, 200] {
+        let write = async |name: &str| {
+            let path = cluster.path("mounted").join(name);
+            spawn_blocking(move || fs::write(path, noise(3, kib << 10))).await.unwrap().unwrap();
+        };
+        reports.push(check(&cluster, &format!("file of {kib} KiB on a mount"), write).await);
+    }
+    assert_expected(&cluster, reports);
 }

@@ -59,6 +59,8 @@ synod_engine::rules! {
         fn snapshot_revokes_leases;
         /// A replica syncs a mutation before it acknowledges it.
         fn mutation_is_synced;
+        /// A chunk server frees the records of its journal only after it has synced their chunks.
+        fn checkpoint_syncs_chunks;
         /// A write that leaves a gap in a chunk that was cut in place goes to a copy of the chunk.
         fn cut_bytes_stay_cut;
         /// The master refuses a put or delete of an object whose condition does not hold.

@@ -1,4 +1,5 @@
-//! `put`. Each file is written under another name and renamed when it is complete.
+//! `put`. A file gets its name only when it is complete: together with its contents if it is short
+//! and new, and otherwise by a rename.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -13,8 +14,10 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 use synod_cli::exit::Result;
 use synod_cli::note;
-use synod_fs_client::inode::{Kind, Make, Owner, Stat, Update};
-use synod_fs_client::{Access, Change, Client, Error, Layout, Path, Refusal, check_visible};
+use synod_fs_client::inode::{Kind, Make, Op, Owner, Stat, Update};
+use synod_fs_client::{
+    Access, Change, Client, Error, Layout, Path, Refusal, check_visible, staging,
+};
 use tokio::sync::RwLock;
 use tokio::time::timeout;
 
@@ -25,8 +28,11 @@ use crate::entry::is_extended;
 use crate::plan::{Item, NEEDS_DIRECTORY, NEEDS_RECURSIVE, PARALLEL, Plan, SAME_NAME, refuse};
 use crate::resume::{self, Existing};
 use crate::show::one_line;
-use crate::stream::upload;
+use crate::stream::{blocking, upload};
 use crate::{About, user};
+
+/// The pieces of a lone file that are written at a time. Several files share their syncs anyway.
+const OVERLAPPING_PIECES: usize = 3;
 
 /// The sources, each with its path.
 struct Roots {
@@ -76,7 +82,7 @@ pub(crate) async fn put(
             make_directory(client, item, marker.as_ref()).await.about(&item.path)?;
         }
         make_symlinks(client, &plan, flags).await?;
-        upload_files(client, &plan, flags, layout).await
+        upload_files(client, &plan, &existing, flags, layout).await
     };
     let copied = copied.await;
     if copied.is_err() {
@@ -180,11 +186,17 @@ async fn clean_up(client: &Client, created: &BTreeSet<Path>, marker: Option<&Pat
 async fn upload_files(
     client: &Client,
     plan: &Plan,
+    existing: &Existing,
     flags: CopyArgs,
     layout: Layout,
 ) -> Result<Value> {
     let (unfinished, creating) = (RefCell::new(BTreeSet::new()), Arc::new(RwLock::new(())));
-    let copied = plan.run(async |Item { local, path, attributes, .. }, progress| {
+    let pieces = if plan.files.len() == 1 { OVERLAPPING_PIECES } else { 1 };
+    let copied = plan.run(async |item @ Item { local, path, attributes, .. }, progress| {
+        if !existing.contains(path) && upload_whole(client, item, layout).await? {
+            progress.inc(item.bytes);
+            return Ok(());
+        }
         let source: Box<dyn Read + Send> = match local.as_os_str() == "-" {
             true => Box::new(io::stdin()),
             false => Box::new(fs::File::open(local).about(local.display())?),
@@ -212,7 +224,7 @@ async fn upload_files(
             Error::Partial(_, cause) => Err(*cause).about(path),
             error => Err(error).about(path),
         };
-        upload(source, file.writer(0), explain, progress).await?;
+        upload(source, file.writer(0).overlapping(pieces), explain, progress).await?;
         // The time is from before the upload, so the copy of a file that has changed since differs.
         if let Some(attributes) = attributes {
             attributes.set(client, &draft).await.about(path)?;
@@ -235,6 +247,37 @@ async fn upload_files(
     let drafts = unfinished.take();
     join_all(drafts.iter().map(|draft| draft::discard(client, draft, is_settled))).await;
     copied
+}
+
+/// Makes a short file together with its contents. Returns `false` if it must be uploaded as usual.
+async fn upload_whole(client: &Client, item: &Item, layout: Layout) -> Result<bool> {
+    let Item { local, path, attributes, bytes, .. } = item;
+    // In a bucket, a new file that only its owner may read can count as a temporary one, and be
+    // withheld from the public. A rename ends that.
+    if attributes.is_some_and(|attributes| attributes.mode & 0o077 == 0) {
+        return Ok(false);
+    }
+    // Pipes and devices have the length 0, so only a file that can be read again gets here.
+    if !(1..=staging::MAX_BYTES as u64).contains(bytes) || !client.may_stage().await.about(path)? {
+        return Ok(false);
+    }
+    let file = fs::File::open(local).about(local.display())?;
+    let mut contents = Vec::with_capacity(*bytes as usize);
+    let read = blocking(move || {
+        // A file that has grown beyond the limit is not staged.
+        file.take(staging::MAX_BYTES as u64 + 1).read_to_end(&mut contents).map(|_| contents)
+    });
+    let contents = read.await.about(local.display())?;
+
+    let mut make = Make::new(path, Kind::File);
+    make.layout = layout;
+    make.update = attributes.as_ref().map(Attributes::as_update).unwrap_or_default();
+    make.update.owner = Some(Owner { name: user(), id: None });
+    match client.perform_staged(None, Op::Make(make.into()), layout, contents.into()).await {
+        // Nothing was changed. The usual way makes the parents, or reports the refusal.
+        Err(Error::Inode(_) | Error::Refused(_)) => Ok(false),
+        made => made.map(|_| true).about(path),
+    }
 }
 
 /// The file at `path`, whose owner and mode its replacement keeps, as with `cp`.

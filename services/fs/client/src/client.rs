@@ -17,6 +17,7 @@ use synod_io::sync::lock;
 
 use crate::links::Pending;
 use crate::pins::Pins;
+use crate::staging::Staging;
 use crate::wire::{DiskSpace, Request, within};
 use crate::{
     Access, Change, Deleted, Error, File, Health, Layout, Links, Path, Refusal, SNAPSHOTS, Server,
@@ -61,6 +62,7 @@ struct Shared {
     links: Links,
     sessions: Mutex<Sessions>,
     pins: Pins,
+    staging: Staging,
     staleness: Mutex<Option<Duration>>,
     /// Whether the master has been seen to have feature levels 3, 5 and 6. None is undone.
     is_extended: AtomicBool,
@@ -97,6 +99,7 @@ impl Client {
             links,
             sessions: Mutex::default(),
             pins: Pins::default(),
+            staging: Staging::default(),
             staleness: Mutex::new(Some(Duration::ZERO)),
             is_extended: AtomicBool::default(),
             has_objects: AtomicBool::default(),
@@ -246,6 +249,10 @@ impl Client {
 
     pub(crate) fn pins(&self) -> &Pins {
         &self.0.pins
+    }
+
+    pub(crate) fn staging(&self) -> &Staging {
+        &self.0.staging
     }
 
     /// The client's connections.

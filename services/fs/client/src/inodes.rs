@@ -53,7 +53,7 @@ impl Client {
         self.probe(InodeQuery::HasLevel6, self.known_level_6()).await
     }
 
-    async fn probe(&self, query: InodeQuery, known: &AtomicBool) -> Result<bool, Error> {
+    pub(crate) async fn probe(&self, query: InodeQuery, known: &AtomicBool) -> Result<bool, Error> {
         if known.load(Relaxed) {
             return Ok(true);
         }
@@ -72,7 +72,7 @@ impl Client {
                 // The query is given up once two members have hung up on it.
                 Err(_) if self.links().some_member_hangs_up_on(&request).await => false,
                 answer => {
-                    matches!(answer?, InodeAnswer::IsExtended(true) | InodeAnswer::HasObjects(true) | InodeAnswer::HasLevel6(true))
+                    matches!(answer?, InodeAnswer::IsExtended(true) | InodeAnswer::HasObjects(true) | InodeAnswer::HasLevel6(true) | InodeAnswer::MayStage(true))
                 }
             },
             () = old_member_found => false,

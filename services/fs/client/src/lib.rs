@@ -38,6 +38,8 @@ mod session;
 #[doc(hidden)]
 pub mod sharing;
 #[doc(hidden)]
+pub mod staging;
+#[doc(hidden)]
 pub mod threads;
 pub mod wire;
 mod write;

@@ -6,6 +6,7 @@
 //!
 //! Next: `server/src/push.rs` for the bytes, and `server/src/rounds.rs` for the submission.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -21,7 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::wire::{Push, Request, TIMEOUT, fault, within};
-use crate::{Error, File};
+use crate::{Error, File, Links};
 
 /// Interval between the checks of a session that is in doubt.
 const FENCE_PAUSE: Duration = Duration::from_millis(50);
@@ -36,8 +37,9 @@ pub struct Writer {
     offset: u64,
     position: fn(u32) -> Position,
     buffer: BytesMut,
-    /// The piece under way, and its length.
-    previous: Option<(JoinHandle<Result<u64, Error>>, u64)>,
+    /// The submitted pieces, oldest first, each with its length.
+    submitted: VecDeque<(JoinHandle<Result<u64, Error>>, u64)>,
+    max_submitted: usize,
     written_bytes: u64,
     is_broken: bool,
 }
@@ -49,10 +51,19 @@ impl Writer {
             offset,
             position,
             buffer: BytesMut::new(),
-            previous: None,
+            submitted: VecDeque::new(),
+            max_submitted: 1,
             written_bytes: 0,
             is_broken: false,
         }
+    }
+
+    /// Submits up to this many pieces at a time, which then share their syncs and commits. A failure
+    /// can leave gaps, so this is for a file that is discarded after one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn overlapping(self, pieces: usize) -> Self {
+        Self { max_submitted: pieces.max(1), ..self }
     }
 
     /// Adds bytes. Pieces of 8 MiB are sent without being copied.
@@ -60,7 +71,7 @@ impl Writer {
         self.enter()?;
         let end = self.offset.saturating_add((self.buffer.len() + bytes.len()) as u64);
         if let Err(error) = self.file.split(end) {
-            self.settle().await?;
+            self.settle(0).await?;
             return Err(error.after(self.written_bytes));
         }
         while !bytes.is_empty() {
@@ -104,7 +115,7 @@ impl Writer {
         if !rest.is_empty() {
             self.send(rest).await?;
         }
-        self.settle().await
+        self.settle(0).await
     }
 
     /// The writer counts as broken until the call has succeeded.
@@ -130,21 +141,26 @@ impl Writer {
             bytes,
         );
 
-        // The push overlaps with the sync of the previous piece. The submission waits for that
-        // piece, so that a failure leaves no gap in the file.
-        if self.previous.is_some() {
+        // The push overlaps with the sync of the previous piece. By default the submission waits for
+        // that piece, so that a failure leaves no gap in the file.
+        if !self.submitted.is_empty() || self.max_submitted > 1 {
             piece.stage_ahead().await;
         }
-        self.settle().await?;
-        self.previous = Some((tokio::spawn(piece.finish()), length));
+        // The first commit of a chunk revokes the lease of the chunk before it.
+        self.settle(if start == 0 { 0 } else { self.max_submitted - 1 }).await?;
+        self.submitted.push_back((tokio::spawn(piece.finish()), length));
         Ok(())
     }
 
-    async fn settle(&mut self) -> Result<(), Error> {
-        let Some((previous, length)) = self.previous.take() else { return Ok(()) };
-        let written = previous.await.map_err(|error| Error::Unknown(error.to_string())).flatten();
-        written.map_err(|error| error.after(self.written_bytes))?;
-        self.written_bytes += length;
+    /// Waits until at most `left` pieces are under way.
+    async fn settle(&mut self, left: usize) -> Result<(), Error> {
+        while self.submitted.len() > left
+            && let Some((piece, length)) = self.submitted.pop_front()
+        {
+            let written = piece.await.map_err(|error| Error::Unknown(error.to_string())).flatten();
+            written.map_err(|error| error.after(self.written_bytes))?;
+            self.written_bytes += length;
+        }
         Ok(())
     }
 }
@@ -208,7 +224,8 @@ impl PendingWrite {
                 Input::Leased(self.file.client.links().master(&request, self.time_left()).await)
             }
             Step::Push(first, onward, bytes) => {
-                Input::Pushed(self.push(first, onward, bytes).await)
+                let links = self.file.client.links();
+                Input::Pushed(push(links, first, onward, bytes, self.time_left()).await)
             }
             Step::Submit(lease, write) => Input::Submitted(self.submit(lease, write).await),
             Step::Pause(pause) => {
@@ -229,39 +246,6 @@ impl PendingWrite {
         }
     }
 
-    /// Returns the name of the buffer.
-    async fn push(
-        &self,
-        first: NodeId,
-        onward: Vec<NodeId>,
-        bytes: Bytes,
-    ) -> Result<u64, WriteError> {
-        let links = self.file.client.links();
-        let buffer = random::u64();
-        let length = bytes.len() as u32;
-        let checksum = synod_codec::hash(&bytes);
-        let push = Push { buffer, length, checksum, onward };
-        let timeout = push.timeout();
-        let exchange = async {
-            let mut connection = links.connect(first).await?;
-            // The first reply means that the whole chain has reserved memory, and the second that it
-            // has the bytes.
-            let mut reply: Result<(), WriteError> =
-                within(timeout, connection.call(&Request::Push(push))).await?;
-            if reply.is_ok() {
-                // A slow link is no failure, as long as it moves.
-                for part in bytes.chunks(1 << 20) {
-                    within(timeout, connection.send_bytes(part)).await?;
-                }
-                reply = within(timeout, connection.receive()).await?;
-            }
-            links.release(first, connection);
-            Ok(reply)
-        };
-        let reply = within(self.time_left(), exchange).await;
-        reply.map_err(|error| WriteError::Server(first, fault(error)))?.map(|()| buffer)
-    }
-
     async fn submit(&self, lease: Lease, write: Write) -> Result<u32, WriteError> {
         let primary = lease.chain[0];
         let timeout = self.time_left().min(3 * TIMEOUT);
@@ -277,4 +261,37 @@ impl PendingWrite {
     fn time_left(&self) -> Duration {
         self.deadline - self.file.client.links().now()
     }
+}
+
+/// Pushes bytes to the server `first`, which forwards them along `onward`. Returns the name of the buffer.
+pub(crate) async fn push(
+    links: &Links,
+    first: NodeId,
+    onward: Vec<NodeId>,
+    bytes: Bytes,
+    time_left: Duration,
+) -> Result<u64, WriteError> {
+    let buffer = random::u64();
+    let length = bytes.len() as u32;
+    let checksum = synod_codec::hash(&bytes);
+    let push = Push { buffer, length, checksum, onward };
+    let timeout = push.timeout();
+    let exchange = async {
+        let mut connection = links.connect(first).await?;
+        // The first reply means that the whole chain has reserved memory, and the second that it
+        // has the bytes.
+        let mut reply: Result<(), WriteError> =
+            within(timeout, connection.call(&Request::Push(push))).await?;
+        if reply.is_ok() {
+            // A slow link is no failure, as long as it moves.
+            for part in bytes.chunks(1 << 20) {
+                within(timeout, connection.send_bytes(part)).await?;
+            }
+            reply = within(timeout, connection.receive()).await?;
+        }
+        links.release(first, connection);
+        Ok(reply)
+    };
+    let reply = within(time_left, exchange).await;
+    reply.map_err(|error| WriteError::Server(first, fault(error)))?.map(|()| buffer)
 }

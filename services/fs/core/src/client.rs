@@ -6,6 +6,7 @@ pub mod master;
 mod peers;
 pub mod read;
 mod sessions;
+pub mod staging;
 pub mod write;
 
 pub use peers::{Peers, host_of};

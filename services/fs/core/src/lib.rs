@@ -14,9 +14,11 @@
 //! | [`client::holders`] | which replica to read |
 //! | [`client::read`] | when to locate a chunk again, and when it is damaged |
 //! | [`client::write`] | leases, retries, and when an append moves to the next chunk |
+//! | [`client::staging`] | which spare a new file uses, and its one round |
 //! | [`server::primaries`] | the rounds under each lease: prepare on the chain, then commit |
 //! | [`server::prepare`] | a replica's part in a round, and when it copies the chunk |
 //! | [`server::replicas`] | changes to chunk files, and the reports of damage |
+//! | [`server::journal`] | which new chunks share one sync, and their replay after a power cut |
 //! | [`server::audit`] | which replicas are deleted or offered to the master |
 //! | [`server::scrub`] | the order and pace of background reads |
 //!

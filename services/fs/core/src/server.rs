@@ -3,6 +3,7 @@
 pub mod audit;
 mod buffers;
 mod inventory;
+pub mod journal;
 pub mod prepare;
 pub mod primaries;
 pub mod replicas;

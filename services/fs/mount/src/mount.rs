@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use fuser::{Errno, INodeNo, Notifier};
 use synod_fs_client::inode::{Kind, Op, Outcome, Stat};
+use synod_fs_client::staging::StagedContents;
 use synod_fs_client::{Client, InodeId, Session};
 use synod_io::sync::lock;
 use tokio::sync::{Notify, Semaphore};
@@ -187,10 +188,22 @@ impl Mount {
         &self,
         op: Op,
     ) -> Result<std::result::Result<Outcome, synod_fs_client::Error>> {
+        self.try_perform_with(op, None).await
+    }
+
+    /// Like `try_perform`. The file of the operation gets the `staged` contents.
+    pub(crate) async fn try_perform_with(
+        &self,
+        op: Op,
+        staged: Option<StagedContents>,
+    ) -> Result<std::result::Result<Outcome, synod_fs_client::Error>> {
         let (asked_at, reservation) = (Instant::now(), lock(&self.reserved).id());
         let is_make = matches!(op, Op::Make(_) | Op::MakeAt(..));
-        let outcome =
-            self.client()?.perform_under(self.may_reserve.then_some(reservation), op).await;
+        let own = self.may_reserve.then_some(reservation);
+        let outcome = match staged {
+            Some(staged) => staged.commit(own, op).await,
+            None => self.client()?.perform_under(own, op).await,
+        };
         let Ok(outcome) = outcome else { return Ok(outcome) };
         for stat in &outcome.stats {
             if let Some(node) = self.known(stat.status.id) {

@@ -149,8 +149,9 @@ impl Mounted {
         } else {
             Duration::MAX
         };
-        let is_complete =
-            timeout(limit, self.mount.write_back_older(Duration::ZERO)).await == Ok(true);
+        let is_complete = timeout(limit, self.mount.write_back_older(Duration::ZERO)).await
+            == Ok(true)
+            && !self.mount.has_unreported_loss();
         timeout(END_TIMEOUT, self.mount.session.end()).await.ok();
         if is_complete { detached } else { Err(io::Error::other("buffered changes are lost")) }
     }

@@ -10,6 +10,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use synod_fs_client::inode::{InodeError, MAX_CONTENTS_BYTES, Make, Name, Op, Stat, Update};
+use synod_fs_client::staging::StagedContents;
 use synod_fs_client::{Error, File, Path};
 use synod_io::sync::lock;
 use tokio::time::sleep;
@@ -98,15 +99,13 @@ impl Mount {
     async fn send_changes(&self, node: &Node, data: &mut Data, to: Destination) -> Result<Sent> {
         let mut runs = self.change_extents(data, Extents::take);
         let size = node.view().stat.status.size;
-        // A command cannot be fenced, so bytes that are written under a lock go to the disks.
+        // A command cannot be fenced, so bytes that are written under a lock go through a primary.
         if let [(0, bytes)] = &runs[..]
-            && to == Destination::Any
             && data.locks.is_empty()
             && data.upload.is_none()
-            && bytes.len() <= MAX_CONTENTS_BYTES
             && bytes.len() as u64 == size
         {
-            match self.send_update(node, data, Some(bytes.clone())).await? {
+            match self.send_whole(node, data, bytes, to).await? {
                 Err(Error::Inode(InodeError::NoRoom)) => {}
                 sent => {
                     data.is_on_disks = false;
@@ -115,7 +114,7 @@ impl Mount {
             }
         }
         if runs.is_empty() && data.upload.is_none() {
-            return self.send_update(node, data, None).await?.map_err(errno);
+            return self.send_update(node, data, None, None).await?.map_err(errno);
         }
 
         self.send_creation(data).await?;
@@ -139,21 +138,45 @@ impl Mount {
         if data.update == Update::default() && !node.view().are_times_shown {
             return Ok(None);
         }
-        self.send_update(node, data, None).await?.map_err(errno)
+        self.send_update(node, data, None, None).await?.map_err(errno)
     }
 
-    /// Sends the buffered attributes in one command, with the file's creation and these `contents`.
+    /// Gives a file all its bytes in one command. Fails with [`InodeError::NoRoom`] if they must be
+    /// written as usual, for example because the file is not empty at the master.
+    async fn send_whole(
+        &self,
+        node: &Node,
+        data: &Data,
+        bytes: &Bytes,
+        to: Destination,
+    ) -> Result<std::result::Result<Sent, Error>> {
+        if to == Destination::Any && bytes.len() <= MAX_CONTENTS_BYTES {
+            return self.send_update(node, data, Some(bytes.clone()), None).await;
+        }
+
+        // A program that rewrites a file in place would have its bytes written twice.
+        let layout = node.view().stat.status.layout.filter(|_| data.is_from_empty);
+        let Some(layout) = layout else { return Ok(Err(InodeError::NoRoom.into())) };
+        match self.client()?.stage(layout, std::slice::from_ref(bytes)).await {
+            Ok(Some(staged)) => self.send_update(node, data, None, Some(staged)).await,
+            Ok(None) => Ok(Err(InodeError::NoRoom.into())),
+            Err(error) => Ok(Err(error)),
+        }
+    }
+
+    /// Sends the buffered attributes in one command, with the file's creation and its contents.
     async fn send_update(
         &self,
         node: &Node,
         data: &Data,
         contents: Option<Bytes>,
+        staged: Option<StagedContents>,
     ) -> Result<std::result::Result<Sent, Error>> {
         let mut update = data.update.clone();
         update.contents = contents;
         let stat = node.view().stat.clone();
-        let outcome =
-            self.try_perform(self.with_times(node, data.unsent.clone(), update, &stat)).await?;
+        let op = self.with_times(node, data.unsent.clone(), update, &stat);
+        let outcome = self.try_perform_with(op, staged).await?;
         Ok(outcome.map(|outcome| outcome.stats.into_iter().next().map(Box::new)))
     }
 
@@ -257,6 +280,13 @@ impl Mount {
             due.map(|(node, _)| node.clone()).collect()
         };
         join_all(due.iter().map(|node| self.settle(node))).await.iter().all(Result::is_ok)
+    }
+
+    /// Whether a file that is still open has lost changes. Its program may not have noticed that.
+    pub(crate) fn has_unreported_loss(&self) -> bool {
+        let open = Vec::from_iter(lock(&self.open_files).keys().copied());
+        let mut nodes = open.into_iter().filter_map(|id| self.known(id));
+        nodes.any(|node| node.data.try_lock().is_ok_and(|data| data.failure.is_some()))
     }
 
     pub(crate) async fn write_back_by_age(self: Arc<Self>) {

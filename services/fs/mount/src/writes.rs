@@ -38,6 +38,8 @@ pub(crate) struct Data {
     pub(crate) extents: Extents,
     /// Whether the extents are one run of appends, whose offset is only a guess.
     pub(crate) appends: bool,
+    /// Whether the file was empty when the first of the extents was written.
+    pub(crate) is_from_empty: bool,
     pub(crate) allowance: Allowance,
     pub(crate) upload: Option<Upload>,
     /// Keeps the lease between writes.
@@ -72,7 +74,7 @@ impl Data {
 
     /// Frees what only an open file needs.
     pub(crate) fn close(&mut self) {
-        (self.contents, self.file) = (None, None);
+        (self.contents, self.file, self.failure) = (None, None, None);
     }
 }
 
@@ -177,6 +179,9 @@ impl Mount {
         }
 
         self.mark_dirty(node);
+        if data.extents.count() == 0 {
+            data.is_from_empty = size == 0;
+        }
         self.change_extents(data, |extents| extents.insert(write.offset, bytes));
         data.appends = write.appends;
         (data.contents, data.kernel_version, data.update.modified) = (None, None, None);

@@ -48,6 +48,7 @@ impl Op {
             | Self::Link(..)
             | Self::Rename { .. }
             | Self::Undelete { .. }
+            | Self::Stage(_)
             | Self::Pack(_) => false,
         }
     }

@@ -13,6 +13,7 @@ use synod_fs_chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Stamp, Vers
 
 use crate::disks::{DiskCommand, DiskDuty};
 use crate::inode::{InodeError, Op, Outcome, ReservationId};
+use crate::staging::Spare;
 use crate::{Error, Path};
 
 /// The most copies that a file can ask for.
@@ -262,4 +263,7 @@ pub enum Done {
     /// A mount has reserved a directory that the command needs, and is asked to release it. Nothing
     /// was changed. The server proposes the command again.
     Reserved,
+    /// The result of an [`Op::Stage`], and the next spare.
+    #[doc(hidden)]
+    Staged(Result<Box<Outcome>, InodeError>, Option<Box<Spare>>),
 }

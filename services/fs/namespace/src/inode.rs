@@ -346,6 +346,9 @@ pub enum Op {
     Pack(Box<PackOp>),
     /// Like [`EnableObjects`](Self::EnableObjects), and begins the rules of feature level 6 too.
     EnableLevel6,
+    /// Stores staged contents, or asks for a spare. The response is [`Done::Staged`](crate::Done::Staged).
+    #[doc(hidden)]
+    Stage(Box<crate::staging::StageRequest>),
 }
 
 impl Op {
@@ -425,6 +428,9 @@ pub enum InodeQuery {
     Object(Box<ObjectQuery>),
     /// Whether the master follows the rules of feature level 6.
     HasLevel6,
+    /// Whether the master accepts staged contents from the caller.
+    #[doc(hidden)]
+    MayStage,
 }
 
 /// The answer to the [`InodeQuery`] of the same name.
@@ -457,6 +463,9 @@ pub enum InodeAnswer {
     Object(ObjectAnswer),
     /// Whether the master follows them.
     HasLevel6(bool),
+    /// Whether the master accepts them.
+    #[doc(hidden)]
+    MayStage(bool),
 }
 
 /// A file as it is when it is opened.

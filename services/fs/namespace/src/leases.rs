@@ -19,7 +19,7 @@ use crate::inode::Kind;
 use crate::{Done, Error, InodeId, Layout, LeaseRequest, Namespace, Response, Target, placement};
 
 /// Time without a commit after which a lease expires.
-const LEASE_MS: u64 = 60_000;
+pub(crate) const LEASE_MS: u64 = 60_000;
 
 /// A file, and the index of a chunk in it.
 pub(crate) type Slot = (InodeId, u32);
@@ -75,12 +75,19 @@ impl<R: Rules> Namespace<R> {
             Target::Index(index) => index,
             Target::LastFrom(index) => index.max(end_index(inode.size, layout.chunk_bytes)),
         };
+        Ok(Done::Leased(index, self.lease_slot((request.file, index), layout, &request.avoid)?))
+    }
 
+    pub(crate) fn lease_slot(
+        &mut self,
+        slot: Slot,
+        layout: Layout,
+        avoid: &[NodeId],
+    ) -> Result<Box<Lease>, Error> {
         // All writers of a chunk share one lease, so that one primary orders their writes.
-        let slot = (request.file, index);
         if let Some(&handle) = self.writing.get(&slot) {
             if self.grants[&handle].chain.iter().all(|server| self.is_up(*server)) {
-                return Ok(Done::Leased(index, self.describe(handle)));
+                return Ok(self.describe(handle));
             }
             self.revoke(handle);
         }
@@ -91,10 +98,10 @@ impl<R: Rules> Namespace<R> {
             Some(_) | None => self.next_handle(),
         };
         let chunk = Stored { copies: layout.copies, ..self.base(handle, Some(slot)).1 };
-        let chain = placement::for_write(self, &chunk, &request.avoid)?;
+        let chain = placement::for_write(self, &chunk, avoid)?;
         // Verify the remaining copies before the new chain drops a current holder.
         let verify = chunk.holders.iter().any(|holder| !chain.contains(holder));
-        Ok(Done::Leased(index, self.grant(handle, chain, Some(slot), verify)))
+        Ok(self.grant(handle, chain, Some(slot), verify))
     }
 
     /// The leases that are in force.

@@ -24,7 +24,8 @@
 //! [`Op::EnableObjects`](inode::Op::EnableObjects), at feature level 5. `arrivals`, and the rules of
 //! folders and inheritance in [`objects`], start with [`Op::EnableLevel6`](inode::Op::EnableLevel6).
 //!
-//! `handles` keeps the proof that a chunk was deleted, from feature level 7 on.
+//! From feature level 7 on, `handles` keeps the proof that a chunk was deleted, and `staging` stores a
+//! new file with one command.
 //!
 //! Read `command` and `query` first, then `state`, which dispatches to `tree`, `trash`, `leases` and
 //! `ops`.
@@ -66,6 +67,8 @@ mod removals;
 mod repairs;
 mod reports;
 mod sessions;
+#[doc(hidden)]
+pub mod staging;
 mod state;
 mod survey;
 mod trash;

@@ -91,6 +91,10 @@ impl Op {
             Self::Make(_) | Self::MakeAt(..) | Self::Link(..) => FILE_BYTES + self.contents_bytes(),
             Self::Update(..) | Self::UpdateAt(..) => self.contents_bytes(),
             Self::Object(op) => op.max_growth_bytes() + self.contents_bytes(),
+            Self::Stage(_) => {
+                let named = self.object_op().map_or(FILE_BYTES, ObjectOp::max_growth_bytes);
+                named + SLOT_BYTES + CHUNK_BYTES
+            }
             // Packing frees memory, and unpacking is limited by the master's own check.
             Self::EnableObjects | Self::EnableLevel6 | Self::Pack(_) => 0,
             Self::SetAttribute { name, value: Some(value), .. } => name.len() + value.len(),

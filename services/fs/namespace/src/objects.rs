@@ -194,6 +194,9 @@ pub enum ObjectQuery {
     Uploads(Page, u64),
     /// An upload, with all its parts if the flag is set.
     Upload(Key, u64, bool),
+    /// Fails if the key cannot get an object of this size. Needs feature level 7.
+    #[doc(hidden)]
+    Admits(Key, u64),
 }
 
 /// The answer to the [`ObjectQuery`] of the same name.
@@ -210,6 +213,9 @@ pub enum ObjectAnswer {
     Uploads(Vec<(String, Option<Upload>)>, bool),
     /// The upload, and its parts in the order of their numbers.
     Upload(Upload, Vec<Part>),
+    /// The key can get the object.
+    #[doc(hidden)]
+    Admits,
 }
 
 /// An object in a listing.
@@ -331,6 +337,9 @@ impl<R: Rules> Namespace<R> {
             }
             ObjectQuery::Upload(key, id, with_parts) => {
                 self.describe_upload(key, *id, *with_parts)?
+            }
+            ObjectQuery::Admits(key, size) => {
+                self.check_put(key, *size).map(|_| ObjectAnswer::Admits)?
             }
         })
     }

@@ -28,7 +28,10 @@ impl<R: Rules> Namespace<R> {
         if !self.mounts.reserved.is_empty() && self.recall(&self.touched_by_op(&op), reservation) {
             return Done::Reserved;
         }
-        Done::Inode(self.perform(reservation, op).map(Box::new))
+        match op {
+            Op::Stage(request) => self.stage(reservation, *request),
+            op => Done::Inode(self.perform(reservation, op).map(Box::new)),
+        }
     }
 
     /// The inodes whose entries `op` may change, or needs to know completely.
@@ -55,6 +58,10 @@ impl<R: Rules> Namespace<R> {
                 }
                 _ => Vec::new(),
             },
+            Op::Stage(request) => {
+                let op = request.staged.as_ref().map(|staged| staged.destination.clone().into());
+                op.map(|op| self.touched_by_op(&op)).unwrap_or_default()
+            }
             Op::Undelete { to, .. } => self.touched_by(to).into(),
             Op::Update(..)
             | Op::SetAttribute { .. }
@@ -68,7 +75,7 @@ impl<R: Rules> Namespace<R> {
         }
     }
 
-    fn perform(
+    pub(crate) fn perform(
         &mut self,
         reservation: Option<ReservationId>,
         op: Op,
@@ -134,6 +141,7 @@ impl<R: Rules> Namespace<R> {
             }
             Op::Object(op) => self.change_objects(*op)?,
             Op::Pack(op) => self.change_packs(*op).map(|()| Vec::new())?,
+            Op::Stage(_) => unreachable!("`apply_op` takes it, and it is no destination"),
         };
         if let Some(changed_ms) = changed_ms {
             self.change_details(changed[0]).changed_ms = changed_ms;
@@ -178,6 +186,7 @@ impl<R: Rules> Namespace<R> {
             }
             InodeQuery::HasObjects => InodeAnswer::HasObjects(self.has_objects),
             InodeQuery::HasLevel6 => InodeAnswer::HasLevel6(self.has_level_6),
+            InodeQuery::MayStage => InodeAnswer::MayStage(self.has_level_7() && self.has_level_6),
             InodeQuery::Room { subject, .. } => {
                 InodeAnswer::Room(self.room(self.subject(subject)?))
             }

@@ -358,7 +358,10 @@ impl<R: Rules> StateMachine for Namespace<R> {
     fn is_brief_query(&self, query: &Query) -> bool {
         match query {
             Query::Inode(InodeQuery::Object(query)) => {
-                matches!(**query, ObjectQuery::Bucket(_) | ObjectQuery::Get(..))
+                matches!(
+                    **query,
+                    ObjectQuery::Bucket(_) | ObjectQuery::Get(..) | ObjectQuery::Admits(..)
+                )
             }
             Query::Inode(query) => {
                 !matches!(query, InodeQuery::Entries(..) | InodeQuery::Quotas(_))

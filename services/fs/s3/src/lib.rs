@@ -29,6 +29,7 @@ mod acl;
 mod api;
 mod buckets;
 mod checksums;
+mod claims;
 mod cors;
 mod error;
 mod exchange;

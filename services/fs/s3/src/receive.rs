@@ -1,31 +1,32 @@
-//! Receives the contents of an object or a part, checks their digests, and writes them to a draft.
+//! Receives the contents of an object or a part, checks their digests, and makes them durable.
 //!
-//! Next: `Writer` in `client/src/write.rs` for the bytes of a draft, and then `Gateway::store` in
-//! `write.rs`.
+//! Next: `client/src/staging.rs` for contents that arrive quickly, `client/src/write.rs` for a stream,
+//! and then `Gateway::store` in `write.rs`.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};
-use hyper::{HeaderMap, StatusCode};
+use hyper::StatusCode;
+use hyper::header::EXPECT;
 use s3s::crypto::{Checksum as _, Md5};
-use s3s::dto::{ChecksumAlgorithm, StreamingBlob};
-use s3s::header::{X_AMZ_CONTENT_SHA256, X_AMZ_DECODED_CONTENT_LENGTH};
+use s3s::dto::StreamingBlob;
 use s3s::{S3Error, S3Result, StdError, s3_error};
-use synod_fs_client::inode::MAX_CONTENTS_BYTES;
-use synod_fs_client::objects::{Key, ObjectOp};
+use synod_fs_client::inode::{InodeError, MAX_CONTENTS_BYTES, Op, Outcome};
+use synod_fs_client::objects::{Key, ObjectOp, ObjectQuery};
+use synod_fs_client::staging::StagedContents;
 use synod_fs_client::threads::Threads;
-use synod_fs_client::{File, InodeId, Path};
+use synod_fs_client::{Error, File, InodeId, Path, Writer};
 use synod_io::hex;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::timeout;
+use tokio::task::{JoinError, JoinHandle};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::{Call, Gateway};
-use crate::checksums::{Algorithm, Hasher, Sum};
-use crate::error::{custom, translate, unexpected};
+use crate::checksums::{Hasher, Sum};
+use crate::claims::Claims;
+use crate::error::{CommitError, custom, translate, unexpected};
 use crate::meter::Meter;
 
 /// The threads that compute the digests of uploads.
@@ -39,6 +40,15 @@ const PIECES_HELD: usize = 3;
 /// Time after which a piece is written although it is not full. A client that pauses thus holds no
 /// memory, and is not disconnected when others need some.
 const PIECE_TIME: Duration = Duration::from_secs(2);
+/// The further pieces that a stream submits at a time while memory is plentiful. They share their syncs.
+const EXTRA_PIECES: usize = 5;
+/// The longest contents that are staged: a part of MinIO's clients.
+const MAX_STAGED_BYTES: usize = 16 << 20;
+/// The pieces of staged contents. The digests of one are computed while the next is received.
+const STAGED_PIECE_BYTES: usize = 2 << 20;
+/// Time within which contents must follow their first bytes to be staged. A slower client is the
+/// limit itself, and gains more if its pieces are written as they arrive.
+const STAGING_TIME: Duration = Duration::from_millis(100);
 
 /// A file without a name. It is freed when this is dropped, unless it has become an object or a part.
 pub(crate) struct Draft {
@@ -66,6 +76,8 @@ impl Drop for Draft {
 pub(crate) enum Contents {
     /// Bytes that fit in a command.
     Small(Bytes),
+    /// Bytes that the chunk servers have synced. They are kept for the case that the master refuses them.
+    Staged(StagedContents, Vec<Bytes>),
     Draft(Draft),
 }
 
@@ -73,94 +85,6 @@ pub(crate) struct Received {
     pub(crate) contents: Contents,
     pub(crate) etag: String,
     pub(crate) sum: Option<Sum>,
-}
-
-/// The facts that a client states about the contents.
-#[derive(Default)]
-pub(crate) struct Claims {
-    pub(crate) length: Option<u64>,
-    md5: Option<Vec<u8>>,
-    /// The algorithm of the checksum to compute.
-    pub(crate) algorithm: Option<Algorithm>,
-    checksum: Option<String>,
-    /// The trailing header that will have the checksum.
-    trailer: Option<String>,
-}
-
-impl Claims {
-    pub(crate) fn new(
-        call: &Call,
-        length: Option<i64>,
-        md5: Option<&str>,
-        algorithm: Option<&ChecksumAlgorithm>,
-        mut checksums: Vec<(Algorithm, String)>,
-    ) -> S3Result<Self> {
-        let decode = |text| STANDARD.decode(text).ok().filter(|digest| digest.len() == 16);
-        let md5 = md5.map(|text| {
-            decode(text)
-                .ok_or_else(|| s3_error!(InvalidDigest, "Content-MD5 is no MD5 sum in Base64"))
-        });
-        let header = |name| call.headers.get(name).and_then(|value| value.to_str().ok());
-        let trailer = header("x-amz-trailer").map(str::to_ascii_lowercase);
-
-        let names = [
-            algorithm.map(ChecksumAlgorithm::as_str).or(header("x-amz-sdk-checksum-algorithm")),
-            trailer.as_deref().map(|name| name.trim_start_matches("x-amz-checksum-")),
-        ];
-        let mut algorithms =
-            names.into_iter().flatten().map(Algorithm::named).collect::<S3Result<Vec<_>>>()?;
-        algorithms.extend(checksums.iter().map(|(algorithm, _)| *algorithm));
-        algorithms.dedup();
-        if algorithms.len() > 1 {
-            return Err(s3_error!(InvalidRequest, "the request names several kinds of checksum"));
-        }
-        let length = length.or_else(|| decoded_length(&call.headers));
-        Ok(Self {
-            length: length.and_then(|length| length.try_into().ok()),
-            md5: md5.transpose()?,
-            algorithm: algorithms.pop(),
-            checksum: checksums.pop().map(|(_, text)| text),
-            trailer,
-        })
-    }
-
-    fn check(&self, call: &Call, size: u64, md5: &[u8], sum: Option<&Sum>) -> S3Result {
-        if self.length.is_some_and(|length| length != size) {
-            return Err(s3_error!(
-                IncompleteBody,
-                "the body has {size} bytes, which is not its stated length"
-            ));
-        }
-        if self.md5.as_ref().is_some_and(|claimed| claimed != md5) {
-            return Err(s3_error!(BadDigest, "the contents do not match Content-MD5"));
-        }
-
-        // The trailers are known only now, because they follow the body.
-        let trailing = self.trailer.as_ref().map(|name| {
-            let trailers =
-                call.trailers.as_ref().and_then(s3s::TrailingHeaders::take).unwrap_or_default();
-            let value = trailers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
-            value.ok_or_else(|| {
-                s3_error!(IncompleteBody, "the body lacks its trailing header {name}")
-            })
-        });
-        let mut texts = self.checksum.clone().into_iter().chain(trailing.transpose()?);
-        match texts.all(|text| sum.is_some_and(|sum| sum.matches(&text))) {
-            true => Ok(()),
-            false => Err(s3_error!(BadDigest, "the contents do not match their checksum")),
-        }
-    }
-}
-
-/// The length of the contents of an `aws-chunked` body.
-///
-/// The library copies this length only into an existing `Content-Length`, and boto3 sends none over
-/// TLS. Without a length, even a small object would be written to the chunk servers.
-fn decoded_length(headers: &HeaderMap) -> Option<i64> {
-    if !headers.get(X_AMZ_CONTENT_SHA256)?.as_bytes().starts_with(b"STREAMING") {
-        return None;
-    }
-    headers.get(X_AMZ_DECODED_CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
 /// The bytes of a request, with errors in S3's terms.
@@ -192,6 +116,26 @@ impl Digests {
         self.0.update(bytes);
         self.1.iter_mut().for_each(|hasher| hasher.update(bytes));
         self
+    }
+}
+
+/// Computes the digests of pieces in their order, while the caller goes on.
+struct Hashing(JoinHandle<Result<Digests, JoinError>>);
+
+impl Hashing {
+    fn new(digests: Digests) -> Self {
+        Self(tokio::spawn(async { Ok(digests) }))
+    }
+
+    fn with(self, piece: Bytes) -> Self {
+        Self(tokio::spawn(async {
+            let digests = self.0.await??;
+            HASHING.run(move || digests.with(&piece)).await
+        }))
+    }
+
+    async fn finish(self) -> S3Result<Digests> {
+        self.0.await.flatten().map_err(S3Error::internal_error)
     }
 }
 
@@ -236,6 +180,42 @@ impl<S: Stream<Item = S3Result<Bytes>> + Unpin> Pieces<'_, S> {
         Ok(charge.attach(piece.freeze()))
     }
 
+    /// Reads a stream that should have `length` bytes, for as long as it is quick and memory is free.
+    /// Returns the pieces, which are all if the stream has ended.
+    async fn gather(
+        &mut self,
+        length: usize,
+        mut hashing: Hashing,
+    ) -> S3Result<(Vec<Bytes>, Hashing)> {
+        let mut gathered = Vec::new();
+        let mut missing = length;
+        self.has_more().await?;
+        let _working = self.meter.buffers.working();
+        let deadline = Instant::now() + STAGING_TIME;
+
+        // An upload that waited for memory while it holds some could block all others for ever.
+        while missing > 0
+            && Instant::now() < deadline
+            && let wanted = missing.min(STAGED_PIECE_BYTES)
+            && let Some(charge) = self.meter.buffers.try_reserve(wanted)
+        {
+            let mut piece = BytesMut::with_capacity(wanted);
+            timeout_at(deadline, self.fill(&mut piece, wanted)).await.unwrap_or(Ok(()))?;
+            if piece.is_empty() {
+                break;
+            }
+            missing -= piece.len();
+            let piece = charge.attach(piece.freeze());
+            hashing = hashing.with(piece.clone());
+            gathered.push(piece);
+        }
+        if missing == 0 {
+            // The end of the stream follows its last byte, and checks its signature.
+            timeout(PIECE_TIME, self.has_more()).await.unwrap_or(Ok(true))?;
+        }
+        Ok((gathered, hashing))
+    }
+
     /// The next piece, of at most `length` bytes.
     async fn next(&mut self, mut length: usize) -> S3Result<Bytes> {
         assert!(length > 0, "an empty piece would consume no input");
@@ -277,16 +257,54 @@ impl Gateway {
         Ok(Draft { id: stat.status.id, file, gateway: Some(Box::new(self.clone())) })
     }
 
-    /// The contents as a draft.
-    pub(crate) async fn drafted(&self, key: &Key, contents: Contents) -> S3Result<Draft> {
-        match contents {
-            Contents::Draft(draft) => Ok(draft),
-            Contents::Small(bytes) => {
-                let draft = self.draft(key, bytes.len() as u64).await?;
-                draft.file.write(0, bytes).await.map_err(translate)?;
-                Ok(draft)
+    /// Performs the operation that `op` builds for a draft with these contents.
+    pub(crate) async fn perform_with(
+        &self,
+        call: &mut Call,
+        key: &Key,
+        contents: Contents,
+        op: impl Fn(&Call, InodeId) -> S3Result<ObjectOp>,
+    ) -> Result<Outcome, CommitError> {
+        let draft = match contents {
+            Contents::Draft(draft) => draft,
+            Contents::Small(bytes) => self.draft_of(key, vec![bytes]).await?,
+            Contents::Staged(staged, pieces) => {
+                self.may_still_write(&mut call.requester, key).await?;
+                let op = Op::Object(op(call, staged.draft())?.into());
+                match staged.commit(None, op).await {
+                    Err(Error::Inode(InodeError::NoRoom)) => self.draft_of(key, pieces).await?,
+                    outcome => return Ok(outcome?),
+                }
             }
+        };
+
+        // An upload can take long, and the right to write may have been withdrawn meanwhile.
+        self.may_still_write(&mut call.requester, key).await?;
+
+        // After a failure the draft is dropped, and so discarded. That is safe even if the outcome
+        // is unknown: the master does not discard a draft that has become an object.
+        let outcome = self.client.perform(Op::Object(op(call, draft.id)?.into())).await?;
+        draft.keep();
+        Ok(outcome)
+    }
+
+    async fn draft_of(&self, key: &Key, pieces: Vec<Bytes>) -> S3Result<Draft> {
+        let draft = self.draft(key, pieces.iter().map(|piece| piece.len() as u64).sum()).await?;
+        let mut writer = draft.file.writer(0).overlapping(pieces.len());
+        for piece in pieces {
+            self.write_piece(&mut writer, piece).await?;
         }
+        writer.finish().await.map_err(translate)?;
+        Ok(draft)
+    }
+
+    async fn write_piece(&self, writer: &mut Writer, piece: Bytes) -> S3Result {
+        // Excess pieces wait here, because the timeout of a write runs once the writer has it.
+        let _turn = self.writes.clone().acquire_owned().await.ok();
+        writer
+            .write_unbuffered(Bytes::from_owner(Writing { piece, _turn }))
+            .await
+            .map_err(translate)
     }
 
     /// Receives contents that are not yet visible under any key, and checks them against `claims`.
@@ -301,7 +319,6 @@ impl Gateway {
             Pieces { stream, meter: &call.arrival.meter, rest: Bytes::new(), has_ended: false };
         let digests = Digests(Md5::new(), claims.algorithm.map(Hasher::new));
 
-        // Only contents whose stated length fits into one command are held in memory as a whole.
         let stated_bytes = claims.length.map(|length| length as usize);
         let (contents, size, Digests(md5, hasher)) = match stated_bytes {
             Some(length @ ..=MAX_CONTENTS_BYTES) => {
@@ -310,12 +327,17 @@ impl Gateway {
                 let digests = digests.with(&bytes);
                 (Contents::Small(bytes), size, digests)
             }
-            _ => {
+            Some(length @ ..=MAX_STAGED_BYTES)
+                if length <= self.settings.layout().chunk_bytes as usize
+                    && self.client.may_stage().await.map_err(translate)? =>
+            {
                 // A refusal comes before a client that waits for `100 Continue` sends its body.
-                let draft = self.draft(key, claims.length.unwrap_or(0)).await?;
-                let (size, digests) = self.fill(&draft, pieces, digests, claims.length).await?;
-                (Contents::Draft(draft), size, digests)
+                if call.headers.contains_key(EXPECT) {
+                    self.query(ObjectQuery::Admits(key.clone(), length as u64)).await?;
+                }
+                self.stage(key, pieces, Hashing::new(digests), length).await?
             }
+            _ => self.stream(key, Vec::new(), pieces, Hashing::new(digests), stated_bytes).await?,
         };
 
         let md5 = md5.finalize();
@@ -329,25 +351,62 @@ impl Gateway {
         Ok(Received { contents, etag: hex(&md5), sum })
     }
 
-    /// Writes all pieces. Returns their length and their digests.
-    async fn fill(
+    /// Stages the contents if they arrive quickly, and otherwise streams them.
+    async fn stage(
         &self,
-        draft: &Draft,
+        key: &Key,
         mut pieces: Pieces<'_, impl Stream<Item = S3Result<Bytes>> + Unpin>,
-        digests: Digests,
-        length: Option<u64>,
-    ) -> S3Result<(u64, Digests)> {
-        // Large pieces need fewer syncs, but a share of the memory that all transfers use. The
-        // share is held until this function returns.
-        let length = length.map_or(usize::MAX, |length| length as usize);
-        let share = self.memory.try_acquire_many(length.min(PIECES_HELD * PIECE_BYTES) as u32);
-        let piece_bytes = if share.is_ok() { PIECE_BYTES } else { SMALL_PIECE_BYTES };
+        hashing: Hashing,
+        length: usize,
+    ) -> S3Result<(Contents, u64, Digests)> {
+        let Ok(share) = self.memory.try_acquire_many(length as u32) else {
+            return self.stream(key, Vec::new(), pieces, hashing, Some(length)).await;
+        };
+        let (gathered, hashing) = pieces.gather(length, hashing).await?;
+        if pieces.has_ended {
+            let _working = pieces.meter.buffers.working();
+            let _turn = self.writes.acquire().await;
+            let staged = self.client.stage(self.settings.layout(), &gathered).await;
+            if let Some(staged) = staged.map_err(translate)? {
+                let size = gathered.iter().map(|piece| piece.len() as u64).sum();
+                return Ok((Contents::Staged(staged, gathered), size, hashing.finish().await?));
+            }
+        }
+        drop(share);
+        self.stream(key, gathered, pieces, hashing, Some(length)).await
+    }
 
+    /// Writes the `gathered` pieces, which `hashing` has, and then all others to a draft.
+    async fn stream(
+        &self,
+        key: &Key,
+        gathered: Vec<Bytes>,
+        mut pieces: Pieces<'_, impl Stream<Item = S3Result<Bytes>> + Unpin>,
+        mut hashing: Hashing,
+        length: Option<usize>,
+    ) -> S3Result<(Contents, u64, Digests)> {
         // A piece waits for the client only briefly, so any longer delay is that of the file system.
         let _working = pieces.meter.buffers.working();
-        let mut writer = draft.file.writer(0);
+        // A refusal comes before a client that waits for `100 Continue` sends its body.
+        let draft = self.draft(key, length.unwrap_or(0) as u64).await?;
+
+        // Large pieces need fewer syncs, but a share of the memory that all transfers use. The
+        // shares are held until this function returns.
+        let length = length.unwrap_or(usize::MAX);
+        let share = self.memory.try_acquire_many(length.min(PIECES_HELD * PIECE_BYTES) as u32);
+        let piece_bytes = if share.is_ok() { PIECE_BYTES } else { SMALL_PIECE_BYTES };
+        let extra_bytes = length.min(EXTRA_PIECES * PIECE_BYTES);
+        let extra = (self.memory.available_permits() >= 4 * extra_bytes)
+            .then(|| self.memory.try_acquire_many(extra_bytes as u32).ok())
+            .flatten();
+
+        let mut writer =
+            draft.file.writer(0).overlapping(1 + extra.as_ref().map_or(0, |_| EXTRA_PIECES));
         let mut size = 0;
-        let mut hashing = tokio::spawn(async { Ok(digests) });
+        for piece in gathered {
+            size += piece.len();
+            self.write_piece(&mut writer, piece).await?;
+        }
         while pieces.has_more().await? {
             // A body may be longer than it claims, which the caller reports.
             let expected_bytes = length.saturating_sub(size).max(pieces.rest.len());
@@ -355,41 +414,12 @@ impl Gateway {
             size += piece.len();
 
             // The digests of one piece are computed while it is written and the next is received.
-            let digests = hashing.await.flatten().map_err(S3Error::internal_error)?;
-            let hashed = piece.clone();
-            hashing = tokio::spawn(HASHING.run(move || digests.with(&hashed)));
-
-            // Excess pieces wait here, because the timeout of a write runs once the writer has it.
-            let _turn = self.writes.clone().acquire_owned().await.ok();
-            let piece = Bytes::from_owner(Writing { piece, _turn });
-            writer.write_unbuffered(piece).await.map_err(translate)?;
+            hashing = Hashing::new(hashing.finish().await?).with(piece.clone());
+            self.write_piece(&mut writer, piece).await?;
         }
 
         // The draft must be durable on its chunk servers before a command gives it a key.
         writer.finish().await.map_err(translate)?;
-        let digests = hashing.await.flatten().map_err(S3Error::internal_error)?;
-        Ok((size as u64, digests))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use hyper::header::HeaderValue;
-
-    use super::*;
-
-    #[test]
-    fn only_an_aws_chunked_body_has_a_decoded_length() {
-        for (payload, length, expected) in [
-            ("STREAMING-UNSIGNED-PAYLOAD-TRAILER", "5", Some(5)),
-            ("STREAMING-AWS4-HMAC-SHA256-PAYLOAD", "0", Some(0)),
-            ("STREAMING-UNSIGNED-PAYLOAD-TRAILER", "18446744073709551615", None),
-            ("UNSIGNED-PAYLOAD", "5", None),
-        ] {
-            let mut headers = HeaderMap::new();
-            headers.insert(X_AMZ_CONTENT_SHA256, HeaderValue::from_static(payload));
-            headers.insert(X_AMZ_DECODED_CONTENT_LENGTH, HeaderValue::from_static(length));
-            assert_eq!(decoded_length(&headers), expected, "{payload}, {length}");
-        }
+        Ok((Contents::Draft(draft), size as u64, hashing.finish().await?))
     }
 }

@@ -12,10 +12,11 @@ use synod_fs_client::objects::{
 
 use crate::api::{Call, Gateway, owner, timestamp};
 use crate::checksums::{Sum, Sums, claimed, joined_etag, with_sum};
+use crate::claims::Claims;
 use crate::error::{CommitError, translate, unexpected};
 use crate::listing::page_size;
 use crate::metadata::headers;
-use crate::receive::{Claims, Received, body_of};
+use crate::receive::{Received, body_of};
 use crate::write::{first_attributes, source_conditions};
 use crate::{acl, tags};
 
@@ -228,10 +229,10 @@ impl Gateway {
         let Received { contents, etag, sum } = received;
         attributes.insert(ETAG.into(), etag.clone().into());
         Sums::single(sum.clone()).store(&mut attributes);
-        let draft = self.drafted(&key, contents).await?;
-        call.requester.may_use(Kind::Write, &key)?;
-        self.perform(ObjectOp::PutPart(key, upload, number, draft.id, attributes)).await?;
-        draft.keep();
+        let op = |_: &Call, draft| {
+            Ok(ObjectOp::PutPart(key.clone(), upload, number, draft, attributes.clone()))
+        };
+        self.perform_with(call, &key, contents, op).await?;
         Ok((ETag::Strong(etag), sum))
     }
 

@@ -22,10 +22,11 @@ use synod_fs_client::objects::{
 use crate::access::Requester;
 use crate::api::{Call, Gateway, seconds, timestamp};
 use crate::checksums::{Algorithm, Hasher, Sum, Sums, claimed, with_sum};
+use crate::claims::Claims;
 use crate::error::{CommitError, precondition_failed, unexpected};
 use crate::metadata::{Headers, headers};
 use crate::read::Conditions;
-use crate::receive::{Claims, Contents, Received, body_of};
+use crate::receive::{Contents, Received, body_of};
 use crate::screen::unsupported;
 use crate::{acl, forms, tags};
 
@@ -57,6 +58,19 @@ pub(crate) fn conditions(call: &Call) -> S3Result<Vec<Condition>> {
         });
     }
     Ok(conditions)
+}
+
+fn put_op(call: &Call, key: &Key, body: Body, attributes: &Attributes) -> S3Result<ObjectOp> {
+    // The master checks the conditions as it applies the put. A check here would race with other
+    // writers.
+    let put = Put {
+        key: key.clone(),
+        body,
+        owner: call.requester.name(),
+        attributes: attributes.clone(),
+        conditions: conditions(call)?,
+    };
+    Ok(ObjectOp::Put(put.into()))
 }
 
 /// Checks the right to make an object with this ACL, and returns its first attributes.
@@ -115,16 +129,7 @@ impl Gateway {
         // An upload can take long, and the right to write may have been withdrawn meanwhile.
         self.may_still_write(&mut call.requester, key).await?;
 
-        // The master checks the conditions as it applies the put. A check here would race with
-        // other writers.
-        let put = Put {
-            key: key.clone(),
-            body,
-            owner: call.requester.name(),
-            attributes: attributes.clone(),
-            conditions: conditions(call)?,
-        };
-        let op = ObjectOp::Put(put.into());
+        let op = put_op(call, key, body, attributes)?;
         let outcome = self.client.perform(Op::Object(op.into())).await?;
         Ok(outcome.stats.into_iter().next().ok_or_else(unexpected)?)
     }
@@ -188,11 +193,8 @@ impl Gateway {
             }
         }
 
-        // After a failure the draft is dropped, and so discarded. That is safe even if the outcome
-        // is unknown: the master does not discard a draft that has become an object.
-        let draft = self.drafted(key, contents).await?;
-        self.commit(call, key, Body::Draft(draft.id), attributes).await?;
-        draft.keep();
+        let op = |call: &Call, draft| put_op(call, key, Body::Draft(draft), attributes);
+        self.perform_with(call, key, contents, op).await?;
         Ok(())
     }
 

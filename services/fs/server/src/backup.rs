@@ -10,6 +10,7 @@
 mod exposure;
 mod guard;
 mod piece;
+mod replicas;
 mod selection;
 mod tree;
 pub(crate) mod view;
@@ -34,6 +35,7 @@ use tokio::time::{Instant, sleep};
 use crate::{Config, Store};
 use exposure::Exposure;
 use piece::Piece;
+use replicas::StoppedReplicas;
 use selection::Selection;
 use tree::Tree;
 use view::View;
@@ -72,7 +74,9 @@ pub(crate) fn save_stopped<'a>(
         // The copy only reads, and the stamp of each chunk proves that it belongs to this log.
         store.accept_provenance();
         let state = state.state().expect("the file system's log holds its namespace");
-        Ok(walk::save(Tree::Stopped(state, &store), sink).await?)
+        let replicas = StoppedReplicas::new(store)
+            .map_err(|error| format!("{}/journal: {error}", config.dir.display()))?;
+        Ok(walk::save(Tree::Stopped(state, &replicas), sink).await?)
     })
 }
 

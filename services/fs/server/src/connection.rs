@@ -20,15 +20,16 @@ use synod_fs_client::wire::{
     Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, Verdict, within,
 };
 use synod_fs_namespace::disks::DiskQuery;
-use synod_fs_namespace::inode::InodeQuery;
+use synod_fs_namespace::inode::{InodeAnswer, InodeQuery};
 use synod_fs_namespace::objects::ObjectQuery;
-use synod_fs_namespace::{Path, Query};
+use synod_fs_namespace::{Answer, Path, Query};
 use synod_http::{BufferCharge, Buffers, Caller, RequestContext, refuse};
 use synod_net::http::founding;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
-use crate::permit::authorize_by_path;
+use crate::master::Answered;
+use crate::permit::{authorize_by_path, is_unrestricted};
 use crate::server::Node;
 use crate::storage::Visitor;
 
@@ -239,6 +240,13 @@ impl Node {
             (Request::Command(command), Some((master, caller))) => {
                 crate::publishing::audit(caller, &command);
                 to.send(&master.command(command).await).await
+            }
+            // A denial of the first step would leave a line in the audit log for each upload.
+            (Request::Query(Query::Inode(InodeQuery::MayStage)), Some((_, caller)))
+                if !is_unrestricted(caller) =>
+            {
+                let answer: Answered = Ok(Answer::Inode(Ok(InodeAnswer::MayStage(false).into())));
+                to.send(&Ok::<_, Declined>(answer)).await
             }
             (Request::Query(query), Some((master, _))) if is_listing(&query) => {
                 self.list(async { Connection::frame(&master.query(query).await) }, buffers, to)

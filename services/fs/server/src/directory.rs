@@ -1,17 +1,19 @@
 //! The chunk files of one server, on its local file system.
 
+use std::borrow::Borrow;
 use std::fs::{self, File};
 use std::io::IoSlice;
 use std::ops::{DerefMut, Range};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::thread;
 
 use bytes::Bytes;
 use rustix::fs::{fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, pwritev};
 use synod_engine::Sound;
-use synod_fs_chunks::{Chunk, Fault, Handle, MAX_PIECE_BYTES, Medium, Replica};
+use synod_fs_chunks::{Chunk, Fault, Handle, MAX_PIECE_BYTES, Medium, Replica, Stamp};
 use synod_fs_client::wire::fault;
 use synod_fs_core::server::Inventory;
 use synod_fs_core::server::replicas::{Directory, Mode};
@@ -20,12 +22,16 @@ use synod_io::page_cache;
 use synod_io::sync::lock;
 
 use crate::damage::DamageLog;
+use crate::journal::JournalFile;
 
 /// The shortest run that bypasses the page cache: a full piece of a stream. Filling the cache takes
 /// more processor time than all the rest of such a write. Shorter writes stay cached for their readers.
 const MIN_DIRECT_BYTES: usize = MAX_PIECE_BYTES as usize;
 /// The alignment that direct I/O needs on common devices.
 const PAGE_BYTES: usize = 4_096;
+/// The files that are synced at a time, each by a thread with a small stack.
+const PARALLEL_SYNCS: usize = 48;
+const SYNC_STACK_BYTES: usize = 64 << 10;
 
 pub(crate) struct ChunkDirectory {
     pub(crate) path: PathBuf,
@@ -33,9 +39,65 @@ pub(crate) struct ChunkDirectory {
     pub(crate) file: File,
     pub(crate) inventory: Mutex<Inventory>,
     pub(crate) damage: DamageLog,
+    pub(crate) journal: JournalFile,
+    syncs_names_with_files: bool,
+}
+
+/// Whether the sync of a new file makes its name durable too, which POSIX does not promise.
+/// ext4 commits the transaction that made the file, or without a journal syncs its
+/// parent (`fs/ext4/fsync.c` in Linux). In tmpfs, no sync has an effect.
+#[cfg(target_os = "linux")]
+fn syncs_names_with_files(dir: &File) -> bool {
+    rustix::fs::fstatfs(dir).is_ok_and(|system| matches!(system.f_type, 0xef53 | 0x0102_1994))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn syncs_names_with_files(_: &File) -> bool {
+    false
+}
+
+/// Syncs files at the same time, so that the disk serves them with a few flushes in all.
+fn sync_together(files: &[File]) -> Result<(), Fault> {
+    let Some((last, others)) = files.split_last() else { return Ok(()) };
+    thread::scope(|scope| {
+        let threads = Vec::from_iter(others.iter().map(|file| {
+            let builder = thread::Builder::new().stack_size(SYNC_STACK_BYTES);
+            (file, builder.spawn_scoped(scope, || file.sync_data()))
+        }));
+        last.sync_data()?;
+        threads.into_iter().try_for_each(|(file, thread)| match thread {
+            Ok(thread) => thread.join().expect("a sync does not panic"),
+            // The system has no further thread.
+            Err(_) => file.sync_data(),
+        })
+    })
+    .map_err(fault)
 }
 
 impl ChunkDirectory {
+    pub(crate) fn new(path: PathBuf, file: File, inventory: Inventory) -> Self {
+        Self {
+            journal: JournalFile::new(&path),
+            syncs_names_with_files: syncs_names_with_files(&file),
+            inventory: Mutex::new(inventory),
+            damage: DamageLog::default(),
+            path,
+            file,
+        }
+    }
+
+    /// Makes the files of these new chunks durable, with their names. Some may have been deleted.
+    pub(crate) fn sync_chunks(&self, handles: &[Handle]) -> Result<(), Fault> {
+        // `syncfs` would be one call, but would make the log wait for the writes of all other programs.
+        for handles in handles.chunks(PARALLEL_SYNCS) {
+            let files =
+                handles.iter().map(|handle| self.open(*handle, Mode::Write).map(|file| file.0));
+            let files = files.filter(|file| !matches!(file, Err(Fault::Stale)));
+            sync_together(&files.collect::<Result<Vec<_>, _>>()?)?;
+        }
+        self.sync_new_names()
+    }
+
     pub(crate) fn path_of(&self, handle: Handle) -> PathBuf {
         path_in(&self.path, handle)
     }
@@ -114,6 +176,18 @@ impl Directory for ChunkDirectory {
         self.file.sync_all().map_err(fault)
     }
 
+    fn sync_new_names(&self) -> Result<(), Fault> {
+        if self.syncs_names_with_files { Ok(()) } else { self.sync() }
+    }
+
+    fn journal(&self, handle: Handle, stamp: Stamp, contents: &Bytes) -> bool {
+        self.journal.append(handle, stamp, contents)
+    }
+
+    fn settle(&self, handle: Handle) -> Result<(), Fault> {
+        self.journal.settle(handle, self)
+    }
+
     fn found_damage(&self, handle: Handle, fault: &Fault) {
         tracing::warn!(chunk = %handle, %fault, "a chunk cannot be served");
 
@@ -125,20 +199,24 @@ impl Directory for ChunkDirectory {
     }
 }
 
-pub(crate) struct ChunkFile(File);
+pub(crate) struct ChunkFile<F = File>(pub(crate) F);
 
-impl ChunkFile {
+impl<F: Borrow<File>> ChunkFile<F> {
+    fn file(&self) -> &File {
+        self.0.borrow()
+    }
+
     /// Writes past the page cache. Returns `false` if the bytes must be written the usual way.
     fn write_direct(&self, offset: usize, parts: &[Bytes], length: usize) -> Result<bool, Errno> {
         // Not every file system supports direct I/O.
         let Some(direct) = page_cache::DIRECT else { return Ok(false) };
-        let flags = fcntl_getfl(&self.0)?;
-        if fcntl_setfl(&self.0, flags | direct).is_err() {
+        let flags = fcntl_getfl(self.file())?;
+        if fcntl_setfl(self.file(), flags | direct).is_err() {
             return Ok(false);
         }
         let slices: Vec<_> = parts.iter().map(|part| IoSlice::new(part)).collect();
-        let written = pwritev(&self.0, &slices, offset as u64);
-        fcntl_setfl(&self.0, flags)?;
+        let written = pwritev(self.file(), &slices, offset as u64);
+        fcntl_setfl(self.file(), flags)?;
 
         match written {
             // After a short write, the usual way finds the error or completes the write.
@@ -150,11 +228,11 @@ impl ChunkFile {
     }
 }
 
-impl Medium for ChunkFile {
+impl<F: Borrow<File>> Medium for ChunkFile<F> {
     fn read(&self, offset: usize, zeros: &mut [u8]) -> Result<(), Fault> {
         let mut done = 0;
         while done < zeros.len() {
-            match self.0.read_at(&mut zeros[done..], (offset + done) as u64) {
+            match self.file().read_at(&mut zeros[done..], (offset + done) as u64) {
                 Ok(0) => break,
                 Ok(count) => done += count,
                 // A sector that cannot be read has the same cure as one that reads wrong.
@@ -168,7 +246,7 @@ impl Medium for ChunkFile {
     }
 
     fn write(&mut self, offset: usize, bytes: &[u8]) -> Result<(), Fault> {
-        self.0.write_all_at(bytes, offset as u64).map_err(fault)
+        self.file().write_all_at(bytes, offset as u64).map_err(fault)
     }
 
     fn write_run(&mut self, mut offset: usize, parts: &[Bytes]) -> Result<(), Fault> {
@@ -190,7 +268,7 @@ impl Medium for ChunkFile {
     }
 
     fn sync(&mut self) -> Result<(), Fault> {
-        self.0.sync_data().map_err(fault)
+        self.file().sync_data().map_err(fault)
     }
 }
 

@@ -17,6 +17,7 @@
 //! | `push`, `buffer` | forwards data along a chain; the memory for it |
 //! | `rounds` | the primary's rounds, and a replica's part in them |
 //! | `store`, `directory`, `owner`, `founding`, `space` | locks; chunk files; their ownership; the disk reserve |
+//! | `journal`, `yielding` | one sync for many small new chunks; its pauses in favour of the log |
 //! | `heartbeat`, `background`, `audit` | reports to the leader; the scrub; garbage collection and adoption |
 //! | `unaccounted` | reports and releases the chunks that the master has no record of |
 //! | `pace` | slows the periodic tasks down on an idle cluster |
@@ -36,6 +37,7 @@ mod founding;
 mod heartbeat;
 mod indirect;
 mod inquiry;
+mod journal;
 mod levels;
 mod lifecycle;
 mod master;
@@ -58,6 +60,7 @@ mod stalls;
 mod storage;
 mod store;
 mod unaccounted;
+mod yielding;
 
 pub use config::Config;
 #[doc(hidden)]

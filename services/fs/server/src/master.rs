@@ -16,7 +16,7 @@ use synod_consensus::{Outcome, Refusal, Role, StateMachine};
 use synod_engine::NodeId;
 use synod_fs_client::wire::Declined;
 use synod_fs_namespace::disks::{Check, DiskAnswer, DiskCommand, DiskQuery, is_disk};
-use synod_fs_namespace::inode::{InodeAnswer, InodeError, InodeQuery};
+use synod_fs_namespace::inode::{InodeAnswer, InodeError, InodeQuery, Op};
 use synod_fs_namespace::{
     Answer, Command, Done, Drain, Entry, Error, Heartbeat, Namespace, Path, Query, Reports,
     Response, Roster, Survey,
@@ -114,7 +114,9 @@ impl Master {
             Command::Duty(..) | Command::Disk(_, DiskCommand::SkipHandles(_)) => {
                 return Ok(Err(Error::Malformed));
             }
-            Command::Disk(_, DiskCommand::Mount(..)) if !self.await_level(Level::Seven).await? => {
+            Command::Disk(_, DiskCommand::Mount(..)) | Command::Inode(_, _, Op::Stage(_))
+                if !self.await_level(Level::Seven).await? =>
+            {
                 return Err(Declined::Refused("this needs feature level 7".into()));
             }
             Command::Change(..) if self.makes_long_path(&command).await => {
@@ -259,6 +261,10 @@ impl Master {
             }
             Query::Inode(InodeQuery::HasLevel6) => {
                 self.await_level(Level::Six).await?;
+                self.read(query).await
+            }
+            Query::Inode(InodeQuery::MayStage) => {
+                self.await_level(Level::Seven).await?;
                 self.read(query).await
             }
             Query::Inode(InodeQuery::Object(_)) if !self.await_level(Level::Objects).await? => {

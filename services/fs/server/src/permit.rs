@@ -54,6 +54,13 @@ fn require_user(caller: &Caller) -> Result<(), Denial> {
     if caller.is_valid() { Ok(()) } else { may(caller, Kind::Read, &Path::root()) }
 }
 
+fn require_node(caller: &Caller) -> Result<(), Denial> {
+    match caller.is_trusted_as_node() {
+        true => Ok(()),
+        false => Err(caller.deny("this request of the file system is for nodes".into())),
+    }
+}
+
 fn name(path: &Path) -> String {
     format!("{}/", path.as_str().trim_end_matches('/'))
 }
@@ -231,10 +238,7 @@ pub(crate) fn authorize_by_path(caller: &Caller, request: &Request) -> Result<()
 
 /// Like `authorize_by_path`, with the paths of the inodes that the request names by number.
 fn authorize_by(caller: &Caller, request: &Request, locate: Locate<'_>) -> Result<(), Denial> {
-    let require_node = || match caller.is_trusted_as_node() {
-        true => Ok(()),
-        false => Err(caller.deny("this request of the file system is for nodes".into())),
-    };
+    let require_node = || require_node(caller);
     match request {
         Request::Command(Command::Change(_, path, change)) => match change {
             // Either shows the contents under another name.
@@ -261,6 +265,8 @@ fn authorize_by(caller: &Caller, request: &Request, locate: Locate<'_>) -> Resul
         Request::Command(Command::Inode(_, reservation, op)) => {
             authorize_op(caller, op, *reservation, locate)
         }
+        // Staging needs this. With these rights, a caller can make a primary prepare any mutation anyway.
+        Request::Prepare(_) if is_unrestricted(caller) => Ok(()),
         Request::Command(Command::Disk(..))
         | Request::Query(Query::Disk(DiskQuery::Release(_))) => {
             match caller.has(Kind::Admin.on(FS, Names::All)) {

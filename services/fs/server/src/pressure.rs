@@ -13,6 +13,7 @@ use synod_consensus::Refusal;
 use synod_fs_chunks::Handle;
 use synod_fs_client::wire::Declined;
 use synod_fs_namespace::disks::{DiskQuery, is_disk};
+use synod_fs_namespace::inode::Op;
 use synod_fs_namespace::{Command, Error, InodeId, Namespace, Query, Response};
 use synod_io::sync::lock;
 
@@ -116,7 +117,7 @@ impl Pressure {
     pub(crate) fn admit(&self, command: &Command) -> Result<(), Declined> {
         let is_write = match command {
             Command::Lease(_) => !self.is_for_pack(command),
-            Command::Inode(_, _, op) => op.contents_bytes() > 0,
+            Command::Inode(_, _, op) => op.contents_bytes() > 0 || matches!(op, Op::Stage(_)),
             _ => false,
         };
         if is_write && self.is_forcing() { Err(wait()) } else { Ok(()) }

@@ -19,7 +19,7 @@ pub(crate) fn audit(caller: &Caller, command: &Command) {
                 Subject::Path(path) => format!("{:?}", path.as_str()),
                 Subject::Id(id) => format!("inode {}", id.0),
             }),
-        (Op::Object(op), Some(_)) => published_by(op),
+        (op, Some(_)) => op.object_op().and_then(published_by),
         _ => None,
     };
     if let Some(subject) = subject {

@@ -41,9 +41,10 @@ pub(crate) async fn admit_object<'a>(
     master: &'a Master,
     command: &Command,
 ) -> Result<Result<Option<MutexGuard<'a, ()>>, Response>, Declined> {
-    let Command::Inode(_, _, Op::Object(op)) = command else { return Ok(Ok(None)) };
+    let Command::Inode(_, _, op) = command else { return Ok(Ok(None)) };
+    let Some(op) = op.object_op() else { return Ok(Ok(None)) };
     let Uploads { are_limited, turn } = &master.uploads;
-    let turn = match **op {
+    let turn = match op {
         ObjectOp::PutPart(..)
             if master.group.look(Namespace::has_limited_uploads).await.ok_or_else(busy)? =>
         {

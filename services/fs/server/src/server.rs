@@ -195,6 +195,7 @@ impl Node {
         background.spawn(self.clone().send_heartbeats());
         background.spawn(self.clone().audit());
         background.spawn(self.clone().scrub());
+        background.spawn(self.clone().keep_journal());
         background.spawn(self.clone().report_unaccounted());
     }
 
@@ -202,6 +203,10 @@ impl Node {
     pub(crate) async fn finish_requests(&self) {
         self.stopping.send_replace(true);
         drop(timeout(DRAIN, self.connections.acquire_many(MAX_CONNECTIONS)).await);
+
+        // The chunk files of a stopped server then need no journal. It has two halves.
+        let checkpoints = self.on_disk(|store| Ok(store.checkpoint() && store.checkpoint()));
+        drop(timeout(DRAIN, checkpoints).await);
     }
 
     /// A member's copy of the master.

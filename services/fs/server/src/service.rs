@@ -7,6 +7,7 @@ use synod_http::{Hosted, Needs};
 use synod_runtime::{AnySeed, Handle, Oneshot};
 use synod_service::{Base, Front, Offline, Profile, Service, Volume};
 
+use crate::yielding::Yielding;
 use crate::{Config, FileLifecycle, FileServer, Store, console};
 
 /// The file system as a service of a node.
@@ -50,6 +51,13 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
                     || founding.id().is_none() && master.status().log.members.is_empty()
             }
         };
+        if let Some(metrics) = node.io_metrics().filter(|_| store.shares_disk) {
+            let master = master.clone();
+            let others = move || {
+                metrics.log_entries.get().cast_unsigned().saturating_sub(master.status().log.last.0)
+            };
+            store.journal().yield_to(Yielding::new(others));
+        }
         let store = store.in_founding(move || founding.id()).closed_while(is_outsider);
         let server = FileServer::start((cluster, id), address, config, store, master);
         let shown = server.shown().streaming(synod_fs_webhdfs::routes(server.client(), id));

@@ -27,6 +27,7 @@ use crate::Config;
 use crate::damage::DamageLog;
 use crate::directory::ChunkDirectory;
 use crate::founding::{self, Provenance};
+use crate::journal::{self, JournalFile};
 use crate::owner::{self, Claim, Owner};
 use crate::space::{Allowance, HEADER_BYTES, Space};
 
@@ -155,12 +156,7 @@ impl Store {
             recording: Mutex::default(),
             space: Space::new(&path, DiskReserve::new(FreeSpace::default(), reserve_bytes)),
             locks: (0..LOCKS).map(|_| RwLock::default()).collect(),
-            directory: ChunkDirectory {
-                path,
-                file,
-                inventory: Mutex::new(Inventory::new(present)),
-                damage: DamageLog::default(),
-            },
+            directory: ChunkDirectory::new(path, file, Inventory::new(present)),
         })
     }
 
@@ -196,7 +192,8 @@ impl Store {
         }
     }
 
-    /// Makes the directory private, records its `owner` if given, and deletes incomplete copies.
+    /// Makes the directory private, records its `owner` if given, deletes incomplete copies, and
+    /// replays the journal.
     pub(crate) fn take_over(&self, owner: Option<Owner>) -> io::Result<()> {
         let ChunkDirectory { path, file, .. } = &self.directory;
         let mode = file.metadata()?.mode();
@@ -218,6 +215,7 @@ impl Store {
         for handle in list(path, "fetched")? {
             fs::remove_file(path.join(format!("{}.fetched", handle?)))?;
         }
+        self.journal().recover(&self.directory);
         file.sync_all()?;
         synod_io::file::sync_dir(&path.join(".."))
     }
@@ -363,6 +361,29 @@ impl Store {
             self.directory.damage.add(&self.directory.path_of(mutation.handle));
         }
         prepared
+    }
+
+    pub(crate) fn journal(&self) -> &JournalFile {
+        &self.directory.journal
+    }
+
+    #[cfg(test)]
+    pub(crate) fn directory(&self) -> &ChunkDirectory {
+        &self.directory
+    }
+
+    /// Makes the journal, if the disk has plenty of room.
+    pub(crate) fn create_journal(&self) -> Result<(), Fault> {
+        self.probe()?;
+        if self.space.measure()?.available_bytes >= journal::MIN_ROOM_BYTES {
+            self.journal().create(&self.directory);
+        }
+        Ok(())
+    }
+
+    /// Frees a half of the journal. Returns whether records are left.
+    pub(crate) fn checkpoint(&self) -> bool {
+        self.journal().checkpoint(&self.directory)
     }
 
     /// Deletes replicas, except those that a lease after `horizon` has written.

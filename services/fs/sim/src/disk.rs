@@ -32,6 +32,7 @@ pub(crate) struct Disk {
     files: Files,
     /// The directory as of its last sync.
     durable_files: Files,
+    journal: Rc<RefCell<Contents>>,
     /// Whether the server is about to crash. No sync finishes any more.
     pub(crate) loses_power: bool,
 }
@@ -83,7 +84,8 @@ impl Disk {
             (*handle, Rc::new(RefCell::clone(file)))
         };
         let files: Files = self.files.iter().map(copy).collect();
-        Self { durable_files: files.clone(), files, loses_power: false }
+        let journal = Rc::new(RefCell::clone(&self.journal));
+        Self { durable_files: files.clone(), files, journal, loses_power: false }
     }
 
     /// Loses the unsynced changes of names or keeps them. Of each file's unsynced bytes, none, some
@@ -93,7 +95,7 @@ impl Disk {
             self.files.clone_from(&self.durable_files);
         }
         (self.durable_files, self.loses_power) = (self.files.clone(), false);
-        for file in self.files.values() {
+        for file in self.files.values().chain([&self.journal]) {
             let Contents { cached, durable } = &mut *file.borrow_mut();
             if cached == durable {
                 continue;
@@ -126,6 +128,10 @@ impl Disk {
                 cached[offset] = *byte;
             }
         }
+    }
+
+    pub(crate) fn journal(&self) -> ChunkFile {
+        ChunkFile { contents: self.journal.clone(), loses_power: self.loses_power }
     }
 
     fn open(&self, handle: Handle) -> Result<ChunkFile, Fault> {
@@ -213,6 +219,18 @@ impl Directory for ChunkServer {
             return Err(power_failure());
         }
         disk.durable_files.clone_from(&disk.files);
+        Ok(())
+    }
+
+    fn journal(&self, handle: Handle, stamp: Stamp, contents: &Bytes) -> bool {
+        self.world.wants_level_7 && self.append_to_journal(handle, stamp, contents)
+    }
+
+    fn settle(&self, handle: Handle) -> Result<(), Fault> {
+        if self.journal.borrow().is_unsynced(handle) {
+            self.sync_chunks(&[handle])?;
+            self.journal.borrow_mut().synced(handle);
+        }
         Ok(())
     }
 

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use synod_fs_chunks::{Position, RequestId};
 use synod_fs_core::Error;
 use synod_fs_core::client::Sessions;
+use synod_fs_core::client::staging::Spares;
 use synod_fs_core::client::write::{LeaseCache, Piece};
+use synod_fs_namespace::disks::DiskCommand;
 use synod_fs_namespace::inode::{Op, Outcome, Update};
 use synod_fs_namespace::{
     Access, Answer, Change, Command, Done, InodeId, Layout, Query, Response, Target,
@@ -28,6 +30,7 @@ pub(crate) struct Editor {
     pub(crate) world: Rc<World>,
     pub(crate) client: Client,
     sessions: Sessions,
+    pub(crate) spares: Spares,
 }
 
 /// A file with its expected contents.
@@ -47,6 +50,10 @@ impl World {
         if self.wants_objects {
             editor.make_bucket().await;
             self.tasks.spawn(None, self.clone().pack_files());
+        }
+        if self.wants_level_7 {
+            // A refusal only leaves this run without staging.
+            drop(editor.command(|id| Command::Disk(id, DiskCommand::SkipHandles(0))).await);
         }
         let mut file = editor.create().await;
         while !self.is_calm.get() {
@@ -82,6 +89,7 @@ impl Editor {
             world: world.clone(),
             client: Client::new(world, None, TIMEOUT),
             sessions: Sessions::default(),
+            spares: Spares::default(),
         }
     }
 
@@ -95,7 +103,7 @@ impl Editor {
     }
 
     /// Repeats a command until the master has answered.
-    async fn command(&mut self, command: impl FnOnce(RequestId) -> Command) -> Response {
+    pub(crate) async fn command(&mut self, command: impl FnOnce(RequestId) -> Command) -> Response {
         let id = self.sessions.begin(|| self.world.next_number().into());
         let command = command(id);
         loop {
@@ -137,7 +145,16 @@ impl Editor {
         file.contents.clear();
         let contents =
             cell(self.world.next_number()).repeat(1 + self.world.below(CELLS.into()) as usize);
-        if self.update(file.id, |update| update.contents = Some(contents.clone().into())).await {
+        let id = file.id;
+        let is_stored = match self.world.wants_level_7 && self.world.below(3) > 0 {
+            true => {
+                self.stage(&contents, |_| Op::Update(id.into(), Box::default())).await.is_some()
+            }
+            false => {
+                self.update(id, |update| update.contents = Some(contents.clone().into())).await
+            }
+        };
+        if is_stored {
             file.contents = contents;
         }
     }

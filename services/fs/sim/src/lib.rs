@@ -21,6 +21,7 @@ mod client;
 mod disk;
 mod editor;
 mod faults;
+mod journal;
 mod lab;
 mod master;
 mod network;
@@ -30,6 +31,7 @@ mod packer;
 mod scale;
 mod scheduler;
 mod server;
+mod staging;
 #[cfg(test)]
 mod tests;
 mod trial;

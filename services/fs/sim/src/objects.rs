@@ -90,14 +90,18 @@ impl Editor {
             Some(_) => Condition::Exists,
             None => Condition::Absent,
         };
-        let put = Put {
-            key: key(),
-            body,
-            owner: String::new(),
-            attributes: Attributes::new(),
-            conditions: vec![condition],
+        let put = |body| {
+            let attributes = Attributes::new();
+            let conditions = vec![condition];
+            let put = Put { key: key(), body, owner: String::new(), attributes, conditions };
+            op(ObjectOp::Put(put.into()))
         };
-        let stored = self.perform(op(ObjectOp::Put(put.into()))).await;
+        let stored = match body {
+            Body::Bytes(_, bytes) if self.world.wants_level_7 && self.world.below(3) > 0 => {
+                self.stage(&bytes, |draft| put(Body::Draft(draft))).await
+            }
+            body => self.perform(put(body)).await,
+        };
         self.world.cover(is_due_to_fail, "condition failed");
         let Some(stored) = stored else { return };
         let detail = || "a put that required a free key has replaced an object".into();

@@ -11,6 +11,7 @@ use synod_engine::NodeId;
 use synod_fs_chunks::{Fault, Handle, Lease, Mutation, Stamp, Write, WriteError};
 use synod_fs_core::Error;
 use synod_fs_core::server::audit::{self, Audit};
+use synod_fs_core::server::journal::Journal;
 use synod_fs_core::server::prepare::{self, Preparation};
 use synod_fs_core::server::primaries::{self, Primaries};
 use synod_fs_core::server::scrub::{self, Pace, Scrub};
@@ -20,6 +21,7 @@ use synod_fs_namespace::{Answer, Command, Done, Heartbeat, Holdings, Query, Serv
 
 use crate::client::Client;
 use crate::disk::SIZES;
+use crate::journal::SHAPE;
 use crate::master::Indirect;
 use crate::network::Label;
 use crate::scheduler::Slot;
@@ -49,6 +51,7 @@ pub(crate) struct ChunkServer {
     pub(crate) id: NodeId,
     pub(crate) world: Rc<World>,
     pub(crate) inventory: RefCell<Inventory>,
+    pub(crate) journal: RefCell<Journal>,
     client: Client,
     buffers: RefCell<Buffers>,
     primaries: RefCell<Primaries<Waiter>>,
@@ -68,6 +71,16 @@ pub(crate) async fn push(
     reply.map_err(|fault| WriteError::Server(first, fault))?
 }
 
+/// Has the server `id` prepare a mutation.
+pub(crate) async fn prepare_on(
+    world: &Rc<World>,
+    id: NodeId,
+    mutation: Mutation,
+) -> Result<(), Fault> {
+    let label = world.label("prepare", mutation.handle);
+    world.call_server(id, label, PREPARE_TIMEOUT, |server| server.prepare(mutation)).await?
+}
+
 impl ChunkServer {
     /// Starts the server, unless it is running.
     pub(crate) fn start(world: &Rc<World>, id: NodeId) {
@@ -75,14 +88,20 @@ impl ChunkServer {
             return;
         }
         world.log(format_args!("s{} starts", id.0));
+        let seed = world.next_number().into();
         let server = Rc::new(Self {
             id,
             world: world.clone(),
             inventory: RefCell::new(Inventory::new(world.disks.borrow()[&id].handles().collect())),
             client: Client::new(world, Some(id), MASTER_TIMEOUT),
             buffers: RefCell::default(),
-            primaries: RefCell::new(Primaries::new(id, SIZES, world.next_number().into())),
+            primaries: RefCell::new(Primaries::new(id, SIZES, seed)),
+            journal: RefCell::new(Journal::new(SHAPE, seed)),
         });
+        if world.wants_level_7 {
+            server.replay_journal();
+            world.tasks.spawn(Some(id), server.clone().make_checkpoints());
+        }
         world.tasks.spawn(Some(id), server.clone().send_heartbeats());
         world.tasks.spawn(Some(id), server.clone().audit());
         world.tasks.spawn(Some(id), server.clone().scrub());
@@ -229,10 +248,7 @@ impl ChunkServer {
         if id == self.id {
             return self.prepare(mutation).await;
         }
-        let label = self.world.label("prepare", mutation.handle);
-        self.world
-            .call_server(id, label, PREPARE_TIMEOUT, |server| server.prepare(mutation))
-            .await?
+        prepare_on(&self.world, id, mutation).await
     }
 
     async fn prepare(self: Rc<Self>, mutation: Mutation) -> Result<(), Fault> {

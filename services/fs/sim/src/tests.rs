@@ -103,6 +103,12 @@ fn a_write_acknowledged_before_its_sync_is_found() {
 }
 
 #[test]
+#[ignore = "ci: computes for several seconds"]
+fn a_checkpoint_that_frees_the_only_durable_copy_is_found() {
+    finds("checkpoint_syncs_chunks", "is lost");
+}
+
+#[test]
 #[ignore = "long: computes for most of a minute"]
 fn cut_bytes_that_return_are_found() {
     finds("cut_bytes_stay_cut", "An Edited File Reads As Written");

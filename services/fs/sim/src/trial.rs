@@ -59,6 +59,10 @@ pub const POINTS: &[&str] = &[
     "object undeleted",
     "object copied",
     "condition failed",
+    "staged contents committed",
+    "spare refused",
+    "chunk restored from the journal",
+    "journal full",
 ];
 
 /// Time after the last fault within which all damage must be repaired.

@@ -30,6 +30,8 @@ pub(crate) struct World {
     pub(crate) wants_objects: bool,
     /// Whether such a run goes on to feature level 6.
     pub(crate) wants_level_6: bool,
+    /// Whether such a run has the staging and the journals of feature level 7.
+    pub(crate) wants_level_7: bool,
     /// Whether faults and new work have stopped.
     pub(crate) is_calm: Cell<bool>,
     pub(crate) tasks: Scheduler,
@@ -70,6 +72,7 @@ impl World {
             mix: plan.mix.clone(),
             wants_objects: !plan.seed.is_multiple_of(3),
             wants_level_6: plan.seed.is_multiple_of(2),
+            wants_level_7: plan.seed % 3 == 1 && stage.is_none(),
             is_calm: Cell::new(false),
             tasks: Scheduler::default(),
             network: RefCell::default(),

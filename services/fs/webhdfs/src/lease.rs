@@ -79,6 +79,13 @@ impl Call {
         // The request's future is dropped when the client disconnects, but the cleanup must run.
         let task = tokio::spawn(async move {
             let _permit = permit;
+            let write = match write {
+                Write::Create(creation, body) => match call.upload_whole(&creation, body).await? {
+                    Some(body) => Write::Create(creation, body),
+                    None => return Ok(()),
+                },
+                write => write,
+            };
             let mut lease = call.begin_lease().await?;
             let result = match write {
                 Write::Create(creation, body) => call.upload_new(&mut lease, creation, body).await,

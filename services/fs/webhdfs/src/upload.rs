@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use axum::BoxError;
-use axum::body::Body;
-use futures_util::StreamExt;
-use synod_fs_client::inode::{InodeError, Kind, Make, Owner};
+use axum::body::{Body, Bytes};
+use futures_util::{StreamExt, stream};
+use synod_fs_client::inode::{InodeError, Kind, Make, Op, Owner};
+use synod_fs_client::staging;
 use synod_fs_client::{Access, Change, Client, Error, File, Layout, Path, Refusal, check_visible};
 use synod_io::random;
 use tokio::time::timeout;
@@ -16,6 +17,8 @@ use crate::{Call, Exception, Reply, empty};
 
 /// Maximum pause within an upload. Hadoop keeps an upload open while its task computes.
 const SILENCE: Duration = Duration::from_secs(600);
+/// Time within which a body must arrive to be stored at once. A slower one is written as it arrives.
+const WHOLE_TIME: Duration = Duration::from_millis(50);
 
 /// The values of `createflag` that are honoured. The last three ask for what every upload does.
 const CREATE_FLAGS: [&str; 6] =
@@ -28,6 +31,17 @@ pub(crate) struct Creation {
     /// Whether a file of this name goes to the trash.
     replace: bool,
     make_parents: bool,
+}
+
+impl Creation {
+    fn make(&self, path: &Path) -> Make {
+        let mut make = Make::new(path, Kind::File);
+        make.layout = self.layout;
+        make.replace = self.replace;
+        make.update.mode = Some(self.access.mode);
+        make.update.owner = Some(Owner { name: self.access.owner.clone(), id: None });
+        make
+    }
 }
 
 impl Call {
@@ -86,6 +100,43 @@ impl Call {
         if parent.is_directory() { Ok(()) } else { Err(Refusal::NotADirectory.into()) }
     }
 
+    /// Makes a short file together with its contents, which needs no lock. Returns the body if it must
+    /// be uploaded as usual.
+    pub(crate) async fn upload_whole(
+        &self,
+        creation: &Creation,
+        body: Body,
+    ) -> Result<Option<Body>, Exception> {
+        let mut rest = body.into_data_stream().fuse();
+        let mut bytes = Vec::new();
+        let mut failure = None;
+        let receive = async {
+            while bytes.len() <= staging::MAX_BYTES && failure.is_none() {
+                match rest.next().await {
+                    Some(Ok(piece)) => bytes.extend_from_slice(&piece),
+                    Some(Err(error)) => failure = Some(Err(error)),
+                    None => return true,
+                }
+            }
+            false
+        };
+        let is_whole = timeout(WHOLE_TIME, receive).await == Ok(true);
+        let bytes = Bytes::from(bytes);
+
+        if is_whole {
+            let op = Op::Make(creation.make(&self.path).into());
+            match self.client.perform_staged(None, op, creation.layout, bytes.clone()).await {
+                Ok(_) => return Ok(None),
+                // Nothing was changed. The usual way makes the parents, or reports the refusal.
+                Err(Error::Inode(_) | Error::Refused(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(Some(Body::from_stream(
+            stream::iter([Ok(bytes)].into_iter().chain(failure)).chain(rest),
+        )))
+    }
+
     pub(crate) async fn upload_new(
         &self,
         lease: &mut Lease,
@@ -109,14 +160,12 @@ impl Call {
 
     /// Makes the file and locks it in one step.
     async fn make(&self, lease: &mut Lease, creation: Creation) -> Result<File, Exception> {
+        let mut make = creation.make(&self.path);
         let Creation { access, layout, replace, make_parents } = creation;
         let Some(lock) = lease.lock() else {
             return Ok(self.client.create_as(&self.path, layout, access, replace).await?);
         };
-        let mut make = Make::new(&self.path, Kind::File);
-        (make.layout, make.replace, make.lock) = (layout, replace, Some(lock));
-        make.update.mode = Some(access.mode);
-        make.update.owner = Some(Owner { name: access.owner.clone(), id: None });
+        make.lock = Some(lock);
         let stat = match self.client.make(make.clone()).await {
             Err(Error::Refused(Refusal::NotFound)) if make_parents => {
                 let parents = Change::MakeDirectory(Access::new(&access.owner, 0o755));

@@ -44,6 +44,19 @@ pub trait Directory {
     fn remove(&self, handle: Handle);
     /// Makes the names of the files durable.
     fn sync(&self) -> Result<(), Fault>;
+    /// Like `sync`, if all new files have been synced. Some file systems have then nothing left to do.
+    fn sync_new_names(&self) -> Result<(), Fault> {
+        self.sync()
+    }
+    /// Makes the first state of a chunk durable in the [journal](super::journal). Returns `false` if
+    /// its file must be synced instead.
+    fn journal(&self, _handle: Handle, _stamp: Stamp, _contents: &Bytes) -> bool {
+        false
+    }
+    /// Makes the file of a chunk and its name durable, if the chunk is journaled.
+    fn settle(&self, _handle: Handle) -> Result<(), Fault> {
+        Ok(())
+    }
     /// Called when a replica is newly found to be damaged, stale or missing.
     fn found_damage(&self, handle: Handle, fault: &Fault);
 }
@@ -91,10 +104,13 @@ pub fn prepare(
     fetched: Option<Bytes>,
 ) -> Result<(), Fault> {
     let handle = mutation.handle;
+    directory.settle(handle)?;
     let is_new = mutation.base.stamp == Stamp::default() || fetched.is_some();
-    if is_new {
-        directory.inventory().present.insert(handle);
+    let had_no_file = is_new && directory.inventory().present.insert(handle);
+    if had_no_file && fetched.is_none() {
+        return create(directory, mutation, edits);
     }
+
     if let Some(contents) = fetched {
         install(directory, mutation, contents)?;
     }
@@ -108,6 +124,66 @@ pub fn prepare(
         directory.inventory().damaged.remove(&handle);
     }
     prepared
+}
+
+/// Makes the first mutation of a chunk durable, in a new file.
+fn create(
+    directory: &impl Directory,
+    mutation: &Mutation,
+    edits: &[(u32, Bytes)],
+) -> Result<(), Fault> {
+    let Mutation { handle, stamp, .. } = *mutation;
+    let mut file = directory.open(handle, Mode::Create)?;
+    Replica::open(Unsynced(&mut file), directory.rules())?.prepare(mutation, edits)?;
+
+    let is_journaled = || matches!(edits, [(0, bytes)] if directory.journal(handle, stamp, bytes));
+    if directory.rules().mutation_is_synced() && !is_journaled() {
+        file.sync()?;
+        directory.sync_new_names()?;
+    }
+    directory.inventory().damaged.remove(&handle);
+    Ok(())
+}
+
+/// Writes the first state of a chunk again, without a sync, unless the replica has gone on from it.
+pub(super) fn restore(
+    directory: &impl Directory,
+    handle: Handle,
+    stamp: Stamp,
+    contents: Bytes,
+) -> Result<(), Fault> {
+    directory.inventory().present.insert(handle);
+    let mut file = directory.open(handle, Mode::Create)?;
+    let [_, newest] = Replica::open(Unsynced(&mut file), directory.rules())?.stamps();
+    if newest != stamp && !newest.precedes(stamp) {
+        return Ok(());
+    }
+    // A file that reads well may be only in the cache, after a write to the disk has failed.
+    Replica::create(Unsynced(&mut file), directory.rules(), stamp, contents)
+}
+
+/// A file whose sync is left to the caller.
+struct Unsynced<'a, M>(&'a mut M);
+
+impl<M: Medium> Medium for Unsynced<'_, M> {
+    const BLOCK_BYTES: usize = M::BLOCK_BYTES;
+    const BLOCKS: usize = M::BLOCKS;
+
+    fn read(&self, offset: usize, zeros: &mut [u8]) -> Result<(), Fault> {
+        self.0.read(offset, zeros)
+    }
+
+    fn write(&mut self, offset: usize, bytes: &[u8]) -> Result<(), Fault> {
+        self.0.write(offset, bytes)
+    }
+
+    fn write_run(&mut self, offset: usize, parts: &[Bytes]) -> Result<(), Fault> {
+        self.0.write_run(offset, parts)
+    }
+
+    fn sync(&mut self) -> Result<(), Fault> {
+        Ok(())
+    }
 }
 
 /// Deletes a replica, unless a lease after `horizon` has written it.

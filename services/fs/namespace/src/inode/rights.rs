@@ -102,9 +102,11 @@ impl Op {
             Self::Renew(_) => vec![(Right::Read, Path::root())],
             Self::Release => writing(Path::root()),
             // These operations name drafts and other files by number.
-            Self::EnableObjects | Self::EnableLevel6 | Self::Object(_) | Self::Pack(_) => {
-                owning(Path::root())
-            }
+            Self::EnableObjects
+            | Self::EnableLevel6
+            | Self::Object(_)
+            | Self::Pack(_)
+            | Self::Stage(_) => owning(Path::root()),
         }
     }
 
@@ -131,7 +133,7 @@ impl InodeQuery {
     #[must_use]
     pub fn subject_by(&self, locate: Locate<'_>) -> Option<Path> {
         match self {
-            Self::IsExtended | Self::HasObjects | Self::HasLevel6 => None,
+            Self::IsExtended | Self::HasObjects | Self::HasLevel6 | Self::MayStage => None,
             Self::Lookup(name) => Some(name.scope_by(locate)),
             Self::Stat(subject)
             | Self::Open(subject)

@@ -85,7 +85,7 @@ impl<R: Rules> Namespace<R> {
         Ok(vec![id])
     }
 
-    pub(super) fn add_nameless(&mut self, layout: Layout) -> InodeId {
+    pub(crate) fn add_nameless(&mut self, layout: Layout) -> InodeId {
         let id = InodeId(self.next_number());
         let access = self.intern(Access::new("synod", 0o644));
         self.put_inode(id, Inode::new(Some(layout), access, self.counters.now_ms));

@@ -11,9 +11,10 @@ use synod_fs_client::{Chunk, Error, InodeId, Path, Refusal, Status};
 use synod_fs_namespace::{Answer, Namespace, PAGE, Query};
 
 use super::piece::Piece;
+use super::replicas::StoppedReplicas;
 use super::view::View;
 use super::{Done, Files};
-use crate::{Store, indirect};
+use crate::indirect;
 
 #[derive(Clone, Copy)]
 pub(super) enum Tree<'a> {
@@ -21,7 +22,7 @@ pub(super) enum Tree<'a> {
     /// A snapshot below feature level 3. It is read by path, since older nodes know no other way.
     PlainSnapshot(&'a Files),
     View(&'a Files, &'a View),
-    Stopped(&'a Namespace, &'a Store),
+    Stopped(&'a Namespace, &'a StoppedReplicas),
 }
 
 /// A file or directory in a tree.
@@ -157,7 +158,7 @@ impl Tree<'_> {
     }
 }
 
-fn read_stored(state: &Namespace, store: &Store, extent: &Extent) -> Done<Bytes> {
+fn read_stored(state: &Namespace, store: &StoppedReplicas, extent: &Extent) -> Done<Bytes> {
     let Extent { chunk, chunk_offset, range } = extent;
     let start = (range.start - chunk_offset) as u32;
     let end = (range.end - chunk_offset) as u32;

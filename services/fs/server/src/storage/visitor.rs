@@ -80,7 +80,11 @@ impl Visitor {
     ) -> Result<Verdict, Error> {
         let is_for_clients = matches!(
             request,
-            Request::Read(..) | Request::Push(_) | Request::Write(..) | Request::DiskSpace
+            Request::Read(..)
+                | Request::Push(_)
+                | Request::Write(..)
+                | Request::Prepare(_)
+                | Request::DiskSpace
         );
         if self.is_node() || is_for_clients && self.is_unrestricted() {
             return Ok(Verdict::Allowed);

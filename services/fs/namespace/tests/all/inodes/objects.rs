@@ -1,6 +1,7 @@
 //! Feature level 5: objects, packs, quotas, and the undoing of `rm -rf`.
 
 mod facts;
+mod staging;
 
 use std::collections::BTreeSet;
 
