@@ -71,6 +71,8 @@ class Cluster:
         self.process = subprocess.Popen(up, stdout=pipe, text=True, start_new_session=True)
         for line in lines_within(self.process.stdout, 60):
             event = json.loads(line)
+            if "event" not in event:
+                raise SystemExit(f"{' '.join(up)} failed: {line}")
             if event["event"] == "started":
                 self.nodes = event["nodes"]
             if event["event"] == "ready":
