@@ -54,7 +54,8 @@ pub enum Outcome {
     Row(Row),
     /// A row's version vector.
     Clock(Clock),
-    /// A page of rows.
+    /// A page of rows. If it ends at the first address, it is the row of a `Write` that is not durable
+    /// yet, and a second outcome follows.
     Rows(Vec<(Address, Row)>, Address),
     /// A page of checksums.
     Checksums(Vec<u64>, Address),
@@ -69,7 +70,8 @@ pub enum Outcome {
     },
 }
 
-/// Jobs that share one sync. A batch is the engine's task, and only one runs at a time.
+/// Jobs that share one sync. A batch is the engine's task. Only one runs at a time, but earlier ones
+/// may still wait for their sync.
 #[derive(Clone, Debug)]
 pub struct Batch {
     pub(crate) layout: Arc<Layout>,
@@ -90,10 +92,12 @@ impl Batch {
     }
 }
 
-/// The result of a batch. All its changes are durable.
+/// The result of a batch. Unless it is a preview, all its changes are durable when the engine gets it.
 #[derive(Clone, Debug)]
 pub struct Done {
-    pub(crate) outcomes: Vec<Outcome>,
+    pub(crate) stage: Stage,
+    /// The outcome of each job. `None` if the job is answered only in the other stage.
+    pub(crate) outcomes: Vec<Option<Outcome>>,
     pub(crate) layout: Arc<Layout>,
     pub(crate) holdings: Holdings,
     /// Whether the replica has background work and wants another batch, even an empty one.
@@ -103,6 +107,40 @@ pub struct Done {
     pub(crate) next_deadline_ms: Option<u64>,
     /// The gaps of a salvage, which other nodes must fill before the round ends.
     pub(crate) gaps: Vec<Gap>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Stage {
+    /// The batch has run. Outcomes of `held_bytes` wait for its sync.
+    Preview { held_bytes: usize },
+    /// The outcomes at the positions `early` need not wait for the sync.
+    Final { early: Vec<usize> },
+}
+
+impl Done {
+    /// Splits off the outcomes that need no sync, as a first output of the same task. It also lets the
+    /// engine start the next batch.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_preview(&mut self) -> Self {
+        let Stage::Final { early } = &mut self.stage else {
+            unreachable!("a preview has no preview")
+        };
+        let mut outcomes = alloc::vec![None; self.outcomes.len()];
+        for position in early.drain(..) {
+            outcomes[position] = match self.outcomes[position].take() {
+                Some(Outcome::Row(row)) => {
+                    self.outcomes[position] = Some(Outcome::Stored);
+                    Some(Outcome::Rows([(Address::FIRST, row)].into(), Address::FIRST))
+                }
+                outcome => outcome,
+            };
+        }
+
+        let held_bytes = self.outcomes.iter().flatten().map(Outcome::size_bytes).sum();
+        let stage = Stage::Preview { held_bytes };
+        Self { stage, outcomes, layout: self.layout.clone(), gaps: Vec::new(), ..*self }
+    }
 }
 
 /// A replica's incarnation and row counts.
@@ -169,6 +207,14 @@ impl Job {
 }
 
 impl Outcome {
+    /// The row of a `Write` whose author has yet to sync it.
+    pub(crate) fn unsynced_row(&self) -> Option<&Row> {
+        match self {
+            Self::Rows(rows, until) if *until == Address::FIRST => rows.first().map(|(_, row)| row),
+            _ => None,
+        }
+    }
+
     pub(crate) fn size_bytes(&self) -> usize {
         match self {
             Self::Row(row) => row.size_bytes(),

@@ -21,7 +21,7 @@
 //! |---|---|---|---|
 //! | `Hello` | every node | every other | the sender's ring, clock and repair progress |
 //! | `Ask` | any node | a replica | run this job, if the replica's ring has this epoch |
-//! | `Reply` | the replica | the requester | the job's outcome, which is durable |
+//! | `Reply` | the replica | the requester | the job's outcome, which is durable; a clock or a new version may come before the sync |
 //!
 //! # Rounds
 //!

@@ -4,7 +4,8 @@
 //! ring. A replica has therefore received the requester's ring before its job, and a requester has
 //! received the newer ring before a refusal for its epoch.
 //!
-//! The engine persists no records: the task that produces a reply syncs the data first.
+//! The engine persists no records: the task that produces a reply syncs the data first. The
+//! exceptions are the [previews](crate::Done::take_preview) of a clock and of a new version.
 
 use alloc::boxed::Box;
 use core::fmt;

@@ -18,6 +18,7 @@ mod succession;
 mod write;
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::fmt::{Debug, Display};
 use core::hash::{Hash, Hasher};
@@ -29,6 +30,7 @@ use synod_engine::{
     Token,
 };
 
+use crate::job::Stage;
 use crate::{
     Backlog, Batch, Config, Done, Event, Hello, Layout, Members, Message, Outcome, Refusal,
     Request, Ring, Rules, TimedCall, TimedEvent, TimedRequest, View,
@@ -36,6 +38,7 @@ use crate::{
 use calls::Calls;
 use cluster::Cluster;
 use handoff::Handoff;
+use queue::Requester;
 use repair::Repair;
 
 /// Interval between the ticks of an idle node.
@@ -121,6 +124,13 @@ where
             Input::Link { peer, state: LinkState::Closed } => {
                 self.cluster.unlink(peer);
                 self.calls.advance_all(&mut self.cluster);
+            }
+            Input::TaskDone {
+                output: Some(Done { stage: Stage::Preview { held_bytes }, outcomes, .. }),
+                ..
+            } => {
+                let requesters = self.cluster.queue.preview(held_bytes).to_vec();
+                self.deliver(requesters, outcomes);
             }
             Input::TaskDone { output, .. } => self.done(step, output),
             Input::Timer(()) => self.tick(step),
@@ -249,21 +259,27 @@ where
         self.cluster.hold(done.as_ref().map(|done| done.holdings));
         self.cluster.backlog = done.as_ref().map_or(Backlog::Clear, |done| done.backlog);
         if let Some(done) = &done {
-            assert_eq!(done.outcomes.len(), requesters.len(), "a batch has one outcome per job");
             self.next_deadline_ms = done.next_deadline_ms;
             self.cluster.gaps.clone_from(&done.gaps);
             self.trust(&done.layout.ring);
         }
-        let mut outcomes = done.into_iter().flat_map(|done| done.outcomes);
-        for (requester, id) in requesters {
-            let outcome = outcomes.next().unwrap_or(Outcome::Refused(Refusal::DiskFailed));
+        let failures =
+            || alloc::vec![Some(Outcome::Refused(Refusal::DiskFailed)); requesters.len()];
+        let outcomes = done.map_or_else(failures, |done| done.outcomes);
+        self.deliver(requesters, outcomes);
+        if !core::mem::replace(&mut self.is_awake, true) {
+            self.tick(step);
+        }
+    }
+
+    fn deliver(&mut self, requesters: Vec<Requester>, outcomes: Vec<Option<Outcome>>) {
+        assert_eq!(outcomes.len(), requesters.len(), "a batch has one outcome per job");
+        for ((requester, id), outcome) in requesters.into_iter().zip(outcomes) {
+            let Some(outcome) = outcome else { continue };
             match requester == self.cluster.config.node {
                 true => self.replied(requester, id, outcome),
                 false => self.cluster.reply(requester, id, outcome),
             }
-        }
-        if !core::mem::replace(&mut self.is_awake, true) {
-            self.tick(step);
         }
     }
 

@@ -3,8 +3,9 @@
 //! The replica is the engine's task, and is equally pure: its disk is a map in the simulator and an
 //! embedded store in a server.
 //!
-//! Next: `disk` (the stored format), `jobs`, `hints`, `background_work`, `deadlines`, `rejoin`, `salvage`.
+//! Next: `disk` (the stored format), `jobs`, `alias`, `hints`, `background_work`, `deadlines`, `rejoin`, `salvage`.
 
+mod alias;
 mod background_work;
 mod deadlines;
 mod disk;
@@ -25,9 +26,10 @@ use synod_engine::{NodeId, Sound};
 use synod_gossip::tree::{Span, Tree};
 
 use crate::gaps::Gaps;
+use crate::job::Stage;
 use crate::layout::Nodes;
 use crate::{
-    Address, Batch, Config, DiskIncarnation, Done, GRACE_ROUNDS, Holdings, Keyspace, Layout,
+    Address, Batch, Config, DiskIncarnation, Done, GRACE_ROUNDS, Holdings, Job, Keyspace, Layout,
     Outcome, Refusal, Ring, Row, Rules,
 };
 use deadlines::Position;
@@ -56,6 +58,11 @@ pub struct Replica<D, R = Sound> {
     layout: Arc<Layout>,
     /// The number of the last dot that this replica assigned.
     number: u64,
+    /// The id of this run's versions that may spread before their sync.
+    alias: Option<DiskIncarnation>,
+    /// Whether this batch has changed the ring, the reserved numbers or the aliases. Nothing may
+    /// leave the replica before those are durable.
+    must_sync: bool,
     /// The hash tree of each keyspace. The trees and the key counts cover the rows before
     /// `indexed`.
     trees: BTreeMap<u8, Tree>,
@@ -75,6 +82,13 @@ pub struct Replica<D, R = Sound> {
     removed: Address,
     /// Bytes read by the current batch.
     read_bytes: Cell<usize>,
+}
+
+/// The time at which new rows and clocks may leave the replica.
+#[derive(Clone, Copy)]
+enum Release {
+    AfterSync,
+    Early,
 }
 
 /// The replica's metadata, stored as one value.
@@ -127,6 +141,8 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             disk,
             layout: Arc::new(Layout::of(meta.ring.clone())),
             number: meta.reserved,
+            alias: None,
+            must_sync: false,
             trees: BTreeMap::new(),
             indexed: Address::FIRST,
             holdings: Holdings { life: meta.incarnation, keys: 0, tombstones: 0, hints },
@@ -161,12 +177,37 @@ impl<D: Disk, R: Rules> Replica<D, R> {
     /// # Errors
     /// If the disk fails. Any part of the batch may have been done.
     pub fn run(&mut self, batch: Batch) -> Result<Done, Fault> {
+        let done = self.execute(batch, Release::AfterSync)?;
+        if self.config.rules.reply_is_durable() || done.outcomes.is_empty() {
+            self.must_sync = false;
+            self.disk.sync()?;
+        }
+        Ok(done)
+    }
+
+    /// Runs a batch, and leaves its sync to the caller. The engine may get the result's
+    /// [preview](Done::take_preview) at once, and the result itself after that sync, in the order of
+    /// the batches. Nodes below feature level 7 do not understand the replies that this causes.
+    ///
+    /// # Errors
+    /// If the disk fails. Any part of the batch may have been done.
+    #[doc(hidden)]
+    pub fn run_unsynced(&mut self, batch: Batch) -> Result<Done, Fault> {
+        let done = self.execute(batch, Release::Early)?;
+        if core::mem::take(&mut self.must_sync) {
+            self.disk.sync()?;
+        }
+        Ok(done)
+    }
+
+    fn execute(&mut self, batch: Batch, release: Release) -> Result<Done, Fault> {
         let Batch { layout, is_disk_low, agreed_ms, jobs, .. } = batch;
         let is_foreign = layout.ring.contradicts(&self.meta.ring);
         if layout.ring.epoch > self.meta.ring.epoch && !is_foreign && self.rejoin(&layout.ring)? {
             self.adopt(layout)?;
         }
         let mut outcomes = Vec::with_capacity(jobs.len());
+        let mut early = Vec::new();
         self.read_bytes.set(0);
         for (epoch, job) in jobs {
             let refusal = match () {
@@ -178,22 +219,33 @@ impl<D: Disk, R: Rules> Replica<D, R> {
                 () if job.writes() && self.disk.backlog() != Backlog::Clear => Some(Refusal::Busy),
                 () => self.objection(&job, is_disk_low),
             };
-            let outcome =
-                refusal.map_or_else(|| self.work(job), |why| Ok(Outcome::Refused(why)))?;
-            outcomes.push(outcome);
+            let (outcome, is_early) = match (refusal, job, release) {
+                (Some(why), ..) => (Outcome::Refused(why), false),
+                // A clock only names the versions to replace, and none of its dots is assigned again.
+                (None, job @ Job::Peek(_), Release::Early) => (self.work(job)?, true),
+                (None, Job::Write(address, write), Release::Early) => {
+                    let alias = self.alias()?;
+                    let author = alias.unwrap_or(self.meta.incarnation);
+                    (self.write(&address, write, author)?, alias.is_some())
+                }
+                (None, job, _) => (self.work(job)?, false),
+            };
+            let is_stored = matches!(outcome, Outcome::Stored);
+            if is_early || is_stored && !self.config.rules.reply_is_durable() {
+                early.push(outcomes.len());
+            }
+            outcomes.push(Some(outcome));
         }
         let backlog = self.disk.backlog();
         // A write that fails for lack of space would stop the reads too.
         let may_write = backlog == Backlog::Clear && self.space.takes_deletions;
         let has_chores = may_write && self.chore(agreed_ms.filter(|_| !is_foreign))?;
-        if self.config.rules.reply_is_durable() || outcomes.is_empty() {
-            self.disk.sync()?;
-        }
         let (layout, holdings) = (self.layout.clone(), self.holdings);
         let next_deadline_ms = self.unexpired.as_ref().map(|position| position.deadline_ms);
         let gaps = self.gaps.as_ref().filter(|gaps| !gaps.is_accepted);
         let gaps = gaps.map_or(Vec::new(), |gaps| gaps.under(self.meta.node, &layout.ring).into());
-        Ok(Done { outcomes, layout, holdings, has_chores, backlog, next_deadline_ms, gaps })
+        let stage = Stage::Final { early };
+        Ok(Done { stage, outcomes, layout, holdings, has_chores, backlog, next_deadline_ms, gaps })
     }
 
     /// The set with only this node; empty if the ring does not name this incarnation.
@@ -255,6 +307,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         self.meta.stale.extend(dropped);
         (self.graves, self.removed) = (Some(GRAVES.into()), Address::FIRST);
         self.mark_due_graves()?;
+        self.must_sync = true;
         save(&mut self.disk, META, &self.meta)
     }
 

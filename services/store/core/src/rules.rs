@@ -19,5 +19,7 @@ synod_engine::rules! {
         fn blind_write_reads_first;
         /// An expired value leaves a tombstone, which is remembered like that of a deletion.
         fn expiry_leaves_tombstone;
+        /// After a restart, an author writes under another id, so that no dot covers one that it has lost.
+        fn restart_changes_alias;
     }
 }

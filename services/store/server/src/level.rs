@@ -12,6 +12,9 @@ use crate::tables::swap;
 /// The level from which rows may have deadlines.
 pub(crate) const EXPIRY: FeatureLevel = FeatureLevel::OBJECTS;
 
+/// The level from which an author returns its row before its sync, and writes under aliases.
+const EARLY_RELEASE: FeatureLevel = FeatureLevel::FOUNDING;
+
 /// An empty file in the store's directory, which records that the cluster has reached [`EXPIRY`].
 /// A node learns the level from a majority, but must take writes after a restart without one.
 const EXPIRY_FILE: &str = "expiry-allowed";
@@ -32,6 +35,11 @@ impl Mail {
         if is_new && is_present() && File::create(store_dir.join(EXPIRY_FILE)).is_ok() {
             self.lock().recorded_level = EXPIRY;
         }
+    }
+
+    /// Whether the cluster is known to have reached [`EARLY_RELEASE`].
+    pub(crate) fn allows_early_release(&self) -> bool {
+        self.lock().cluster.as_ref().is_some_and(|cluster| cluster.level >= EARLY_RELEASE)
     }
 
     /// Checks that every node supports `feature`, which came with the level `needed`.

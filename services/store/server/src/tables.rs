@@ -13,10 +13,12 @@ mod journal;
 mod manifest;
 mod mark;
 mod piece;
+mod prefill;
 mod reclaim;
 mod records;
 mod salvage;
 pub(crate) mod swap;
+mod syncing;
 #[cfg(test)]
 mod tests;
 mod unflushed;
@@ -27,6 +29,7 @@ use std::io::{self, ErrorKind};
 use std::iter::successors;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Slice};
@@ -34,9 +37,12 @@ use synod_store_core::{Backlog, Disk, Fault, Visitor};
 
 use crate::space::Compactions;
 use cache::EntryCache;
-use mark::{MARK, MarkFile};
+use mark::MARK;
+use prefill::ActiveJournal;
 pub(crate) use reclaim::Reclaimer;
 pub(crate) use salvage::{Loss, read_into};
+pub(crate) use syncing::PendingSync;
+use syncing::Progress;
 use unflushed::Unflushed;
 pub use verify::live_files;
 pub(crate) use verify::{Failure, Finding, find_damage, scrub};
@@ -76,7 +82,8 @@ pub(crate) struct Tables {
     /// Bytes of keys and values written since the tables were opened.
     written_bytes: u64,
     mark: u64,
-    mark_file: MarkFile,
+    journal: ActiveJournal,
+    progress: Arc<Progress>,
     congested_since: Option<Instant>,
     /// Whether the backlog was found clear since the last sync and the last rotation.
     is_known_clear: bool,
@@ -101,7 +108,8 @@ impl Tables {
             is_dirty: false,
             written_bytes: 0,
             mark,
-            mark_file: MarkFile::default(),
+            journal: ActiveJournal::open(dir).map_err(Failure::reading(dir))?,
+            progress: Progress::new(dir.into(), mark),
             congested_since: None,
             is_known_clear: false,
         })
@@ -154,6 +162,7 @@ impl Tables {
         // If the volume has vanished, fjall would create a database in its place.
         verify::verify_version(&self.dir)?;
         self.handles = Some(open_database(&self.dir, compactions)?);
+        self.journal = ActiveJournal::open(&self.dir).map_err(Failure::reading(&self.dir))?;
         self.compactions = compactions;
         self.unflushed = Unflushed::of(self.rows());
         self.is_known_clear = false;
@@ -175,18 +184,45 @@ impl Tables {
     /// possible now.
     pub(crate) fn rewrite(&mut self) -> Result<bool, Failure> {
         // Only a flush of some change writes a manifest.
-        self.mark_file = MarkFile::default();
-        self.sync_with_mark()?;
+        self.progress.reset_mark_file();
+        self.write_mark().map_err(fault)?;
+        self.sync()?;
         self.empty_journal()
     }
 
-    fn sync_with_mark(&mut self) -> Result<(), Fault> {
+    /// Returns the sync that makes all changes so far durable, unless they are.
+    pub(crate) fn begin_sync(&mut self) -> Result<Option<PendingSync>, Fault> {
+        self.is_known_clear = false;
+        self.unflushed.keep_sealed(self.rows().sealed_memtable_count());
+        if self.congested_since.is_some() {
+            // If fjall's worker has failed, no write gets through to find out. This call does.
+            self.database().persist(PersistMode::Buffer).map_err(fault)?;
+        }
+        if std::mem::take(&mut self.is_dirty) {
+            match self.written_bytes {
+                0 => self.database().persist(PersistMode::SyncData).map_err(fault)?,
+                _ => self.write_mark().map_err(fault)?,
+            }
+        }
+
+        // A batch without changes may have read those of an earlier one, whose sync still runs.
+        Ok((!self.progress.has_synced(self.mark)?).then(|| PendingSync {
+            progress: self.progress.clone(),
+            journal: self.journal.file.clone(),
+            mark: self.mark,
+        }))
+    }
+
+    /// Whether the disk syncs in less than a millisecond.
+    pub(crate) fn syncs_fast(&self) -> bool {
+        self.progress.is_fast()
+    }
+
+    fn write_mark(&mut self) -> fjall::Result<()> {
         self.mark += 1;
-        self.write(MARK.as_bytes(), Some(&self.mark.to_le_bytes())).map_err(fault)?;
-        self.database().persist(PersistMode::SyncData).map_err(fault)?;
-        // An old or empty file causes no false alarm, so a failure does not matter.
-        self.mark_file.write(&self.dir, self.mark).ok();
-        Ok(())
+        self.write(MARK.as_bytes(), Some(&self.mark.to_le_bytes()))?;
+        self.write_out()?;
+        self.prefill()
     }
 
     fn active_bytes(&self) -> u64 {
@@ -195,7 +231,9 @@ impl Tables {
 
     fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> fjall::Result<()> {
         let checks = self.written_bytes / CHECK_BYTES;
-        self.written_bytes += (key.len() + value.map_or(0, <[u8]>::len)) as u64;
+        let size_bytes = (key.len() + value.map_or(0, <[u8]>::len)) as u64;
+        self.written_bytes += size_bytes;
+        self.journal.unsynced_bytes += size_bytes + journal::FRAME_BYTES;
         self.unflushed.insert(key);
 
         // The memtable and the cache share one copy.
@@ -223,12 +261,19 @@ impl Tables {
     }
 }
 
+impl Drop for Tables {
+    fn drop(&mut self) {
+        self.progress.close();
+    }
+}
+
 fn cache_bytes() -> u64 {
     CACHE_BYTES.min(synod_io::capacity::own_memory_bytes() as u64 / 128)
 }
 
 fn open_database(dir: &Path, compactions: Compactions) -> Result<(Keyspace, Database), Failure> {
-    let first_change = verify::before_opening(dir)?;
+    let journals = verify::before_opening(dir)?;
+    journals.cut_torn_write().map_err(Failure::writing(dir))?;
 
     // With two workers, the first spins, passing a compaction on, while the second is busy.
     let workers = usize::from(compactions == Compactions::Running);
@@ -246,7 +291,7 @@ fn open_database(dir: &Path, compactions: Compactions) -> Result<(Keyspace, Data
 
     // The journals alone do not show damage in their first batches.
     let mut is_whole = mark::read(dir) <= Some(last_mark(&rows)?);
-    if let Some((key, hash)) = first_change {
+    if let Some((key, hash)) = journals.first {
         is_whole &= rows.get(key).map_err(fault)?.map(|value| synod_codec::hash(&value)) == hash;
     }
     match is_whole {
@@ -295,19 +340,7 @@ impl Disk for Tables {
     }
 
     fn sync(&mut self) -> Result<(), Fault> {
-        self.is_known_clear = false;
-        self.unflushed.keep_sealed(self.rows().sealed_memtable_count());
-        if self.congested_since.is_some() {
-            // If fjall's worker has failed, no write gets through to find out. This call does.
-            self.database().persist(PersistMode::Buffer).map_err(fault)?;
-        }
-        if !std::mem::take(&mut self.is_dirty) {
-            return Ok(());
-        }
-        match self.written_bytes {
-            0 => self.database().persist(PersistMode::SyncData).map_err(fault),
-            _ => self.sync_with_mark(),
-        }
+        self.begin_sync()?.map_or(Ok(()), |sync| sync.wait())
     }
 
     fn backlog(&mut self) -> Backlog {

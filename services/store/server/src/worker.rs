@@ -1,6 +1,7 @@
 //! The thread that owns the replica. It runs one batch after the other, and maintains the tables.
 
 mod repair;
+mod syncer;
 
 use std::panic::AssertUnwindSafe;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -10,14 +11,13 @@ use synod_engine::TaskId;
 use synod_io::panic::tolerate;
 use synod_lifecycle::DiskUsage;
 use synod_runtime::EngineHandle;
-use synod_store_core::{
-    Backlog, Batch, Config, Disk, DiskIncarnation, Done, Fault, Replica, TimedStore,
-};
+use synod_store_core::{Backlog, Batch, Config, Disk, DiskIncarnation, Fault, Replica, TimedStore};
 
 use crate::scrub::Scrub;
 use crate::server::{Mail, Rings};
 use crate::space::{Allowance, Compactions, Volume};
 use crate::tables::{Failure, Finding, Reclaimer, Tables, swap};
+use syncer::{Ran, Syncer};
 
 /// Time after which tables that failed on a full disk or an unreadable file are opened again.
 const REOPEN_AFTER: Duration = Duration::from_secs(2);
@@ -25,6 +25,8 @@ const REOPEN_AFTER: Duration = Duration::from_secs(2);
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between those steps while no batch arrives and maintenance has nothing to do.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
+/// The worker is busy if it has waited for a batch for less than this.
+const BUSY_WAIT: Duration = Duration::from_millis(1);
 
 // `Mail::advise` fills in `{salvage}`.
 pub(crate) const BROKEN_ADVICE: &str = "fix the cause and restart the node; if that is impossible, \
@@ -108,14 +110,18 @@ impl Worker {
     }
 
     fn work(&mut self, batches: &Receiver<(TaskId, Batch)>, engine: &EngineHandle<TimedStore>) {
+        let syncer = Syncer::start(engine).expect("a node that starts can spawn a thread");
         let mut maintained_at = Instant::now();
         let mut interval = Duration::ZERO;
         let mut has_worked = false;
         loop {
+            let idle_since = Instant::now();
             match batches.recv_timeout(interval.saturating_sub(maintained_at.elapsed())) {
                 Ok((id, batch)) => {
-                    let done = self.run_batch(batch).map_err(|fault| self.fail(&fault));
-                    engine.done(id, done.ok().flatten());
+                    let ran = self
+                        .run_batch(batch, idle_since.elapsed())
+                        .map_err(|fault| self.fail(&fault));
+                    syncer.finish(id, ran.unwrap_or_default());
                     has_worked = true;
                     interval = interval.min(MAINTENANCE_INTERVAL);
                 }
@@ -136,12 +142,12 @@ impl Worker {
         }
     }
 
-    fn run_batch(&mut self, batch: Batch) -> Result<Option<Done>, Failure> {
+    fn run_batch(&mut self, batch: Batch, waited: Duration) -> Result<Ran, Failure> {
         self.mail.lock().damage.has_unfilled_gaps = batch.has_unfilled_gaps();
 
         // Without a result, the engine sends rows to the other owners until a batch succeeds.
         if self.mail.lock().has_fault || self.withdrawn_until.is_some() {
-            return Ok(None);
+            return Ok(Ran::default());
         }
         if self.open_at.take_if(|at| *at <= Instant::now()).is_some() {
             self.check_volume()?;
@@ -162,9 +168,17 @@ impl Worker {
             }
         }
         let space = self.allowance().space;
-        let Some(replica) = &mut self.replica else { return Ok(None) };
+        let Some(replica) = &mut self.replica else { return Ok(Ran::default()) };
         replica.set_space(space);
-        Ok(Some(replica.run(batch)?))
+
+        // Under load, the processors limit a fast disk. Batches that end with their own sync are larger,
+        // and wake one thread less.
+        let is_short_of_cpu = waited < BUSY_WAIT && replica.disk_mut().syncs_fast();
+        if is_short_of_cpu || !self.mail.allows_early_release() {
+            return Ok(Ran { done: Some(replica.run(batch)?), sync: None });
+        }
+        let done = Some(replica.run_unsynced(batch)?);
+        Ok(Ran { done, sync: replica.disk_mut().begin_sync()? })
     }
 
     /// Fails if the database has vanished. A new one would end up below the volume's mount point.

@@ -146,6 +146,7 @@ impl Workload<Node, Machine> for Clients {
         answer: Result<TimedAnswer, Error>,
     ) {
         match (self.history.get_mut(&call), answer) {
+            (None, _) if id != NARRATOR => {}
             (None, answer) => self.narrated = Some(answer),
             (Some(operation), Ok(timed)) => {
                 if timed.has_deadlines() {

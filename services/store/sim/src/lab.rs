@@ -123,7 +123,9 @@ impl System for Quorums {
             ..Config::new(NodeId(0), setup.rules())
         };
         let world = World::shared(config, n.into(), n.into());
+        // The lab's disks sync at once, so no row has a sync to overtake.
         world.borrow_mut().sync = Duration::ZERO;
+        world.borrow_mut().early_ppm = 0;
         let engines = (1..=n.into()).map(NodeId).map(|node| (node, Config { node, ..config }));
         let history = Rc::<RefCell<History>>::default();
         let (plan, client) = (setup.plan(Transport::Sessions), Client(history.clone()));

@@ -1,7 +1,7 @@
 //! A simulated node around the engine: its disk, its clock, and its access to the log of rings.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,12 +9,14 @@ use std::time::Duration;
 use synod_engine::{Input, NodeId, TaskId, Token, Without};
 use synod_sim::{App, AppContext, Caller, ClientId};
 use synod_store_core::{
-    Backlog, Batch, Command, Config, Disk, DiskIncarnation, Error, Event, Fault, Members, Replica,
-    Request, Ring, Space, TimedAnswer, TimedCall, TimedEvent, TimedStore, Visitor,
+    Backlog, Batch, Command, Config, Disk, DiskIncarnation, Done, Error, Event, Fault, Members,
+    Replica, Request, Ring, Space, TimedAnswer, TimedCall, TimedEvent, TimedStore, Visitor,
 };
 
 /// The engine, with all rules or without some: one type for both is compiled once.
 pub(crate) type Node = TimedStore<Without>;
+
+pub(crate) const ALWAYS_PPM: u32 = 1_000_000;
 
 /// The state that survives crashes, and the settings that a scenario may change at any time.
 pub(crate) struct World {
@@ -28,8 +30,13 @@ pub(crate) struct World {
     /// The longest that a batch waits for its disk, and then for the sync. With zero, a batch
     /// changes the disk in the step that starts it.
     pub(crate) sync: Duration,
+    /// The nodes whose syncs take exactly this long, unless nothing has changed.
+    pub(crate) exact_syncs: BTreeMap<NodeId, Duration>,
     /// Probability that a sync fails, in parts per million.
     pub(crate) failing_ppm: u32,
+    /// Probability that a batch releases rows before its sync, in parts per million. A server does so
+    /// from feature level 7, unless it is busy and its disk is fast.
+    pub(crate) early_ppm: u32,
 }
 
 pub(crate) type Shared = Rc<RefCell<World>>;
@@ -40,8 +47,18 @@ impl World {
         let [holders, others] =
             [1..=holders, holders + 1..=nodes].map(|ids| ids.map(NodeId).collect());
         let (members, sync) = (Some(Members { holders, others }), Duration::from_millis(1));
-        let (disks, ring, clocks_ahead) = Default::default();
-        let world = Self { config, disks, ring, members, clocks_ahead, sync, failing_ppm: 0 };
+        let (disks, ring, clocks_ahead, exact_syncs) = Default::default();
+        let world = Self {
+            config,
+            disks,
+            ring,
+            members,
+            clocks_ahead,
+            sync,
+            exact_syncs,
+            failing_ppm: 0,
+            early_ppm: ALWAYS_PPM,
+        };
         Rc::new(RefCell::new(world))
     }
 
@@ -62,6 +79,8 @@ struct DiskState {
     map: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The value that each change since the last sync has replaced.
     undo: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    /// The number of changes so far.
+    changes: usize,
     fails: bool,
     backlog: Backlog,
     room_bytes: Option<u64>,
@@ -112,11 +131,23 @@ impl Memory {
         self.0.borrow_mut().room_bytes = Some(room_bytes);
     }
 
+    /// Ends a sync that began after the first `changes`.
+    fn sync_first(&self, changes: usize) {
+        let mut state = self.0.borrow_mut();
+        let synced = state.undo.len().saturating_sub(state.changes - changes);
+        state.undo.drain(..synced);
+    }
+
     /// Loses some of the last changes that were not synced.
     fn crash(&self, rng: &mut synod_sim::Rng) {
+        let unsynced = self.0.borrow().undo.len();
+        self.lose(rng.below(unsynced as u64 + 1) as usize);
+    }
+
+    /// Loses up to so many of the last changes that were not synced, and keeps the others.
+    pub(crate) fn lose(&self, lost: usize) {
         let mut state = self.0.borrow_mut();
         let undo = std::mem::take(&mut state.undo);
-        let lost = rng.below(undo.len() as u64 + 1) as usize;
         for (key, old) in undo.into_iter().rev().take(lost) {
             state.set(key, old);
         }
@@ -143,6 +174,7 @@ impl Disk for Memory {
         let mut state = self.0.borrow_mut();
         let old = state.set(key.into(), value.map(Vec::from));
         state.undo.push((key.into(), old));
+        state.changes += 1;
         Ok(())
     }
 
@@ -164,6 +196,12 @@ pub(crate) struct Machine {
     world: Shared,
     pub(crate) replica: Option<Replica<Memory, Without>>,
     batch: Option<(TaskId, Batch)>,
+    /// The results that wait for a sync, the oldest first.
+    unsynced: VecDeque<(TaskId, Option<Done>)>,
+    /// The numbers of results and of the disk's changes that the running sync covers.
+    syncing: Option<(usize, usize)>,
+    /// The number of changes that the last sync has covered.
+    synced_changes: usize,
 }
 
 type Context<'a> = AppContext<'a, Node, Machine>;
@@ -171,6 +209,7 @@ type Context<'a> = AppContext<'a, Node, Machine>;
 /// The ids of the node's timers.
 const REPORT: u64 = 0;
 const WORK: u64 = 1;
+const SYNCED: u64 = 2;
 
 impl Machine {
     fn report_surroundings(&self, context: &mut Context<'_>) {
@@ -203,13 +242,57 @@ impl Machine {
                 .expect("the disk is its own")
         });
         replica.set_space(room_bytes.map_or(Space::UNLIMITED, |room| Space::new(room, true)));
-        let output = replica.run(batch).ok();
-        if output.is_none() {
-            context.reached("a batch was torn");
-            self.replica = None;
+        let releases_early = context.rng().chance(world.early_ppm);
+        drop(world);
+
+        let result = if releases_early { replica.run_unsynced(batch) } else { replica.run(batch) };
+        let mut output = result.ok();
+        match &mut output {
+            None => self.fail(context),
+            Some(done) if releases_early => {
+                context.submit(Input::TaskDone { id, output: Some(done.take_preview()) });
+            }
+            Some(_) => {}
         }
-        let sync = context.rng().duration(Duration::ZERO, world.sync);
-        context.submit_after(sync, Input::TaskDone { id, output });
+        self.unsynced.push_back((id, output));
+        self.begin_sync(context);
+    }
+
+    /// Closes the replica. Opening it again loses unsynced changes, which may have spread.
+    fn fail(&mut self, context: &mut Context<'_>) {
+        context.reached("a batch was torn");
+        self.replica = None;
+        self.unsynced.iter_mut().for_each(|(_, output)| *output = None);
+    }
+
+    fn begin_sync(&mut self, context: &mut Context<'_>) {
+        if self.syncing.is_some() || self.unsynced.is_empty() {
+            return;
+        }
+        let world = self.world.borrow();
+        let disk = world.disks[&context.node()].0.borrow();
+        self.syncing = Some((self.unsynced.len(), disk.changes));
+        let time = match world.exact_syncs.get(&context.node()) {
+            Some(_) if disk.changes == self.synced_changes => Duration::ZERO,
+            Some(time) => *time,
+            None => context.rng().duration(Duration::ZERO, world.sync),
+        };
+        self.synced_changes = disk.changes;
+        context.alarm(time, SYNCED);
+    }
+
+    fn end_sync(&mut self, context: &mut Context<'_>) {
+        let (results, changes) = self.syncing.take().expect("the alarm was set for a sync");
+        let failing_ppm = self.world.borrow().failing_ppm;
+        if context.rng().chance(failing_ppm) {
+            self.fail(context);
+        } else if self.unsynced[results - 1].1.is_some() {
+            self.world.borrow().disks[&context.node()].sync_first(changes);
+        }
+        for (id, output) in self.unsynced.drain(..results) {
+            context.submit(Input::TaskDone { id, output });
+        }
+        self.begin_sync(context);
     }
 }
 
@@ -220,7 +303,14 @@ impl App<Node> for Machine {
 
     fn start(world: &Shared, context: &mut Context<'_>) -> Self {
         context.alarm(Duration::ZERO, REPORT);
-        Self { world: world.clone(), replica: None, batch: None }
+        Self {
+            world: world.clone(),
+            replica: None,
+            batch: None,
+            unsynced: VecDeque::new(),
+            syncing: None,
+            synced_changes: 0,
+        }
     }
 
     fn event(&mut self, context: &mut Context<'_>, timed: TimedEvent) {
@@ -256,6 +346,10 @@ impl App<Node> for Machine {
     }
 
     fn alarm(&mut self, context: &mut Context<'_>, tag: u64) {
-        if tag == REPORT { self.report_surroundings(context) } else { self.work(context) }
+        match tag {
+            REPORT => self.report_surroundings(context),
+            WORK => self.work(context),
+            _ => self.end_sync(context),
+        }
     }
 }

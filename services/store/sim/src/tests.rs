@@ -6,6 +6,7 @@ mod idle;
 mod lab;
 mod operations;
 mod recovery;
+mod syncs;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -15,6 +15,7 @@ use synod_store_core::{
 };
 
 use crate::cluster::{Cluster, Nodes, PATIENCE};
+use crate::machine::ALWAYS_PPM;
 use crate::{Client, shown, slow_member};
 
 /// The mixes of faults that the store survives.
@@ -30,6 +31,7 @@ pub const POINTS: &[&str] = &[
     "siblings were read",
     "a write was left in doubt",
     "a batch was torn",
+    "a node crashed in a slow sync",
     "a hint waited",
     "a deletion was forgotten",
     "a value was read before its deadline",
@@ -51,7 +53,8 @@ pub fn run(plan: Plan, rules: Without) -> Run {
     if plan.mix.name == Mix::SLOW_MEMBER.name {
         return slow_member::run(plan, rules);
     }
-    let mut random = Random::new(plan.seed);
+    let seed = plan.seed;
+    let mut random = Random::new(seed);
     let config = Config {
         tick_ms: random.between(80, 250),
         timeout_ms: random.between(500, 2_000),
@@ -65,7 +68,7 @@ pub fn run(plan: Plan, rules: Without) -> Run {
     let least = if loses_disks { 3 } else { 1 };
     let clients = clients(&mut random, loses_disks);
     // A node misjudges deadlines until it notices that its clock has jumped. Scenarios test jumps.
-    let use_expiry = plan.seed % 3 == 1 && plan.mix.step.runs_ppm == 0;
+    let use_expiry = seed % 3 == 1 && plan.mix.step.runs_ppm == 0;
     let mut cluster = Cluster::new(plan, config, nodes, random.between(3, nodes), clients);
     cluster.sim.workload_mut().use_expiry = use_expiry;
     cluster.world.borrow_mut().sync = Duration::from_micros(100 << random.below(8));
@@ -74,6 +77,11 @@ pub fn run(plan: Plan, rules: Without) -> Run {
     let n = random.between(least as u64, least as u64 + 2) as u8;
     let create =
         Command::Create(Keyspace { name: KEYSPACE.into(), n, conflicts: Conflicts::Siblings });
+    cluster.world.borrow_mut().early_ppm = match seed % 5 {
+        3 => 0,
+        4 => ALWAYS_PPM / 2,
+        _ => ALWAYS_PPM,
+    };
     for _ in 0..random.between(10, 30) {
         // The command is refused until the store has started, and is idempotent afterwards.
         cluster.world.borrow_mut().ring.obey(create.clone()).ok();
@@ -84,6 +92,8 @@ pub fn run(plan: Plan, rules: Without) -> Run {
             cluster.toggle(node);
         } else if loses_disks && random.chance(150_000) {
             wipe(&mut cluster, node, &mut wiped);
+        } else if seed % 7 < 2 && random.chance(500_000) {
+            crash_in_sync(&mut cluster, node);
         }
         let view = cluster.sim.engine(node).map(Engine::view);
         if view
@@ -113,6 +123,22 @@ fn clients(random: &mut Random, loses_disks: bool) -> Vec<Client> {
         client
     };
     (0..3).map(client).collect()
+}
+
+/// Crashes a node whose new versions have spread, but are not on its disk. Random crashes rarely hit
+/// that moment. The node then writes alone for a while, before repair can bring the versions back.
+fn crash_in_sync(cluster: &mut Cluster, node: NodeId) {
+    let time = Duration::from_millis(400);
+    cluster.world.borrow_mut().exact_syncs.insert(node, time);
+    cluster.sim.run_for(time);
+    cluster.world.borrow_mut().exact_syncs.clear();
+    cluster.sim.crash(node);
+    cluster.sim.reached("a node crashed in a slow sync");
+
+    cluster.sim.isolate(&[node]);
+    cluster.sim.restart(node);
+    cluster.sim.run_for(2 * time);
+    cluster.sim.heal();
 }
 
 /// Destroys a node's disk, provided that the copies of the last `wiped` incarnation have been

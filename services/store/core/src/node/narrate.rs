@@ -60,6 +60,9 @@ where
             Outcome::Row(row) => Some(format!("received the copy of {from} ({})", values(row))),
             Outcome::Stored => Some(format!("learned that {from} has the write on its disk")),
             Outcome::Clock(_) => Some(format!("learned which versions {from} has")),
+            _ if outcome.unsynced_row().is_some() => {
+                Some(format!("received the new version, which {from} has yet to sync"))
+            }
             Outcome::Rows(rows, _) if !rows.is_empty() => {
                 Some(format!("received {} from {from}", assignments(rows)))
             }

@@ -1,9 +1,12 @@
 //! A put or a deletion, in three phases.
 //!
 //! 1. A write without a context reads the versions of R owners, which it will replace.
-//! 2. One owner, the *author*, creates the version and stores it durably. The author is an old
-//!    owner: a new one may lack its own earlier versions, which the new dot would cover.
+//! 2. One owner, the *author*, creates the version. The author is an old owner: a new one may lack
+//!    its own earlier versions, which the new dot would cover.
 //! 3. The author's row is sent to all other owners.
+//!
+//! From feature level 7, the author may return its row before its sync, and reports the sync in a second
+//! reply. All owners then sync at the same time, and each counts towards W only after its own sync.
 //!
 //! A *weak deletion* has no context, and its quorums need not overlap with earlier writes. A value
 //! that it missed would survive. It therefore reads every owner that is up in phase 1. If that may
@@ -151,6 +154,18 @@ impl Writing {
             }
             return self.poll.count(&cluster.layout, from, &outcome);
         };
+        if let Some(row) = outcome.unsynced_row() {
+            self.phase = Phase::Spread(row.clone());
+            self.poll = Poll::default();
+            if epoch == cluster.layout.ring.epoch {
+                self.poll.asked = cluster.layout.one(from);
+            } else {
+                // The second reply belongs to the old ring too, and must not count in the new one.
+                caller.id = cluster.id();
+            }
+            return;
+        }
+
         if let Outcome::Row(_) = outcome {
             self.poll = Poll::default();
         }
@@ -166,6 +181,11 @@ impl Writing {
             }
             Outcome::Refused(why @ Refusal::DiskFailed) => {
                 self.end(cluster, caller, Error::Unknown(blame(why)));
+            }
+            // The first of two replies was lost. A second author would create a second version.
+            Outcome::Stored => {
+                let why = format!("a reply of node {} was lost", from.0);
+                self.end(cluster, caller, Error::Unknown(why));
             }
             // The author wrote nothing, so another node can be chosen.
             _ => self.phase = Phase::Peek,

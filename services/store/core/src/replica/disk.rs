@@ -2,6 +2,7 @@
 //!
 //! | key | value |
 //! |---|---|
+//! | `a` | from feature level 7: the round from which each alias may be used again |
 //! | `d` | empty: tombstones are due to be dropped, which other nodes may have done already |
 //! | `f` | the number of this format: 1, or 2 from the first value with a deadline on |
 //! | `l` | after a salvage, until the round ends: the ranges in which rows may be lost |
@@ -21,6 +22,7 @@ use serde::de::DeserializeOwned;
 
 use crate::{Address, Range};
 
+pub(super) const ALIASES: &[u8] = b"a";
 pub(super) const DUE: &[u8] = b"d";
 pub(super) const FORMAT: &[u8] = b"f";
 pub(super) const GAPS: &[u8] = b"l";

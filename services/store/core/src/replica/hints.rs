@@ -48,7 +48,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
 
     /// Creates a version as a stand-in, under the new `incarnation`. A stand-in does not
     /// remember its earlier writes to this key, and a dot of its own incarnation would cover them
-    /// all.
+    /// all. The version waits for its sync, because only the hint records its number.
     pub(super) fn write_hint(
         &mut self,
         address: &Address,

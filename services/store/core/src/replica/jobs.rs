@@ -7,7 +7,7 @@ use synod_gossip::tree::{Comparison, Digest, Place, Span};
 use super::disk::{META, ROWS, page, save};
 use super::{Disk, Fault, Replica};
 use crate::row::Dot;
-use crate::{Address, Job, Outcome, Range, Refusal, Row, Rules, Write};
+use crate::{Address, DiskIncarnation, Job, Outcome, Range, Refusal, Row, Rules, Write};
 
 /// Number of dots reserved by one write of the metadata.
 const NUMBERS_AT_ONCE: u64 = 1 << 20;
@@ -57,7 +57,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             }
             Job::Read(address) => Outcome::Row(self.row(&address)?.unwrap_or_default()),
             Job::Peek(address) => Outcome::Clock(self.row(&address)?.unwrap_or_default().seen),
-            Job::Write(address, write) => self.write(&address, write)?,
+            Job::Write(address, write) => self.write(&address, write, self.meta.incarnation)?,
             Job::WriteHint(address, write, incarnation) => {
                 self.write_hint(&address, write, incarnation)?
             }
@@ -115,15 +115,21 @@ impl<D: Disk, R: Rules> Replica<D, R> {
     }
 
     /// Numbers count over all keys, so that none is used again for a key whose deletion was forgotten.
-    fn write(&mut self, address: &Address, write: Write) -> Result<Outcome, Fault> {
-        let (old, incarnation) = (self.row(address)?, self.meta.incarnation);
+    pub(super) fn write(
+        &mut self,
+        address: &Address,
+        write: Write,
+        author: DiskIncarnation,
+    ) -> Result<Outcome, Fault> {
+        let old = self.row(address)?;
         let mut row = old.clone().unwrap_or_default();
         self.number += 1;
         if self.number > self.meta.reserved {
             self.meta.reserved = self.number + NUMBERS_AT_ONCE;
             save(&mut self.disk, META, &self.meta)?;
+            self.must_sync = true;
         }
-        row.write(write, Dot { incarnation, number: self.number }, self.meta.ring.round);
+        row.write(write, Dot { incarnation: author, number: self.number }, self.meta.ring.round);
         if row.is_crowded() {
             return Ok(Outcome::Refused(Refusal::Crowded));
         }

@@ -10,7 +10,7 @@ mod tests;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::disk::{DUE, FORMAT, GAPS, HINTS, META, ROWS, load, save};
+use super::disk::{ALIASES, DUE, FORMAT, GAPS, HINTS, META, ROWS, load, save};
 use super::{Disk, Fault, Meta, Replica};
 use crate::gaps::{self, Bounds, EVERYTHING, Gap, Gaps, position};
 use crate::{Address, Config, DiskIncarnation};
@@ -94,8 +94,8 @@ impl<D: Disk> Salvage<D> {
 
     /// Records the loss of one entry, whose `key` may be damaged too.
     pub fn lose_entry(&mut self, key: &[u8]) -> Result<(), Fault> {
-        // `finish` makes do with earlier metadata, and derives the format.
-        if key == META || key == FORMAT {
+        // `finish` makes do with earlier metadata, and derives the format. A new incarnation has new aliases.
+        if key == META || key == FORMAT || key == ALIASES {
             return Ok(());
         }
         if key == DUE {

@@ -125,6 +125,28 @@ fn a_journal_that_is_torn_behind_its_mark_is_no_damage() {
 }
 
 #[test]
+fn a_write_that_lacks_any_sector_is_torn_unless_it_was_synced() {
+    use std::os::unix::fs::FileExt;
+    for (sector, is_synced) in (1..8).flat_map(|sector| [(sector, false), (sector, true)]) {
+        let dir = scratch();
+        let mut tables = fill(dir.path());
+        let expected = rows(&tables).unwrap();
+        tables.set(&[3], Some(&[7; 4_000])).unwrap();
+        if is_synced {
+            tables.sync().unwrap();
+        }
+        drop(tables);
+
+        let journal = fs::File::options().write(true).open(dir.path().join("0.jnl")).unwrap();
+        journal.write_all_at(&[0; 512], 512 * sector).unwrap();
+        match Tables::open(dir.path()) {
+            Ok(tables) => assert!(!is_synced && rows(&tables).unwrap() == expected),
+            Err(failure) => assert!(is_synced && matches!(failure, Failure::Damaged(_))),
+        }
+    }
+}
+
+#[test]
 fn an_open_database_writes_its_journal_mark_and_manifest_again() {
     let dir = scratch();
     let mut tables = fill(dir.path());

@@ -26,12 +26,16 @@ pub(super) const START: [u8; 5] = [1, 1, 0, 0, 0];
 const START_BYTES: usize = 13;
 const ITEM_HEADER_BYTES: usize = 21;
 pub(super) const END_BYTES: usize = 13;
+/// Size of a batch without its key and value.
+pub(super) const FRAME_BYTES: u64 = (START_BYTES + ITEM_HEADER_BYTES + END_BYTES) as u64;
+/// The unit in which a power cut keeps or loses a write.
+const SECTOR_BYTES: usize = 512;
 /// No row is larger. A torn write only turns bytes into zeros, so a greater length is damage.
 const MAX_VALUE_BYTES: usize = 64 << 20;
 /// No database gets this far. fjall panics at 2^63.
 const MAX_SEQUENCE: u64 = 1 << 56;
 /// fjall begins the next journal only after this size.
-const FULL_BYTES: u64 = 64_000_000;
+pub(super) const FULL_BYTES: u64 = 64_000_000;
 
 /// A key, and the hash of its value unless it is deleted.
 pub(super) type Change = (Vec<u8>, Option<u64>);
@@ -47,6 +51,8 @@ pub(super) struct Journals {
     pub(super) last_mark: Option<u64>,
     /// Whether anything follows the whole batches: a torn write, a write in progress, or damage.
     pub(super) has_tail: bool,
+    /// Whether the first batch of the tail has a sector of zeros.
+    lacks_sector: bool,
     last_sequence: Option<u64>,
 }
 
@@ -55,8 +61,12 @@ pub(super) fn list(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths =
         fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "jnl"));
-    paths.sort_by_key(|path| path.file_stem()?.to_str()?.parse::<u64>().ok());
+    paths.sort_by_key(|path| number(path));
     Ok(paths)
+}
+
+pub(super) fn number(path: &Path) -> Option<u64> {
+    path.file_stem()?.to_str()?.parse().ok()
 }
 
 /// Like [`list`], for a database in use, which always has a journal.
@@ -142,6 +152,17 @@ impl Journals {
         }
     }
 
+    /// Cuts off a last write of which a power cut has kept later sectors, but not all earlier ones.
+    /// fjall would refuse its checksum.
+    pub(super) fn cut_torn_write(&self) -> io::Result<()> {
+        match self.files.last().filter(|_| self.lacks_sector) {
+            Some((path, size_bytes)) => {
+                fs::File::options().write(true).open(path)?.set_len(*size_bytes)
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Describes the place at which the whole batches end.
     pub(super) fn damage(&self) -> Failure {
         let (path, offset) = self.files.last().expect("only a journal has a tail or a mark");
@@ -178,6 +199,10 @@ impl Journals {
             }
             if !self.read_batch(file, &mut batch)? {
                 self.has_tail = true;
+                let offset = self.files.last().expect("the file was added").1 as usize;
+                let aligned = batch.get(offset.next_multiple_of(SECTOR_BYTES) - offset..);
+                let (sectors, _) = aligned.unwrap_or_default().as_chunks();
+                self.lacks_sector = sectors.contains(&[0; SECTOR_BYTES]);
                 return Ok(());
             }
             self.files.last_mut().expect("the file was added").1 += batch.len() as u64;

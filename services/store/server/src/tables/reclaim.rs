@@ -135,6 +135,13 @@ impl Reclaimer {
         allowance: Allowance,
         fits: &dyn Fn(u64) -> bool,
     ) -> Result<Phase, Fault> {
+        // A memtable that is being flushed counts as full, so even a tiny one would pass for garbage.
+        let is_flushing =
+            tables.compactions == Compactions::Running && tables.rows().sealed_memtable_count() > 0;
+        if is_flushing && allowance.space.room_bytes > 0 {
+            return Ok(Phase::Idle);
+        }
+
         let used_bytes = tables.used_bytes();
         let threshold_bytes = match allowance.space.room_bytes {
             0 => (used_bytes / 16).max(MIN_GARBAGE_BYTES / 4),

@@ -211,3 +211,60 @@ fn reads_skip_the_memtables_for_flushed_keys_and_agree_with_fjall() {
     }
     assert!(skips > 15 * KEYS, "only {skips} reads skipped the memtables");
 }
+
+/// A sync that changes the size or the blocks of the file costs a second flush.
+#[test]
+fn small_syncs_overwrite_blocks_of_the_journal_also_after_a_restart() {
+    use std::os::unix::fs::MetadataExt;
+    const SYNCS: u32 = 400;
+    let dir = tempfile::tempdir().unwrap();
+    for run in 0..3 {
+        let mut tables = Tables::open(dir.path()).unwrap();
+        let mut layouts = Vec::new();
+        for key in 0..SYNCS {
+            let earlier = (run > 0).then(|| vec![run - 1; 4_000]);
+            assert_eq!(value(&tables, &key.to_be_bytes()), earlier);
+            tables.set(&key.to_be_bytes(), Some(&[run; 4_000])).unwrap();
+            tables.sync().unwrap();
+            let file = journal::list(dir.path()).unwrap().pop().unwrap().metadata().unwrap();
+            layouts.push((file.ino(), file.len(), file.blocks()));
+        }
+        layouts.dedup();
+        assert!(layouts.len() < 25, "run {run}: {layouts:?}");
+        assert_eq!(tables.find_rewritable_damage().unwrap(), Finding::Intact);
+    }
+}
+
+#[test]
+fn a_later_sync_covers_earlier_ones_and_reads_wait_for_what_they_saw() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut tables = Tables::open(dir.path()).unwrap();
+    let mut write = |key| {
+        tables.set(&[key], Some(b"value")).unwrap();
+        tables.begin_sync().unwrap().unwrap()
+    };
+    let [first, second, third] = [1, 2, 3].map(&mut write);
+    second.wait().unwrap();
+    first.wait().unwrap();
+    assert_eq!(mark::read(dir.path()), Some(2));
+    assert!(tables.begin_sync().unwrap().is_some());
+
+    // The directory may belong to another database by now.
+    drop(tables);
+    assert!(third.wait().is_err());
+    assert_eq!(mark::read(dir.path()), Some(2));
+}
+
+/// A rewrite ends with a recovered journal, whose replacement would begin the next flush.
+#[test]
+fn the_flush_of_a_small_memtable_causes_no_rewrite() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut tables = Tables::open(dir.path()).unwrap();
+    let rows = tables.rows().clone();
+    tables.set(b"key", Some(b"value")).unwrap();
+    let mut reclaimer = Reclaimer::default();
+    // This rotation does not wake fjall's worker, so the memtable stays sealed.
+    rows.tree.rotate_memtable();
+    reclaimer.step(&mut tables, 8, Allowance::new(1 << 40, 0, 0), &|_| false).unwrap();
+    assert!(!reclaimer.is_active());
+}

@@ -11,7 +11,7 @@ use rustix::fs::{Access, access};
 use synod_io::fault::FaultKind;
 use synod_store_core::Fault;
 
-use super::journal::{self, Change, Journals};
+use super::journal::{self, Journals};
 use super::manifest::{Manifest, Table};
 use super::mark::{self, MARK};
 
@@ -168,18 +168,17 @@ pub(super) fn verify_version(dir: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Verifies all that fjall would trust blindly when it opens the database. Returns a change that the
-/// open database must show.
-pub(super) fn before_opening(dir: &Path) -> Result<Option<Change>, Failure> {
+/// Verifies all that fjall would trust blindly when it opens the database.
+pub(super) fn before_opening(dir: &Path) -> Result<Journals, Failure> {
     if !is_in_use(dir) {
-        return Ok(None);
+        return Ok(Journals::default());
     }
     verify_access(dir)?;
     verify_version(dir)?;
     for tree in trees(dir)? {
         Manifest::read(&tree)?.tables.iter().try_for_each(Table::verify_section_count)?;
     }
-    Ok(Journals::verify(dir, None)?.first)
+    Journals::verify(dir, None)
 }
 
 /// Describes the damage that would keep the closed database from being opened.

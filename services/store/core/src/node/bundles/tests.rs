@@ -8,6 +8,7 @@ use bytes::Bytes;
 use synod_engine::{Context, Effect, Engine, Input, LinkState, Random, Sound, TaskId, To, Token};
 
 use super::*;
+use crate::job::Stage;
 use crate::row::Dot;
 use crate::{
     Backlog, Batch, Call, Config, Conflicts, DEFAULT_KEYSPACE, DiskIncarnation, Done, Event, Hello,
@@ -97,8 +98,9 @@ impl Coordinator {
             Outcome::Row(row)
         };
         let done = Done {
+            stage: Stage::Final { early: Vec::new() },
             gaps: Vec::new(),
-            outcomes: self.batch.take().unwrap().jobs.into_iter().map(author).collect(),
+            outcomes: self.batch.take().unwrap().jobs.into_iter().map(author).map(Some).collect(),
             layout: self.layout.clone(),
             holdings: holdings(1),
             has_chores: false,
