@@ -192,11 +192,36 @@ fn is_portable(section: &str, key: &str) -> bool {
     match (section, key) {
         // A trial must not add its backups to the real ones.
         (BACKUP | "listen", _) => false,
+        // These belong to the old certificates, and the new nodes would not start with them.
+        (AUTH, _) => false,
         // A restored cluster starts at the newest feature level.
         ("limits", "peer_version") => false,
         _ => !ports
             .into_iter()
             .flatten()
             .any(|port| [port.address_key, port.listen_key].contains(&key)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_names_in_the_old_certificates_are_listed_and_not_restored() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("node1.toml");
+        let addresses = "client = '127.0.0.1:1'\npeer = '127.0.0.1:2'";
+        fs::write(&file, format!("cluster = '541ab5484aa97e54'\nid = 1\ndir = 'node1'\n[[node]]\nid = 1\n{addresses}\n")).unwrap();
+
+        let mut outcome = Outcome::default();
+        restore_sections(
+            "[auth]\nnames = ['old']\n[limits]\nmax_unanswered_requests = 70000\n",
+            &file,
+            &mut outcome,
+        )
+        .unwrap();
+        assert_eq!(outcome.left, [r#"auth.names = ["old"]"#]);
+        assert_eq!(outcome.restored, ["[limits]"]);
     }
 }
