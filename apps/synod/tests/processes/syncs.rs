@@ -33,7 +33,7 @@ const EXPECTED: [(&str, usize, Option<usize>, usize); 13] = [
     ("Redis SET", 1, Some(3), 0),
     ("ZooKeeper set", 1, Some(3), 0),
     ("queue push", 1, Some(3), 0),
-    ("store put", 2, Some(0), 3),
+    ("store put", 1, Some(0), 3),
     ("S3 put of 4 KiB", 1, Some(3), 0),
     ("S3 put of 200 KiB", 2, None, 3),
     ("S3 put of 8 MiB", 2, None, 3),
