@@ -13,6 +13,7 @@ use crate::tables::swap;
 pub(crate) const EXPIRY: FeatureLevel = FeatureLevel::OBJECTS;
 
 /// The level from which an author returns its row before its sync, and writes under aliases.
+/// The journal is then filled with zeros in advance, too.
 const EARLY_RELEASE: FeatureLevel = FeatureLevel::FOUNDING;
 
 /// An empty file in the store's directory, which records that the cluster has reached [`EXPIRY`].

@@ -83,6 +83,7 @@ pub(crate) struct Tables {
     written_bytes: u64,
     mark: u64,
     journal: ActiveJournal,
+    may_prefill: bool,
     progress: Arc<Progress>,
     congested_since: Option<Instant>,
     /// Whether the backlog was found clear since the last sync and the last rotation.
@@ -109,6 +110,7 @@ impl Tables {
             written_bytes: 0,
             mark,
             journal: ActiveJournal::open(dir).map_err(Failure::reading(dir))?,
+            may_prefill: true,
             progress: Progress::new(dir.into(), mark),
             congested_since: None,
             is_known_clear: false,
@@ -221,8 +223,7 @@ impl Tables {
     fn write_mark(&mut self) -> fjall::Result<()> {
         self.mark += 1;
         self.write(MARK.as_bytes(), Some(&self.mark.to_le_bytes()))?;
-        self.write_out()?;
-        self.prefill()
+        if self.write_out()? { self.prefill() } else { Ok(()) }
     }
 
     fn active_bytes(&self) -> u64 {

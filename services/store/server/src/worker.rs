@@ -170,11 +170,13 @@ impl Worker {
         let space = self.allowance().space;
         let Some(replica) = &mut self.replica else { return Ok(Ran::default()) };
         replica.set_space(space);
+        let has_level = self.mail.allows_early_release();
+        replica.disk_mut().allow_prefill(has_level);
 
         // Under load, the processors limit a fast disk. Batches that end with their own sync are larger,
         // and wake one thread less.
         let is_short_of_cpu = waited < BUSY_WAIT && replica.disk_mut().syncs_fast();
-        if is_short_of_cpu || !self.mail.allows_early_release() {
+        if is_short_of_cpu || !has_level {
             return Ok(Ran { done: Some(replica.run(batch)?), sync: None });
         }
         let done = Some(replica.run_unsynced(batch)?);

@@ -48,6 +48,19 @@ impl ActiveJournal {
         Ok(Self { file, next, syncs: 0, unsynced_bytes: 0, filled_bytes: 0 })
     }
 
+    /// The journal that has followed this one, if any. fjall's worker begins a journal without notice,
+    /// and may have deleted several since.
+    fn successor(&self, dir: &Path) -> io::Result<Option<Self>> {
+        if !self.next.try_exists()? && self.file.metadata()?.nlink() > 0 {
+            return Ok(None);
+        }
+        let newest = Self::open(dir)?;
+        if journal::number(&newest.next) <= journal::number(&self.next) {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        Ok(Some(Self { syncs: self.syncs, unsynced_bytes: self.unsynced_bytes, ..newest }))
+    }
+
     /// Fills the start of the first hole.
     fn fill(&self, size_bytes: u64) -> io::Result<()> {
         let start = rustix::fs::seek(&*self.file, SeekFrom::Hole(0))?;
@@ -65,17 +78,24 @@ impl ActiveJournal {
 
 impl Tables {
     /// Passes all changes to the kernel. They are then durable once `self.journal` is synced.
-    pub(super) fn write_out(&mut self) -> fjall::Result<()> {
-        self.database().persist(PersistMode::Buffer)?;
-        // fjall's worker begins a journal without notice, and may have deleted several since.
-        while self.journal.next.try_exists()? || self.journal.file.metadata()?.nlink() == 0 {
-            let ActiveJournal { syncs, unsynced_bytes, .. } = self.journal;
-            self.journal =
-                ActiveJournal { syncs, unsynced_bytes, ..ActiveJournal::open(&self.dir)? };
-            // This waits until the worker has sized the file, and reports its failed syncs.
+    /// Returns `false` if that is not the active journal, so that fjall has synced them instead.
+    pub(super) fn write_out(&mut self) -> fjall::Result<bool> {
+        loop {
+            // After a switch, this waits until the worker has sized the file, and reports its failed syncs.
             self.database().persist(PersistMode::Buffer)?;
+            match self.journal.successor(&self.dir) {
+                Ok(None) => return Ok(true),
+                Ok(Some(successor)) => self.journal = successor,
+                // Someone has removed the journal or locked its directory. The scrub reports that, and
+                // the rows in memory must stay until then.
+                Err(_) => return self.database().persist(PersistMode::SyncData).map(|()| false),
+            }
         }
-        Ok(())
+    }
+
+    /// Allows or forbids [`Self::prefill`]. An older program takes a torn write among zeros for damage.
+    pub(crate) fn allow_prefill(&mut self, is_allowed: bool) {
+        self.may_prefill = is_allowed;
     }
 
     /// Prepares the journal for the syncs to come, if that is due. Call it after [`Self::write_out`].
@@ -84,7 +104,7 @@ impl Tables {
         let written_bytes = std::mem::take(&mut journal.unsynced_bytes);
         journal.filled_bytes = journal.filled_bytes.saturating_sub(written_bytes);
         journal.syncs += 1;
-        let is_due = journal.filled_bytes == 0 && journal.syncs > FIRST_SYNCS;
+        let is_due = self.may_prefill && journal.filled_bytes == 0 && journal.syncs > FIRST_SYNCS;
         // Compactions pause when the disk is nearly full.
         if !is_due || written_bytes > SMALL_SYNC_BYTES || self.compactions == Compactions::Paused {
             return Ok(());
@@ -117,6 +137,6 @@ impl Tables {
 
         self.rotate()?;
         wait_until(Instant::now() + FLUSH_WAIT, || self.journal.next.exists());
-        self.write_out()
+        self.write_out().map(drop)
     }
 }

@@ -268,3 +268,31 @@ fn the_flush_of_a_small_memtable_causes_no_rewrite() {
     reclaimer.step(&mut tables, 8, Allowance::new(1 << 40, 0, 0), &|_| false).unwrap();
     assert!(!reclaimer.is_active());
 }
+
+#[test]
+fn a_removed_journal_does_not_cost_the_rows_in_memory() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut tables = Tables::open(dir.path()).unwrap();
+    std::fs::remove_file(dir.path().join("0.jnl")).unwrap();
+    for key in 0..40 {
+        tables.set(&[key], Some(b"value")).unwrap();
+        tables.sync().unwrap();
+    }
+    assert_eq!(value(&tables, &[0]).unwrap(), b"value");
+}
+
+#[test]
+fn below_the_feature_level_a_recovered_journal_only_grows() {
+    let dir = tempfile::tempdir().unwrap();
+    for _ in 0..2 {
+        let mut tables = Tables::open(dir.path()).unwrap();
+        tables.allow_prefill(false);
+        for key in 0..40 {
+            tables.set(&[key], Some(b"value")).unwrap();
+            tables.sync().unwrap();
+        }
+    }
+    let journal = dir.path().join("0.jnl");
+    assert!(journal.metadata().unwrap().len() < 64 << 10);
+    assert_eq!(journal::list(dir.path()).unwrap(), [journal]);
+}
