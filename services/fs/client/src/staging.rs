@@ -12,7 +12,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_engine::{Instant, NodeId};
 use synod_fs_chunks::{BLOCK_BYTES, Commit, Fault, MAX_PIECE_BYTES, Payload, WriteError};
-use synod_fs_core::Sizes;
 use synod_fs_core::client::staging::{Spares, round};
 use synod_fs_namespace::inode::{InodeError, InodeQuery, Op, Outcome, ReservationId};
 use synod_fs_namespace::objects::ObjectOp;
@@ -28,6 +27,9 @@ use crate::{Client, Error, Layout};
 
 /// The longest contents that [`Client::perform_staged`] takes.
 pub const MAX_BYTES: usize = MAX_PIECE_BYTES as usize;
+/// The longest piece that goes to each server within its mutation. A push along the chain would send
+/// it only once, but take four more round trips.
+const MAX_INLINE_BYTES: u32 = 256 << 10;
 /// Time for which a client remembers that it may not stage.
 const REFUSAL_TIME: Duration = Duration::from_secs(10);
 
@@ -181,7 +183,7 @@ impl Client {
 
     async fn payload(self, chain: Vec<NodeId>, piece: Bytes) -> Result<Payload, WriteError> {
         let length = piece.len() as u32;
-        if length <= Sizes::REAL.inline_bytes {
+        if length <= MAX_INLINE_BYTES {
             return Ok(Payload::Inline(piece));
         }
         let mut onward = self.links().peers().push_order(&chain);

@@ -29,8 +29,10 @@ use crate::journal::JournalFile;
 const MIN_DIRECT_BYTES: usize = MAX_PIECE_BYTES as usize;
 /// The alignment that direct I/O needs on common devices.
 const PAGE_BYTES: usize = 4_096;
-/// The files that are synced at a time, each by a thread with a small stack.
-const PARALLEL_SYNCS: usize = 48;
+/// The files that are synced at a time, each by a thread with a small stack. The log waits behind all
+/// their bytes, so many are worth it only where they save slow flushes.
+const PARALLEL_SLOW_SYNCS: usize = 48;
+const PARALLEL_FAST_SYNCS: usize = 3;
 const SYNC_STACK_BYTES: usize = 64 << 10;
 
 pub(crate) struct ChunkDirectory {
@@ -89,7 +91,9 @@ impl ChunkDirectory {
     /// Makes the files of these new chunks durable, with their names. Some may have been deleted.
     pub(crate) fn sync_chunks(&self, handles: &[Handle]) -> Result<(), Fault> {
         // `syncfs` would be one call, but would make the log wait for the writes of all other programs.
-        for handles in handles.chunks(PARALLEL_SYNCS) {
+        let parallel =
+            if self.journal.syncs_fast() { PARALLEL_FAST_SYNCS } else { PARALLEL_SLOW_SYNCS };
+        for handles in handles.chunks(parallel) {
             let files =
                 handles.iter().map(|handle| self.open(*handle, Mode::Write).map(|file| file.0));
             let files = files.filter(|file| !matches!(file, Err(Fault::Stale)));

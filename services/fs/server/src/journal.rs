@@ -31,6 +31,8 @@ const FILE_BYTES: usize = 2 * Shape::REAL.half_bytes;
 pub(crate) const MIN_ROOM_BYTES: u64 = 1 << 30;
 /// The longest time between a record and the start of its checkpoint.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
+/// A disk is fast if a sync has ever taken less.
+const FAST_SYNC: Duration = Duration::from_millis(1);
 
 pub(crate) struct JournalFile {
     path: PathBuf,
@@ -51,6 +53,7 @@ struct State {
     appended: u64,
     durable: u64,
     is_syncing: bool,
+    syncs_fast: bool,
     yielding: Option<Yielding>,
     /// Cleared by a successful replay, and set by any failure. The file then stays as it is, for the
     /// replay of the next start.
@@ -69,6 +72,7 @@ impl JournalFile {
             appended: 0,
             durable: 0,
             is_syncing: false,
+            syncs_fast: false,
             yielding: None,
             is_frozen: true,
         };
@@ -81,6 +85,10 @@ impl JournalFile {
             is_wanted: Notify::new(),
             is_checkpoint_due: Notify::new(),
         }
+    }
+
+    pub(crate) fn syncs_fast(&self) -> bool {
+        lock(&self.state).syncs_fast
     }
 
     /// Leaves turns at the disk to the log.
@@ -197,6 +205,7 @@ impl JournalFile {
         // The kernel reports a failure once, so the waiters must not sync again.
         let mut state = lock(&self.state);
         state.is_syncing = false;
+        state.syncs_fast |= began_at.elapsed() < FAST_SYNC;
         let records = covered - state.durable;
         if let Some(yielding) = &mut state.yielding {
             yielding.synced(records, began_at..Instant::now());
