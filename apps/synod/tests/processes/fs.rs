@@ -3,7 +3,7 @@
 mod commands;
 mod copying;
 mod disks;
-mod faults;
+pub(crate) mod faults;
 mod foundings;
 mod full_disk;
 mod hadoop;

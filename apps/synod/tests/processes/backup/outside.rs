@@ -274,6 +274,7 @@ async fn a_backup_goes_past_a_lost_file_and_keeps_the_complete_backup() {
     let lost = both.files.open(&path("/lost")).await.unwrap();
     let middle = lost.chunks(0..u64::MAX).await.unwrap()[1].1.handle;
     both.cluster.kill_all();
+    crate::fs::faults::remove_journal(&both.cluster, 1);
     fs::remove_file(both.cluster.path(&format!("node1/chunks/{middle}.chunk"))).unwrap();
     both.cluster.run(1);
     both.cluster.ready().await;

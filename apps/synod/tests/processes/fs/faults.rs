@@ -28,6 +28,11 @@ pub(super) fn chunk_files(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
     files.filter(|file| file.extension().is_some_and(|it| it == "chunk")).collect()
 }
 
+/// Removes the journal of a killed node, whose replay would undo damage to its newest chunk files.
+pub(crate) fn remove_journal(cluster: &Cluster, node: usize) {
+    fs::remove_file(cluster.path(&format!("node{node}/chunks/journal"))).ok();
+}
+
 /// Waits until a chunk on this node's disk has these contents.
 async fn on_disk(cluster: &Cluster, node: usize, contents: &[u8]) {
     let look = async || {
@@ -214,6 +219,7 @@ async fn flipped_bits_in_a_header_and_in_the_owner_are_repaired_and_reported() {
     assert_eq!(fs::read(&owner).unwrap(), intact);
 
     cluster.kill(2);
+    remove_journal(&cluster, 2);
     let chunk = chunk_files(&cluster, 2).remove(0);
     flip(&owner, 0);
     flip(&chunk, 3);
@@ -238,6 +244,7 @@ async fn an_old_or_empty_directory_is_refilled_and_a_foreign_one_refused() {
     let old = fs::read(&chunk).unwrap();
     file.write(0, "new").await.unwrap();
     cluster.kill(first);
+    remove_journal(&cluster, first);
     fs::write(&chunk, old).unwrap();
     cluster.run(first);
     cluster.ready().await;

@@ -9,7 +9,7 @@ use synod_fs_client::{Change, Client, Layout, Options};
 use synod_kv_client::ask_admin;
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand, Departure, Problem};
 
-use super::faults::{HEADER_BYTES, chunk_files, leader};
+use super::faults::{HEADER_BYTES, chunk_files, leader, remove_journal};
 use super::{ALL, QUICK, configure, healthy, noise, path, put, read, start};
 use crate::cluster::{Cluster, run, synod, until};
 use crate::serving::counter_of;
@@ -224,6 +224,7 @@ async fn the_chunks_of_another_cluster_are_kept_and_reported() {
     let (mut cluster, client) = start(1, "").await;
     put(&client, "/f", copies(1), b"foreign").await.unwrap();
     cluster.kill(1);
+    remove_journal(&cluster, 1);
     let foreign = cluster.path("node1/chunks/00000000000000ff.chunk");
     fs::rename(&chunk_files(&cluster, 1)[0], &foreign).unwrap();
     fs::write(cluster.path("node1/chunks/owner"), "node 1 of cluster 00000000000000ff\n").unwrap();
