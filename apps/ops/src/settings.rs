@@ -192,7 +192,7 @@ fn is_portable(section: &str, key: &str) -> bool {
     match (section, key) {
         // A trial must not add its backups to the real ones.
         (BACKUP | "listen", _) => false,
-        // These belong to the old certificates, and the new nodes would not start with them.
+        // The settings of the old certificates would keep the new nodes from starting.
         (AUTH, _) => false,
         // A restored cluster starts at the newest feature level.
         ("limits", "peer_version") => false,

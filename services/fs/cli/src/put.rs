@@ -274,7 +274,7 @@ async fn upload_whole(client: &Client, item: &Item, layout: Layout) -> Result<bo
     make.update = attributes.as_ref().map(Attributes::as_update).unwrap_or_default();
     make.update.owner = Some(Owner { name: user(), id: None });
     match client.perform_staged(None, Op::Make(make.into()), layout, contents.into()).await {
-        // Nothing was changed. The usual way makes the parents, or reports the refusal.
+        // A refusal changes nothing. The usual way makes the parents, or reports it.
         Err(Error::Inode(_) | Error::Refused(_)) => Ok(false),
         made => made.map(|_| true).about(path),
     }

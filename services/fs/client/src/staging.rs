@@ -238,7 +238,7 @@ impl StagedContents {
 
         let (outcome, spare) = match client.send_stage(reservation, Some(staged), next).await {
             Ok(Ok(Done::Staged(outcome, spare))) => (outcome, spare),
-            // These are refusals before the log. The usual way explains them, or gets around them.
+            // The server has refused before the log. The usual way explains that, or gets around it.
             Ok(_) | Err(Error::Denied(_)) => return Err(InodeError::NoRoom.into()),
             Err(error) => return Err(error),
         };

@@ -130,18 +130,20 @@ impl<R: Rules> Namespace<R> {
         Done::Staged(outcome, next.and_then(|layout| self.make_spare(layout, &avoid)))
     }
 
-    /// Returns `None` if the chunk servers take no write. The client's usual write finds out why.
+    /// Returns `None` without a good chain. The client then writes as usual.
     fn make_spare(&mut self, layout: Layout, avoid: &[NodeId]) -> Option<Box<Spare>> {
         layout.check().ok()?;
         self.check_room().ok()?;
         let draft = self.add_nameless(layout);
         self.drafts.insert(draft, self.counters.uptime_ms + LEASE_MS);
 
-        let lease = self.lease_slot((draft, 0), layout, avoid);
-        if lease.is_err() {
+        // A drain waits for the leases on its servers, and an unused one lasts a minute.
+        let lease = self.lease_slot((draft, 0), layout, avoid).ok();
+        let lease = lease.filter(|lease| !lease.chain.iter().any(|id| self.draining.contains(id)));
+        if lease.is_none() {
             self.discard_draft(draft);
         }
-        Some(Box::new(Spare { draft, lease: *lease.ok()? }))
+        Some(Box::new(Spare { draft, lease: *lease? }))
     }
 
     fn take_staged(

@@ -184,7 +184,7 @@ impl JournalFile {
         state.appended += 1;
         let number = state.appended;
 
-        // One writer syncs for all that have written. Those that come meanwhile share the next sync.
+        // The first writer syncs for all that have written. Later ones share the next sync.
         while state.is_syncing && state.durable < number {
             state = self.sync_ended.wait(state).unwrap_or_else(PoisonError::into_inner);
         }

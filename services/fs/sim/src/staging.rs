@@ -26,7 +26,7 @@ impl Editor {
         let chain = &spare.lease.chain;
         world.checker.borrow_mut().leased(&spare.lease);
 
-        // One piece goes to the journal, and several do not.
+        // Only contents in a single piece go to the journal.
         let piece_bytes = [contents.len(), SIZES.transfer_bytes as usize][world.below(2) as usize];
         let mut payloads = Vec::new();
         for piece in contents.chunks(piece_bytes) {

@@ -127,7 +127,7 @@ impl Call {
             let op = Op::Make(creation.make(&self.path).into());
             match self.client.perform_staged(None, op, creation.layout, bytes.clone()).await {
                 Ok(_) => return Ok(None),
-                // Nothing was changed. The usual way makes the parents, or reports the refusal.
+                // A refusal changes nothing. The usual way makes the parents, or reports it.
                 Err(Error::Inode(_) | Error::Refused(_)) => {}
                 Err(error) => return Err(error.into()),
             }

@@ -13,7 +13,7 @@ use synod_fs_namespace::staging::Spare;
 
 /// Time for which a spare is used. Its lease lasts three times as long.
 const RETENTION: Duration = Duration::from_secs(20);
-/// The same for a chain that lacks a copy. A server that has returned must get new chunks at once.
+/// Retention of a chain that lacks a copy. A server that has returned must get new chunks at once.
 const SHORT_CHAIN_RETENTION: Duration = Duration::from_secs(1);
 
 /// The unused spares of one client, each with its layout and the end of its retention. There are at

@@ -140,3 +140,17 @@ fn staged_parts_of_several_uploads_share_a_quota() {
     });
     assert_eq!(results, [Ok(()), Err(InodeError::OverQuota)]);
 }
+
+#[test]
+fn no_spare_holds_up_a_drain() {
+    let mut master = Master::at_level_7();
+    master.duty(Duty::Drain([NodeId(1)].into()));
+    assert!(!master.spare().lease.chain.contains(&NodeId(1)));
+
+    // Without the suspected server, a chain of two would need the one that drains.
+    let before = master.counts();
+    let request = StageRequest { staged: None, next: Some(LAYOUT), avoid: vec![NodeId(2)] };
+    let done = master.perform_under(None, Op::Stage(request.into()));
+    assert!(matches!(done, Done::Staged(_, None)), "{done:?}");
+    assert_eq!(master.counts(), before);
+}
