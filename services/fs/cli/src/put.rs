@@ -273,7 +273,7 @@ async fn upload_whole(client: &Client, item: &Item, layout: Layout) -> Result<bo
     make.layout = layout;
     make.update = attributes.as_ref().map(Attributes::as_update).unwrap_or_default();
     make.update.owner = Some(Owner { name: user(), id: None });
-    match client.perform_staged(None, Op::Make(make.into()), layout, contents.into()).await {
+    match client.perform_staged(Op::Make(make.into()), layout, contents.into()).await {
         // A refusal changes nothing. The usual way makes the parents, or reports it.
         Err(Error::Inode(_) | Error::Refused(_)) => Ok(false),
         made => made.map(|_| true).about(path),

@@ -90,13 +90,12 @@ impl Client {
     #[doc(hidden)]
     pub async fn perform_staged(
         &self,
-        reservation: Option<ReservationId>,
         op: Op,
         layout: Layout,
         contents: Bytes,
     ) -> Result<Outcome, Error> {
         let staged = self.stage(layout, &[contents]).await?.ok_or(InodeError::NoRoom)?;
-        staged.commit(reservation, op).await
+        staged.commit(None, op).await
     }
 
     /// Makes `pieces` durable as the contents of a draft. Returns `None` if they must be written as usual.

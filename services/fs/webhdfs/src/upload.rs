@@ -125,7 +125,7 @@ impl Call {
 
         if is_whole {
             let op = Op::Make(creation.make(&self.path).into());
-            match self.client.perform_staged(None, op, creation.layout, bytes.clone()).await {
+            match self.client.perform_staged(op, creation.layout, bytes.clone()).await {
                 Ok(_) => return Ok(None),
                 // A refusal changes nothing. The usual way makes the parents, or reports it.
                 Err(Error::Inode(_) | Error::Refused(_)) => {}
