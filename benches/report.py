@@ -1,4 +1,4 @@
-"""Keeps the published figures in `figures.jsonl`, and writes the tables of the manual and the README from that file.
+"""Keeps the published figures in `figures.jsonl`, and writes the tables of the manual and the READMEs from that file.
 
     python3 benches/report.py    writes the tables again, without measuring
 """
@@ -14,6 +14,7 @@ from results import FLUSH_MS, ROUND_TRIP_MS, Comparison
 
 FIGURES = local.ROOT / "benches" / "figures.jsonl"
 PAGE = local.ROOT / "docs" / "reference" / "benchmarks.md"
+OTHERS_PAGE = local.ROOT / "benches" / "README.md"
 README = local.ROOT / "README.md"
 # The names of the benchmarks of `benches/all disks` begin with one of these.
 DISKS = ["fast", "slow"]
@@ -80,15 +81,29 @@ def marked(ratio: str) -> str:
     return f"**{middle}**{space}{spread}" if float(middle.replace(",", "")) < 1 else ratio
 
 
+def own_disk(rows: list[Row]) -> str:
+    syncs_us = sorted({int(row["sync_us"]) for row in rows})
+    sync = f"{syncs_us[0]:,}" + f" to {syncs_us[-1]:,}" * (len(syncs_us) > 1)
+    return f"The machine's own disk syncs 4 KiB in {sync} µs."
+
+
 def origin(rows: list[Row]) -> str:
-    """Names the commit and the machine of the rows, and the benchmarks too if these differ."""
+    """Names the commit and the machine of most benchmarks, and then the benchmarks that differ."""
     benchmarks: dict[str, dict[str, None]] = {}
     for row in rows:
         benchmarks.setdefault(f"at commit {row['commit']} on {row['processor']}", {})[f"`{row['benchmark']}`"] = None
-    places = [place + f" ({', '.join(names)})" * (len(benchmarks) > 1) for place, names in benchmarks.items()]
-    syncs_us = sorted({int(row["sync_us"]) for row in rows})
-    sync = f"{syncs_us[0]:,}" + f" to {syncs_us[-1]:,}" * (len(syncs_us) > 1)
-    return f"Measured {', and '.join(places)}. The machine's own disk syncs 4 KiB in {sync} µs."
+    usual, *others = sorted(benchmarks, key=lambda place: -len(benchmarks[place]))
+    exceptions = [f"The rows of {' and '.join(benchmarks[place])} were measured {place}." for place in others]
+    return " ".join([f"Measured {usual}.", *exceptions, own_disk(rows)])
+
+
+def short_origin(rows: list[Row]) -> str:
+    """Names the commits and the machines, and links to the page that says which rows belong to each."""
+    commits = list(dict.fromkeys(row["commit"] for row in rows))
+    processors = " and ".join(dict.fromkeys(row["processor"] for row in rows))
+    noun = "commits" if len(commits) > 1 else "commit"
+    link = f"{PAGE.relative_to(local.ROOT)}#writes-on-a-fast-and-a-slow-disk"
+    return f"It was [measured]({link}) at {noun} {' and '.join(commits)}, on {processors}.\n{own_disk(rows)}"
 
 
 def disks_table(rows: list[Row]) -> str:
@@ -132,7 +147,7 @@ def readme_table(rows: list[Row]) -> str:
     if not lines:
         return ""
     return (
-        f"The table has synod's rate divided by the peer's, and losses are bold. {origin(rows)}\n"
+        f"The table has synod's rate divided by the peer's, and losses are bold. {short_origin(rows)} "
         f"The slow disk is emulated: a flush takes {FLUSH_MS} ms, and a round trip on the network {ROUND_TRIP_MS} ms.\n\n{table(lines)}"
     )
 
@@ -157,7 +172,7 @@ def keep(rows: list[Row], benchmarks: list[str]) -> None:
 
 def write() -> None:
     on_disks, others = [row for row in read() if disk(row)], [row for row in read() if not disk(row)]
-    replace_generated(PAGE, "the other figures", f"{origin(others)}\n\n{others_table(others)}")
+    replace_generated(OTHERS_PAGE, "the other figures", f"{origin(others)}\n\n{others_table(others)}")
     if on_disks:
         peers = ", ".join(dict.fromkeys(row["peer"] for row in on_disks))
         replace_generated(PAGE, "the figures of both disks", f"{origin(on_disks)} The peers are: {peers}.\n\n{disks_table(on_disks)}")
