@@ -1,4 +1,4 @@
-"""The differences between MinIO and synod that remain. The reference has a row for each, under the same name."""
+"""The differences between MinIO and synod that remain. `s3-differences.md` has a row for each, under the same name."""
 
 import re
 from collections.abc import Callable
