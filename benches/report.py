@@ -174,8 +174,9 @@ def write() -> None:
     on_disks, others = [row for row in read() if disk(row)], [row for row in read() if not disk(row)]
     replace_generated(OTHERS_PAGE, "the other figures", f"{origin(others)}\n\n{others_table(others)}")
     if on_disks:
-        peers = ", ".join(dict.fromkeys(row["peer"] for row in on_disks))
-        replace_generated(PAGE, "the figures of both disks", f"{origin(on_disks)} The peers are: {peers}.\n\n{disks_table(on_disks)}")
+        # A row that compares synod with itself has no version at the end of its peer.
+        peers = ", ".join(dict.fromkeys(row["peer"] for row in on_disks if row["peer"][-1].isdigit()))
+        replace_generated(PAGE, "the figures of both disks", f"{origin(on_disks)} The peers are {peers}.\n\n{disks_table(on_disks)}")
     if summary := readme_table(on_disks):
         replace_generated(README, "the figures of both disks", summary)
 
