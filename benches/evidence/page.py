@@ -1,7 +1,9 @@
 """Turns the records of runs into the manual's page of results."""
 
+import re
 import statistics
 from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
 from typing import Any
 
 # One line of JSON. Each has `check`, `commit` and `date`. A run that crashed has `failures`, but no figures.
@@ -21,6 +23,7 @@ NAME_FIELDS = {
 }
 MIB = 1 << 20
 MAX_FAILURE_CHARACTERS = 300
+BUG_TESTS = Path(__file__).with_name("injected-bugs.md")
 
 INTRODUCTION = """\
 # Test results
@@ -34,9 +37,23 @@ def name(record: Record) -> str:
     return " ".join([record["check"], *(str(record[field]) for field in NAME_FIELDS[record["check"]])])
 
 
+def untested_bugs(record: Record) -> list[Record]:
+    """The injected bugs that the run missed, and for which `BUG_TESTS` names no test."""
+    rows = [line.split("|") for line in BUG_TESTS.read_text().splitlines() if line.startswith("| `")]
+
+    def has_test(bug: Record) -> bool:
+        # A row without names of rules is a test that loops over all of them.
+        cells = (re.findall(r"`(\w+)`", row[2]) for row in rows if f"`{bug['protocol']}`" in row[1])
+        return any(not rules or bug["rule"] in rules for rules in cells)
+
+    return [bug for bug in record["bugs"] if bug["seed"] is None and not has_test(bug)]
+
+
 def failures(record: Record) -> list[str]:
     if record.get("failures"):
         return list(record["failures"])
+    if record["check"] == "bugs":
+        return [f"{bug['protocol']}: {BUG_TESTS.name} names no test for {bug['rule']}" for bug in untested_bugs(record)]
     if record.get("findings"):
         return [count(record["findings"], "finding")]
     return [] if record.get("ok", True) else ["the check failed"]
@@ -117,13 +134,10 @@ def injected_bugs(records: list[Record]) -> str:
     text = f"At {record['commit']}, `synod sim canaries --seeds {record['seeds']}` found {len(runs)} of {len(bugs)}"
     text += " [injected bugs](testing.md#injected-bugs)"
     text += f", half of them within {count(statistics.median_high(runs), 'run')}." if runs else "."
-
-    lines = []
-    for subject in dict.fromkeys(bug["protocol"] for bug in bugs):
-        if missed := [f"`{bug['rule']}`" for bug in bugs if bug["protocol"] == subject and bug["seed"] is None]:
-            lines.append(f"- `{subject}`: {', '.join(missed)}")
-    if lines:
-        text += " It did not find these:\n\n" + "\n".join(lines)
+    if missed := len(bugs) - len(runs):
+        untested = len(untested_bugs(record))
+        share = f"{missed - untested} of the other {missed}" if untested else f"the other {missed}"
+        text += f" [Named tests](../../benches/evidence/{BUG_TESTS.name}) find {share}."
     return text
 
 

@@ -1,5 +1,6 @@
 //! Runs all checks on the repository.
 
+mod injected_bugs;
 mod levels;
 mod lines;
 mod site;

@@ -64,7 +64,7 @@ fn a_lease_answers_without_a_round_and_ends_before_the_promises_do() {
 }
 
 #[test]
-fn a_follower_with_a_fast_clock_is_free_while_a_lease_that_ignores_drift_lasts() {
+pub(super) fn a_follower_with_a_fast_clock_is_free_while_a_lease_that_ignores_drift_lasts() {
     let (mut cluster, since) = leased(without("lease_allows_for_drift"));
     cluster.nodes.values_mut().for_each(|node| node.now = since + 301 * MS);
     assert!(overtakes(&mut cluster), "their clocks run ten percent fast");
@@ -74,7 +74,7 @@ fn a_follower_with_a_fast_clock_is_free_while_a_lease_that_ignores_drift_lasts()
 }
 
 #[test]
-fn a_broken_link_does_not_end_a_promise() {
+pub(super) fn a_broken_link_does_not_end_a_promise() {
     for (sound, rules) in [(true, Without::default()), (false, without("lease_is_kept"))] {
         let (mut cluster, since) = leased(rules);
         links_close(&mut cluster);
@@ -103,7 +103,7 @@ fn a_deposed_leader_promises_no_ballot_while_its_lease_lasts() {
 }
 
 #[test]
-fn a_restart_does_not_end_a_promise() {
+pub(super) fn a_restart_does_not_end_a_promise() {
     for (sound, rules) in [(true, Without::default()), (false, without("lease_outlives_restart"))] {
         let (mut cluster, since) = leased(rules);
         cluster.reboot(2);
@@ -116,7 +116,7 @@ fn a_restart_does_not_end_a_promise() {
 /// The answers to a heartbeat take 200 ms. A leader that counts from their arrival relies on
 /// expired promises.
 #[test]
-fn a_lease_counts_from_when_its_round_was_sent() {
+pub(super) fn a_lease_counts_from_when_its_round_was_sent() {
     for (sound, rules) in [(true, Without::default()), (false, without("lease_counts_from_send"))] {
         let (mut cluster, _) = leased(rules);
         cluster.nodes.values_mut().for_each(|node| node.wait(Duration::from_secs(1)));
@@ -163,7 +163,7 @@ fn a_deposed_leader_cannot_end_a_promise_to_another_leader() {
 }
 
 #[test]
-fn a_leader_that_hands_over_holds_no_lease() {
+pub(super) fn a_leader_that_hands_over_holds_no_lease() {
     for (sound, rules) in [(true, Without::default()), (false, without("handover_ends_lease"))] {
         let (mut cluster, since) = leased(rules);
         cluster.at(1, |node| node.transfer(5, 2));

@@ -100,7 +100,7 @@ fn the_window_is_closed_behind_a_change_and_opens_again() {
 /// lacks the change. Then 3 leads with 1. Neither knows that the change is chosen, so 3 decides on
 /// it with the old members, and must not forget the later value that it accepted.
 #[test]
-fn a_value_chosen_after_a_change_by_the_new_members_is_not_lost() {
+pub(super) fn a_value_chosen_after_a_change_by_the_new_members_is_not_lost() {
     let broken = Without::named(RULES, &["values_behind_change_are_asked_for_again"]);
     for (sound, rules) in [(true, Without::default()), (false, broken.expect("a rule"))] {
         let mut cluster = Cluster::keeping(rules, 3, |_| {});
@@ -144,7 +144,7 @@ fn a_value_chosen_after_a_change_by_the_new_members_is_not_lost() {
 /// the others choose another change, which removes 3. When 1 leads again, its change must have no
 /// effect, because it was derived from another membership.
 #[test]
-fn a_change_after_an_unchosen_value_has_no_effect() {
+pub(super) fn a_change_after_an_unchosen_value_has_no_effect() {
     let broken = Without::named(RULES, &["change_follows_chosen"]).expect("a rule");
     for (sound, rules) in [(true, Without::default()), (false, broken)] {
         let mut cluster = Cluster::keeping(rules, 3, |_| {});
@@ -266,7 +266,7 @@ fn the_only_eligible_node_learns_from_ineligible_ones() {
 /// A leader reports its own removal once the remaining members know of it. It may then be shut down
 /// permanently.
 #[test]
-fn a_leader_removes_itself_and_the_other_goes_on_alone() {
+pub(super) fn a_leader_removes_itself_and_the_other_goes_on_alone() {
     let broken = Without::named(RULES, &["new_majority_holds_prefix"]).expect("a rule");
     for (sound, rules) in [(true, Without::default()), (false, broken)] {
         let mut cluster = Cluster::keeping(rules, 2, |_| {});

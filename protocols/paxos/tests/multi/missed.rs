@@ -6,6 +6,7 @@ use synod_paxos::multi::RULES;
 use synod_sim::{Mix, Report, Transport};
 
 use crate::multi::simulation::{churn, run};
+use crate::multi::{leases, membership};
 
 /// The kind of run that exposes a disabled rule.
 #[derive(Clone, Copy)]
@@ -15,8 +16,8 @@ enum RunKind {
     Drifting,
     LossyChurn,
     CrashyChurn,
-    /// A hand-written scenario: see `leases.rs` and `membership.rs`.
-    Scenario,
+    /// A scripted test, which disables the rule itself and asserts the harm.
+    Scenario(fn()),
 }
 
 use RunKind::{Crashy, CrashyChurn, Drifting, Lossy, LossyChurn, Scenario};
@@ -33,20 +34,38 @@ const MISSED: [(&str, RunKind, u64); 25] = [
     ("gaps_are_noops", Lossy, 26),
     ("majority_accepts", Crashy, 0),
     ("chosen_in_own_ballot_only", Lossy, 0),
-    ("change_follows_chosen", Scenario, 0),
+    (
+        "change_follows_chosen",
+        Scenario(membership::a_change_after_an_unchosen_value_has_no_effect),
+        0,
+    ),
     ("window_closes_for_change", LossyChurn, 1),
-    ("new_majority_holds_prefix", Scenario, 0),
-    ("values_behind_change_are_asked_for_again", Scenario, 0),
+    (
+        "new_majority_holds_prefix",
+        Scenario(membership::a_leader_removes_itself_and_the_other_goes_on_alone),
+        0,
+    ),
+    (
+        "values_behind_change_are_asked_for_again",
+        Scenario(membership::a_value_chosen_after_a_change_by_the_new_members_is_not_lost),
+        0,
+    ),
     ("one_change_at_a_time", CrashyChurn, 0),
     ("both_majorities", CrashyChurn, 27),
     ("read_is_confirmed", Lossy, 0),
     ("read_after_adopted_is_chosen", Drifting, 1),
     ("read_answer_is_fresh", Lossy, 0),
-    ("lease_is_kept", Scenario, 0),
-    ("lease_outlives_restart", Scenario, 0),
-    ("lease_counts_from_send", Scenario, 0),
-    ("lease_allows_for_drift", Scenario, 0),
-    ("handover_ends_lease", Scenario, 0),
+    ("lease_is_kept", Scenario(leases::a_broken_link_does_not_end_a_promise), 0),
+    ("lease_outlives_restart", Scenario(leases::a_restart_does_not_end_a_promise), 0),
+    ("lease_counts_from_send", Scenario(leases::a_lease_counts_from_when_its_round_was_sent), 0),
+    (
+        "lease_allows_for_drift",
+        Scenario(
+            leases::a_follower_with_a_fast_clock_is_free_while_a_lease_that_ignores_drift_lasts,
+        ),
+        0,
+    ),
+    ("handover_ends_lease", Scenario(leases::a_leader_that_hands_over_holds_no_lease), 0),
     ("forwarded_once", Lossy, 0),
 ];
 
@@ -58,7 +77,10 @@ fn trial(kind: RunKind, seed: u64, rules: Without) -> Option<Report> {
         Drifting => Some(run(seed, Mix::DRIFTING, sessions, rules)),
         LossyChurn => Some(churn(seed, Mix::LOSSY, datagrams, rules)),
         CrashyChurn => Some(churn(seed, Mix::CRASHY, sessions, rules)),
-        Scenario => None,
+        Scenario(test) => {
+            test();
+            None
+        }
     }
 }
 

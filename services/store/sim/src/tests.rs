@@ -151,6 +151,28 @@ fn with_two_of_three_dead_one_copy_is_written_and_handed_off_and_two_are_refused
 }
 
 #[test]
+fn a_hint_is_handed_off_after_a_restart() {
+    let forgetful = Without::named(RULES, &["hint_is_durable"]).unwrap();
+    for (rules, expected_keys) in [(Without::default(), [1, 1, 1]), (forgetful, [1, 0, 0])] {
+        // Without repair, only the hint can bring the write to the other owners.
+        let config = Config { repair_ms: 1 << 30, round_ms: 1 << 30, rules, ..config() };
+        let mut scenario = scenario(3, config, 1);
+        scenario.world.borrow_mut().members = None;
+        scenario.sim.isolate(&[NodeId(1)]);
+        scenario.wait(2);
+        scenario.call(1, put("k", Some("v"), 1)).unwrap();
+        scenario.wait(1);
+        assert_eq!(scenario.holdings(1).hints, 1);
+
+        scenario.kill(1);
+        scenario.sim.restart(NodeId(1));
+        scenario.sim.heal();
+        scenario.wait(5);
+        assert_eq!([1, 2, 3].map(|node| scenario.holdings(node).keys), expected_keys);
+    }
+}
+
+#[test]
 fn quorum_writes_do_not_wait_for_a_node_that_is_up_but_answers_late() {
     let mut scenario = scenario(5, config(), 1);
     for number in 0..100 {
