@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use synod_engine::Sound;
 use synod_fs_chunks::{Fault, Handle, Medium, Stamp};
 use synod_fs_client::wire::fault;
 use synod_fs_core::server::journal::{self, Journal, Record, Shape};
-use synod_fs_core::server::replicas::Directory;
+use synod_fs_core::server::replicas::{Directory, Mode};
 use synod_io::random;
 use synod_io::sync::lock;
 use tokio::sync::Notify;
@@ -42,6 +42,8 @@ pub(crate) struct JournalFile {
     sync_ended: Condvar,
     /// Held during a checkpoint, and while the file is made.
     maintenance: Mutex<()>,
+    /// Shared by the calls of `settle`, which may learn of a failure that a checkpoint does not see.
+    settling: RwLock<()>,
     /// Signals a chunk that the journal takes, or would take if it had a file.
     is_wanted: Notify,
     is_checkpoint_due: Notify,
@@ -58,10 +60,29 @@ struct State {
     /// Cleared by a successful replay, and set by any failure. The file then stays as it is, for the
     /// replay of the next start.
     is_frozen: bool,
+    /// Whether the chunk files were synced after the journal was frozen.
+    has_synced_frozen: bool,
 }
 
 fn open(path: &Path, create: bool) -> io::Result<File> {
     File::options().read(true).write(true).create(create).mode(0o600).open(path)
+}
+
+/// Overwrites the file of a journaled chunk with its own bytes.
+fn write_again(handle: Handle, directory: &ChunkDirectory) -> Result<(), Fault> {
+    let mut file = match directory.open(handle, Mode::Write) {
+        // The chunk was deleted.
+        Err(Fault::Stale) => return Ok(()),
+        file => file?,
+    };
+    // A replay also lists chunks that have changed since their record, and may be large. They were synced.
+    let length = file.0.metadata().map_err(fault)?.len() as usize;
+    if length > Shape::REAL.half_bytes {
+        return Ok(());
+    }
+    let mut bytes = vec![0; length];
+    file.read(0, &mut bytes)?;
+    file.write(0, &bytes)
 }
 
 impl JournalFile {
@@ -75,6 +96,7 @@ impl JournalFile {
             syncs_fast: false,
             yielding: None,
             is_frozen: true,
+            has_synced_frozen: false,
         };
         Self {
             path: dir.join(FILE),
@@ -82,6 +104,7 @@ impl JournalFile {
             state: Mutex::new(state),
             sync_ended: Condvar::new(),
             maintenance: Mutex::default(),
+            settling: RwLock::default(),
             is_wanted: Notify::new(),
             is_checkpoint_due: Notify::new(),
         }
@@ -227,11 +250,17 @@ impl JournalFile {
 
     /// Syncs the file of a chunk that may be durable only in the journal.
     pub(crate) fn settle(&self, handle: Handle, directory: &ChunkDirectory) -> Result<(), Fault> {
-        if lock(&self.state).journal.is_unsynced(handle) {
-            // After a failure the record may be all that is left, so no checkpoint must free it.
-            directory.sync_chunks(&[handle]).inspect_err(|fault| self.fail(fault))?;
-            lock(&self.state).journal.synced(handle);
+        if !lock(&self.state).journal.is_unsynced(handle) {
+            return Ok(());
         }
+        let _settling = self.settling.read().unwrap_or_else(PoisonError::into_inner);
+        // The kernel reports a failed write once, and then treats its pages as written. A sync alone
+        // would therefore prove nothing.
+        let synced = write_again(handle, directory).and_then(|()| directory.sync_chunks(&[handle]));
+
+        // After a failure the record may be all that is left, so no checkpoint must free it.
+        synced.inspect_err(|fault| self.fail(fault))?;
+        lock(&self.state).journal.synced(handle);
         Ok(())
     }
 
@@ -240,11 +269,12 @@ impl JournalFile {
         let Ok(_maintenance) = self.maintenance.try_lock() else { return false };
         let Some(file) = self.file.get() else { return false };
         if lock(&self.state).is_frozen {
-            // The records stay, but may be beyond a replay. The chunks must not depend on them.
-            let handles = lock(&self.state).journal.unsynced();
-            if directory.sync_chunks(&handles).is_ok() {
-                let journal = &mut lock(&self.state).journal;
-                handles.into_iter().for_each(|handle| journal.synced(handle));
+            // The records stay, but may be beyond a replay, so the files are synced. They still need
+            // `settle`, because the failure may have been that of their own sync.
+            if !lock(&self.state).has_synced_frozen {
+                let handles = lock(&self.state).journal.unsynced();
+                let is_synced = directory.sync_chunks(&handles).is_ok();
+                lock(&self.state).has_synced_frozen = is_synced;
             }
             return false;
         }
@@ -257,6 +287,8 @@ impl JournalFile {
         };
         directory.sync_chunks(&handles)?;
 
+        // A failure to write one of these files may have gone to a `settle` that is still running.
+        drop(self.settling.write());
         let mut state = lock(&self.state);
         if state.is_frozen {
             return Ok(false);

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::FileExt;
+use std::time::UNIX_EPOCH;
 
 use synod_engine::{ClusterId, NodeId};
 use synod_fs_chunks::{Chunk, Mutation, Version};
@@ -106,8 +107,23 @@ fn a_journal_that_was_removed_or_emptied_takes_no_more_records() {
         assert!(!append());
 
         store.checkpoint();
-        assert_eq!(lock(&store.journal().state).journal.unsynced(), []);
+        assert!(lock(&store.journal().state).has_synced_frozen);
     }
+}
+
+#[test]
+fn a_chunk_whose_sync_has_failed_is_written_again_before_it_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = start(dir.path());
+    let chunk = write(&store, empty(1), b"contents");
+    store.journal().fail(&Fault::Damaged);
+    store.checkpoint();
+
+    let file = open(&store.directory().path_of(chunk.handle), false).unwrap();
+    file.set_modified(UNIX_EPOCH).unwrap();
+    store.directory().settle(chunk.handle).unwrap();
+    assert_ne!(file.metadata().unwrap().modified().unwrap(), UNIX_EPOCH);
+    assert_eq!(read(&store, &chunk).unwrap(), "contents");
 }
 
 #[test]
