@@ -114,7 +114,13 @@ async fn disks_and_clients_wait_out_another_founding() {
     let bound = Client::new(&cluster.https, options);
     bound.servers().await.unwrap();
     drop(stopped);
-    let before = ["a", "b"].map(|disk| files(&cluster, disk, ""));
+    let disks = |cluster: &Cluster| {
+        let mut found = ["a", "b"].map(|disk| files(cluster, disk, ""));
+        // The running disk may still be creating its journal, which the write has asked for.
+        found[0].remove(&cluster.path("a/journal"));
+        found
+    };
+    let before = disks(&cluster);
 
     fs::create_dir(cluster.path("empty")).unwrap();
     switch(&mut cluster, "volume", "empty").await;
@@ -125,7 +131,7 @@ async fn disks_and_clients_wait_out_another_founding() {
     assert!(put(&bound, "/h", copies(1), b"astray").await.is_err());
     let redirected = format!("/g?op=OPEN&founding={}&data=true", bound.links().founding().unwrap());
     assert!(webhdfs::call(&cluster, "GET", &redirected, "").1.contains("is from founding"));
-    assert!(["a", "b"].map(|disk| files(&cluster, disk, "")) == before);
+    assert!(disks(&cluster) == before);
 
     switch(&mut cluster, "empty", "volume").await;
     logs(&cluster, "b", "the disk is served").await;

@@ -108,7 +108,7 @@ async fn parts_of_any_size_are_joined_without_a_copy() {
     }
     assert_eq!(s3.send("GET /box/k", &[]).await.code(), "NoSuchKey");
 
-    let chunk_files = || cluster.path("node1/chunks").read_dir().unwrap().count();
+    let chunk_files = || crate::fs::faults::chunk_files(&cluster, 1).len();
     let before = chunk_files();
     let complete = format!(
         "POST /box/k?uploadId={id} <CompleteMultipartUpload>{named}</CompleteMultipartUpload>"

@@ -228,7 +228,7 @@ async fn downloads_outlast_the_trash() {
     for key in keys.into_iter().chain(["unread"]) {
         s3.done(&format!("PUT /box/{key}")).await;
     }
-    let files = || fs::read_dir(cluster.path("node1/chunks")).unwrap().count();
+    let files = || crate::fs::faults::chunk_files(&cluster, 1).len();
     let before = files();
     assert_eq!(cluster.synod_with_long_timeout(&["fs", "trash", "--empty"]).code, Some(0));
     until("the unread object is freed", async || (files() < before).then_some(())).await;
