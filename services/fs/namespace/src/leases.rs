@@ -55,7 +55,7 @@ pub(crate) struct Grant {
     /// The slot that the lease writes to; `None` if it is only for a repair.
     pub(crate) slot: Option<Slot>,
     verify: bool,
-    used_at_ms: u64,
+    pub(crate) used_at_ms: u64,
 }
 
 impl<R: Rules> Namespace<R> {

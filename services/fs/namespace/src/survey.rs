@@ -13,7 +13,7 @@ use synod_engine::NodeId;
 use synod_fs_chunks::{Chunk, Handle, Rules};
 
 use crate::disks::{Check, DamagedFile, DiskState};
-use crate::leases::Slot;
+use crate::leases::{Grant, Slot};
 use crate::tree::ROOT;
 use crate::{Error, Health, Namespace, Path, Reports, ServerHealth};
 
@@ -23,6 +23,8 @@ const MAX_PATHS: usize = 200;
 const RUNNING_MS: u64 = 1_000;
 /// The copies of a server that is silent for longer do not count when another server is removed.
 const STOPPED_MS: u64 = 3_000;
+/// A lease that has had no commit for this long has no write in flight.
+const IDLE_LEASE_MS: u64 = 5_000;
 /// Maximum size of the files in one [`Check`].
 const CHECK_PAGE_BYTES: usize = 1 << 20;
 
@@ -139,6 +141,25 @@ impl<R: Rules> Namespace<R> {
         damaged.collect()
     }
 
+    /// A running server on whose copy a chunk depends, and which may have damage that it has not
+    /// reported yet. Until it has, a lost chunk can look under-replicated or healthy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unconfirmed_holder(&self, reports: &Reports) -> Option<NodeId> {
+        let up = self.servers.keys().copied().filter(|id| self.is_up(*id));
+        let (confirmed, others): (BTreeSet<_>, _) = up.partition(|id| {
+            reports.last_heartbeat_ms.contains_key(id) && !reports.unfinished.contains_key(id)
+        });
+        others.into_iter().filter(|id| reports.silent_ms(*id) <= STOPPED_MS).find(|&id| {
+            self.held_by(id, Handle::default()).any(|handle| {
+                let chunk = &self.chunks[&handle];
+                let is_intact = |id| reports.is_intact(id, handle, chunk);
+                let is_copy = |other: &NodeId| confirmed.contains(other) && is_intact(*other);
+                is_intact(id) && !chunk.holders.iter().any(is_copy)
+            })
+        })
+    }
+
     /// Reports what depends on `server`. Returns `None` while it is unclear whether another server
     /// is running, or still has its copies.
     #[must_use]
@@ -177,10 +198,14 @@ impl<R: Rules> Namespace<R> {
                 return None;
             }
         }
-        let leased = self
-            .grants
-            .iter()
-            .filter(|(_, grant)| grant.chain.iter().any(|id| leaving.contains(id)));
+        // The lease of a writer that has given up lasts for a minute. Should the writer return, its
+        // chunk would still reach a server that stays.
+        let is_awaited = |grant: &Grant| {
+            let is_idle = self.counters.uptime_ms - grant.used_at_ms > IDLE_LEASE_MS;
+            let on_leaving = grant.chain.iter().filter(|id| leaving.contains(id)).count();
+            on_leaving > 0 && (!is_idle || on_leaving == grant.chain.len())
+        };
+        let leased = self.grants.iter().filter(|(_, grant)| is_awaited(grant));
         movable.extend(leased.map(|(handle, _)| *handle).filter(|h| !only_copies.contains(h)));
         let others = || self.staying().filter(|id| !leaving.contains(id));
         Some(Drain {

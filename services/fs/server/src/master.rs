@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 use synod_consensus::{Outcome, Refusal, Role, StateMachine};
 use synod_engine::NodeId;
 use synod_fs_client::wire::Declined;
-use synod_fs_namespace::disks::{Check, DiskAnswer, DiskCommand, DiskQuery, is_disk};
+use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery, is_disk};
 use synod_fs_namespace::inode::{InodeAnswer, InodeError, InodeQuery, Op};
 use synod_fs_namespace::{
-    Answer, Command, Done, Drain, Entry, Error, Heartbeat, Namespace, Path, Query, Reports,
-    Response, Roster, Survey,
+    Answer, Command, Done, Drain, Entry, Error, Heartbeat, Namespace, Query, Reports, Response,
+    Roster, Survey,
 };
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, DiskUsage, FeatureLevel};
@@ -74,7 +74,6 @@ pub(crate) struct Master {
     pub(crate) removals: tokio::sync::Mutex<()>,
     survey: Scan<Survey>,
     trashed_bytes: Estimate,
-    check: Scan<Result<Check, Error>, (Path, u64)>,
     departure: Scan<Option<Drain>, BTreeSet<NodeId>>,
 }
 
@@ -97,7 +96,6 @@ impl Master {
             removals: tokio::sync::Mutex::default(),
             survey: Scan::default(),
             trashed_bytes: Estimate::default(),
-            check: Scan::default(),
             departure: Scan::default(),
         }
     }
@@ -225,10 +223,7 @@ impl Master {
                 self.read(query).await
             }
             Query::Disk(DiskQuery::Check(path, skip)) => {
-                let (state, reports) = self.inspect().await?;
-                let check = move |(path, skip): &(Path, u64)| state.check(&reports, path, *skip);
-                let check = self.check.run((path.clone(), *skip), check).await;
-                Ok(check.ok_or(Declined::Unknown)?.map(DiskAnswer::Check).map(Answer::Disk))
+                Ok(self.check(path, *skip).await?.map(DiskAnswer::Check).map(Answer::Disk))
             }
             Query::Disk(DiskQuery::Departure(ids)) => {
                 let (state, reports) = self.inspect().await?;

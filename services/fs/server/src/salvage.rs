@@ -4,7 +4,7 @@
 //! a pack holds thousands of files. The result decides which files are reported as lost, and which
 //! members the packer moves out of a pack. It is not in the log: a new leader searches again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -12,15 +12,17 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use synod_fs_chunks::{Chunk, Handle};
-use synod_fs_namespace::Query;
-use synod_fs_namespace::disks::DiskQuery;
+use synod_fs_client::wire::Declined;
+use synod_fs_namespace::disks::{Check, DiskQuery};
 use synod_fs_namespace::packs::Losses;
+use synod_fs_namespace::{Error, Namespace, Path, Query, Reports};
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::master::Master;
+use crate::scan::Scan;
 use crate::server::Node;
 
 /// Pause between two rounds while there is damage.
@@ -37,8 +39,13 @@ const PARALLEL: usize = 4;
 #[derive(Default)]
 pub(crate) struct Salvage {
     losses: Mutex<Arc<Losses>>,
+    /// The chunks that were read, also those of which a holder did not answer.
+    examined: Mutex<Arc<BTreeSet<Handle>>>,
     damage_reported: Notify,
+    check: Scan<Result<Checked, Declined>, (Path, u64)>,
 }
+
+type Checked = Result<Check, Error>;
 
 /// The result of reading one chunk.
 struct Finding {
@@ -80,6 +87,7 @@ impl Node {
             let known =
                 findings.iter().filter_map(|(handle, found)| Some((*handle, found.lost.clone()?)));
             *lock(&master.salvage.losses) = Arc::new(known.collect());
+            *lock(&master.salvage.examined) = Arc::new(findings.keys().copied().collect());
         }
     }
 
@@ -120,7 +128,38 @@ impl Node {
     }
 }
 
+/// Refuses while lost chunks could be taken for under-replicated ones. The client asks again.
+fn require_findings(
+    state: &Namespace,
+    reports: &Reports,
+    examined: &BTreeSet<Handle>,
+) -> Result<(), Declined> {
+    if let Some(holder) = state.unconfirmed_holder(reports) {
+        let why = format!("node {} is still checking its chunk files; try again", holder.0);
+        return Err(Declined::Refused(why));
+    }
+    let damaged = state.damaged_chunks(reports);
+    match damaged.iter().filter(|chunk| !examined.contains(&chunk.handle)).count() {
+        0 => Ok(()),
+        left => Err(Declined::Refused(format!(
+            "the leader has yet to read {left} of the damaged chunks; try again"
+        ))),
+    }
+}
+
 impl Master {
+    /// One page of the files at or below `path` that lack copies.
+    pub(crate) async fn check(&self, path: &Path, skip: u64) -> Result<Checked, Declined> {
+        // The losses are published first and taken last, so they are no older than this set.
+        let examined = lock(&self.salvage.examined).clone();
+        let (state, reports) = self.inspect().await?;
+        let check = move |(path, skip): &(Path, u64)| {
+            require_findings(&state, &reports, &examined)?;
+            Ok(state.check(&reports, path, *skip))
+        };
+        self.salvage.check.run((path.clone(), skip), check).await.ok_or(Declined::Unknown)?
+    }
+
     /// The chunks of which every copy on a running server is damaged. Only the leader knows any.
     async fn damaged_chunks(&self) -> Vec<Chunk> {
         let Ok((state, reports)) = self.inspect().await else { return Vec::new() };

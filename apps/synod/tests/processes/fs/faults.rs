@@ -22,7 +22,7 @@ use crate::volumes::declare_replaced;
 pub(super) const HEADER_BYTES: usize = 24 << 10;
 const WRITERS: u64 = 4;
 
-pub(super) fn chunk_files(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
+pub(crate) fn chunk_files(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
     let entries = fs::read_dir(cluster.path(&format!("node{node}/chunks"))).unwrap();
     let files = entries.map(|entry| entry.unwrap().path());
     files.filter(|file| file.extension().is_some_and(|it| it == "chunk")).collect()
@@ -185,6 +185,22 @@ async fn two_copies_with_different_damage_are_not_lost_and_heal_while_the_third_
     for node in 1..=2 {
         on_disk(&cluster, node, &contents).await;
     }
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn the_first_check_after_a_restart_names_the_lost_files() {
+    let (mut cluster, client) = start(3, "").await;
+    put(&client, "/f", SMALL, &noise(1, 200_000)).await.unwrap();
+    cluster.kill_all();
+    for node in 1..=3 {
+        remove_journal(&cluster, node);
+        chunk_files(&cluster, node).into_iter().try_for_each(fs::remove_file).unwrap();
+    }
+    cluster.run_all();
+
+    let check = client.check(&path("/")).await.unwrap();
+    assert_eq!((check.lost_files, check.under_replicated_files), (1, 0));
 }
 
 async fn await_servers(client: &Client, count: usize) {

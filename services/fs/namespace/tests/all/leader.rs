@@ -227,12 +227,22 @@ impl Leader {
     }
 
     pub(crate) fn try_write(&mut self, at: &str, index: u32) -> Result<(), Error> {
-        let (id, file) = (self.request_id(), self.state().find(&path(at)).unwrap());
-        let request =
-            LeaseRequest { id, file, target: Target::Index(index), failed: None, avoid: vec![] };
-        let Done::Leased(_, lease) = self.apply(Command::Lease(request))? else { panic!() };
+        let lease = self.lease(at, index, Vec::new())?;
+        let id = self.request_id();
         self.round(&lease, vec![(id, 0)]).unwrap();
         Ok(())
+    }
+
+    pub(crate) fn lease(
+        &mut self,
+        at: &str,
+        index: u32,
+        avoid: Vec<NodeId>,
+    ) -> Result<Lease, Error> {
+        let (id, file) = (self.request_id(), self.state().find(&path(at)).unwrap());
+        let request = LeaseRequest { id, file, target: Target::Index(index), failed: None, avoid };
+        let Done::Leased(_, lease) = self.apply(Command::Lease(request))? else { panic!() };
+        Ok(*lease)
     }
 
     pub(crate) fn chunks(&mut self, at: &str) -> Vec<Chunk> {

@@ -49,6 +49,21 @@ fn a_drained_server_never_gets_the_only_copy_of_a_write() {
 }
 
 #[test]
+fn a_drain_waits_only_briefly_for_a_writer_that_has_given_up() {
+    let mut leader = Leader::new(4, true);
+    leader.put("/f", 3, 0);
+    leader.roster.draining = nodes([1]);
+    leader.run(2);
+    let lease = leader.lease("/f", 0, vec![NodeId(2), NodeId(3)]).unwrap();
+    assert!(lease.chain.contains(&NodeId(1)));
+    assert_eq!(leader.drain(1).unwrap().chunks, 1);
+
+    leader.run(8);
+    assert_eq!(leader.drain(1).unwrap().chunks, 0);
+    assert_eq!(leader.departure(&nodes([1, 4])).chunks, 1, "no server of its chain would stay");
+}
+
+#[test]
 fn a_cluster_drains_down_to_one_server() {
     let mut leader = Leader::new(3, true);
     leader.put("/f", 3, 5);
