@@ -2,7 +2,7 @@
 //! up`.
 
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -14,6 +14,7 @@ use synod_engine::{ClusterId, NodeId};
 use synod_tls::Connector;
 
 use crate::exit::{Exit, Failure, Result};
+use crate::program::shell_quote;
 
 /// Default timeout of a command, in milliseconds.
 const DEFAULT_TIMEOUT_MS: u64 = 5_000;
@@ -98,7 +99,7 @@ impl ClusterArgs {
                 let what = format!("{name} is neither a file nor addresses host:port,host:port");
                 return Err(Failure::usage(what));
             }
-            None => local().or_else(joined).ok_or_else(|| {
+            None => default_file().ok_or_else(|| {
                 let what = "no cluster is running here; `synod up` starts one, and --cluster names \
                             another";
                 Failure::new(Exit::Unreachable, what)
@@ -111,6 +112,23 @@ impl ClusterArgs {
         let runner = runner_of(&file);
         Ok(Target { addresses, cluster: Some(cluster), runner, options, deadline })
     }
+}
+
+/// The `cluster.toml` for a command that names no cluster.
+fn default_file() -> Option<PathBuf> {
+    static NOTED: Once = Once::new();
+    let (local, joined) = (local(), joined());
+    // A forgotten trial must not be mistaken for the real cluster, in a backup for instance.
+    if let (Some(local), Some(joined)) = (&local, &joined) {
+        NOTED.call_once(|| {
+            crate::note!(
+                "Using the local cluster of {}. For the cluster that you have connected to: export SYNOD_CLUSTER={}",
+                local.display(),
+                shell_quote(joined)
+            );
+        });
+    }
+    local.or(joined)
 }
 
 /// Returns the addresses for a URL such as `synod://HOSTS/PATH`, and installs the connector for
