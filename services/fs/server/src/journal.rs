@@ -81,8 +81,11 @@ fn write_again(handle: Handle, directory: &ChunkDirectory) -> Result<(), Fault> 
         return Ok(());
     }
     let mut bytes = vec![0; length];
-    file.read(0, &mut bytes)?;
-    file.write(0, &bytes)
+    match file.read(0, &mut bytes) {
+        // Readers meet the same damage, and its repair must not fail here.
+        Err(Fault::Damaged) => Ok(()),
+        read => read.and_then(|()| file.write(0, &bytes)),
+    }
 }
 
 impl JournalFile {
