@@ -15,10 +15,12 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "share/zsh/site-functions/_synod"),
 ];
 /// The manual, and the files that it links to most.
-const DOCUMENTS: [&str; 8] = [
+const DOCUMENTS: [&str; 10] = [
     "CHANGELOG.md",
     "LICENSE",
     "README.md",
+    "benches/fs/s3-differences.md",
+    "course/README.md",
     "deploy/haproxy",
     "deploy/prometheus",
     "deploy/s3",
