@@ -75,13 +75,16 @@ pub struct MasterCall {
     is_command: bool,
     is_in_doubt: bool,
     failures: usize,
+    /// The reason of the last refusal.
+    refusal: Option<String>,
 }
 
 impl MasterCall {
     /// Starts a command or a query. The driver sends it to [`Masters::first`].
     #[must_use]
     pub fn new(is_command: bool, deadline: Instant) -> Self {
-        Self { backoff: Backoff::until(deadline), is_command, is_in_doubt: false, failures: 0 }
+        let backoff = Backoff::until(deadline);
+        Self { backoff, is_command, is_in_doubt: false, failures: 0, refusal: None }
     }
 
     /// Handles a failed attempt at `address`. Returns the pause before the next attempt.
@@ -96,9 +99,15 @@ impl MasterCall {
         masters: &mut Masters<A>,
     ) -> Result<Duration, Error> {
         let (why, leader) = match failure {
-            Failure::NotLeader(leader) => ("no node leads".into(), leader),
+            // A follower only sends the call back to the leader, which may just have refused it.
+            Failure::NotLeader(leader) => {
+                let refusal = self.refusal.clone().filter(|_| leader.is_some());
+                (refusal.unwrap_or_else(|| "no node leads".into()), leader)
+            }
             Failure::Denied(why) if !self.is_in_doubt => return Err(Error::Denied(why)),
-            Failure::Denied(why) | Failure::Refused(why) => (format!("{address}: {why}"), None),
+            Failure::Denied(why) | Failure::Refused(why) => {
+                (self.refusal.insert(format!("{address}: {why}")).clone(), None)
+            }
             Failure::Unknown => {
                 self.is_in_doubt = self.is_command;
                 (format!("{address} gave no answer"), None)
@@ -110,5 +119,25 @@ impl MasterCall {
         let is_hopeless = !masters.has_connected && self.failures >= masters.addresses.len();
         let pause = self.backoff.next_pause(now).filter(|_| !is_hopeless);
         pause.ok_or_else(|| Error::out_of_time(self.is_in_doubt, why))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::ToString;
+    use alloc::vec;
+
+    use super::*;
+
+    #[test]
+    fn a_follower_does_not_hide_the_reason_of_the_leader() {
+        let (mut masters, deadline) =
+            (Masters::new(vec![1, 2]), Instant::START + Duration::from_secs(1));
+        masters.connected(&1, None);
+        let mut call = MasterCall::new(false, deadline);
+        call.failed(&1, Failure::Refused("busy".into()), Instant::START, &mut masters).unwrap();
+        let error =
+            call.failed(&2, Failure::NotLeader(Some(1)), deadline, &mut masters).unwrap_err();
+        assert!(error.to_string().contains("1: busy"), "{error}");
     }
 }
