@@ -10,6 +10,7 @@ use synod_fs_chunks::{Handle, Rules};
 
 use crate::leases::Stored;
 use crate::packs::{Losses, is_lost};
+use crate::survey::RUNNING_MS;
 use crate::{Heartbeat, Namespace, Roster};
 
 /// The heartbeats and the [`Roster`] that the current leader has received.
@@ -26,9 +27,15 @@ pub struct Reports {
     /// reports since handle 0, and `None` if one was lost.
     #[serde(skip)]
     pub(crate) unfinished: BTreeMap<NodeId, Option<Handle>>,
+    /// The time at which each of those servers last became unfinished.
+    #[serde(skip)]
+    unfinished_at_ms: BTreeMap<NodeId, u64>,
     /// `None` if nobody reads damaged chunks. All their bytes then count as lost.
     #[serde(skip)]
     losses: Option<Arc<Losses>>,
+    /// Whether a damaged chunk that nobody has read yet counts as lost.
+    #[serde(skip)]
+    counts_unread: bool,
 }
 
 impl Reports {
@@ -39,9 +46,28 @@ impl Reports {
         Self { losses: Some(losses), ..self }
     }
 
+    /// Counts all bytes of a damaged chunk as lost, unless the losses have a result for it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn counting_unread(self, counts_unread: bool) -> Self {
+        Self { counts_unread, ..self }
+    }
+
+    /// Whether a damaged chunk counts as readable only because nobody has read it yet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_reading(&self, handle: Handle) -> bool {
+        !self.counts_unread && self.is_unread(handle)
+    }
+
+    fn is_unread(&self, handle: Handle) -> bool {
+        self.losses.as_ref().is_some_and(|losses| !losses.contains_key(&handle))
+    }
+
     /// Whether a byte in this range of a chunk whose copies are all damaged is lost.
     pub(crate) fn has_lost(&self, handle: Handle, range: &Range<u32>) -> bool {
-        self.losses.as_ref().is_none_or(|losses| is_lost(losses, handle, range))
+        self.counts_unread && self.is_unread(handle)
+            || self.losses.as_ref().is_none_or(|losses| is_lost(losses, handle, range))
     }
 
     /// Records one page of a server's damaged replicas.
@@ -53,7 +79,10 @@ impl Reports {
     ) {
         let known = self.damaged.entry(server).or_default();
         if !damaged.is_subset(known) || range.end == Heartbeat::UNAUDITED_END {
-            self.unfinished.entry(server).or_default();
+            self.unfinished.entry(server).or_insert_with(|| {
+                self.unfinished_at_ms.insert(server, self.now_ms);
+                None
+            });
         }
         known.retain(|handle| !range.contains(handle));
         known.extend(damaged);
@@ -71,6 +100,17 @@ impl Reports {
     /// Time since the server's last heartbeat, or since the leader began.
     pub(crate) fn silent_ms(&self, server: NodeId) -> u64 {
         self.now_ms - self.last_heartbeat_ms.get(&server).unwrap_or(&0)
+    }
+
+    /// The time for which it has been unclear whether the server runs, or has reported all its damage.
+    /// `None` if that is clear.
+    pub(crate) fn doubt_ms(&self, server: NodeId) -> Option<u64> {
+        if self.unfinished.contains_key(&server) {
+            return Some(self.now_ms - self.unfinished_at_ms[&server]);
+        }
+        let silent_ms = self.silent_ms(server);
+        let is_running = self.last_heartbeat_ms.contains_key(&server) && silent_ms <= RUNNING_MS;
+        (!is_running).then_some(silent_ms)
     }
 
     pub(crate) fn is_restarting(&self, server: NodeId) -> bool {

@@ -20,9 +20,11 @@ use crate::{Error, Health, Namespace, Path, Reports, ServerHealth};
 /// Maximum number of paths in one [`Affected`].
 const MAX_PATHS: usize = 200;
 /// A server whose last heartbeat is at most this old is running.
-const RUNNING_MS: u64 = 1_000;
+pub(crate) const RUNNING_MS: u64 = 1_000;
 /// The copies of a server that is silent for longer do not count when another server is removed.
 const STOPPED_MS: u64 = 3_000;
+/// The longest wait of a check for a server's report. By default, a silent server is down by then.
+const REPORT_WAIT_MS: u64 = 15_000;
 /// A lease that has had no commit for this long has no write in flight.
 const IDLE_LEASE_MS: u64 = 5_000;
 /// Maximum size of the files in one [`Check`].
@@ -141,16 +143,17 @@ impl<R: Rules> Namespace<R> {
         damaged.collect()
     }
 
-    /// A running server on whose copy a chunk depends, and which may have damage that it has not
-    /// reported yet. Until it has, a lost chunk can look under-replicated or healthy.
+    /// A server on whose copy a chunk depends, and which may have stopped, or have damage that it has
+    /// not reported yet. Until that is known, a lost chunk can look under-replicated or healthy.
     #[doc(hidden)]
     #[must_use]
     pub fn unconfirmed_holder(&self, reports: &Reports) -> Option<NodeId> {
         let up = self.servers.keys().copied().filter(|id| self.is_up(*id));
+        // A server with a hung disk must not withhold the answer for ever.
         let (confirmed, others): (BTreeSet<_>, _) = up.partition(|id| {
-            reports.last_heartbeat_ms.contains_key(id) && !reports.unfinished.contains_key(id)
+            reports.is_restarting(*id) || reports.doubt_ms(*id).is_none_or(|ms| ms > REPORT_WAIT_MS)
         });
-        others.into_iter().filter(|id| reports.silent_ms(*id) <= STOPPED_MS).find(|&id| {
+        others.into_iter().find(|&id| {
             self.held_by(id, Handle::default()).any(|handle| {
                 let chunk = &self.chunks[&handle];
                 let is_intact = |id| reports.is_intact(id, handle, chunk);

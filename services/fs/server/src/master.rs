@@ -323,7 +323,7 @@ impl Master {
             && let Ok(Answer::Reports(reports)) = self.read(Query::Reports).await?
             && let Some(state) = self.group.look(Namespace::clone).await
         {
-            return Ok((state, reports.with_losses(self.salvage.losses())));
+            return Ok((state, self.salvage.complete(reports)));
         }
         Err(Declined::NotLeader(self.leader()))
     }

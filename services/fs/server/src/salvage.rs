@@ -4,7 +4,7 @@
 //! a pack holds thousands of files. The result decides which files are reported as lost, and which
 //! members the packer moves out of a pack. It is not in the log: a new leader searches again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -33,14 +33,16 @@ const ROUND_TIME: Duration = Duration::from_secs(3);
 const RECHECK_TIME: Duration = Duration::from_secs(60);
 /// The shorter time if a holder did not answer.
 const RETRY_TIME: Duration = Duration::from_secs(5);
+/// Time after which the chunks that the search has not read count as lost. A large loss takes minutes.
+const BACKLOG_TIME: Duration = Duration::from_secs(10);
 /// Chunks that are read at a time.
 const PARALLEL: usize = 4;
 
 #[derive(Default)]
 pub(crate) struct Salvage {
     losses: Mutex<Arc<Losses>>,
-    /// The chunks that were read, also those of which a holder did not answer.
-    examined: Mutex<Arc<BTreeSet<Handle>>>,
+    /// The time since which some damaged chunk has had no result.
+    behind_since: Mutex<Option<Instant>>,
     damage_reported: Notify,
     check: Scan<Result<Checked, Declined>, (Path, u64)>,
 }
@@ -59,6 +61,20 @@ struct Finding {
 impl Salvage {
     pub(crate) fn losses(&self) -> Arc<Losses> {
         lock(&self.losses).clone()
+    }
+
+    /// Adds the results of the search to the leader's reports.
+    pub(crate) fn complete(&self, reports: Reports) -> Reports {
+        let is_overdue =
+            lock(&self.behind_since).is_some_and(|since| since.elapsed() > BACKLOG_TIME);
+        reports.with_losses(self.losses()).counting_unread(is_overdue)
+    }
+
+    fn note_backlog(&self, damaged: &[Handle]) {
+        let losses = self.losses();
+        let is_behind = damaged.iter().any(|handle| !losses.contains_key(handle));
+        let mut since = lock(&self.behind_since);
+        *since = is_behind.then(|| since.unwrap_or_else(Instant::now));
     }
 
     /// Starts the search if the query is a heartbeat with damage. Polling would wake an idle cluster.
@@ -83,11 +99,14 @@ impl Node {
             }
             sleep(PAUSE).await;
 
-            findings = self.examine(master.damaged_chunks().await, findings).await;
+            let damaged = master.damaged_chunks().await;
+            let handles = Vec::from_iter(damaged.iter().map(|chunk| chunk.handle));
+            master.salvage.note_backlog(&handles);
+            findings = self.examine(damaged, findings).await;
             let known =
                 findings.iter().filter_map(|(handle, found)| Some((*handle, found.lost.clone()?)));
             *lock(&master.salvage.losses) = Arc::new(known.collect());
-            *lock(&master.salvage.examined) = Arc::new(findings.keys().copied().collect());
+            master.salvage.note_backlog(&handles);
         }
     }
 
@@ -128,33 +147,26 @@ impl Node {
     }
 }
 
-/// Refuses while lost chunks could be taken for under-replicated ones. The client asks again.
-fn require_findings(
-    state: &Namespace,
-    reports: &Reports,
-    examined: &BTreeSet<Handle>,
-) -> Result<(), Declined> {
-    if let Some(holder) = state.unconfirmed_holder(reports) {
-        let why = format!("node {} is still checking its chunk files; try again", holder.0);
-        return Err(Declined::Refused(why));
-    }
-    let damaged = state.damaged_chunks(reports);
-    match damaged.iter().filter(|chunk| !examined.contains(&chunk.handle)).count() {
-        0 => Ok(()),
-        left => Err(Declined::Refused(format!(
-            "the leader has yet to read {left} of the damaged chunks; try again"
-        ))),
-    }
+/// Refuses while lost chunks could be taken for readable ones, which lasts at most 25 s. The client
+/// asks again.
+fn require_findings(state: &Namespace, reports: &Reports) -> Result<(), Declined> {
+    let why = if let Some(holder) = state.unconfirmed_holder(reports) {
+        format!("node {} has not reported on its chunks yet; try again", holder.0)
+    } else if state.damaged_chunks(reports).iter().any(|chunk| reports.awaits_reading(chunk.handle))
+    {
+        "the leader is reading damaged chunks; try again".into()
+    } else {
+        return Ok(());
+    };
+    Err(Declined::Refused(why))
 }
 
 impl Master {
-    /// One page of the files at or below `path` that lack copies.
+    /// Returns a page of the files at or below `path` that lack copies.
     pub(crate) async fn check(&self, path: &Path, skip: u64) -> Result<Checked, Declined> {
-        // The losses are published first and taken last, so they are no older than this set.
-        let examined = lock(&self.salvage.examined).clone();
         let (state, reports) = self.inspect().await?;
         let check = move |(path, skip): &(Path, u64)| {
-            require_findings(&state, &reports, &examined)?;
+            require_findings(&state, &reports)?;
             Ok(state.check(&reports, path, *skip))
         };
         self.salvage.check.run((path.clone(), skip), check).await.ok_or(Declined::Unknown)?

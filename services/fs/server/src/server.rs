@@ -196,6 +196,7 @@ impl Node {
         background.spawn(self.clone().audit());
         background.spawn(self.clone().scrub());
         background.spawn(self.clone().keep_journal());
+        background.spawn(self.clone().list_damage());
         background.spawn(self.clone().report_unaccounted());
     }
 

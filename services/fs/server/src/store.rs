@@ -24,7 +24,7 @@ use synod_io::sync::{self, lock};
 use synod_runtime::{DiskReserve, FreeSpace};
 
 use crate::Config;
-use crate::damage::DamageLog;
+use crate::damage::{self, DamageLog};
 use crate::directory::ChunkDirectory;
 use crate::founding::{self, Provenance};
 use crate::journal::{self, JournalFile};
@@ -192,8 +192,8 @@ impl Store {
         }
     }
 
-    /// Makes the directory private, records its `owner` if given, deletes incomplete copies, and
-    /// replays the journal.
+    /// Makes the directory private, records its `owner` if given, deletes incomplete copies,
+    /// replays the journal, and recalls known damage.
     pub(crate) fn take_over(&self, owner: Option<Owner>) -> io::Result<()> {
         let ChunkDirectory { path, file, .. } = &self.directory;
         let mode = file.metadata()?.mode();
@@ -216,6 +216,7 @@ impl Store {
             fs::remove_file(path.join(format!("{}.fetched", handle?)))?;
         }
         self.journal().recover(&self.directory);
+        self.inventory().recall_damage(&damage::read_list(path));
         file.sync_all()?;
         synod_io::file::sync_dir(&path.join(".."))
     }

@@ -203,6 +203,32 @@ async fn the_first_check_after_a_restart_names_the_lost_files() {
     assert_eq!((check.lost_files, check.under_replicated_files), (1, 0));
 }
 
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn damage_is_known_after_a_restart_until_the_chunk_is_whole_again() {
+    let (mut cluster, client) = start(1, "scrub_bytes_per_s = 1024").await;
+    let contents = noise(1, 200_000);
+    put(&client, "/f", Layout { copies: 1, ..SMALL }, &contents).await.unwrap();
+    cluster.kill(1);
+    remove_journal(&cluster, 1);
+    flip_a_bit(&cluster, 1, &contents, 199_000);
+    cluster.run(1);
+    assert!(read(&client, "/f").await.is_err());
+    let list = cluster.path("node1/chunks/damaged");
+    until("the damage is listed", async || list.exists().then_some(())).await;
+
+    cluster.kill(1);
+    cluster.run(1);
+    assert_eq!(client.check(&path("/")).await.unwrap().lost_files, 1);
+
+    cluster.kill(1);
+    let file = fs::File::options().write(true).open(&chunk_files(&cluster, 1)[0]).unwrap();
+    file.write_all_at(&contents, HEADER_BYTES as u64).unwrap();
+    cluster.run(1);
+    until("the list is gone", async || (!list.exists()).then_some(())).await;
+    healthy(&client, 1).await;
+}
+
 async fn await_servers(client: &Client, count: usize) {
     let up = async || Some(client.servers().await.ok()?.values().filter(|node| node.is_up).count());
     until("the leader knows who is up", async || (up().await? == count).then_some(())).await;

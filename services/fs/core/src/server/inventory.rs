@@ -40,6 +40,18 @@ impl Inventory {
         (self.present.len(), self.damaged.len())
     }
 
+    /// The replicas that have a file, and are damaged or stale.
+    #[doc(hidden)]
+    pub fn damaged_files(&self) -> impl Iterator<Item = Handle> {
+        self.damaged.intersection(&self.present).copied()
+    }
+
+    /// Marks the replicas that were damaged before a restart.
+    #[doc(hidden)]
+    pub fn recall_damage(&mut self, handles: &[Handle]) {
+        self.damaged.extend(handles.iter().filter(|handle| self.present.contains(handle)));
+    }
+
     /// The replicas that the audit has kept because the master has never issued their handles.
     #[must_use]
     pub fn unaccounted(&self) -> &BTreeSet<Handle> {

@@ -124,6 +124,41 @@ fn a_server_is_replaced_beside_a_full_one_and_the_third_copy_follows_once_there_
 }
 
 #[test]
+fn a_check_waits_a_limited_time_for_the_last_holder_of_a_chunk() {
+    let unconfirmed = |leader: &mut Leader| {
+        let reports = leader.reports();
+        leader.state().unconfirmed_holder(&reports)
+    };
+    let mut leader = Leader::new(2, true);
+    leader.put("/f", 2, 1);
+    leader.report_damage(NodeId(1), Handle(0)..Heartbeat::UNAUDITED_END, vec![]);
+    assert_eq!(unconfirmed(&mut leader), None, "server 2 has a copy");
+    leader.running.remove(&NodeId(2));
+    leader.run(2);
+    assert_eq!(unconfirmed(&mut leader), Some(NodeId(1)));
+    leader.run(14);
+    assert_eq!(unconfirmed(&mut leader), None);
+
+    leader.running.clear();
+    leader.report_damage(NodeId(1), Handle(0)..Handle(u64::MAX), vec![]);
+    leader.run(5);
+    assert_eq!(unconfirmed(&mut leader), Some(NodeId(1)), "it is silent, but not down yet");
+}
+
+#[test]
+fn a_damaged_chunk_that_stays_unread_counts_as_lost() {
+    let mut leader = Leader::new(1, true);
+    leader.put("/f", 1, 1);
+    let handle = leader.chunks("/f")[0].handle;
+    leader.report_damage(NodeId(1), Handle(0)..Handle(u64::MAX), vec![handle]);
+    for is_overdue in [false, true] {
+        let reports = leader.reports().with_losses(Default::default()).counting_unread(is_overdue);
+        assert_eq!(reports.awaits_reading(handle), !is_overdue);
+        assert_eq!(leader.state().survey(&reports).lost.files, u64::from(is_overdue));
+    }
+}
+
+#[test]
 fn the_copies_of_a_server_do_not_count_until_it_has_reported_all_its_damage() {
     let mut leader = Leader::new(2, true);
     leader.put("/a", 2, 1);
