@@ -73,6 +73,7 @@ struct Member {
     config: NodeConfig,
     schedule: CompareSchedule,
     version: u64,
+    keep_log_bytes: usize,
     fails_snapshots: Arc<AtomicBool>,
     node: Option<AnyNode>,
     _dir: TempDir,
@@ -84,7 +85,7 @@ impl Member {
         self.node = None;
         let mut engine = raft(&self.config);
         engine.bounds.snapshot_every = 200;
-        engine.bounds.keep_log_bytes = 0;
+        engine.bounds.keep_log_bytes = self.keep_log_bytes;
         engine.bounds.max_unapplied_entries = 20;
         let fails_snapshots = self.fails_snapshots.clone();
         let empty = Notes { version: self.version, fails_snapshots, ..Notes::default() };
@@ -164,8 +165,15 @@ async fn cluster(interval_ms: Option<u64>, prepare: impl Fn(&mut Member)) -> [Me
         schedule.interval = interval_ms.map(Duration::from_millis);
         let config = config(node, dir.path(), &addresses);
         let fails_snapshots = Arc::default();
-        let mut member =
-            Member { config, schedule, version: 0, fails_snapshots, node: None, _dir: dir };
+        let mut member = Member {
+            config,
+            schedule,
+            version: 0,
+            keep_log_bytes: 0,
+            fails_snapshots,
+            node: None,
+            _dir: dir,
+        };
         prepare(&mut member);
         member.start();
         member
@@ -204,7 +212,8 @@ async fn position(members: &[Member], leads: bool) -> usize {
 #[tokio::test]
 async fn a_changed_follower_or_leader_is_replaced_unasked_whether_idle_or_busy() {
     for (leads, is_busy) in [(false, false), (true, false), (false, true), (true, true)] {
-        let mut members = cluster(Some(100), |_| ()).await;
+        // A follower that caught up from the leader's snapshot would equal the leader before any comparison.
+        let mut members = cluster(Some(100), |member| member.keep_log_bytes = 64 << 20).await;
         let at = position(&members, leads).await;
         members[at].change_first("wrong").await;
 
