@@ -33,7 +33,7 @@ const ROUND_TIME: Duration = Duration::from_secs(3);
 const RECHECK_TIME: Duration = Duration::from_secs(60);
 /// The shorter time if a holder did not answer.
 const RETRY_TIME: Duration = Duration::from_secs(5);
-/// Time after which the chunks that the search has not read count as lost. A large loss takes minutes.
+/// Time after which the chunks that the search has not read count as lost. Reading can take minutes.
 const BACKLOG_TIME: Duration = Duration::from_secs(10);
 /// Chunks that are read at a time.
 const PARALLEL: usize = 4;
@@ -147,7 +147,7 @@ impl Node {
     }
 }
 
-/// Refuses while lost chunks could be taken for readable ones, which lasts at most 25 s. The client
+/// Refuses while lost chunks could be taken for readable ones. Both waits are limited, and the client
 /// asks again.
 fn require_findings(state: &Namespace, reports: &Reports) -> Result<(), Declined> {
     let why = if let Some(holder) = state.unconfirmed_holder(reports) {
