@@ -23,8 +23,8 @@ use crate::resources::space::Need;
 /// Pause before a sync is retried on a full disk. Votes wait too.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
 
-/// Interval between snapshot requests while the log is too large. `MAX_ASKED` limits the groups per
-/// request: their snapshots are written in turn, and other groups are the largest next time.
+/// Longest interval between snapshot requests while the log is too large. `MAX_ASKED` limits the groups
+/// per request: their snapshots are written in turn, and other groups are the largest next time.
 const CROWDED_PAUSE: Duration = Duration::from_millis(250);
 const MAX_ASKED: usize = 16;
 
@@ -301,6 +301,8 @@ fn sync_all(
     let resize = |log: &mut Log, need| sizer.iter().for_each(|sizer| sizer.update(log, need));
     resize(log, Need::Other);
     let mut asked: Option<Instant> = None;
+    let mut bytes_since_asked = 0;
+    let segment_bytes = sizer.map_or(u64::MAX, |sizer| sizer.limits.log_segment_bytes);
 
     let has_room = || sizer.is_some_and(|sizer| sizer.budget.pressure().low_node().is_none());
     let probe = |log: &mut Log| if has_room() { log.probe() } else { log.probe_low_disk() };
@@ -343,8 +345,11 @@ fn sync_all(
         handover.undurable_bytes.fetch_sub(bytes, Ordering::Relaxed);
         handover.give_back(batch);
 
-        // Snapshots take time. Asking after every sync would only repeat the same requests.
-        let may_ask = asked.is_none_or(|asked| asked.elapsed() >= CROWDED_PAUSE);
+        // Snapshots take time. Asking after every sync would only repeat the same requests. A fast
+        // disk takes many segments within the pause, so a segment of new records ends it.
+        bytes_since_asked += bytes as u64;
+        let may_ask = bytes_since_asked >= segment_bytes
+            || asked.is_none_or(|asked| asked.elapsed() >= CROWDED_PAUSE);
         let crowding = match wants_room {
             true => log.hoarding_groups(),
             false if may_ask => log.crowding_groups(MAX_ASKED),
@@ -352,6 +357,7 @@ fn sync_all(
         };
         if !crowding.is_empty() {
             asked = Some(Instant::now());
+            bytes_since_asked = 0;
         }
 
         report(SyncReport::Durable(Synced { position, records, bytes, took, waited, crowding }));
