@@ -4,10 +4,11 @@ use std::fs::File;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::harness::{LineNode, addresses, begin, begin_with, config, raft, until, write};
 use bytes::Bytes;
+use rustix::fs::FallocateFlags;
 use synod_consensus::{Index, Refusal, RestoreError, StateMachine};
 use synod_raft::Raft;
 use synod_runtime::{Disk, Node, NodeConfig, Oneshot, Outcome, start};
@@ -53,6 +54,14 @@ impl SmallDisk {
             let piece = vec![7; size];
             while ballast.write_all(&piece).is_ok() {}
         }
+    }
+
+    /// Takes all but `bytes` in one step.
+    fn leave(&self, bytes: u64) {
+        let ballast = File::create(self.ballast()).unwrap();
+        let system = rustix::fs::fstatvfs(&ballast).unwrap();
+        let taken_bytes = system.f_bavail * system.f_frsize - bytes;
+        rustix::fs::fallocate(&ballast, FallocateFlags::empty(), 0, taken_bytes).unwrap();
     }
 
     pub(crate) fn free(&self) {
@@ -178,29 +187,67 @@ impl StateMachine for Latest {
     }
 }
 
+type LatestNode = Node<Latest, Oneshot<Latest>>;
+
+/// Starts a node with a reserve of 16 MiB, whose disk is measured at this interval.
+fn begin_latest(disk: &SmallDisk, watch_ms: u64) -> LatestNode {
+    let mut config = limits(disk);
+    config.limits.disk_reserve_bytes = 16 << 20;
+    config.limits.disk_watch_ms = watch_ms;
+    start::<Raft, _, _>(&config, |_| raft(&config), Latest::default()).unwrap()
+}
+
+/// Writes `command` until it is taken. Returns whether a full disk refused it first.
+async fn write_eventually(node: &LatestNode, command: Vec<u8>) -> bool {
+    let writing = async {
+        let mut was_full = false;
+        loop {
+            match node.handle().write(command.clone()).await {
+                Outcome::Done(()) => return was_full,
+                Outcome::Refused(why) => was_full |= matches!(why, Refusal::DiskFull { .. }),
+                Outcome::Unknown => panic!("it was stopped"),
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), writing).await.expect("the disk stays full")
+}
+
 #[tokio::test]
 #[ignore = "ci: needs root, to mount a small disk"]
 async fn a_node_that_fills_its_disk_with_log_shortens_it_by_itself() {
     let Some(disk) = SmallDisk::make(64) else { return };
-    let mut config = limits(&disk);
-    config.limits.disk_reserve_bytes = 16 << 20;
-    let node: Node<Latest, Oneshot<Latest>> =
-        start::<Raft, _, _>(&config, |_| raft(&config), Latest::default()).unwrap();
-    let (mut refused, mut last) = (0, Instant::now());
+    let node = begin_latest(&disk, 20);
+    let mut was_low = false;
     for number in 0..1000 {
-        loop {
-            match node.handle().write(line(number)).await {
-                Outcome::Done(()) => break,
-                Outcome::Refused(Refusal::DiskFull { .. }) => refused += 1,
-                Outcome::Refused(_) => {}
-                Outcome::Unknown => panic!("it was stopped"),
-            }
-            assert!(last.elapsed() < Duration::from_secs(20), "the disk stays full at {number}");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        last = Instant::now();
+        was_low |= write_eventually(&node, line(number)).await;
     }
-    assert!(refused > 0, "the disk was never low");
+    assert!(was_low, "the disk was never low");
+}
+
+#[tokio::test]
+#[ignore = "ci: needs root, to mount a small disk"]
+async fn a_log_that_outruns_the_disk_monitor_leaves_room_for_its_snapshot() {
+    // Whole segments would leave 1 MiB of this disk, which is too little for the snapshot.
+    let Some(disk) = SmallDisk::make(61) else { return };
+    let node = begin_latest(&disk, 1_000);
+    for number in 0..100 {
+        write_eventually(&node, vec![number; 900_000]).await;
+    }
+    assert_eq!(node.handle().query(()).await, Outcome::Done(vec![99; 900_000].into()));
+}
+
+#[tokio::test]
+#[ignore = "ci: needs root, to mount a small disk"]
+async fn a_node_shortens_its_log_after_another_program_took_most_of_the_reserve() {
+    let Some(disk) = SmallDisk::make(64) else { return };
+    let node = begin_latest(&disk, 200);
+    for number in 0..350 {
+        assert!(!write_eventually(&node, line(number)).await);
+    }
+    disk.leave(3 << 20);
+    until("the log is shortened", || node.handle().status().log.snapshot > Index(350)).await;
+    write_eventually(&node, line(350)).await;
 }
 
 #[tokio::test]

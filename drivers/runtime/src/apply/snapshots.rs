@@ -21,6 +21,7 @@ use crate::core::inbox::{Control, Inbox};
 use crate::metrics::Metrics;
 use crate::requests::queue::Published;
 use crate::resources::budget::StateSize;
+use crate::resources::disk::Floor;
 use crate::startup::service::NodeResources;
 use crate::startup::threads::spawn;
 use crate::{Disk, Frozen, MemoryQuota};
@@ -198,7 +199,9 @@ impl Writer {
             if budget.pressure().lacks_room() { 0 } else { budget.snapshot_room_bytes() };
         let pacer = self.log_activity.pacer().within(room_bytes);
         let started = Instant::now();
-        match file::write_paced(&self.store, frozen, &self.stopped, pacer) {
+
+        // Only a snapshot shortens the log. Without the floor, a disk that is below it would stay so.
+        match file::write_paced(&self.store, frozen, &self.stopped, pacer, Floor::Use) {
             Ok((blob, claim)) => {
                 let index = frozen.index;
                 self.memory.report_snapshot(blob.size_bytes, state);

@@ -20,6 +20,7 @@ use synod_wal::pace::{Activity, Pacer, Step};
 
 use super::{Claim, SYNC_EVERY_BYTES, Store};
 use crate::Frozen;
+use crate::resources::disk::Floor;
 
 pub(crate) const MAGIC: &[u8; 8] = b"synodsnp";
 pub(crate) const VERSION: u32 = 1;
@@ -39,7 +40,7 @@ pub(crate) fn write(
     frozen: &Frozen,
     stopped: &AtomicBool,
 ) -> io::Result<(Blob, Claim)> {
-    write_paced(store, frozen, stopped, Activity::default().pacer())
+    write_paced(store, frozen, stopped, Activity::default().pacer(), Floor::Keep)
 }
 
 /// Like [`write()`], with the pauses that `pacer` makes.
@@ -48,6 +49,7 @@ pub(crate) fn write_paced(
     frozen: &Frozen,
     stopped: &AtomicBool,
     mut pacer: Pacer,
+    floor: Floor,
 ) -> io::Result<(Blob, Claim)> {
     let id = synod_io::random::u64();
     let taken = || io::Error::other(format!("blob {id:016x} is there already"));
@@ -55,7 +57,8 @@ pub(crate) fn write_paced(
 
     // A state machine may panic while it is asked for its chunks. That harms only the frozen copy.
     // Stopping would end every replica at the same snapshot, and again after each restart.
-    let write = AssertUnwindSafe(|| write_part(&claim, &mut frozen.chunks(), stopped, &mut pacer));
+    let write =
+        AssertUnwindSafe(|| write_part(&claim, &mut frozen.chunks(), stopped, &mut pacer, floor));
     match synod_io::panic::tolerate(write) {
         Ok(Ok(blob)) => Ok((blob, claim)),
         Ok(Err(error)) => {
@@ -74,6 +77,7 @@ fn write_part(
     chunks: &mut dyn Iterator<Item = Bytes>,
     stopped: &AtomicBool,
     pacer: &mut Pacer,
+    floor: Floor,
 ) -> io::Result<Blob> {
     let file = File::create_new(claim.part_path())?;
     let mut out = Summing {
@@ -104,7 +108,7 @@ fn write_part(
         // The final size is unknown, so the room is checked ahead of the writes, in steps.
         if out.size + chunk.len() as u64 > checked_bytes {
             let step_bytes = chunk.len().max(BUFFER_BYTES) as u64;
-            claim.has_room(step_bytes + 2 * BUFFER_BYTES as u64)?;
+            claim.has_room(step_bytes + 2 * BUFFER_BYTES as u64, floor)?;
             checked_bytes = out.size + step_bytes;
         }
         out.write(&(chunk.len() as u32).to_le_bytes())?;
@@ -384,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_needs_the_reserve_fails_and_leaves_no_file() {
+    fn a_blob_that_needs_the_floor_fails_and_leaves_no_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().to_owned();
         let used = move || -> io::Result<u64> {

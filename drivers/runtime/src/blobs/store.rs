@@ -19,7 +19,7 @@ use synod_io::file::{create_dir_durably, rename_durably};
 use synod_io::sync::lock;
 use tracing::{debug, warn};
 
-use crate::resources::disk::Room;
+use crate::resources::disk::{Floor, Room};
 
 /// Time for which an idle part is kept for resumption.
 const PART_RETENTION: Duration = Duration::from_secs(600);
@@ -244,9 +244,9 @@ impl Claim {
     /// Checks that the disk has room for `bytes` more.
     ///
     /// # Errors
-    /// If not. The remaining space is reserved for the log.
-    pub(crate) fn has_room(&self, bytes: u64) -> io::Result<()> {
-        self.store.0.room.fits(&self.store.0.dir, bytes)
+    /// If not.
+    pub(crate) fn has_room(&self, bytes: u64, floor: Floor) -> io::Result<()> {
+        self.store.0.room.fits(&self.store.0.dir, bytes, floor)
     }
 
     /// Renames a fully received and synced part to the blob's final name.

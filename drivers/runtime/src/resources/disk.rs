@@ -58,7 +58,8 @@ impl FreeSpace {
         self.budget.as_ref().and_then(Budget::space).is_some_and(|space| space.release(bytes, need))
     }
 
-    /// The free space that is kept for votes. A node with a budget holds that room in advance.
+    /// The floor: free space that is kept for votes, and for the snapshots that shorten the log. A
+    /// node with a budget holds that room in advance.
     fn floor_bytes(&self, limits: &Limits) -> u64 {
         if self.budget.is_some() { 0 } else { limits.disk_reserve_bytes / 2 }
     }
@@ -91,22 +92,28 @@ impl fmt::Debug for FreeSpace {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Room {
     free: FreeSpace,
-    kept_bytes: u64,
+    floor_bytes: u64,
+}
+
+/// Whether a blob may use the [floor](FreeSpace::floor_bytes).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Floor {
+    Keep,
+    Use,
 }
 
 impl Room {
-    /// Keeps the room for votes free of blobs.
     pub(crate) fn new(free: FreeSpace, limits: &Limits) -> Self {
-        Self { kept_bytes: free.floor_bytes(limits), free }
+        Self { floor_bytes: free.floor_bytes(limits), free }
     }
 
     /// Whether `bytes` more fit on the file system of `dir`.
     ///
     /// # Errors
     /// If they do not, or if it is not known.
-    pub(crate) fn fits(&self, dir: &Path, bytes: u64) -> io::Result<()> {
+    pub(crate) fn fits(&self, dir: &Path, bytes: u64, floor: Floor) -> io::Result<()> {
         let free = self.free.measure(dir)?;
-        let kept = self.kept_bytes;
+        let kept = if floor == Floor::Keep { self.floor_bytes } else { 0 };
         if free >= kept.saturating_add(bytes) || self.free.release(bytes, Need::Compaction) {
             return Ok(());
         }
@@ -257,6 +264,11 @@ impl DiskMonitor {
             // The sweep comes first, so that the measurement includes the space that it frees.
             self.store.sweep(Instant::now(), disk == Disk::Low);
             marks.write_if_due();
+
+            // The sync thread only reports a low disk. The end of that state is reported here.
+            if self.budget.pressure().has_log_entered_reserve.swap(false, Relaxed) {
+                (disk, reported_at) = (Disk::Low, None);
+            }
             let now = self.measure_state(disk);
             self.reclaim(&mut asked);
 

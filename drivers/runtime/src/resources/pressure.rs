@@ -5,9 +5,10 @@
 //! are written.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
 
 use synod_consensus::Membership;
 use synod_engine::{GroupId, NodeId};
@@ -16,9 +17,10 @@ use synod_wal::Log;
 
 use super::budget::Budget;
 use super::space::{Need, SHORT_SEGMENT_BYTES};
-use crate::Limits;
+use crate::core::inbox::Inbox;
+use crate::{Disk, FreeSpace, Limits, NodeConfig};
 
-/// The pressure on a node's disk. Each field has one writer.
+/// The pressure on a node's disk. One thread sets each field.
 #[derive(Debug, Default)]
 pub(crate) struct Pressure {
     /// The size above which the log is trimmed. 0 leaves it to the node's limits.
@@ -27,10 +29,12 @@ pub(crate) struct Pressure {
     pub(super) log_limit_bytes: AtomicU64,
     /// Whether the services leave the log no room to borrow.
     pub(super) is_tight: AtomicBool,
-    /// Whether the free space is below what is kept for votes.
+    /// Whether the free space is below what is kept for votes and snapshots.
     pub(super) is_below_floor: AtomicBool,
     /// The size of the log's files.
     pub(super) log_bytes: AtomicU64,
+    /// Whether the sync thread has reported a low disk. The monitor resets it.
+    pub(super) has_log_entered_reserve: AtomicBool,
     /// Whether the log is in the last part of its last segment.
     is_log_ending: AtomicBool,
     /// Whether a record waits for a segment.
@@ -103,9 +107,17 @@ impl Pressure {
 pub(crate) struct LogSizer {
     pub(crate) budget: Budget,
     pub(crate) limits: Limits,
+    dir: PathBuf,
+    free: FreeSpace,
+    inbox: Arc<Inbox>,
 }
 
 impl LogSizer {
+    pub(crate) fn new(config: &NodeConfig, budget: Budget, inbox: Arc<Inbox>) -> Self {
+        let (dir, free) = (config.dir.clone(), config.free_space.clone());
+        Self { budget, limits: config.limits.clone(), dir, free, inbox }
+    }
+
     /// Runs after each attempt to sync. `need` is that of a segment, if the log cannot make one.
     pub(crate) fn update(&self, log: &mut Log, need: Need) {
         let pressure = self.budget.pressure();
@@ -115,7 +127,9 @@ impl LogSizer {
             log.trim_above(target_bytes);
         }
         let log_bytes = log.allocated_bytes();
-        pressure.log_bytes.store(log_bytes, Relaxed);
+        if pressure.log_bytes.swap(log_bytes, Relaxed) < log_bytes {
+            self.check_reserve();
+        }
         pressure.is_log_blocked.store(need == Need::Compaction, Relaxed);
 
         // Half a segment is kept for votes, and for the checkpoints that free older segments.
@@ -138,5 +152,19 @@ impl LogSizer {
         let largest = (is_overgrown || is_beyond_room).then(|| log.largest_group()).flatten();
         let largest = largest.filter(|(_, live_bytes)| *live_bytes > segment_bytes);
         *lock(&pressure.slowed) = largest.map(|(group, _)| group);
+    }
+
+    /// Reports a low disk at once if a new segment has taken part of the reserve.
+    fn check_reserve(&self) {
+        // A fast writer could use up the reserve between two of the monitor's measurements, and leave
+        // no room for a snapshot. A budget holds that room in advance, and slows the writer instead.
+        let is_low = |free_bytes| free_bytes < self.limits.disk_reserve_bytes;
+        if self.budget.space().is_none() && self.free.measure(&self.dir).is_ok_and(is_low) {
+            // Under the inbox's lock, the monitor's answer to the flag cannot overtake this report.
+            self.inbox.put(|arrivals| {
+                arrivals.disk = Some(Disk::Low);
+                self.budget.pressure().has_log_entered_reserve.store(true, Relaxed);
+            });
+        }
     }
 }

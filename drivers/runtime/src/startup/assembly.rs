@@ -364,7 +364,7 @@ impl NodeParts {
         let journal = self.journal;
         let inbox = self.inbox.clone();
         let metrics = self.metrics.clone();
-        let sizer = LogSizer { budget: self.net.budget.clone(), limits: limits.clone() };
+        let sizer = LogSizer::new(config, self.net.budget.clone(), inbox.clone());
         let workers = Workers::start(journal.handover(), log, sizer, pool.clone(), inbox, metrics)?;
 
         // At most one thread serves a group, so more threads than groups would be idle.
