@@ -10,8 +10,9 @@ use crate::harness::{LineNode, addresses, begin, begin_with, config, raft, until
 use bytes::Bytes;
 use rustix::fs::FallocateFlags;
 use synod_consensus::{Index, Refusal, RestoreError, StateMachine};
+use synod_engine::{GroupId, NodeId};
 use synod_raft::Raft;
-use synod_runtime::{Disk, Node, NodeConfig, Oneshot, Outcome, start};
+use synod_runtime::{Disk, Node, NodeConfig, Oneshot, Outcome, Seed, start, start_groups};
 
 /// A file system in memory, taken down when dropped.
 pub(crate) struct SmallDisk {
@@ -56,11 +57,15 @@ impl SmallDisk {
         }
     }
 
+    fn free_bytes(&self) -> u64 {
+        let system = rustix::fs::statvfs(self.dir.path()).unwrap();
+        system.f_bavail * system.f_frsize
+    }
+
     /// Takes all but `bytes` in one step.
     fn leave(&self, bytes: u64) {
         let ballast = File::create(self.ballast()).unwrap();
-        let system = rustix::fs::fstatvfs(&ballast).unwrap();
-        let taken_bytes = system.f_bavail * system.f_frsize - bytes;
+        let taken_bytes = self.free_bytes() - bytes;
         rustix::fs::fallocate(&ballast, FallocateFlags::empty(), 0, taken_bytes).unwrap();
     }
 
@@ -156,11 +161,11 @@ async fn a_truly_full_disk_loses_nothing_and_the_node_goes_on_when_there_is_spac
     assert_eq!(lost, None);
 }
 
-/// Keeps the last command only: its log outgrows it.
+/// Keeps the last command only: its log outgrows it. An empty command is a deletion.
 #[derive(Clone, Default)]
-struct Latest(Bytes);
+struct Latest<const COPIES_IN_SNAPSHOT: usize = 1>(Bytes);
 
-impl StateMachine for Latest {
+impl<const COPIES_IN_SNAPSHOT: usize> StateMachine for Latest<COPIES_IN_SNAPSHOT> {
     type Response = ();
     type Query = ();
     type Answer = Bytes;
@@ -168,6 +173,10 @@ impl StateMachine for Latest {
 
     fn apply(&mut self, _: Index, command: &[u8]) {
         self.0 = Bytes::copy_from_slice(command);
+    }
+
+    fn uses_disk_reserve(command: &[u8]) -> bool {
+        command.is_empty()
     }
 
     fn read(&self, (): &()) -> Bytes {
@@ -179,7 +188,7 @@ impl StateMachine for Latest {
     }
 
     fn chunks(frozen: &Bytes) -> impl Iterator<Item = Bytes> {
-        std::iter::once(frozen.clone())
+        std::iter::repeat_n(frozen.clone(), COPIES_IN_SNAPSHOT)
     }
 
     fn restore(&self, mut chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
@@ -187,18 +196,26 @@ impl StateMachine for Latest {
     }
 }
 
-type LatestNode = Node<Latest, Oneshot<Latest>>;
+type LatestNode<const COPIES: usize = 1> = Node<Latest<COPIES>, Oneshot<Latest<COPIES>>>;
 
-/// Starts a node with a reserve of 16 MiB, whose disk is measured at this interval.
-fn begin_latest(disk: &SmallDisk, watch_ms: u64) -> LatestNode {
+/// A node with a reserve of 16 MiB, whose disk is measured at this interval.
+fn with_reserve(disk: &SmallDisk, watch_ms: u64) -> NodeConfig {
     let mut config = limits(disk);
     config.limits.disk_reserve_bytes = 16 << 20;
     config.limits.disk_watch_ms = watch_ms;
+    config
+}
+
+fn begin_latest<const COPIES: usize>(disk: &SmallDisk, watch_ms: u64) -> LatestNode<COPIES> {
+    let config = with_reserve(disk, watch_ms);
     start::<Raft, _, _>(&config, |_| raft(&config), Latest::default()).unwrap()
 }
 
 /// Writes `command` until it is taken. Returns whether a full disk refused it first.
-async fn write_eventually(node: &LatestNode, command: Vec<u8>) -> bool {
+async fn write_eventually<const COPIES: usize>(
+    node: &LatestNode<COPIES>,
+    command: Vec<u8>,
+) -> bool {
     let writing = async {
         let mut was_full = false;
         loop {
@@ -213,11 +230,21 @@ async fn write_eventually(node: &LatestNode, command: Vec<u8>) -> bool {
     tokio::time::timeout(Duration::from_secs(20), writing).await.expect("the disk stays full")
 }
 
+/// Writes 350 lines to a disk of 64 MiB, which stays above its reserve.
+async fn write_nine_segments(node: &LatestNode, disk: &SmallDisk) {
+    for number in 0..350 {
+        assert!(!write_eventually(node, line(number)).await);
+    }
+
+    // The tenth segment is made in the background, and would take what a test leaves free.
+    until("the next segment is ready", || disk.free_bytes() <= 24 << 20).await;
+}
+
 #[tokio::test]
 #[ignore = "ci: needs root, to mount a small disk"]
 async fn a_node_that_fills_its_disk_with_log_shortens_it_by_itself() {
     let Some(disk) = SmallDisk::make(64) else { return };
-    let node = begin_latest(&disk, 20);
+    let node: LatestNode = begin_latest(&disk, 20);
     let mut was_low = false;
     for number in 0..1000 {
         was_low |= write_eventually(&node, line(number)).await;
@@ -230,7 +257,7 @@ async fn a_node_that_fills_its_disk_with_log_shortens_it_by_itself() {
 async fn a_log_that_outruns_the_disk_monitor_leaves_room_for_its_snapshot() {
     // Whole segments would leave 1 MiB of this disk, which is too little for the snapshot.
     let Some(disk) = SmallDisk::make(61) else { return };
-    let node = begin_latest(&disk, 1_000);
+    let node: LatestNode = begin_latest(&disk, 1_000);
     for number in 0..100 {
         write_eventually(&node, vec![number; 900_000]).await;
     }
@@ -241,13 +268,61 @@ async fn a_log_that_outruns_the_disk_monitor_leaves_room_for_its_snapshot() {
 #[ignore = "ci: needs root, to mount a small disk"]
 async fn a_node_shortens_its_log_after_another_program_took_most_of_the_reserve() {
     let Some(disk) = SmallDisk::make(64) else { return };
-    let node = begin_latest(&disk, 200);
-    for number in 0..350 {
-        assert!(!write_eventually(&node, line(number)).await);
-    }
+    let node: LatestNode = begin_latest(&disk, 200);
+    write_nine_segments(&node, &disk).await;
     disk.leave(3 << 20);
     until("the log is shortened", || node.handle().status().log.snapshot > Index(350)).await;
     write_eventually(&node, line(350)).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: needs root, to mount a small disk"]
+async fn a_snapshot_that_found_no_room_is_soon_tried_again() {
+    let Some(disk) = SmallDisk::make(64) else { return };
+    let node: LatestNode = begin_latest(&disk, 20);
+    write_nine_segments(&node, &disk).await;
+    disk.leave(256 << 10);
+    until("the disk is low", || node.handle().status().disk == Disk::Low).await;
+    tokio::time::sleep(Duration::from_millis(500)).await;
+
+    // This is room for the snapshot, but too little to end the low state.
+    let ballast = File::options().write(true).open(disk.ballast()).unwrap();
+    ballast.set_len(ballast.metadata().unwrap().len() - (3 << 20)).unwrap();
+    write_eventually(&node, line(350)).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: needs root, to mount a small disk"]
+async fn a_snapshot_that_is_larger_than_its_log_leaves_room_for_deletions() {
+    let Some(disk) = SmallDisk::make(64) else { return };
+    let node: LatestNode<110> = begin_latest(&disk, 20);
+    for number in 0..60 {
+        assert!(!write_eventually(&node, line(number)).await);
+    }
+    until("the next segment is ready", || disk.free_bytes() <= 52 << 20).await;
+
+    // The snapshot of 11 MB would fit, but no segment of the log would be removed for it.
+    disk.leave(15 << 20);
+    until("the disk is low", || node.handle().status().disk == Disk::Low).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    write_eventually(&node, Vec::new()).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: needs root, to mount a small disk"]
+async fn a_group_without_a_leader_does_not_keep_the_disk_full() {
+    let Some(disk) = SmallDisk::make(64) else { return };
+    let config = with_reserve(&disk, 20);
+
+    // The second group lacks a majority. It has no snapshot to take, so its records must be copied.
+    let engines = [raft(&config), synod_raft::Config::new(config.node, [1, 2, 3].map(NodeId))];
+    let seed = |(engine, group)| Seed { group: GroupId(group), engine, empty: Latest::default() };
+    let seeds: Vec<_> = engines.into_iter().zip(0..).map(seed).collect();
+    let node: LatestNode = start_groups::<Raft, _, _, _>(&config, |_| seeds).unwrap();
+    for number in 0..1000 {
+        write_eventually(&node, line(number)).await;
+    }
+    assert_eq!(node.group(GroupId(1)).unwrap().status().log.snapshot, Index(0));
 }
 
 #[tokio::test]

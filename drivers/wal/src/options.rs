@@ -20,7 +20,7 @@ pub struct Options {
     /// size. Default 48 MiB.
     pub max_batch_bytes: u64,
     /// Live records are copied forward out of the oldest segment while the log takes more than this
-    /// and more than half of it is dead. Default 512 MiB.
+    /// or the disk is nearly full, and more than half of the log is dead. Default 512 MiB.
     pub copy_above_bytes: u64,
     /// The log never allocates more than this, as if the disk were full. Default 16 GiB.
     pub max_log_bytes: u64,

@@ -21,7 +21,6 @@ use crate::core::inbox::{Control, Inbox};
 use crate::metrics::Metrics;
 use crate::requests::queue::Published;
 use crate::resources::budget::StateSize;
-use crate::resources::disk::Floor;
 use crate::startup::service::NodeResources;
 use crate::startup::threads::spawn;
 use crate::{Disk, Frozen, MemoryQuota};
@@ -198,10 +197,9 @@ impl Writer {
         let room_bytes =
             if budget.pressure().lacks_room() { 0 } else { budget.snapshot_room_bytes() };
         let pacer = self.log_activity.pacer().within(room_bytes);
+        let loan = budget.pressure().snapshot_loan();
         let started = Instant::now();
-
-        // Only a snapshot shortens the log. Without the floor, a disk that is below it would stay so.
-        match file::write_paced(&self.store, frozen, &self.stopped, pacer, Floor::Use) {
+        match file::write_paced(&self.store, frozen, &self.stopped, pacer, loan) {
             Ok((blob, claim)) => {
                 let index = frozen.index;
                 self.memory.report_snapshot(blob.size_bytes, state);

@@ -20,7 +20,7 @@ use synod_wal::pace::{Activity, Pacer, Step};
 
 use super::{Claim, SYNC_EVERY_BYTES, Store};
 use crate::Frozen;
-use crate::resources::disk::Floor;
+use crate::resources::disk::FloorLoan;
 
 pub(crate) const MAGIC: &[u8; 8] = b"synodsnp";
 pub(crate) const VERSION: u32 = 1;
@@ -40,7 +40,7 @@ pub(crate) fn write(
     frozen: &Frozen,
     stopped: &AtomicBool,
 ) -> io::Result<(Blob, Claim)> {
-    write_paced(store, frozen, stopped, Activity::default().pacer(), Floor::Keep)
+    write_paced(store, frozen, stopped, Activity::default().pacer(), FloorLoan::NONE)
 }
 
 /// Like [`write()`], with the pauses that `pacer` makes.
@@ -49,7 +49,7 @@ pub(crate) fn write_paced(
     frozen: &Frozen,
     stopped: &AtomicBool,
     mut pacer: Pacer,
-    floor: Floor,
+    loan: FloorLoan,
 ) -> io::Result<(Blob, Claim)> {
     let id = synod_io::random::u64();
     let taken = || io::Error::other(format!("blob {id:016x} is there already"));
@@ -58,7 +58,7 @@ pub(crate) fn write_paced(
     // A state machine may panic while it is asked for its chunks. That harms only the frozen copy.
     // Stopping would end every replica at the same snapshot, and again after each restart.
     let write =
-        AssertUnwindSafe(|| write_part(&claim, &mut frozen.chunks(), stopped, &mut pacer, floor));
+        AssertUnwindSafe(|| write_part(&claim, &mut frozen.chunks(), stopped, &mut pacer, loan));
     match synod_io::panic::tolerate(write) {
         Ok(Ok(blob)) => Ok((blob, claim)),
         Ok(Err(error)) => {
@@ -77,7 +77,7 @@ fn write_part(
     chunks: &mut dyn Iterator<Item = Bytes>,
     stopped: &AtomicBool,
     pacer: &mut Pacer,
-    floor: Floor,
+    loan: FloorLoan,
 ) -> io::Result<Blob> {
     let file = File::create_new(claim.part_path())?;
     let mut out = Summing {
@@ -108,7 +108,7 @@ fn write_part(
         // The final size is unknown, so the room is checked ahead of the writes, in steps.
         if out.size + chunk.len() as u64 > checked_bytes {
             let step_bytes = chunk.len().max(BUFFER_BYTES) as u64;
-            claim.has_room(step_bytes + 2 * BUFFER_BYTES as u64, floor)?;
+            claim.has_room(step_bytes + 2 * BUFFER_BYTES as u64, loan)?;
             checked_bytes = out.size + step_bytes;
         }
         out.write(&(chunk.len() as u32).to_le_bytes())?;

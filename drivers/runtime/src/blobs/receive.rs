@@ -18,7 +18,7 @@ use super::stream::{CHUNK_BYTES, Stream};
 use super::{Claim, Direction, SYNC_EVERY_BYTES, Transfer, call};
 use crate::compare;
 use crate::core::inbox::{Arrived, Control};
-use crate::resources::disk::Floor;
+use crate::resources::disk::FloorLoan;
 use crate::transport::handshake::Purpose;
 use crate::transport::{NO_GROUP, Net, kind};
 
@@ -147,7 +147,7 @@ fn receive_bytes(net: &Net, blob: Blob, stream: &mut Stream) -> io::Result<Claim
     let busy = || io::Error::other("an earlier copy of the blob is still being removed");
     let claim = net.store.part(blob.id).ok_or_else(busy)?;
     let there = fs::metadata(claim.part_path()).map_or(0, |part| part.len());
-    claim.has_room(blob.size_bytes.saturating_sub(there), Floor::Keep)?;
+    claim.has_room(blob.size_bytes.saturating_sub(there), FloorLoan::NONE)?;
     let mut part = Part::open(&claim, blob)?;
     resume(stream, part.size)?;
     while part.size < blob.size_bytes {
@@ -160,7 +160,7 @@ fn receive_bytes(net: &Net, blob: Blob, stream: &mut Stream) -> io::Result<Claim
         }
         net.metrics.bytes_in.inc_by(frame.payload.len() as u64);
         part.write(&frame.payload)?;
-        claim.has_room(blob.size_bytes - part.size, Floor::Keep)?;
+        claim.has_room(blob.size_bytes - part.size, FloorLoan::NONE)?;
     }
     part.finish(blob)?;
     Ok(claim)

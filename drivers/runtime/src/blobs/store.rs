@@ -19,7 +19,7 @@ use synod_io::file::{create_dir_durably, rename_durably};
 use synod_io::sync::lock;
 use tracing::{debug, warn};
 
-use crate::resources::disk::{Floor, Room};
+use crate::resources::disk::{FloorLoan, Room};
 
 /// Time for which an idle part is kept for resumption.
 const PART_RETENTION: Duration = Duration::from_secs(600);
@@ -245,8 +245,8 @@ impl Claim {
     ///
     /// # Errors
     /// If not.
-    pub(crate) fn has_room(&self, bytes: u64, floor: Floor) -> io::Result<()> {
-        self.store.0.room.fits(&self.store.0.dir, bytes, floor)
+    pub(crate) fn has_room(&self, bytes: u64, loan: FloorLoan) -> io::Result<()> {
+        self.store.0.room.fits(&self.store.0.dir, bytes, loan)
     }
 
     /// Renames a fully received and synced part to the blob's final name.

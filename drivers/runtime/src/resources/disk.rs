@@ -27,8 +27,11 @@ use crate::storage::commit_marks::CommitMarks;
 use crate::storage::directory::Home;
 use crate::{Disk, Limits};
 
-/// Interval between repeated reports of a low disk. The last snapshots may have failed.
+/// Longest interval between repeated reports of a low disk. The last snapshots may have failed.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
+
+/// The first such interval on a node without a budget. Each later one is twice as long.
+const FIRST_REMINDER: Duration = Duration::from_secs(1);
 
 /// Minimum interval between requests for the snapshot of a state that has shrunk.
 const SHRUNK_PAUSE: Duration = Duration::from_secs(2);
@@ -95,11 +98,14 @@ pub(crate) struct Room {
     floor_bytes: u64,
 }
 
-/// Whether a blob may use the [floor](FreeSpace::floor_bytes).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Floor {
-    Keep,
-    Use,
+/// The part of the [floor](FreeSpace::floor_bytes) that a blob may use.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FloorLoan {
+    pub(super) bytes: u64,
+}
+
+impl FloorLoan {
+    pub(crate) const NONE: Self = Self { bytes: 0 };
 }
 
 impl Room {
@@ -111,9 +117,9 @@ impl Room {
     ///
     /// # Errors
     /// If they do not, or if it is not known.
-    pub(crate) fn fits(&self, dir: &Path, bytes: u64, floor: Floor) -> io::Result<()> {
+    pub(crate) fn fits(&self, dir: &Path, bytes: u64, loan: FloorLoan) -> io::Result<()> {
         let free = self.free.measure(dir)?;
-        let kept = if floor == Floor::Keep { self.floor_bytes } else { 0 };
+        let kept = self.floor_bytes.saturating_sub(loan.bytes);
         if free >= kept.saturating_add(bytes) || self.free.release(bytes, Need::Compaction) {
             return Ok(());
         }
@@ -204,7 +210,7 @@ impl DiskMonitor {
 
     /// Holds room in advance, and makes the log and the snapshots give back what they do not need.
     /// `asked` has the time of the last request for each group's snapshot.
-    fn reclaim(&self, asked: &mut BTreeMap<GroupId, Instant>) {
+    fn reclaim(&self, disk: Disk, asked: &mut BTreeMap<GroupId, Instant>) {
         let pressure = self.budget.pressure();
         let mut wants_sync = pressure.is_exhausted() || pressure.slows_any();
         if let Some(space) = self.budget.space() {
@@ -215,6 +221,8 @@ impl DiskMonitor {
             let target_bytes = pressure.log_target_bytes.load(Relaxed);
             wants_sync |=
                 self.budget.log_bytes() > target_bytes + 2 * self.limits.log_segment_bytes;
+        } else {
+            wants_sync |= disk == Disk::Low;
         }
 
         // The log changes only in a sync, and a node that refuses writes may have none.
@@ -250,7 +258,13 @@ impl DiskMonitor {
         let pause = Duration::from_millis(self.limits.disk_watch_ms.max(1));
         let mut reported_at: Option<Instant> = None;
         let mut asked = BTreeMap::new();
-        self.reclaim(&mut asked);
+
+        // The first snapshot can fail, or precede the replay of the log. A budget asks for the next
+        // one by shrinking the log.
+        let first_reminder =
+            if self.budget.space().is_some() { REMIND_EVERY } else { FIRST_REMINDER };
+        let mut reminder = first_reminder;
+        self.reclaim(disk, &mut asked);
         while let Err(waited) = stop.recv_timeout(pause) {
             if waited == RecvTimeoutError::Disconnected {
                 return;
@@ -270,12 +284,11 @@ impl DiskMonitor {
                 (disk, reported_at) = (Disk::Low, None);
             }
             let now = self.measure_state(disk);
-            self.reclaim(&mut asked);
+            self.reclaim(now, &mut asked);
 
             // A low disk is reported repeatedly, because each report makes the log try to free
             // space.
-            let was_reported =
-                reported_at.is_some_and(|reported_at| reported_at.elapsed() < REMIND_EVERY);
+            let was_reported = reported_at.is_some_and(|at| at.elapsed() < reminder);
             if now == disk && (now == Disk::Ample || was_reported) {
                 continue;
             }
@@ -288,6 +301,8 @@ impl DiskMonitor {
                 ),
                 Disk::Ample => info!("the disk has room again: new data is taken"),
             }
+            let is_repeated = now == disk && reported_at.is_some();
+            reminder = if is_repeated { REMIND_EVERY.min(2 * reminder) } else { first_reminder };
             disk = now;
             reported_at = Some(Instant::now());
             self.inbox.put(|arrivals| arrivals.disk = Some(now));

@@ -16,9 +16,13 @@ use synod_io::sync::lock;
 use synod_wal::Log;
 
 use super::budget::Budget;
+use super::disk::FloorLoan;
 use super::space::{Need, SHORT_SEGMENT_BYTES};
 use crate::core::inbox::Inbox;
 use crate::{Disk, FreeSpace, Limits, NodeConfig};
+
+/// Segments that even the shortest log keeps: the current one, the prepared one and a spare.
+const SHORTEST_LOG_SEGMENTS: u64 = 3;
 
 /// The pressure on a node's disk. One thread sets each field.
 #[derive(Debug, Default)]
@@ -33,6 +37,8 @@ pub(crate) struct Pressure {
     pub(super) is_below_floor: AtomicBool,
     /// The size of the log's files.
     pub(super) log_bytes: AtomicU64,
+    /// The part of `log_bytes` that snapshots could free.
+    surplus_log_bytes: AtomicU64,
     /// Whether the sync thread has reported a low disk. The monitor resets it.
     pub(super) has_log_entered_reserve: AtomicBool,
     /// Whether the log is in the last part of its last segment.
@@ -54,6 +60,14 @@ impl Pressure {
     /// Whether even the commands that may use the reserve are refused.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.is_below_floor.load(Relaxed) || self.is_log_ending.load(Relaxed)
+    }
+
+    /// The part of the floor that a snapshot of this node may use.
+    pub(crate) fn snapshot_loan(&self) -> FloorLoan {
+        // Deletions are refused below the floor, so a snapshot takes only what the log will give
+        // back. Once they are refused anyway, only a snapshot can make room.
+        let surplus_bytes = self.surplus_log_bytes.load(Relaxed);
+        FloorLoan { bytes: if self.is_exhausted() { u64::MAX } else { surplus_bytes } }
     }
 
     /// Whether the disk is low, or leaves the log no room to grow.
@@ -127,6 +141,8 @@ impl LogSizer {
             log.trim_above(target_bytes);
         }
         let log_bytes = log.allocated_bytes();
+        let surplus_bytes = log_bytes.saturating_sub(SHORTEST_LOG_SEGMENTS * segment_bytes);
+        pressure.surplus_log_bytes.store(surplus_bytes, Relaxed);
         if pressure.log_bytes.swap(log_bytes, Relaxed) < log_bytes {
             self.check_reserve();
         }

@@ -11,14 +11,20 @@ use crate::format::{BATCH_HEADER_BYTES, first_record};
 use crate::read_ahead::Wait;
 
 impl Log {
-    /// The oldest segment, if it has live records and the log is large and mostly dead, or damaged.
+    /// The oldest segment, if it has live records and copying them would free needed space, or if
+    /// the log is damaged.
     fn segment_to_copy(&self) -> Option<Older> {
         let oldest = *self.older.front()?;
 
         // Copying a mostly live log would write more bytes than it frees.
-        let used = self.used_bytes();
-        let frees_space = self.is_large(used) && self.ledger().live_bytes() <= used / 2;
-        if !frees_space && self.damaged_segment().is_none() {
+        let (used, live) = (self.used_bytes(), self.ledger().live_bytes());
+        let shortens_large_log = self.is_large(used) && live <= used / 2;
+
+        // On a nearly full disk, a few old records must not pin even a small log. A caller that sets
+        // the size of the log lowers that size instead.
+        let is_disk_nearly_full = self.spared == 0 && !self.trims_spares;
+        let frees_disk = is_disk_nearly_full && live <= (used - self.current.size_bytes) / 2;
+        if !shortens_large_log && !frees_disk && self.damaged_segment().is_none() {
             return None;
         }
 
