@@ -281,7 +281,11 @@ async fn a_snapshot_that_found_no_room_is_soon_tried_again() {
     let Some(disk) = SmallDisk::make(64) else { return };
     let node: LatestNode = begin_latest(&disk, 20);
     write_nine_segments(&node, &disk).await;
+
+    // A running node could shorten its log while the disk is still being filled.
+    drop(node);
     disk.leave(256 << 10);
+    let node: LatestNode = begin_latest(&disk, 20);
     until("the disk is low", || node.handle().status().disk == Disk::Low).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
 
