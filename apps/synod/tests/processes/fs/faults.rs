@@ -58,7 +58,7 @@ pub(super) async fn leader(cluster: &Cluster) -> usize {
 }
 
 /// Repeatedly writes a file, overwrites a part of a shared file and appends a record, until `stop`
-/// is set. Returns the number of rounds.
+/// is set. Counts its rounds in `rounds`, and returns their number.
 async fn load(client: Client, writer: u64, rounds: Arc<AtomicU64>, stop: Arc<AtomicBool>) -> u64 {
     let shared = client.open(&path("/shared")).await.unwrap();
     let (log, own) =
@@ -84,15 +84,18 @@ async fn no_acknowledged_byte_is_lost_when_the_leader_and_chunk_servers_are_kill
     let (mut cluster, client) = start(5, &settings).await;
     put(&client, "/shared", SMALL, &vec![0; 200_000]).await.unwrap();
     put(&client, "/log", SMALL, &[]).await.unwrap();
-    let (rounds, stop, mut writers) =
-        (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default(), JoinSet::new());
-    for writer in 0..WRITERS {
+    let rounds: [Arc<AtomicU64>; WRITERS as usize] = Default::default();
+    let (stop, mut writers) = (Arc::<AtomicBool>::default(), JoinSet::new());
+    for (writer, rounds) in (0..).zip(&rounds) {
         let load = load(client.clone(), writer, rounds.clone(), stop.clone());
         writers.spawn(async move { (writer, load.await) });
     }
+
+    // A client gives up a request that two nodes did not survive, so every writer must get past each kill.
     let progress = async || {
-        let goal = rounds.load(Relaxed) + 12;
-        until("writes go on", async || (rounds.load(Relaxed) >= goal).then_some(())).await;
+        for (goal, rounds) in rounds.each_ref().map(|rounds| (rounds.load(Relaxed) + 3, rounds)) {
+            until("writes go on", async || (rounds.load(Relaxed) >= goal).then_some(())).await;
+        }
     };
     for turn in 0..3 {
         progress().await;
