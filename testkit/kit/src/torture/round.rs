@@ -181,7 +181,7 @@ impl Round<'_> {
             failure = early_failure(service, target) => Ok(Err(failure)),
         };
         ended.unwrap_or_else(|_| {
-            let unmet = if unmet.is_empty() { target.awaited() } else { unmet };
+            let unmet = if unmet.is_empty() { target.timeline.unhealed() } else { unmet };
             Err(Verdict::Stalled(format!("{:?} after the faults ended: {unmet}", self.bound)))
         })
     }

@@ -2,14 +2,12 @@
 //! timeline, and the flag that ends the fault phase.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use synod_client::{NodeReport, Options, status_of};
 use synod_consensus::Role;
 use synod_engine::Random;
 use synod_harness::workload::Server;
-use synod_io::sync::lock;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -42,8 +40,6 @@ pub struct Target {
     pub timeline: Timeline,
     /// The services' own kinds of files.
     pub(super) file_kinds: Vec<&'static FileKind>,
-    /// The condition that a fault waits for before it counts as healed. Empty if there is none.
-    awaited: Mutex<String>,
     /// True outside the fault phase: no fault may start, and active faults must heal.
     healing: watch::Sender<bool>,
 }
@@ -53,16 +49,14 @@ impl Target {
     pub(super) fn local(cluster: Cluster, members: Vec<u64>, timeline: Timeline) -> Self {
         let (options, nodes) = (cluster.options(), Nodes::new(members));
         let (cluster, attached, healing) = (Some(cluster), Vec::new(), watch::channel(true).0);
-        let (file_kinds, awaited) = Default::default();
-        Self { cluster, attached, options, nodes, timeline, file_kinds, awaited, healing }
+        Self { cluster, attached, options, nodes, timeline, file_kinds: Vec::new(), healing }
     }
 
     /// Targets the servers of an external cluster. A service without nodes has none.
     pub(super) fn external(attached: Vec<Server>, timeline: Timeline) -> Self {
         let (options, nodes, healing) =
             (Options::default(), Nodes::new([]), watch::channel(true).0);
-        let (file_kinds, awaited) = Default::default();
-        Self { cluster: None, attached, options, nodes, timeline, file_kinds, awaited, healing }
+        Self { cluster: None, attached, options, nodes, timeline, file_kinds: Vec::new(), healing }
     }
 
     /// The node processes. Panics for an external cluster, where faults that need them are
@@ -84,16 +78,6 @@ impl Target {
     /// Ends (`true`) or starts (`false`) the fault phase.
     pub(super) fn set_healing(&self, is_healing: bool) {
         self.healing.send_replace(is_healing);
-    }
-
-    pub(super) fn set_awaited(&self, unmet: String) {
-        *lock(&self.awaited) = unmet;
-    }
-
-    /// The reason why a fault has not ended.
-    pub(super) fn awaited(&self) -> String {
-        let awaited = Some(lock(&self.awaited).clone()).filter(|unmet| !unmet.is_empty());
-        awaited.unwrap_or_else(|| "a fault is still being healed".into())
     }
 
     /// Whether the fault phase has ended.

@@ -116,6 +116,8 @@ struct Shared {
     latencies: Vec<u32>,
     /// Time of the last completed write. `None` while no clients run.
     last_write_ms: Option<u64>,
+    /// The unmet condition that an active fault waits for, by the fault's index.
+    awaited: BTreeMap<usize, String>,
 }
 
 impl Timeline {
@@ -189,6 +191,18 @@ impl Timeline {
         let done = shared.record.seconds.last().map_or(0, |second| second.done);
         let faults = shared.record.faults.iter().filter(|fault| fault.until_ms.is_none());
         (done, faults.map(|fault| fault.kind).collect())
+    }
+
+    /// Describes the active faults, and what each waits for.
+    pub(super) fn unhealed(&self) -> String {
+        let shared = self.lock();
+        let faults = shared.record.faults.iter().enumerate();
+        let active = faults.filter(|(_, fault)| fault.until_ms.is_none()).map(|(index, fault)| {
+            let unmet = shared.awaited.get(&index).map_or("it has not ended", String::as_str);
+            format!("{} ({}): {unmet}", fault.kind, fault.what)
+        });
+        let text = active.collect::<Vec<_>>().join("; ");
+        if text.is_empty() { "a fault is still being injected".into() } else { text }
     }
 
     /// Whether any fault has been injected in this run.
@@ -285,6 +299,11 @@ pub struct ActiveFault {
 }
 
 impl ActiveFault {
+    /// Names the condition that keeps the fault from ending, for the verdict of a stalled round.
+    pub(super) fn awaits(&self, unmet: String) {
+        self.timeline.lock().awaited.insert(self.index, unmet);
+    }
+
     /// Appends to the fault's description.
     pub fn add(&self, text: &str) {
         self.timeline.lock().record.faults[self.index].what.push_str(text);
@@ -303,6 +322,7 @@ impl Drop for ActiveFault {
     fn drop(&mut self) {
         let now_ms = self.timeline.now().as_millis() as u64;
         let mut shared = self.timeline.lock();
+        shared.awaited.remove(&self.index);
         let fault = &mut shared.record.faults[self.index];
         fault.until_ms = Some(now_ms);
         info!("{} is over: {}", fault.kind, fault.what);

@@ -75,10 +75,9 @@ pub(super) async fn flip(target: &Target, random: &mut Random) -> Result<(), Ver
         fault.set_flips(hits.iter().map(count).collect());
 
         let Some(unmet) = unmet else { break };
-        target.set_awaited(format!("after flips in node {node}, {unmet}"));
+        fault.awaits(unmet);
         sleep(POLL_INTERVAL).await;
     }
-    target.set_awaited(String::new());
     super::disks::remove_damaged_data(target, node);
     Ok(())
 }

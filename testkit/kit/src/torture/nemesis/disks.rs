@@ -50,6 +50,7 @@ pub(super) async fn damage(target: &Target, random: &mut Random) -> Result<(), V
     let location = flip(&survey, random).map_err(|error| injection_failed(node, &error))?;
     fault.add(&format!(", {location}"));
     start(target, node)?;
+    fault.awaits(format!("node {node} is not ready"));
     target.ready(node).await;
     let mut entries =
         std::fs::read_dir(target.cluster().data(node)).into_iter().flatten().flatten();

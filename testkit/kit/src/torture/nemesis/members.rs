@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use super::Kind;
 use super::processes::start;
 use crate::torture::target::{POLL_INTERVAL, Target};
+use crate::torture::timeline::ActiveFault;
 use crate::torture::verdict::Verdict;
 
 /// Timeout of one attempt at a membership change, in milliseconds.
@@ -28,13 +29,14 @@ pub(super) async fn churn(target: &Target, random: &mut Random) -> Result<(), Ve
     let members = target.nodes.members();
     let Some(new) = cluster.nodes().find(|node| !members.contains(node)) else { return Ok(()) };
     let Some(old) = target.victim(random).await else { return Ok(()) };
-    let _fault =
+    let fault =
         target.timeline.fault(Kind::Churn, format!("node {new} replaces node {}", old.node));
     empty(target, new).map_err(|why| Verdict::Died(why.into()))?;
     start(target, new)?;
+    fault.awaits(format!("node {new} does not answer"));
     wait_until_serving(target, new).await;
     let address = cluster.client(new).to_owned();
-    change_members(target, &["add", &address]).await;
+    change_members(target, &fault, &["add", &address]).await;
     target.nodes.admit(new);
     let reserved = target.nodes.reserve(new);
     if random.below(2) == 0 {
@@ -42,7 +44,7 @@ pub(super) async fn churn(target: &Target, random: &mut Random) -> Result<(), Ve
         cluster.synod(&["members", "lead", &new.to_string()]).await.ok();
     }
     drop(reserved);
-    change_members(target, &["remove", &old.node.to_string()]).await;
+    change_members(target, &fault, &["remove", &old.node.to_string()]).await;
     target.nodes.dismiss(old.node);
     cluster.end(old.node, Signal::KILL).await;
     Ok(())
@@ -90,9 +92,11 @@ pub(super) async fn wait_until_serving(target: &Target, node: u64) {
 
 /// Retries a `synod members` command until it succeeds. Success may have to wait until the faults
 /// end. The recovery time limit applies from then on.
-pub(super) async fn change_members(target: &Target, change: &[&str]) {
+async fn change_members(target: &Target, fault: &ActiveFault, change: &[&str]) {
     let arguments = [&["members", "--timeout-ms", ATTEMPT_MS], change].concat();
-    while target.cluster().synod(&arguments).await.is_err() {
+    while let Err(why) = target.cluster().synod(&arguments).await {
+        let why = why.to_string().trim().replace('\n', " ");
+        fault.awaits(format!("`synod members {}` fails: {why}", change.join(" ")));
         sleep(PAUSE).await;
     }
 }

@@ -37,10 +37,9 @@ pub(super) async fn cut(target: &Target, random: &mut Random) -> Result<(), Verd
 
     if !late.is_empty() {
         for node in early {
-            target.set_awaited(format!("after a power cut, node {node} is not ready"));
+            fault.awaits(format!("node {node} is not ready"));
             target.ready(*node).await;
         }
-        target.set_awaited(String::new());
         target.sleep_until_healing(MAJORITY_TIME).await;
     }
     late.iter().try_for_each(|node| start(target, *node))

@@ -17,6 +17,8 @@ struct Mock {
     stores: bool,
     /// The number of reads with which a client begins. Each is answered with a refusal.
     refused_reads: u64,
+    /// Whether faults end.
+    heals: bool,
 }
 
 impl Workload for Mock {
@@ -71,7 +73,11 @@ impl Service for Mock {
         _: &mut Random,
     ) -> std::result::Result<(), Verdict> {
         if self.has_victims {
-            drop(target.timeline.fault(kind, String::new()));
+            let fault = target.timeline.fault(kind, "node 2".into());
+            fault.awaits("it is not ready".into());
+            if !self.heals {
+                std::future::pending::<()>().await;
+            }
         }
         Ok(())
     }
@@ -126,7 +132,7 @@ async fn verdict(mock: Mock, bound: Duration, is_interrupted: bool) -> Verdict {
 fn mock(has_victims: bool, is_available: bool) -> Mock {
     let timeline = Timeline::resume(Record::default(), Duration::ZERO);
     let target = Arc::new(Target::external(Vec::new(), timeline));
-    Mock { target, has_victims, is_available, stores: true, refused_reads: 0 }
+    Mock { target, has_victims, is_available, stores: true, refused_reads: 0, heals: true }
 }
 
 #[tokio::test]
@@ -155,4 +161,12 @@ async fn a_service_that_stores_writes_and_refuses_all_reads_has_stalled() {
 
     let rarely = Mock { refused_reads: 19, ..mock(true, true) };
     assert_eq!(verdict(rarely, Duration::from_secs(60), false).await, Verdict::Ok);
+}
+
+#[tokio::test]
+async fn a_stalled_round_names_the_fault_that_has_not_healed() {
+    let mock = Mock { heals: false, ..mock(true, true) };
+    let verdict = verdict(mock, Duration::from_secs(1), false).await;
+    let why = "1s after the faults ended: kill (node 2): it is not ready";
+    assert_eq!(verdict, Verdict::Stalled(why.into()));
 }

@@ -1,5 +1,6 @@
 //! The disk faults of `torture all`. Each begins only when the cluster has healed from the last.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use synod_engine::Random;
@@ -26,14 +27,16 @@ pub(super) async fn inject(
 ) -> Result<(), Verdict> {
     sleep(CALM_TIME).await;
     let mut unmet = String::new();
+    // The fault outlives the timeout, so that the verdict can name it.
+    let mut fault = pin!(inject_into_nodes(kind, target, random));
     let steps = async {
-        inject_into_nodes(kind, target, random).await?;
+        fault.as_mut().await?;
         target.wait_until_healthy(&mut unmet).await;
         Ok(())
     };
     let within = FAULT_TIME + run.recovery_time;
     let healed = timeout(within, steps).await.unwrap_or_else(|_| {
-        let unmet = if unmet.is_empty() { target.awaited() } else { unmet };
+        let unmet = if unmet.is_empty() { target.timeline.unhealed() } else { unmet };
         Err(Verdict::Stalled(format!("not healed after {within:?}: {unmet}")))
     });
     let result = match healed {
