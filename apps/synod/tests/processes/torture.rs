@@ -254,6 +254,22 @@ fn the_s3_api_survives_torture() {
     survives("s3");
 }
 
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_round_of_s3_leaves_nothing_for_later_drains_to_move() {
+    let dir = tempfile::tempdir().unwrap();
+    let arguments = "torture s3 --nodes 1 --faults kill --duration 3s --dir .";
+    let ran = run(synod(dir.path()).args(arguments.split(' ')));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+
+    let mut cluster = Cluster::adopt(dir);
+    cluster.run(1);
+    let trash = until("the node lists its trash", async || {
+        Some(cluster.synod(&["fs", "trash"])).filter(|ran| ran.code == Some(0))
+    });
+    assert_eq!(trash.await.out, "");
+}
+
 #[test]
 #[ignore = "ci: starts real processes"]
 fn zookeepers_protocol_survives_torture() {

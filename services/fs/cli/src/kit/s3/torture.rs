@@ -16,6 +16,7 @@ use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize};
 use synod_cluster::config::Node;
 use synod_cluster::layout::node_file;
+use synod_fs_client::{Change, Options};
 use synod_harness::workload::objects::{Object, Objects, proven};
 use synod_harness::workload::{Calls, CheckedWorkload, History, Live, Outcome, Server, Workload};
 use synod_kit::torture::{
@@ -47,8 +48,14 @@ pub(crate) static TORTURE: Subject = Subject {
     ..Subject::new("s3", "The S3 API of the file system", || Box::new(Run::default()))
 };
 
-/// The S3 address and keys of each node, by the address of its client port.
-type Endpoints = BTreeMap<String, (String, Keys)>;
+/// The endpoint of each node, by the address of its client port.
+type Endpoints = BTreeMap<String, Endpoint>;
+
+struct Endpoint {
+    s3: String,
+    keys: Keys,
+    http: Option<String>,
+}
 
 #[derive(Default)]
 struct Run(Arc<Endpoints>);
@@ -80,7 +87,9 @@ impl Driver for Run {
         for id in cluster.nodes() {
             let node = Node::read(&node_file(&program.dir, id))?;
             let table: Table = node.settings("s3").map_err(torture::Error::usage)?;
-            endpoints.insert(node.me().client.clone(), (table.address, table.keys));
+            let endpoint =
+                Endpoint { s3: table.address, keys: table.keys, http: node.me().http.clone() };
+            endpoints.insert(node.me().client.clone(), endpoint);
         }
         self.0 = endpoints.into();
         Ok(())
@@ -366,8 +375,8 @@ impl Live for Bucket {
     async fn connect(&self, servers: &[Server], number: u64) -> Result<Vec<Client>, String> {
         let timeouts = client::timeouts(Duration::from_secs(TIMEOUTS_S[(number % 3) as usize]));
         let connect = |server: &Server| {
-            let (address, keys) = &self.endpoints[&server.client];
-            Client::new(Connector::default(), timeouts, address, BUCKET, keys.clone())
+            let Endpoint { s3, keys, .. } = &self.endpoints[&server.client];
+            Client::new(Connector::default(), timeouts, s3, BUCKET, keys.clone())
         };
         Ok(servers.iter().map(connect).collect())
     }
@@ -428,6 +437,11 @@ impl Service for Bucket {
             // An object that remains only takes room: no later round uses its key.
             self.call(clients, &Call { action: Action::Delete, ..call }).await;
         }
+
+        // With the trash of all rounds, a drain would take longer each time, and at last count as a stall.
+        let nodes = self.endpoints.values().filter_map(|endpoint| endpoint.http.clone());
+        let files = synod_fs_client::Client::new(nodes, Options::default());
+        files.change(&synod_fs_client::Path::root(), Change::Purge).await.ok();
     }
 
     fn check(&self, calls: Calls<Self>, kept: &Path) -> Checked {
