@@ -140,7 +140,7 @@ impl Metrics {
             ),
             (
                 "stall_handovers",
-                "Leadership transfers requested because the disk stalled or was low",
+                "Leadership transfers requested because of a fault, such as a stalled or low disk",
                 &self.stall_handovers,
             ),
             ("log_syncs", "Batches made durable", &self.syncs),

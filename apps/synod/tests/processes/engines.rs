@@ -46,6 +46,7 @@ engine_tests! {
     ci    long  churn::members_and_leaders_change_under_load_while_partitions_come_and_go,
     ci    ci    members::a_founder_is_replaced_under_load_and_nothing_is_lost,
     ci    long  members::all_founders_are_replaced_one_after_another_under_load_and_nothing_is_lost,
+    ci    long  members::a_node_that_misses_its_removal_hands_over_its_services,
     ci    long  members::a_service_that_comes_later_begins_with_the_members_of_that_time,
     ci    long  members::a_completed_change_may_be_repeated_and_an_invalid_one_is_refused,
     ci    long  members::leadership_moves_under_load_and_nothing_is_lost,

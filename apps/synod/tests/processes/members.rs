@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod::engines::EngineName;
+use synod::network::LinkState;
 use synod_consensus::Role;
-use synod_kv_client::Reads;
+use synod_engine::NodeId;
+use synod_kv_client::{Operator, Options, Reads};
 
 use crate::cluster::{Cluster, steady, until};
 use crate::history::Load;
@@ -60,6 +62,19 @@ pub(crate) async fn a_founder_is_replaced_under_load_and_nothing_is_lost(engine:
     })
     .await;
     load.check().await;
+}
+
+pub(crate) async fn a_node_that_misses_its_removal_hands_over_its_services(engine: EngineName) {
+    let settings = format!("services = ['kv', 'queue']\n{}", steady(engine));
+    let cluster = Cluster::start_in_network(engine, 3, &settings).await;
+    members(&cluster, &["lead", "1"]).await;
+    // This moves only the cluster's own group, so node 1 still leads the queue.
+    let options = Options { timeout_ms: 30_000, ..Options::default() };
+    Operator::new(&cluster.clients, options).lead(Some(NodeId(2))).await.unwrap();
+
+    cluster.network().cut([(1, 2), (2, 1)], LinkState::Breaks);
+    members(&cluster, &["remove", "1"]).await;
+    assert_eq!(voters(&cluster).await, [2, 3]);
 }
 
 /// The clients are given only the founding members, all of which are removed.

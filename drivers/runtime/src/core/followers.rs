@@ -3,7 +3,7 @@
 //! Cluster membership is changed in one group. The leader of each group that
 //! [follows](crate::AnySeed::follows) it checks the local copy of that membership, confirms it with
 //! a read, and makes the next change. An interrupted change thus resumes by itself, under the next
-//! leader if necessary.
+//! leader if necessary. A leader whose copy has lost contact hands over (`verdict`).
 //!
 //! Next: [`Membership::follow`](synod_consensus::Membership::follow), which computes the next
 //! change.
@@ -122,7 +122,7 @@ impl Core {
 
         let me = self.shared.net.me;
         // A stale copy of the cluster's membership could undo a newer change, so a read confirms it.
-        // A removed node gets no more answers, and already knows enough to leave.
+        // A node that knows of its removal gets no more answers, and knows enough to leave.
         if self.groups[cluster.0].own.members.contains(me) && !self.confirm_copy(now, cluster) {
             return true;
         }

@@ -15,6 +15,7 @@ use synod_engine::{GroupId, Instant, NodeId};
 use tracing::{info, warn};
 
 use super::Core;
+use super::stopped::MAX_HANDOVER_PAUSE;
 use crate::api::groups::GroupSlot;
 use crate::compare::Trust;
 use crate::transport::kind;
@@ -24,6 +25,8 @@ use crate::{Disk, NodeStatus, PeerVersion, Unfit};
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between the attempts to hand over a group that has a fault.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(2);
+/// Time without a leader in the cluster's group after which a node hands over the groups that follow it.
+const CUT_OFF_TIME: Duration = Duration::from_secs(5);
 /// Duration of a sync from which the disk counts as hung. Busy disks take a few seconds.
 const HUNG_AFTER: Duration = Duration::from_secs(10);
 /// Duration of a sync from which it is reported to the peers, and the time for which a report holds.
@@ -176,6 +179,16 @@ impl Vitals {
         ];
         reasons.into_iter().find_map(|(holds, unfit)| holds.then_some(unfit))
     }
+
+    /// The pause between handovers of the groups that follow this one, if they are due.
+    ///
+    /// Their leader copies the members from its own replica of this group. A node that has missed its
+    /// removal never hears of it, and would keep them from changing for as long as it leads.
+    fn pause_of_followers(&self, now: Instant) -> Option<Duration> {
+        let time = now.since(self.leaderless.0?);
+        // If no node has a leader, each successor hands over in turn.
+        (time >= CUT_OFF_TIME).then(|| (time / 2).min(MAX_HANDOVER_PAUSE))
+    }
 }
 
 impl Core {
@@ -200,7 +213,11 @@ impl Core {
                 self.confirm_copy(now, slot);
             }
             if self.judge(now, slot, &status).is_some_and(Unfit::is_fault) {
-                self.give_up_leadership(now, slot, &status);
+                self.give_up_leadership(now, slot, &status, Duration::ZERO);
+            } else if let Some(cluster) = self.followers.followed_by(slot)
+                && let Some(pause) = self.groups[cluster.0].vitals.pause_of_followers(now)
+            {
+                self.give_up_leadership(now, slot, &status, pause);
             }
         }
     }
@@ -211,7 +228,7 @@ impl Core {
         group.own.trust = trust;
         let Some(status) = group.status.clone() else { return };
         if self.judge(now, slot, &status).is_some_and(Unfit::is_fault) {
-            self.give_up_leadership(now, slot, &status);
+            self.give_up_leadership(now, slot, &status, Duration::ZERO);
         }
     }
 
@@ -302,14 +319,21 @@ impl Core {
             && !group.log.status().is_some_and(|log| is_leader_in_the_way(&log, reads_old_log()))
     }
 
-    /// Hands over a group with a fault. Its ports refuse what other nodes pass on to the leader.
-    fn give_up_leadership(&mut self, now: Instant, slot: GroupSlot, status: &NodeStatus) {
+    /// Hands over a group, at least `min_pause` after the last attempt. With a fault, its ports
+    /// refuse what other nodes pass on to the leader.
+    fn give_up_leadership(
+        &mut self,
+        now: Instant,
+        slot: GroupSlot,
+        status: &NodeStatus,
+        min_pause: Duration,
+    ) {
         let is_futile = self.checks.is_disk_hung && self.lacks_working_disks(now, slot);
         let group = &mut self.groups[slot.0];
         let may_hand_over =
             !group.own.keeps_leadership && !group.log.others().is_empty() && !is_futile;
         let pause = group.stopped.as_ref().map(|stopped| stopped.handover_pause(now));
-        let pause = pause.unwrap_or_default().max(HANDOVER_INTERVAL);
+        let pause = pause.unwrap_or_default().max(min_pause).max(HANDOVER_INTERVAL);
         let is_due = group.vitals.handed_over_at.is_none_or(|at| now.since(at) >= pause);
         if status.log.role == Role::Leader && may_hand_over && is_due {
             group.vitals.handed_over_at = Some(now);

@@ -126,3 +126,19 @@ fn a_leader_is_in_the_way_if_the_follower_that_a_majority_lacks_waits_for_its_di
         assert_eq!(is_leader_in_the_way(&log, reads_old_log), expected, "{peers:?}");
     }
 }
+
+#[test]
+fn following_groups_are_handed_over_ever_more_rarely_while_the_cluster_has_no_leader() {
+    let mut node = Follower::fit();
+    node.status.log.leader = None;
+    node.verdicts([10]);
+    let pause_s = |node: &Follower, second| {
+        node.vitals.pause_of_followers(at(second)).map(|pause| pause.as_secs())
+    };
+    let pauses = [14, 16, 50, 1_000].map(|second| pause_s(&node, second));
+    assert_eq!(pauses, [None, Some(3), Some(20), Some(60)]);
+
+    node.status.log.leader = Some(NodeId(3));
+    node.verdicts([1_001]);
+    assert_eq!(pause_s(&node, 1_010), None);
+}
