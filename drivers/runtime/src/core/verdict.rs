@@ -183,7 +183,7 @@ impl Vitals {
     /// The pause between handovers of the groups that follow this one, if they are due.
     ///
     /// Their leader copies the members from its own replica of this group. A node that has missed its
-    /// removal never hears of it, and would keep them from changing for as long as it leads.
+    /// removal never learns of it, and would keep them from changing for as long as it leads.
     fn pause_of_followers(&self, now: Instant) -> Option<Duration> {
         let time = now.since(self.leaderless.0?);
         // If no node has a leader, each successor hands over in turn.
