@@ -1,10 +1,23 @@
-# Three nodes on one machine: docker compose -f deploy/compose.yaml up --build
-# The cluster has no passwords, so its ports are published on the loopback address only.
+# Three nodes on one machine, with TLS and a login. See docs/operate/deploy.md.
+#   docker compose -f deploy/compose.yaml up --build --detach
+#   deploy/found docker compose -f deploy/compose.yaml
 name: synod
 
 x-node: &node
   image: synod:local
   pull_policy: never
+  # deploy/found creates `tls`. It also creates `founding`, and removes that once the cluster has formed.
+  # A node with an empty volume therefore never founds a cluster.
+  entrypoint:
+    - sh
+    - -c
+    - |
+      trap exit TERM
+      cd /var/lib/synod
+      test -e tls || echo "This node waits for its keys. Run deploy/found."
+      until test -e tls; do sleep 1; done
+      test -e founding && exec synod node
+      exec synod node --join
   environment:
     SYNOD_NODE_CLUSTER: "541ab5484aa97e54" # Choose your own, once: openssl rand -hex 8
     SYNOD_NODE_HOSTS: synod-1,synod-2,synod-3
@@ -15,6 +28,12 @@ x-node: &node
     SYNOD_NODE_LISTEN_CLIENT: 0.0.0.0:7101
     SYNOD_NODE_LISTEN_PEER: 0.0.0.0:7201
     SYNOD_NODE_LISTEN_HTTP: 0.0.0.0:7301
+    SYNOD_NODE_TLS_CA: /var/lib/synod/tls/ca.pem
+    SYNOD_NODE_TLS_CERT: /var/lib/synod/tls/node.pem
+    SYNOD_NODE_TLS_REVOKED: /var/lib/synod/tls/revoked.pem
+    # The login of the health check, and of other commands inside the container.
+    SYNOD_CA: /var/lib/synod/tls/ca.pem
+    SYNOD_CERT: /var/lib/synod/tls/node.pem
   read_only: true
   cap_drop: [ALL]
   restart: unless-stopped

@@ -7,6 +7,7 @@ and process namespaces of its own.
 
 import json
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -28,6 +29,16 @@ cd /
 exec "$@"
 """
 
+# Stands in for `docker compose exec` and `kubectl exec`. Each container has a script that enters it.
+ENGINE = """#!/bin/sh
+case "${0##*/} $*" in
+"docker compose --file "*" exec -T "*) name=$6; shift 6 ;;
+"kubectl exec -i $3 -- "*) name=$3; shift 4 ;;
+*) echo "unexpected command: $0 $*" >&2; exit 2 ;;
+esac
+exec sh "${0%/*}/$name" "$@"
+"""
+
 
 @dataclass
 class Image:
@@ -36,6 +47,8 @@ class Image:
     command: list[str]
     environment: dict[str, str]
     user: str
+    # The folder of the program, below the network's folder.
+    programs: str = "bin"
 
     @staticmethod
     def read(path: Path) -> "Image":
@@ -47,6 +60,16 @@ class Image:
 
 
 @dataclass
+class Probe:
+    """A GET request of the kubelet, which has no login and verifies no certificate."""
+
+    path: str
+    port: int
+    scheme: str
+    headers: dict[str, str]
+
+
+@dataclass
 class Spec:
     """One container, as a manifest describes it."""
 
@@ -54,9 +77,9 @@ class Spec:
     dns_name: str
     image: Image
     mount_path: str
-    # A path, port and headers to GET, or a command to run inside.
-    readiness: tuple[str, int, dict[str, str]] | list[str]
-    liveness: tuple[str, int] = ("/healthz", 7301)
+    # A request, or a command to run inside.
+    readiness: Probe | list[str]
+    liveness: Probe
 
 
 def shell(script: str) -> None:
@@ -70,6 +93,10 @@ class Network:
         self.folder, self.last_address = folder, 1
         (folder / "bin").mkdir()
         shutil.copy(program, folder / "bin/synod")
+        (folder / "engine").mkdir()
+        for tool in ("docker", "kubectl"):
+            (folder / "engine" / tool).write_text(ENGINE)
+            (folder / "engine" / tool).chmod(0o755)
         (folder / "nsswitch.conf").write_text("hosts: files\n")
         self.publish({})
         shell(f"""
@@ -111,15 +138,22 @@ class Container:
             (volume / "lost+found").mkdir(parents=True)
             os.chown(volume, 0, int(group))
             volume.chmod(0o2775)
-        self.as_user = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups"]
-        self.as_user += ["--no-new-privs", "env", "-i"]
-        self.as_user += [f"{name}={value}" for name, value in spec.image.environment.items()]
+        as_user = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups"]
+        as_user += ["--no-new-privs", "env", "-i"]
+        as_user += [f"{name}={value}" for name, value in spec.image.environment.items()]
         command = ["ip", "netns", "exec", self.namespace]
         command += ["unshare", "--uts", "--pid", "--fork", "--mount-proc", "sh", "-ec", ENTER, "sh"]
-        command += [spec.host_name, str(network.folder / "bin"), str(volume), spec.mount_path]
+        command += [spec.host_name, str(network.folder / spec.image.programs), str(volume), spec.mount_path]
         with open(network.folder / f"{spec.dns_name}.log", "ab") as log:
-            command += self.as_user + spec.image.command
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+            self.process = subprocess.Popen(command + as_user + spec.image.command, stdout=log, stderr=log)
+
+        # As in an engine, a command fails until the container is set up. It must never see the host's files.
+        self.enter = network.folder / "engine" / spec.host_name
+        self.enter.write_text(f"""
+            read -r pid </proc/{self.process.pid}/task/{self.process.pid}/children
+            test "$(stat -c %u "/proc/$pid")" = {user} &&
+                exec nsenter --target="$pid" --mount --net --uts --pid {shlex.join(as_user)} "$@"
+        """)
 
     def first_process(self) -> int:
         pid = self.process.pid
@@ -127,9 +161,7 @@ class Container:
 
     def execute(self, command: list[str], text: str = "") -> str | None:
         """Runs a command inside. Returns its output, or None if it fails."""
-        enter = ["nsenter", f"--target={self.first_process()}", "--mount", "--net", "--uts", "--pid"]
-        command = enter + self.as_user + command
-        ran = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
+        ran = subprocess.run(["sh", self.enter, *command], input=text, capture_output=True, text=True, check=False)
         return None if ran.returncode else ran.stdout
 
     def stop(self) -> int:

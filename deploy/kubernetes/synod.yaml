@@ -1,4 +1,6 @@
-# Three nodes: kubectl apply -f deploy/kubernetes/synod.yaml. See docs/operate/deploy.md.
+# Three nodes with TLS and a login. See docs/operate/deploy.md.
+#   kubectl apply -f deploy/kubernetes/synod.yaml
+#   deploy/found kubectl
 
 # Gives each pod a stable name, such as synod-0.synod.
 apiVersion: v1
@@ -85,6 +87,18 @@ spec:
       containers:
         - name: synod
           image: synod:local # Build deploy/Containerfile, and name your image here.
+          # deploy/found creates `tls`. It also creates `founding`, and removes that once the cluster has formed.
+          # A node with an empty volume therefore never founds a cluster.
+          command:
+            - sh
+            - -c
+            - |
+              trap exit TERM
+              cd /var/lib/synod
+              test -e tls || echo "This node waits for its keys. Run deploy/found."
+              until test -e tls; do sleep 1; done
+              test -e founding && exec synod node
+              exec synod node --join
           env:
             - name: NAMESPACE
               valueFrom:
@@ -108,25 +122,36 @@ spec:
               value: 0.0.0.0:7201
             - name: SYNOD_NODE_LISTEN_HTTP
               value: 0.0.0.0:7301
+            - name: SYNOD_NODE_TLS_CA
+              value: /var/lib/synod/tls/ca.pem
+            - name: SYNOD_NODE_TLS_CERT
+              value: /var/lib/synod/tls/node.pem
+            - name: SYNOD_NODE_TLS_REVOKED
+              value: /var/lib/synod/tls/revoked.pem
+            # The login of commands inside the container.
+            - name: SYNOD_CA
+              value: /var/lib/synod/tls/ca.pem
+            - name: SYNOD_CERT
+              value: /var/lib/synod/tls/node.pem
           ports:
             - {name: client, containerPort: 7101}
             - {name: peer, containerPort: 7201}
             - {name: http, containerPort: 7301}
-          # /healthz needs no majority, so an outage causes no restarts.
+          # Probes need no login. /healthz needs no majority, so an outage causes no restarts.
           startupProbe:
-            httpGet: {path: /healthz, port: http}
+            httpGet: {path: /healthz, port: http, scheme: HTTPS}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300 # Ten minutes to read a long log.
           livenessProbe:
-            httpGet: {path: /healthz, port: http}
+            httpGet: {path: /healthz, port: http, scheme: HTTPS}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           # /readyz succeeds once the node has caught up with the leader of every service.
           # It fails on a hung disk, unless most disks hang. A full node stays in service, for reads and deletions.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: /readyz, port: http, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Scrape each cluster as one job whose name contains "synod".
+# Alert rules for Prometheus. Scrape each cluster as one job whose name contains "synod", as prometheus.yml does.
 # Test: promtool test rules deploy/prometheus/alerts.test.yml
 groups:
   - name: synod
