@@ -29,6 +29,8 @@ use crate::token::{Kind, Token};
 pub(crate) const TOKEN_LIFETIME: Duration = Duration::from_secs(86_400);
 /// Time that the members have to take a new authority into use.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(20);
+/// The settings that `synod access open` allows.
+const WITHOUT_TLS: &str = "with accept_plain or without [tls]; beyond loopback, both need insecure";
 
 /// The arguments of `synod access`.
 #[derive(Args, Debug)]
@@ -77,7 +79,7 @@ enum Action {
         #[arg(long, default_value = "24h", value_parser = parse_duration)]
         within: Duration,
     },
-    /// Let the nodes start without TLS again, during the next 24 hours. Anyone can then read and write all data
+    /// Let the nodes start without TLS again, during the next 24 hours. With `insecure`, anyone can then read and write all data
     Open {
         /// Confirm that the data may lose its protection
         #[arg(long)]
@@ -126,17 +128,15 @@ pub(crate) async fn run(AccessCommand { at, action }: AccessCommand) -> Result<(
             Ok(())
         }
         Action::Open { accept_open_data: false, .. } => Err(Failure::usage(
-            "a node without TLS lets anyone read and write all data; to continue, add \
-             --accept-open-data; nothing was changed",
+            "without TLS, users and roles protect nothing, and a node with `insecure` lets anyone \
+             read and write all data; to continue, add --accept-open-data; nothing was changed",
         )),
         Action::Open { dir: Some(dir), .. } => open_directory(&dir, at.cluster.json),
         Action::Open { dir: None, .. } => {
             let nodes = at.nodes()?;
             let until = date(nodes.access(&Access::Open).await?);
             nodes.confirm().await;
-            nodes.print_done(&format!(
-                "until {until}, nodes start with accept_plain or without [tls]"
-            ));
+            nodes.print_done(&format!("until {until}, nodes start {WITHOUT_TLS}"));
             Ok(())
         }
     }
@@ -285,6 +285,6 @@ fn open_directory(dir: &Path, json: bool) -> Result<()> {
         return Err(failed(&"the node is running; stop it, or leave out --dir"));
     }
     Mark::Opened.write(dir).map_err(|error| failed(&error))?;
-    crate::nodes::print_done("this node starts with accept_plain or without [tls]", json);
+    crate::nodes::print_done(&format!("this node starts {WITHOUT_TLS}"), json);
     Ok(())
 }
