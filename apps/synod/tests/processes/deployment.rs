@@ -169,12 +169,13 @@ async fn systemd_restarts_a_node_whose_certificate_is_out_of_date() {
 /// No test runs systemd or a kubelet, so only the files can show these settings.
 #[test]
 #[ignore = "ci: starts real processes"]
-fn the_shipped_files_allow_for_wrong_clocks_and_killed_tasks() {
+fn the_shipped_files_allow_for_wrong_clocks_killed_tasks_and_the_check_of_callers() {
     for (file, setting) in [
         ("systemd/synod.service", "After=network-online.target time-sync.target"),
         ("systemd/synod.service", "OOMPolicy=continue"),
         ("systemd/synod.service", "OOMScoreAdjust=-"),
         ("systemd/synod.service", "Delegate=cpu memory"),
+        ("systemd/hardened.conf", "RestrictAddressFamilies=AF_INET AF_INET6 AF_NETLINK"),
     ] {
         let text = fs::read_to_string(root().join("deploy").join(file)).unwrap();
         assert!(
