@@ -1,4 +1,4 @@
-//! `/console/nodes/ID`: the status and metrics of a member, fetched by this node.
+//! `/console/nodes/ID`: the status and metrics of a member, fetched by this node for the caller.
 //!
 //! The browser asks for each member separately, so a member that hangs delays no other.
 
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::{Path, State};
+use axum::http::Method;
 use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
@@ -56,12 +57,16 @@ async fn report(
     let Some(address) = context.server().http_addresses().remove(&NodeId(id)) else {
         return json_response(&json!({ "error": "its HTTP address is unknown" }));
     };
-    // These requests carry the node's identity, so the permission for `/metrics` is checked here.
+    // The member would log a denial at each poll, and one of 0.1.5 would ignore the caller.
     let may_read_metrics = caller.has(Kind::Read.on(CLUSTER, Names::All));
     let metrics = async {
-        if may_read_metrics { fetch(&client, &address, "/metrics").await.ok() } else { None }
+        if may_read_metrics {
+            fetch(&client, &caller, &address, "/metrics").await.ok()
+        } else {
+            None
+        }
     };
-    let (status, metrics) = tokio::join!(fetch(&client, &address, "/status"), metrics);
+    let (status, metrics) = tokio::join!(fetch(&client, &caller, &address, "/status"), metrics);
     let status = status.map_err(|error| error.reason).and_then(|page| {
         serde_json::from_slice::<Value>(&page).map_err(|_| "it is not a synod node".into())
     });
@@ -75,19 +80,26 @@ async fn report(
 async fn ports(
     State(client): State<Client>,
     Extension(context): Extension<RequestContext>,
+    Extension(caller): Extension<Caller>,
     Path(id): Path<u64>,
 ) -> Response {
     let ports = async {
         let address = context.server().http_addresses().remove(&NodeId(id))?;
-        let page = fetch(&client, &address, "/members").await.ok()?;
+        let page = fetch(&client, &caller, &address, "/members").await.ok()?;
         let members: Vec<Value> = serde_json::from_slice(&page).ok()?;
         members.iter().find(|member| member["node"] == id)?.get("ports").cloned()
     };
     json_response(&ports.await.unwrap_or_else(|| json!([])))
 }
 
-async fn fetch(client: &Client, address: &str, path: &str) -> Result<Bytes, synod_net::Error> {
-    let response = client.send(address, &Request::get(path)).await?;
+async fn fetch(
+    client: &Client,
+    caller: &Caller,
+    address: &str,
+    path: &str,
+) -> Result<Bytes, synod_net::Error> {
+    let request = Request::new(Method::GET, path.into(), caller.forwarding_headers(), Bytes::new());
+    let response = client.send(address, &request).await?;
     response.success().await?.bytes(MAX_PAGE_BYTES).await
 }
 

@@ -33,7 +33,9 @@ async fn describe(Extension(context): Extension<RequestContext>, headers: Header
     let caller = match context.identify(&headers).await {
         Ok(caller) => caller,
         Err(Unidentified::Denied(_)) => return json_response(&Value::Null),
-        Err(not_yet @ Unidentified::NotYet) => return not_yet.into_response(),
+        Err(refusal @ (Unidentified::NotYet | Unidentified::Stranger(_))) => {
+            return refusal.into_response();
+        }
     };
     let (cluster, node) = context.server().ids();
     let pages = context.server().pages();
@@ -62,7 +64,9 @@ async fn log_in(Extension(context): Extension<RequestContext>, body: Bytes) -> R
     match context.log_in(&credential).await {
         Ok(cookie) => (StatusCode::NO_CONTENT, [(SET_COOKIE, cookie)]).into_response(),
         Err(Unidentified::Denied(why)) => refuse(StatusCode::FORBIDDEN, why),
-        Err(not_yet @ Unidentified::NotYet) => not_yet.into_response(),
+        Err(refusal @ (Unidentified::NotYet | Unidentified::Stranger(_))) => {
+            refusal.into_response()
+        }
     }
 }
 

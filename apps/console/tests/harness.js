@@ -28,14 +28,14 @@ const S3_KEY = { id: "console-test", secret: "console-test-secret" };
 
 /** A cluster of `synod up all` in a temporary directory. */
 export class Cluster {
-  static async start({ secure = false, nodes = 3 } = {}) {
+  static async start({ secure = false, insecure = false, nodes = 3 } = {}) {
     const cluster = new Cluster();
     cluster.dir = mkdtempSync(join(tmpdir(), "synod-console-"));
     cluster.program = resolve(process.env.SYNOD_PROGRAM ?? join(ROOT, "target/release/synod"));
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("SYNOD_")));
     cluster.options = {
       cwd: cluster.dir,
-      env: { ...env, XDG_RUNTIME_DIR: cluster.dir, SYNOD_CONSOLE_HOSTS: ALLOWED_NAME },
+      env: { ...env, XDG_RUNTIME_DIR: cluster.dir, SYNOD_CONSOLE_HOSTS: ALLOWED_NAME, SYNOD_INSECURE: `${insecure}` },
     };
     const words = ["up", "all", "--port", "0", "--nodes", String(nodes), "--json", ...(secure ? ["--secure"] : [])];
     words.push("--access-key", S3_KEY.id, "--secret-key", S3_KEY.secret);

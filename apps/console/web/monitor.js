@@ -18,6 +18,7 @@ import { requestJson } from "./request.js";
  * @property {number} uptime_ms
  * @property {{node: number, connected: boolean}[]} peers
  * @property {Record<string, Service>} services
+ * @property {boolean} [insecure] whether the node serves strangers
  * @property {{mode: string, warning: string | null}} [tls]
  */
 /** @typedef {Record<string, number>} Metrics */

@@ -98,7 +98,11 @@ function nodes(monitor) {
         : "–";
     const lag = status && member.seat !== "arbiter" ? monitor.lag(status) : null;
     return [
-      stack(nodeLink(member.node), [member.http, member.seat !== "voter" && ` · ${member.seat}`]),
+      stack(nodeLink(member.node), [
+        member.http,
+        member.seat !== "voter" && ` · ${member.seat}`,
+        status?.insecure && " · insecure",
+      ]),
       stack(badge(state.text, state.tone), state.why && sentence(state.why)),
       role,
       lag === null ? "–" : h("span", { class: "lag" }, lagText(lag)),

@@ -1,6 +1,6 @@
 // The frame around every page: navigation, account and theme.
 
-import { RequestError, describe, h, icon, iconButton, notice, stack } from "./kit.js";
+import { RequestError, badge, describe, h, icon, iconButton, notice, stack } from "./kit.js";
 import { themeButton } from "./theme.js";
 
 /**
@@ -49,10 +49,11 @@ export function sidebar(session, monitor, current, actions) {
       !name && dot,
     ),
   );
+  const isInsecure = [...monitor.reports.values()].some(({ status }) => status?.insecure);
   const account = h(
     "div",
     { class: "account" },
-    stack(session.user ?? "Open access", `via node ${session.node}`),
+    stack([session.user ?? "No login", " ", isInsecure && badge("Insecure", "warn")], `via node ${session.node}`),
     themeButton(),
     session.can_log_in && iconButton("lock", "Log in", actions.logIn),
     session.can_log_out && iconButton("logout", "Log out", actions.logOut),

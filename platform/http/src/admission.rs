@@ -1,6 +1,7 @@
 //! Authorization of HTTP requests. By default a route needs a right to its whole service: `read`
 //! for a plain `GET` or `HEAD`, otherwise `write`.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use axum::Extension;
@@ -11,8 +12,9 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use synod_io::sync::lock;
 use synod_rights::{AUTH, CLUSTER, Kind, Names};
-use synod_tls::Credential;
+use synod_tls::{Credential, Source};
 
+use crate::caller::CALLER;
 use crate::{Caller, Denial, Origin, RequestContext, Security, Service, Unidentified, refuse};
 
 /// Marks the requests of the console's scripts.
@@ -30,9 +32,12 @@ pub enum Needs {
 /// The authentication state of one connection.
 pub(crate) struct ConnectionAuth {
     pub(crate) origin: Origin,
-    /// The last header and its caller, cached so that a password is verified only once.
-    last: Mutex<Option<(Option<HeaderValue>, Caller)>>,
+    /// The last caller, cached so that a password is verified only once.
+    last: Mutex<Option<(Evidence, Caller)>>,
 }
+
+/// A request's header `Authorization`, and its source.
+type Evidence = (Option<HeaderValue>, Source);
 
 impl ConnectionAuth {
     pub(crate) fn new(origin: Origin) -> Self {
@@ -42,35 +47,45 @@ impl ConnectionAuth {
     async fn caller(
         &self,
         security: &Arc<Security>,
-        header: Option<HeaderValue>,
+        headers: &HeaderMap,
     ) -> Result<Caller, Unidentified> {
+        // Nodes have no passwords, so the sender of a forwarded request counts by its connection.
+        let header = headers.get(AUTHORIZATION).filter(|_| !headers.contains_key(CALLER)).cloned();
+        let source = self.origin.source.of_request(|name| headers.contains_key(name));
+        let proof = (header, source);
         let last = || lock(&self.last);
-        if let Some((_, caller)) = last().as_mut().filter(|(cached, _)| *cached == header) {
+        if let Some((_, caller)) = last().as_mut().filter(|(cached, _)| *cached == proof) {
             caller.refresh();
             if caller.is_valid() {
                 return Ok(caller.clone());
             }
         }
+
+        let origin = self.origin.clone().with_source(source);
         let caller =
-            security.identify(&self.origin, header.as_ref().map(HeaderValue::as_bytes)).await?;
-        *last() = Some((header, caller.clone()));
+            security.identify(&origin, proof.0.as_ref().map(HeaderValue::as_bytes)).await?;
+        // A machine may be a stranger only until this node learns that it is a new member.
+        if !caller.is_stranger() || caller.is_trusted_as_node() {
+            *last() = Some((proof, caller.clone()));
+        }
         Ok(caller)
     }
 }
 
 impl RequestContext {
     /// Identifies the caller by the header `Authorization`, else by a login session, else by the
-    /// connection's certificate.
+    /// connection's certificate. In a request that a node has forwarded, it is that node's client.
     ///
     /// # Errors
     /// If the node requires a credential and gets no valid one.
     pub async fn identify(&self, headers: &HeaderMap) -> Result<Caller, Unidentified> {
-        match self.session_user(headers) {
-            Some(caller) => Ok(caller),
-            None => {
-                let header = headers.get(AUTHORIZATION).cloned();
-                self.auth.caller(self.server.security(), header).await
-            }
+        let caller = match self.session_user(headers) {
+            Some(caller) => caller,
+            None => self.auth.caller(self.server.security(), headers).await?,
+        };
+        match headers.get(CALLER) {
+            Some(header) => caller.speaking_for(header).await,
+            None => Ok(caller),
         }
     }
 
@@ -80,7 +95,7 @@ impl RequestContext {
     async fn identify_for_backup(&self, headers: &HeaderMap) -> Result<Caller, Unidentified> {
         let security = self.server.security();
         match headers.get(AUTHORIZATION) {
-            Some(header) if security.has_plain_logins() => {
+            Some(header) if security.has_plain_logins() && !headers.contains_key(CALLER) => {
                 security.identify_by(&self.auth.origin, Some(header.as_bytes())).await
             }
             Some(_) | None => self.identify(headers).await,
@@ -135,6 +150,11 @@ pub(crate) async fn admit(
         }
         // Load balancers have no passwords.
         (None, "/healthz" | "/readyz") => return next.run(request).await,
+        (None, "/metrics")
+            if context.server.security().are_metrics_open.load(Ordering::Relaxed) =>
+        {
+            return next.run(request).await;
+        }
         (None, "/status" | "/members" | "/health/services") => (CLUSTER, Needs::User),
         (None, path) if path.starts_with("/console/") => (CLUSTER, Needs::User),
         (None, "/metrics") => (CLUSTER, Needs::Right(Kind::Read)),
@@ -169,6 +189,17 @@ pub(crate) async fn admit(
         Some(_) if service.is_none() => Needs::User,
         Some(_) | None => needs,
     };
+    // Routes that check for themselves go by the caller's permissions, which show no loss to a login.
+    let may_name_data =
+        service.is_some() || ["/health/services", "/console/doctor"].contains(&context.uri.path());
+    let data = if service.is_some() { name } else { "*" };
+    if caller.is_stranger()
+        && may_name_data
+        && name != AUTH
+        && let Err(denial) = caller.may(Kind::Read.on(data, Names::Any))
+    {
+        return denial.into_response();
+    }
     if let Needs::Right(kind) = needs
         && let Err(denial) = caller.may(kind.on(name, Names::All))
     {
@@ -200,11 +231,12 @@ fn default_needs(request: &Request) -> Needs {
 impl IntoResponse for Unidentified {
     fn into_response(self) -> Response {
         let why = format!("{self}; nothing was changed");
-        if self == Self::NotYet {
-            return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
-        }
         let challenge = [(WWW_AUTHENTICATE, "Basic realm=\"synod\", charset=\"UTF-8\"")];
-        (challenge, refuse(StatusCode::UNAUTHORIZED, why)).into_response()
+        match self {
+            Self::NotYet => refuse(StatusCode::SERVICE_UNAVAILABLE, why),
+            Self::Stranger(_) => refuse(StatusCode::FORBIDDEN, why),
+            Self::Denied(_) => (challenge, refuse(StatusCode::UNAUTHORIZED, why)).into_response(),
+        }
     }
 }
 

@@ -1,25 +1,26 @@
 //! The identity and permissions of a caller. Each caller has a copy of its permissions, so requests
 //! are checked without a lock. One atomic load detects changes.
 
+mod anonymous;
+mod forwarded;
 mod revocation;
 
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_io::clock;
 use synod_io::sync::lock;
-use synod_rights::{
-    AUTH, Digest, KV, KeySet, Kind, NODE, Need, Permission, Proof, Rights, Standing,
-};
-use synod_tls::DENIED;
+use synod_rights::{Digest, KeySet, Kind, NODE, Need, Permission, Proof, Rights, Standing};
+use synod_tls::{DENIED, Relation};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::callers::Presence;
 use crate::{Gate, Origin, Security, Unidentified};
+use anonymous::Anonymous;
+pub(crate) use forwarded::CALLER;
 use revocation::Grants;
 
 /// Longest wait for a token's expiry before the clock, which may be set meanwhile, is read again.
@@ -31,6 +32,7 @@ pub struct Caller {
     security: Arc<Security>,
     address: IpAddr,
     is_secure: bool,
+    is_forwarded: bool,
     identity: Identity,
     /// Exists in the caller [of a request](Self::for_request).
     grants: Option<Arc<Mutex<Grants>>>,
@@ -41,11 +43,9 @@ pub struct Caller {
 #[derive(Clone)]
 enum Identity {
     /// An anonymous caller, on a node that allows them.
-    Anonymous {
-        /// Follows whether the etcd API's authentication is enabled, if the node can have it.
-        enforced: Option<watch::Receiver<bool>>,
-        may_use_keys: bool,
-    },
+    Anonymous(Anonymous),
+    /// A caller that [one service's own rule](Security::client_of) has let in.
+    ClientOf(&'static str),
     /// A caller of a protocol whose login is [disabled](Security::without_login).
     Unchecked {
         rights: watch::Receiver<Option<Rights>>,
@@ -88,6 +88,7 @@ impl Caller {
             security: security.clone(),
             address: origin.address,
             is_secure: origin.is_secure,
+            is_forwarded: false,
             identity,
             grants: None,
             presence: origin.presence.clone(),
@@ -119,10 +120,19 @@ impl Caller {
     pub(crate) fn anonymous(
         security: &Arc<Security>,
         origin: &Origin,
-        mut enforced: Option<watch::Receiver<bool>>,
+        relation: Relation,
+        enforced: Option<watch::Receiver<bool>>,
     ) -> Self {
-        let may_use_keys = may_use_keys(security, enforced.as_mut());
-        Self::new(security, origin, Identity::Anonymous { enforced, may_use_keys })
+        let anonymous = Anonymous::new(origin.source, relation, enforced);
+        Self::new(security, origin, Identity::Anonymous(anonymous))
+    }
+
+    pub(crate) fn client_of(
+        security: &Arc<Security>,
+        origin: &Origin,
+        service: &'static str,
+    ) -> Self {
+        Self::new(security, origin, Identity::ClientOf(service))
     }
 
     pub(crate) fn superuser(security: &Arc<Security>, origin: &Origin, name: &str) -> Self {
@@ -192,9 +202,10 @@ impl Caller {
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         match &self.identity {
-            Identity::Anonymous { .. } | Identity::Unchecked { .. } | Identity::Untrusted(_) => {
-                None
-            }
+            Identity::Anonymous(_)
+            | Identity::ClientOf(_)
+            | Identity::Unchecked { .. }
+            | Identity::Untrusted(_) => None,
             Identity::Superuser(name)
             | Identity::Worker(name)
             | Identity::User(User { name, .. }) => Some(name),
@@ -216,21 +227,35 @@ impl Caller {
     /// Whether the caller may make the requests that are reserved for nodes.
     #[must_use]
     pub fn is_trusted_as_node(&self) -> bool {
-        self.distrust().is_none() && self.name().is_none_or(|name| name == NODE)
+        match &self.identity {
+            Identity::Anonymous(anonymous) => anonymous.is_trusted_as_node(&self.security),
+            _ => self.name() == Some(NODE),
+        }
     }
 
     /// Whether the caller's requests need permission checks. Root by certificate, nodes, and
-    /// anonymous callers of an open node need none.
+    /// anonymous callers from whom nothing is guarded need none.
     #[must_use]
     pub fn is_restricted(&self) -> bool {
         match self.identity {
-            Identity::Anonymous { may_use_keys, .. } => {
-                !may_use_keys || self.security.is_administration_closed.load(Ordering::Relaxed)
-            }
+            Identity::Anonymous(ref anonymous) => anonymous.is_restricted(&self.security),
             Identity::Unchecked { is_valid, .. } => !is_valid,
-            Identity::Superuser(_) => false,
+            // Only that service's own port has such a caller.
+            Identity::ClientOf(_) | Identity::Superuser(_) => false,
             Identity::User(_) | Identity::Worker(_) | Identity::Untrusted(_) => true,
         }
+    }
+
+    /// Whether the caller has no login, and is neither the node's own user nor a member.
+    #[must_use]
+    pub fn is_stranger(&self) -> bool {
+        matches!(self.identity, Identity::Anonymous(Anonymous { relation: Relation::Stranger, .. }))
+    }
+
+    /// Whether the caller has logged in with a password.
+    #[must_use]
+    pub fn is_by_password(&self) -> bool {
+        matches!(self.identity, Identity::User(User { proof: Proof::Password(_), .. }))
     }
 
     /// Whether the caller's credential is still valid.
@@ -243,14 +268,18 @@ impl Caller {
         )
     }
 
-    /// The caller's permissions.
+    /// The caller's permissions. Those of an anonymous caller do not show the services that it has
+    /// lost to a login. It never reaches their routes.
     #[must_use]
     pub fn permissions(&self) -> Vec<Permission> {
         match &self.identity {
             Identity::Unchecked { is_valid: false, .. }
             | Identity::Worker(_)
             | Identity::Untrusted(_) => Vec::new(),
-            Identity::Anonymous { .. } | Identity::Unchecked { .. } | Identity::Superuser(_) => {
+            Identity::ClientOf(service) => {
+                vec![Permission { service: (*service).into(), ..Permission::everything() }]
+            }
+            Identity::Anonymous(_) | Identity::Unchecked { .. } | Identity::Superuser(_) => {
                 vec![Permission::everything()]
             }
             Identity::User(user) => {
@@ -272,12 +301,8 @@ impl Caller {
     /// Reloads the caller's rights and returns whether they may have changed. Call it before each
     /// batch of requests.
     pub fn refresh(&mut self) -> bool {
-        if let Identity::Anonymous { enforced: Some(enforced), may_use_keys: may, .. } =
-            &mut self.identity
-            && enforced.has_changed().unwrap_or(false)
-        {
-            *may = may_use_keys(&self.security, Some(enforced));
-            return true;
+        if let Identity::Anonymous(anonymous) = &mut self.identity {
+            return anonymous.refresh();
         }
         if let Identity::Unchecked { rights, is_valid } = &mut self.identity
             && rights.has_changed().unwrap_or(false)
@@ -311,7 +336,8 @@ impl Caller {
             Identity::Superuser(_)
                 | Identity::Worker(_)
                 | Identity::Untrusted(_)
-                | Identity::Anonymous { enforced: None, .. }
+                | Identity::ClientOf(_)
+                | Identity::Anonymous(Anonymous { enforced: None, .. })
         )
     }
 
@@ -324,7 +350,8 @@ impl Caller {
             timeout(remaining.min(MAX_EXPIRY_WAIT), next_change(rights)).await.ok();
             return;
         }
-        if let Identity::Anonymous { enforced: Some(enforced), .. } = &mut self.identity {
+        if let Identity::Anonymous(Anonymous { enforced: Some(enforced), .. }) = &mut self.identity
+        {
             return next_change(enforced).await;
         }
         if let Identity::Unchecked { rights, .. } = &mut self.identity {
@@ -337,12 +364,8 @@ impl Caller {
     #[must_use]
     pub fn has(&self, need: Need<'_>) -> bool {
         match &self.identity {
-            // Anonymous callers may not add users, who would remain after anonymous access ends.
-            Identity::Anonymous { .. } if self.is_closed_administration(need) => false,
-            Identity::Anonymous { may_use_keys, .. } => {
-                need.service != AUTH
-                    && (*may_use_keys || ![KV, synod_rights::BACKUP, "*"].contains(&need.service))
-            }
+            Identity::Anonymous(anonymous) => anonymous.obstacle(&self.security, need).is_none(),
+            Identity::ClientOf(service) => need.service == *service,
             Identity::Unchecked { is_valid, .. } => *is_valid,
             Identity::Superuser(_) => true,
             Identity::Worker(_) | Identity::Untrusted(_) => false,
@@ -350,10 +373,6 @@ impl Caller {
                 user.standing.as_ref().is_some_and(|standing| standing.allows(need))
             }
         }
-    }
-
-    fn is_closed_administration(&self, need: Need<'_>) -> bool {
-        need.kind == Kind::Admin && self.security.is_administration_closed.load(Ordering::Relaxed)
     }
 
     /// Checks that the caller has a right.
@@ -367,26 +386,11 @@ impl Caller {
             }
             return Ok(());
         }
-        if let Some(why) = self.distrust() {
-            return Err(self.deny(why.into()));
-        }
-        Err(self.deny(match self.name() {
+        Err(self.deny(match &self.identity {
             _ if !self.is_valid() => self.why_invalid(),
-            None if self.is_closed_administration(need) => format!("{need} needs a certificate"),
-            None if need.service == synod_rights::BACKUP && self.security.has_plain_logins() => {
-                "the etcd API protects the keys, so a backup needs a login; use `synod backup FILE \
-                --user root`, or scheduled backups, which need none"
-                    .into()
-            }
-            None if need.service != AUTH => {
-                "the etcd API protects the keys, so anonymous callers of other \
-                protocols cannot use them, take backups or administer; \
-                use the etcd API, or a user over TLS"
-                    .into()
-            }
-            None => "managing users and roles needs a certificate, a password or a token, over TLS"
-                .into(),
-            Some(name) => format!("{name} lacks {need}"),
+            Identity::Untrusted(why) => why.to_string(),
+            Identity::Anonymous(anonymous) => anonymous.explain(&self.security, need),
+            _ => format!("{} lacks {need}", self.name().unwrap_or("the caller")),
         }))
     }
 
@@ -423,12 +427,6 @@ async fn next_change<T>(receiver: &mut watch::Receiver<T>) {
         std::future::pending::<()>().await;
     }
     receiver.mark_changed();
-}
-
-/// Whether anonymous callers have access to keys now.
-fn may_use_keys(security: &Security, enforced: Option<&mut watch::Receiver<bool>>) -> bool {
-    !enforced.is_some_and(|enforced| *enforced.borrow_and_update())
-        && !security.are_keys_closed.load(Ordering::Relaxed)
 }
 
 /// A secret permutation of numbers, one per user. A service with sequential session ids exposes

@@ -31,6 +31,7 @@ use synod_runtime::{Handle, Oneshot, Outcome};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::Caller;
 use crate::bodies::relay;
 use crate::forward::{FORWARDED, forward};
 use crate::json_response::{json_in_turn, json_of_read};
@@ -269,6 +270,8 @@ where
 /// passes it to [`Calls::answer`].
 pub struct JsonRequest {
     context: RequestContext,
+    /// `None` in a public route, whose requests are never forwarded.
+    caller: Option<Caller>,
     /// Whether another node forwarded the request.
     is_forwarded: bool,
     body: Bytes,
@@ -280,12 +283,13 @@ impl<T: Send + Sync> FromRequest<T> for JsonRequest {
     async fn from_request(request: Request, state: &T) -> Result<Self, Response> {
         let context = request.extensions().get::<RequestContext>().cloned();
         let context = context.expect("the server gives one to every request");
+        let caller = request.extensions().get().cloned();
         let is_forwarded = request.headers().contains_key(FORWARDED);
         let body = Bytes::from_request(request, state).await;
         let body = body.map_err(|bad| {
             refuse(bad.status(), format!("{}; nothing was changed", bad.body_text()))
         })?;
-        Ok(Self { context, is_forwarded, body })
+        Ok(Self { context, caller, is_forwarded, body })
     }
 }
 
@@ -334,11 +338,11 @@ impl JsonRequest {
                 Outcome::Refused(refusal) => refusal,
             };
             let Refusal::NotLeader { leader } = refusal else { return Err(refused(refusal)) };
-            if self.is_forwarded {
+            let Some(caller) = self.caller.as_ref().filter(|_| !self.is_forwarded) else {
                 return Err(refuse(StatusCode::MISDIRECTED_REQUEST, "this node is not the leader"));
-            }
+            };
             let reason = match leader.filter(|leader| *leader != self.context.server.common.node) {
-                Some(leader) => self.ask(leader, handle.http_address(leader)).await?,
+                Some(leader) => self.ask(caller, leader, handle.http_address(leader)).await?,
                 None => "no node leads: a majority must be up and connected (see /readyz)".into(),
             };
             let change = timeout(RETRY_PAUSE, leadership.changed());
@@ -351,7 +355,12 @@ impl JsonRequest {
 
     /// Forwards the request to the leader. `Err` is its response, and `Ok` the reason why there is
     /// none. `advertised` is its advertised address, which overrides the configured one.
-    async fn ask(&self, leader: NodeId, advertised: Option<String>) -> Result<String, Response> {
+    async fn ask(
+        &self,
+        caller: &Caller,
+        leader: NodeId,
+        advertised: Option<String>,
+    ) -> Result<String, Response> {
         let configured = || self.context.server.nodes.get(&leader)?.http.clone();
         let Some(address) = advertised.or_else(configured) else {
             let what = format!(
@@ -360,7 +369,7 @@ impl JsonRequest {
             );
             return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, what));
         };
-        match forward(&address, &self.context.uri, self.body.clone()).await {
+        match forward(caller, &address, &self.context.uri, self.body.clone()).await {
             Ok(answer) => Err(relay(&self.context.buffers, answer).await),
             Err(error) if error.outcome == synod_net::Outcome::Unknown => {
                 let what = format!("the connection to the leader was lost: {error}; {UNKNOWN}");

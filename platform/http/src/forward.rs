@@ -1,9 +1,11 @@
-//! Forwards a request over HTTP to the leader, so that clients need not know or reach it.
+//! Forwards a request over HTTP to the leader, so that clients need not know or reach it. The request
+//! [keeps its caller](Caller::forwarding_headers), whose rights the leader checks.
 
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::{Body, to_bytes};
-use axum::http::header::{HeaderName, LOCATION};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, LOCATION};
 use axum::http::uri::PathAndQuery;
 use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::Next;
@@ -11,11 +13,12 @@ use axum::response::Response;
 use bytes::Bytes;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_net::{Error, Outcome};
+use synod_rights::{NODE, ROOT};
 use synod_tls::Connector;
 use tokio::time::timeout;
 
 use crate::admission::CONSOLE;
-use crate::refuse;
+use crate::{Caller, refuse};
 
 /// Marks a forwarded request, which must not be forwarded again.
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("synod-forwarded");
@@ -30,11 +33,21 @@ const CONSOLE_TIMEOUT: Duration = Duration::from_secs(15);
 const CONSOLE_CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
 const MAX_CONSOLE_BYTES: usize = 1 << 20;
 
-/// Repeats the request at `address` (`host:port`) under this node's identity. The caller's rights
-/// must already be checked.
-pub(crate) async fn forward(address: &str, uri: &Uri, body: Bytes) -> Result<Response, Error> {
+/// A `GET`, or a `POST` of JSON, that another node serves as a request of `caller`.
+fn request_of(caller: &Caller, method: Method, path: &str, body: Bytes) -> Request {
+    Request::new(method, path.into(), caller.forwarding_headers(), body)
+        .header(CONTENT_TYPE, "application/json")
+}
+
+/// Repeats the request of `caller` at `address` (`host:port`).
+pub(crate) async fn forward(
+    caller: &Caller,
+    address: &str,
+    uri: &Uri,
+    body: Bytes,
+) -> Result<Response, Error> {
     let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
-    let request = Request::post_json(path, body).header(FORWARDED, "1");
+    let request = request_of(caller, Method::POST, path, body).header(FORWARDED, "1");
     let response = Client::new(Connector::current(), TIMEOUTS).send(address, &request).await?;
     match response.status() {
         StatusCode::MISDIRECTED_REQUEST => Err(Error::not_leader(address, None)),
@@ -44,9 +57,11 @@ pub(crate) async fn forward(address: &str, uri: &Uri, body: Bytes) -> Result<Res
 
 /// Middleware for `GET` and JSON `POST` routes that redirect to `//host:port/path` on the leader.
 /// For the console, whose browser may reach this node only, it follows the redirect itself.
-///
-/// It acts under this node's identity, so the route must check permissions before it redirects.
-pub async fn follow_redirect(request: axum::extract::Request, next: Next) -> Response {
+pub async fn follow_redirect(
+    Extension(caller): Extension<Caller>,
+    request: axum::extract::Request,
+    next: Next,
+) -> Response {
     if !request.headers().contains_key(CONSOLE) {
         return next.run(request).await;
     }
@@ -56,13 +71,29 @@ pub async fn follow_redirect(request: axum::extract::Request, next: Next) -> Res
         return refuse(StatusCode::PAYLOAD_TOO_LARGE, why);
     };
     let is_post = head.method == Method::POST;
+    let method = if is_post { Method::POST } else { Method::GET };
     let response = next.run(axum::extract::Request::from_parts(head, body.clone().into())).await;
     let Some((address, path)) = redirect_target(&response) else { return response };
-    let request = if is_post { Request::post_json(path, body) } else { Request::get(path) };
+    let mut request = request_of(&caller, method, &path, body);
+
+    // A leader of 0.1.5 ignores the caller, and would give a user the rights of this node. It refuses
+    // an unknown scheme of authorization, which later releases ignore in a forwarded request.
+    let is_user = caller.name().is_some_and(|name| ![ROOT, NODE].contains(&name));
+    if is_user {
+        request = request.header(AUTHORIZATION, "Forwarded");
+    }
+
     let timeouts = Timeouts::new(CONSOLE_CONNECT_TIMEOUT, CONSOLE_TIMEOUT);
     match Client::new(Connector::current(), timeouts).send(&address, &request).await {
         Ok(response) if response.status() == StatusCode::TEMPORARY_REDIRECT => {
             let why = "the leader is changing; nothing was changed; try again";
+            refuse(StatusCode::SERVICE_UNAVAILABLE, why)
+        }
+        Ok(response) if is_user && response.status() == StatusCode::UNAUTHORIZED => {
+            let why = format!(
+                "the leader runs an older release, which cannot check a forwarded user; nothing \
+                 was changed; finish the upgrade, or use the console at {address}"
+            );
             refuse(StatusCode::SERVICE_UNAVAILABLE, why)
         }
         Ok(response) => response.into_inner().map(Body::new),

@@ -155,6 +155,7 @@ impl HttpServer {
         own.health.problems.extend(self.rejoin_problem());
         own.health.problems.extend(self.process_problem());
         own.health.problems.extend(self.disk_problems());
+        own.health.problems.extend(self.security().exposure());
         self.add_usage(CLUSTER, &mut own.health);
         reports.into_iter().chain([(CLUSTER.to_owned(), own)]).chain(self.backup_health()).collect()
     }

@@ -210,6 +210,7 @@ impl HttpServer {
             serving: OnceLock::new(),
             stopping: watch::Sender::new(false),
         };
+        common.security.add_service(&*first.service);
         let services = Arc::new(vec![first]);
         Self {
             common: Arc::new(common),
@@ -226,6 +227,7 @@ impl HttpServer {
         if let Some(gate) = service.service.gate() {
             self.common.security.gate.get_or_init(|| gate);
         }
+        self.common.security.add_service(&*service.service);
         Arc::make_mut(&mut self.services).push(service);
         self
     }

@@ -26,6 +26,7 @@ pub struct JsonService<S: StateMachine> {
     despite_faults: Vec<&'static str>,
     public: Vec<&'static str>,
     for_workers: Vec<&'static str>,
+    runs_programs: bool,
     gate: Option<Arc<dyn Gate>>,
 }
 
@@ -45,6 +46,7 @@ impl<S: StateMachine> JsonService<S> {
             despite_faults: Vec::new(),
             public: Vec::new(),
             for_workers: Vec::new(),
+            runs_programs: false,
             gate,
         }
     }
@@ -90,6 +92,12 @@ impl<S: StateMachine> JsonService<S> {
     pub fn for_workers(mut self, path: &'static str) -> Self {
         self.for_workers.push(path);
         self
+    }
+
+    /// Declares that the service runs its callers' programs: see [`Service::runs_programs`].
+    #[must_use]
+    pub fn running_programs(self) -> Self {
+        Self { runs_programs: true, ..self }
     }
 
     /// Makes this the service that authenticates users.
@@ -138,6 +146,10 @@ where
 
     fn is_for_workers(&self, path: &str) -> bool {
         self.for_workers.contains(&path)
+    }
+
+    fn runs_programs(&self) -> bool {
+        self.runs_programs
     }
 
     fn memory(&self) -> Option<MemoryQuota> {

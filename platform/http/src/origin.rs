@@ -3,9 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use axum::http::HeaderMap;
 use synod_io::clock;
 use synod_rights::NODE;
-use synod_tls::{Provenance, Stream};
+use synod_tls::{Provenance, Source, Stream};
 use tokio::net::TcpStream;
 
 use crate::callers::{Client, Login, Presence};
@@ -14,6 +15,7 @@ use crate::callers::{Client, Login, Presence};
 #[derive(Clone, Debug)]
 pub struct Origin {
     pub(crate) address: IpAddr,
+    pub(crate) source: Source,
     pub(crate) is_secure: bool,
     /// The name in its certificate.
     pub(crate) name: Option<String>,
@@ -52,11 +54,30 @@ impl Origin {
         synod_tls::worker_service(self.certificate_name().filter(|_| is_recorded)?)
     }
 
-    /// The origin of a connection that another process has accepted.
+    /// The caller's user or machine.
+    #[must_use]
+    pub fn source(&self) -> Source {
+        self.source
+    }
+
+    /// The same origin with another source.
+    #[must_use]
+    pub fn with_source(self, source: Source) -> Self {
+        Self { source, ..self }
+    }
+
+    /// The origin of one HTTP request on this connection, which a proxy may have sent.
+    #[must_use]
+    pub fn of_request(&self, headers: &HeaderMap) -> Self {
+        self.clone().with_source(self.source.of_request(|name| headers.contains_key(name)))
+    }
+
+    /// The origin of a connection that another process has accepted. Its source is unknown.
     #[must_use]
     pub fn new(address: IpAddr, is_secure: bool, certificate_name: Option<String>) -> Self {
         let name = certificate_name.filter(|_| is_secure);
-        Self { address, is_secure, name, provenance: None, distrust: None, presence: None }
+        let source = Source::Unknown;
+        Self { address, source, is_secure, name, provenance: None, distrust: None, presence: None }
     }
 
     /// Reads the origin of a stream.
@@ -64,6 +85,7 @@ impl Origin {
     pub fn of(stream: &Stream) -> Self {
         Self {
             address: address_of(stream.socket()),
+            source: stream.source(),
             is_secure: stream.is_secure(),
             name: stream.certificate().map(|certificate| certificate.name.clone()),
             provenance: stream.provenance(),

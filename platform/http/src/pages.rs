@@ -40,7 +40,14 @@ pub(crate) fn routes(server: &HttpServer) -> Router {
         .route("/health/services", get(health))
         .route("/health/replicas", post(crate::comparisons::compare))
         .route("/health/connections", get(connections))
+        .route("/debug/router", get(router))
         .with_state(server.clone())
+}
+
+/// Describes the assembled router, from which the test of access takes the routes. axum lists them
+/// only in its debug output, so the format is not promised.
+async fn router(State(server): State<HttpServer>) -> String {
+    format!("{:?}\n", server.routes())
 }
 
 async fn healthz(State(server): State<HttpServer>) -> (StatusCode, String) {
@@ -109,6 +116,8 @@ struct Document {
     state: Map<String, Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tls: Option<Value>,
+    /// Whether the node serves strangers.
+    insecure: bool,
     /// Services whose data a restore has not written back yet.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unrestored: Vec<String>,
@@ -223,6 +232,7 @@ async fn status(State(server): State<HttpServer>) -> Response {
             .collect(),
         state: first.state(),
         tls: server.security().state(),
+        insecure: server.security().is_insecure(),
         unrestored: Vec::from_iter(server.cluster().unrestored),
         restored_from: server.restored_from(),
         pid: std::process::id(),

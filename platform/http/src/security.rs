@@ -3,17 +3,19 @@
 //!
 //! | the node's `[tls]` | anonymous caller | caller with a certificate, password or token |
 //! |---|---|---|
-//! | none | may do all but change users | the same |
-//! | `accept` | may do all but change users | has the rights of that user |
+//! | none | is [admitted](Security::admit) by its user or address | the same |
+//! | `accept` | the same | has the rights of that user |
 //! | `require` | is refused | has the rights of that user |
 //!
-//! Anonymous callers lose all access to keys and backups while the etcd API's authentication is
-//! enabled, so that no other protocol bypasses it. Without TLS, the routes of backups then take a
-//! password, as that API does.
+//! An admitted caller may do all but change users, and get around [a service's login](Security::protect).
+//! While the etcd API's authentication is enabled, only the node's own user needs no login for keys
+//! and backups. Without TLS, the routes of backups then take a password, as that API does.
 //!
 //! A caller that fails [the connector's check](Security::screen_with) is untrusted, and has no right.
 //!
 //! Next: [`Caller`], which checks each request.
+
+mod plain;
 
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -29,10 +31,12 @@ use synod_io::sync::lock;
 use synod_lifecycle::Problem;
 use synod_net::{Arrival, Port, SharedPorts};
 use synod_rights::{Digest, NODE, Proof, ROOT, Rights};
-use synod_tls::{Connector, Credential, DENIED, Mode, Refused, Stream, Tls, send_and_close};
+use synod_tls::{
+    Connector, Credential, DENIED, Mode, PlainAccess, Refused, Stream, Tls, send_and_close,
+};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{timeout, timeout_at};
+use tokio::time::timeout;
 
 use crate::callers::{Activity, Callers, Client, Presence};
 use crate::certificates::{Gauges, reload_files};
@@ -44,6 +48,8 @@ use crate::{Accounts, Caller, Origin};
 const WAIT_TIMEOUT: Duration = Duration::from_millis(800);
 /// More denials in a second are counted and not logged, so that they cannot push changes of rights out of the log.
 const MAX_DENIALS_LOGGED: u64 = 100;
+
+pub(crate) const NO_CREDENTIAL: &str = "no certificate, password or token was presented";
 
 /// A future of the user that a password or token belongs to, if any.
 pub type Verified<'a> = Pin<Box<dyn Future<Output = Option<(String, Proof)>> + Send + 'a>>;
@@ -71,6 +77,12 @@ pub struct Security {
     tls: OnceLock<Tls>,
     /// Decides which callers at the shared ports are nodes.
     screen: OnceLock<Connector>,
+    plain_access: OnceLock<PlainAccess>,
+    /// The services that strangers lose once any service demands a login.
+    pub(crate) guarded: Mutex<Vec<String>>,
+    /// Whether a service has [declared](Self::protect) a password or key.
+    pub(crate) has_secrets: AtomicBool,
+    pub(crate) are_metrics_open: AtomicBool,
     pub(crate) gate: OnceLock<Arc<dyn Gate>>,
     /// The time at which the first anonymous caller arrived.
     first_anonymous: OnceLock<Instant>,
@@ -99,6 +111,8 @@ pub struct Security {
 pub enum Unidentified {
     /// The credential is missing or invalid.
     Denied(String),
+    /// The node serves no strangers, or does not accept a forwarded caller. No login would help.
+    Stranger(String),
     /// This node has not loaded its users yet. Another node may have.
     NotYet,
 }
@@ -106,7 +120,7 @@ pub enum Unidentified {
 impl fmt::Display for Unidentified {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Denied(why) => write!(f, "{DENIED}: {why}"),
+            Self::Denied(why) | Self::Stranger(why) => write!(f, "{DENIED}: {why}"),
             Self::NotYet => write!(
                 f,
                 "{DENIED} for now: this node has not reached a majority since it started, so its list of \
@@ -164,6 +178,7 @@ impl Security {
     /// Denies anonymous callers all access to keys and backups. Call it before the node serves.
     pub fn close_keys(&self) {
         self.are_keys_closed.store(true, Ordering::Relaxed);
+        self.plain_access().protect("the certificates of clients", true);
     }
 
     /// Denies anonymous callers access to keys until the node has loaded its users.
@@ -185,22 +200,8 @@ impl Security {
     /// Applies [the check](Connector::checking) of `connector` to the callers at the shared ports.
     /// Call it before the node serves.
     pub fn screen_with(&self, connector: Connector) {
+        self.plain_access.get_or_init(|| connector.plain_access());
         self.screen.get_or_init(|| connector);
-    }
-
-    /// Admits an anonymous caller, whatever the node's TLS requires. A node that has just started
-    /// first gets time to learn whether authentication is enabled.
-    pub async fn anonymous(self: &Arc<Self>, origin: &Origin) -> Caller {
-        let Some((gate, accounts)) = self.gate().and_then(|gate| Some((gate, gate.accounts()?)))
-        else {
-            return Caller::anonymous(self, origin, None);
-        };
-        let deadline = *self.first_anonymous.get_or_init(Instant::now) + WAIT_TIMEOUT;
-        timeout_at(deadline.into(), gate.rights().wait_for(Option::is_some)).await.ok();
-        let is_presumed = self.is_authentication_presumed.load(Ordering::Relaxed)
-            && gate.rights().borrow().is_none();
-        let enforced = if is_presumed { watch::channel(true).1 } else { accounts.enforced() };
-        Caller::anonymous(self, origin, Some(enforced))
     }
 
     /// Sends `message` to a client that gets no slot, over TLS if the client uses it.
@@ -307,6 +308,11 @@ impl Security {
         self.identify_by(origin, authorization.filter(|_| origin.is_secure)).await
     }
 
+    /// Whether the node's TLS leaves room for callers without a login.
+    pub(crate) fn accepts_anonymous(&self) -> bool {
+        self.tls_mode() != Some(Mode::Require)
+    }
+
     /// Whether a password without TLS is the only way to the keys: the etcd API's authentication is
     /// enabled, and the node neither has TLS nor demands certificates of that API's clients.
     pub(crate) fn has_plain_logins(&self) -> bool {
@@ -329,14 +335,19 @@ impl Security {
             self.audit(user, origin.address, why);
             Unidentified::Denied(why.into())
         };
-        let is_open = self.tls.get().is_none_or(|tls| tls.mode() == Mode::Accept);
         let ignores_names = self.are_certificate_names_ignored.load(Ordering::Relaxed);
         let name = origin.name.as_deref().filter(|name| !ignores_names || *name == NODE);
         let credential = match (authorization, name) {
-            (None, None) if is_open => return Ok(self.anonymous(origin).await),
-            (None, None) => {
-                return Err(deny("", "no certificate, password or token was presented"));
+            (None, None) if self.accepts_anonymous() => {
+                return self.anonymous(origin).await.map_err(|refusal| match refusal {
+                    // Over TLS, the stranger is asked for a login.
+                    Unidentified::Stranger(_) if origin.is_secure => {
+                        Unidentified::Denied(NO_CREDENTIAL.into())
+                    }
+                    refusal => refusal,
+                });
             }
+            (None, None) => return Err(deny("", NO_CREDENTIAL)),
             (None, Some(name @ (ROOT | NODE))) => return Ok(Caller::superuser(self, origin, name)),
             (None, Some(name)) if origin.worker_service().is_some() => {
                 return Ok(Caller::worker(self, origin, name));
@@ -382,7 +393,8 @@ impl Security {
     }
 
     /// The caller of a protocol with [its own login](Accounts), while that login is disabled. It
-    /// may do everything, including enabling the login. A secure cluster has no such caller.
+    /// may do everything, including enabling the login, so [admit](Self::admit) it first. A secure
+    /// cluster has no such caller.
     #[must_use]
     pub fn without_login(self: &Arc<Self>, origin: &Origin) -> Option<Caller> {
         let gate = self.gate().filter(|_| !self.has_node_certificate())?;

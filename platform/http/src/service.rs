@@ -108,6 +108,12 @@ pub trait Service: Send + Sync + 'static {
         false
     }
 
+    /// Whether the service runs its callers' programs, which can read the node's directory. Strangers
+    /// lose such a service once [any other demands a login](crate::Security::protect).
+    fn runs_programs(&self) -> bool {
+        false
+    }
+
     /// The users, if this is the service that knows them.
     fn gate(&self) -> Option<Arc<dyn Gate>> {
         None

@@ -81,7 +81,11 @@ pub(crate) async fn answer(
     slot: Arc<ConnectionSlot>,
 ) -> Response {
     let buffers = connection.buffers.in_service(routes.service());
-    let connection = HttpConnection { buffers, origin: connection.origin.clone(), ..*connection };
+    let connection = HttpConnection {
+        buffers,
+        origin: connection.origin.of_request(request.headers()),
+        ..*connection
+    };
 
     // A call may last for ever. In the node's own slots it counts like any request to a service,
     // so that a part of them stays free for probes.

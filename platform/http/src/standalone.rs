@@ -141,7 +141,8 @@ impl Http {
         };
         let origin = Origin::of(&stream);
         let answer = service_fn(move |mut request: hyper::Request<_>| {
-            request.extensions_mut().insert(origin.clone());
+            let origin = origin.of_request(request.headers());
+            request.extensions_mut().insert(origin);
             self.routes.call(request)
         });
         let http = synod_net::http::connection_builder(Some(idle));

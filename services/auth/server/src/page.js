@@ -15,7 +15,8 @@ const KINDS = ["read", "read, write", "read, write, watch", "write", "watch", "a
 /** @param {Page} page */
 export default async function (page) {
   if (!page.hasLogin) {
-    const text = "Without TLS, everyone who reaches a node may use it. A secure cluster has users and roles:";
+    const text =
+      "Without TLS, a node knows its callers only by their account or address. A secure cluster has users and roles:";
     return page.show(header("Users"), card(null, empty("This connection has no login", text, "synod up --secure")));
   }
 

@@ -156,10 +156,10 @@ fn changes_own_password(caller: &Caller, headers: &HeaderMap, command: &Command)
     let Command::SetPassword(user, Some(_)) = command else { return false };
     let shown =
         headers.get(AUTHORIZATION).and_then(|value| Credential::from_header(value.as_bytes()));
-    caller.is_restricted()
-        && caller.is_valid()
-        && caller.name() == Some(user)
-        && matches!(shown, Some(Credential::Password(..)))
+    // A forwarded request lacks the password, which the first node has verified.
+    let is_shown = matches!(shown, Some(Credential::Password(..)))
+        || caller.is_forwarded() && caller.is_by_password();
+    caller.is_restricted() && caller.is_valid() && caller.name() == Some(user) && is_shown
 }
 
 /// Refuses a command that the state machine would accept, but that must not be proposed.
@@ -175,8 +175,7 @@ fn check(command: &Command, services: Option<&[&'static str]>) -> Result<(), Err
     }
 }
 
-/// Checks a change, and leaves a line in the audit log of the node that was asked. The leader knows only that a node
-/// forwarded it.
+/// Checks a change, and leaves a line in the audit log of the node that was asked.
 async fn change(
     State((services, keeper)): State<(Services, Option<Arc<Keeper>>)>,
     Extension(mut caller): Extension<Caller>,
@@ -204,7 +203,9 @@ async fn change(
         let refusal = format!("{}\n", json!({ "Err": why.to_string() }));
         return ([(CONTENT_TYPE, "application/json")], refusal).into_response();
     }
-    let is_forwarded = caller.is_trusted_as_node() && head.headers.contains_key("synod-forwarded");
+    // A follower of 0.1.5 forwards under its own identity.
+    let is_forwarded = (caller.is_forwarded() || caller.is_trusted_as_node())
+        && head.headers.contains_key("synod-forwarded");
     let command = command.filter(|_| !is_forwarded);
     let request = Request::from_parts(head, Body::from(body));
     let Some(command) = command else { return next.run(request).await };

@@ -9,8 +9,8 @@
 //!
 //! With any prefix, `read` shows the caller's own jobs and `write` cancels them.
 //!
-//! The checks run at the node that the caller has reached, because it forwards requests to the leader
-//! under its own identity.
+//! The checks run at the node that the caller has reached, and again at the leader if the request is
+//! forwarded.
 
 use std::sync::Arc;
 

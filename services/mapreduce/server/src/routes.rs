@@ -66,6 +66,7 @@ pub(crate) fn service(front: &Arc<Front>) -> JsonService<Jobs> {
         (RESUME, Kind::Write, Subject::None, post(resume).with_state(front.clone())),
     ];
     let service = JsonService::new(SERVICE, front.group.clone(), Query::Probe)
+        .running_programs()
         .shows(|jobs| json!({ "running": jobs.count(Stage::Running) }))
         .streaming(Router::new().route(link::ROUTE, post(upgrade)).with_state(front.clone()));
     routes.into_iter().fold(service, |service, (path, kind, subject, route)| {
@@ -197,7 +198,7 @@ async fn write(front: &Front, route: &str, command: &Command) -> Reply {
     }
 }
 
-/// Redirects to the leader. Forwarding would replace the caller's identity by this node's.
+/// Redirects to the leader, for routes that check the request against the leader's own state.
 pub(crate) fn to_leader(front: &Front, route: &str) -> Response {
     let leader = front.group.status().log.leader.filter(|leader| *leader != front.me);
     match leader.and_then(|leader| front.address(leader)) {

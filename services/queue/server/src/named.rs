@@ -85,8 +85,8 @@ async fn list_queues(
                 queues.retain(|queue| caller.has(right(Kind::Read, &queue.name)));
                 Outcome::Done(Answer::Queues(queues))
             }
-            // The leader would list all queues for a forwarded request. Any node can answer, so this
-            // one tries again.
+            // A leader of 0.1.5 would list all queues for a forwarded request. Any node can answer,
+            // so this one tries again.
             Outcome::Refused(Refusal::NotLeader { .. }) => {
                 Outcome::Refused(Refusal::NotLeader { leader: None })
             }
@@ -104,7 +104,6 @@ async fn serve(
     request: JsonRequest,
 ) -> Reply {
     let queue: Name = name.parse().map_err(invalid)?;
-    // A forwarded request has this node's identity, so the permission is checked first.
     let kind = if matches!(&*verb, "status" | "list") { Kind::Read } else { Kind::Write };
     caller.may(right(kind, &queue)).map_err(IntoResponse::into_response)?;
     let call = parse(queue, &verb, request.body()).map_err(invalid)?;

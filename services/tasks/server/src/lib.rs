@@ -131,7 +131,8 @@ fn routes(front: Arc<Front>) -> JsonService<Replicated> {
         let registry = state.registry();
         json!({ "agents": registry.agents.len(), "frameworks": registry.frameworks.len(), "apps": registry.apps.len() })
     };
-    let service = JsonService::new("tasks", front.group.clone(), None).shows(shows);
+    let service =
+        JsonService::new("tasks", front.group.clone(), None).shows(shows).running_programs();
     let service =
         access::BY_NAME.iter().fold(service, |service, path| service.needs(path, Needs::User));
     let service =
