@@ -11,7 +11,7 @@ use std::path::Path;
 use rustix::fs::{Access, access};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::config::Node;
-use synod_cluster::listening::Listening;
+use synod_cluster::listening::{Listening, check_exposure};
 use synod_host::Service;
 use synod_runtime::{FaultKind, Resolver, StartError};
 
@@ -21,8 +21,14 @@ const GIVE_TO_USER: &str = "give it to the user who runs the node, and check as 
 
 type Check = fn(&Node) -> Vec<Finding>;
 
-const CHECKS: [(&str, Check); 5] =
-    [("services", services), ("listen", listen), ("nodes", nodes), ("dir", dir), ("tls", tls)];
+const CHECKS: [(&str, Check); 6] = [
+    ("services", services),
+    ("listen", listen),
+    ("access", exposure),
+    ("nodes", nodes),
+    ("dir", dir),
+    ("tls", tls),
+];
 
 /// Checks the node of the file at `path`.
 ///
@@ -83,6 +89,15 @@ fn listen(node: &Node) -> Vec<Finding> {
     let unusable = Listening::check(node, &Resolver::default()).err().filter(|_| !is_running(node));
     let advice = "stop the program that has the port, or choose another";
     Vec::from_iter(unusable.map(|error| Finding::problem(error, advice)))
+}
+
+fn exposure(node: &Node) -> Vec<Finding> {
+    if let Err(error) = check_exposure(node, &Resolver::default()) {
+        return vec![Finding::problem(error, "see docs/operate/secure.md")];
+    }
+    let is_open = !node.requires_tls() && node.plain_access().is_ok_and(|rule| rule.is_insecure());
+    let what = "`insecure` is set, so the node serves everyone who reaches it";
+    Vec::from_iter(is_open.then(|| Finding::warning(what, "see docs/operate/secure.md")))
 }
 
 /// Whether a process holds the node's directory, and so probably its ports.

@@ -50,6 +50,10 @@ fn run() -> ExitCode {
     synod_host::declare_services();
     #[cfg(feature = "ops")]
     synod_ops::BACKUP_TABLE.declare();
+    if let Err(failure) = synod_cli::access::check_environment() {
+        failure.report();
+        return failure.exit.into();
+    }
     if let Some(code) = commands::DECLARED.iter().find_map(|service| (service.intercept)()) {
         return code;
     }

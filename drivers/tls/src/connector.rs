@@ -21,7 +21,7 @@ use tokio::time::sleep;
 
 use crate::address::{host, resolvable, without_scheme};
 use crate::remote::Check;
-use crate::{Blocking, Certificate, Credential, Files, Mode, Remote, Stream, Tls};
+use crate::{Blocking, Certificate, Credential, Files, Mode, PlainAccess, Remote, Stream, Tls};
 
 /// Delay before the next address of a name is tried in parallel (RFC 8305, section 5).
 const NEXT_AFTER: Duration = Duration::from_millis(250);
@@ -45,6 +45,7 @@ pub struct Connector {
     fault: Option<String>,
     check: Option<Check>,
     founding: Option<FoundingSource>,
+    plain_access: Option<PlainAccess>,
 }
 
 /// Returns the id of the dialler's founding, which may become known after the connector is made.
@@ -79,6 +80,20 @@ impl Connector {
         check: impl Fn(&Remote) -> Result<(), ErrorMessage> + Send + Sync + 'static,
     ) -> Self {
         Self { check: Some(Check(Arc::new(check))), ..self }
+    }
+
+    /// Gives the node that uses this connector its own rule for callers without a proof.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn admitting(self, access: PlainAccess) -> Self {
+        Self { plain_access: Some(access), ..self }
+    }
+
+    /// That rule, else the one of the process.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn plain_access(&self) -> PlainAccess {
+        self.plain_access.clone().unwrap_or_else(PlainAccess::current)
     }
 
     /// Binds the clients of this connector to the founding whose id `source` returns. Nodes of

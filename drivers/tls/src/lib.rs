@@ -18,6 +18,7 @@
 //! ```
 //!
 //! A certificate's common name identifies its owner: [`NODE`] is any node of the cluster, every other name a user.
+//! [`PlainAccess`] decides on callers without one.
 
 #[cfg(not(feature = "rustls"))]
 mod absent;
@@ -31,6 +32,7 @@ mod credential;
 mod denial;
 mod deprecated;
 mod files;
+mod plain;
 mod policy;
 mod remote;
 mod stream;
@@ -45,6 +47,7 @@ pub use denial::{DENIED, Denial};
 #[allow(deprecated)]
 pub use deprecated::farewell;
 pub use files::{Certificate, CertificateId, Files, Mode, Pem, Provenance, worker_service};
+pub use plain::{PlainAccess, PlainSettings, Relation, Source, Stranger};
 pub use policy::Policy;
 pub use remote::Remote;
 pub use secure::Tls;

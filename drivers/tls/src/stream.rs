@@ -6,13 +6,14 @@ use std::os::fd::AsFd;
 #[cfg(windows)]
 use std::os::windows::io::AsSocket;
 use std::pin::Pin;
+use std::sync::OnceLock;
 use std::task::{Context, Poll, Waker};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::secure::Session;
-use crate::{Certificate, Provenance};
+use crate::{Certificate, Provenance, Source};
 
 /// Size of a read that [`Stream::peek`] makes.
 const PEEK_BYTES: usize = 64;
@@ -25,6 +26,7 @@ pub struct Stream {
     /// Bytes that [`peek`](Self::peek) has received, and that no read has returned yet.
     peeked: Vec<u8>,
     pub(crate) distrust: Option<Box<str>>,
+    source: OnceLock<Source>,
 }
 
 #[derive(Debug)]
@@ -35,13 +37,17 @@ enum Kind {
 
 impl From<TcpStream> for Stream {
     fn from(socket: TcpStream) -> Self {
-        Self { kind: Kind::Plain(socket), peeked: Vec::new(), distrust: None }
+        Self::new(Kind::Plain(socket))
     }
 }
 
 impl Stream {
+    fn new(kind: Kind) -> Self {
+        Self { kind, peeked: Vec::new(), distrust: None, source: OnceLock::new() }
+    }
+
     pub(crate) fn secure(session: Session) -> Self {
-        Self { kind: Kind::Secure(Box::new(session)), peeked: Vec::new(), distrust: None }
+        Self::new(Kind::Secure(Box::new(session)))
     }
 
     /// Waits for `count` bytes, and returns at least that many without consuming them. Returns
@@ -89,6 +95,13 @@ impl Stream {
             Kind::Plain(socket) => socket,
             Kind::Secure(session) => session.socket(),
         }
+    }
+
+    /// The other side's user or machine. The first call asks the system.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn source(&self) -> Source {
+        *self.source.get_or_init(|| Source::of(self.socket()))
     }
 
     /// Whether the connection uses TLS.
@@ -243,6 +256,12 @@ impl Blocking {
     #[must_use]
     pub fn socket(&self) -> &std::net::TcpStream {
         &self.socket
+    }
+
+    /// Whether the connection uses TLS.
+    #[must_use]
+    pub fn is_secure(&self) -> bool {
+        self.secure.is_some()
     }
 
     /// Hands all of `bytes` to the system.

@@ -5,6 +5,7 @@
 //! | [`exit`] | exit codes and failures |
 //! | [`output`], [`outln!`], [`note!`] | text and JSON output |
 //! | [`absent`], [`listing`] | the flags shared by commands that delete, and by those that list keys |
+//! | [`access`] | the flags of commands that listen |
 //! | [`input`] | bounded reads of files and standard input |
 //! | [`interrupt`] | Ctrl-C and other stop signals |
 //! | [`oom`] | the kernel's choice of a process to kill for memory |
@@ -17,6 +18,7 @@
 //! `synod-service`.
 
 pub mod absent;
+pub mod access;
 #[doc(hidden)]
 pub mod allocator;
 pub mod backlog;

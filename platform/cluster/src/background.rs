@@ -37,6 +37,7 @@ impl Background {
             .args(["up", "--json", "--dir"])
             .arg(dir)
             .args(restart.then_some("--restart"))
+            .envs(synod_tls::PlainAccess::current().settings().environment())
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output)

@@ -105,6 +105,15 @@ pub struct Node {
     /// Whether the node joins a running cluster (`synod members add`) instead of founding one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub join: bool,
+    /// Whether the node serves everyone who has no login. Without TLS, addresses beyond loopback need it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub insecure: bool,
+    /// Further users of this machine that are served without TLS, by name or uid.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub local_users: Vec<String>,
+    /// Further machines that count as those of members: names, addresses or networks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub trusted_hosts: Vec<String>,
     /// Listen addresses that differ from the advertised ones, as behind NAT.
     #[serde(default, skip_serializing_if = "Listen::is_empty")]
     pub listen: Listen,

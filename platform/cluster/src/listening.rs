@@ -75,6 +75,36 @@ impl Profile {
     }
 }
 
+/// Refuses a node that would listen beyond loopback without TLS, unless it is `insecure`.
+///
+/// # Errors
+/// A message that names the address, and the ways on.
+pub fn check_exposure(config: &Node, resolver: &Resolver) -> Result<()> {
+    let access = config.plain_access()?;
+    let is_exempt = config.services.profiles().any(|own| (own.follows_other_system)(config));
+    if config.requires_tls() || access.is_insecure() || is_exempt {
+        return Ok(());
+    }
+    let safe_way = match config.tls {
+        Some(_) => "remove `accept_plain`",
+        None => "set up TLS with `synod init`",
+    };
+
+    // An invalid address is reported when it is reserved.
+    let services = config.services.profiles().flat_map(|profile| profile.addresses(config));
+    let (client, peer, http) = config.listen();
+    let own = [client, peer].into_iter().chain(http).map(str::to_owned);
+    let others = Vec::from_iter(config.peers().into_values());
+    for endpoint in own.chain(services.flatten().map(|port| port.listen)) {
+        let Ok(addresses) = OwnAddresses::find(&endpoint, &others, resolver) else { continue };
+        for address in addresses.bind(Ok).unwrap_or_default() {
+            let refused = |why| Error::new(Kind::Usage, format!("{why}; nothing was changed"));
+            access.check_listen(address, safe_way).map_err(refused)?;
+        }
+    }
+    Ok(())
+}
+
 /// Starts listening on the reserved addresses. Must be called within a runtime.
 ///
 /// # Errors

@@ -120,6 +120,7 @@ impl Processes {
             .args(["node", "--config"])
             .arg(layout::node_file(&self.dir, node))
             .args(["--parent", &std::process::id().to_string()])
+            .envs(synod_tls::PlainAccess::current().settings().environment())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log);

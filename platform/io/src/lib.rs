@@ -4,12 +4,14 @@
 //! |---|---|
 //! | [`process`] | start, signal, stop and reap child processes; find the running program |
 //! | [`mod@file`] | replace a file atomically; make directory changes durable |
+//! | [`mode`] | give a copy the mode that `cp` would |
 //! | [`fault`] | classify a failed read as absent, inaccessible or damaged |
 //! | [`page_cache`] | read and write files past the kernel's cache |
 //! | [`journal`] | keep records in a small append-only file |
 //! | [`driver`] | run one engine and its timers in a program's own event loop |
 //! | [`capacity`] | find the processors and memory that a process may use |
 //! | [`host`] | find the machine's name; open the user's browser |
+//! | [`socket`] | find the user who owns a local socket |
 //! | [`clock`] | read the wall clock; parse and format dates |
 //! | [`random`] | random ids and bytes from the operating system |
 //! | [`sync`] | take locks without regard to poisoning |
@@ -42,12 +44,15 @@ pub mod html;
 #[cfg(unix)]
 pub mod journal;
 #[cfg(unix)]
+pub mod mode;
+#[cfg(unix)]
 pub mod page_cache;
 #[doc(hidden)]
 pub mod panic;
 pub mod process;
 pub mod random;
 pub mod size;
+pub mod socket;
 pub mod statistics;
 pub mod sync;
 #[cfg(feature = "tokio")]

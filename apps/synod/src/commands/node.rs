@@ -12,7 +12,7 @@ use synod_cluster::config::{AUTH, Member, Node, STORE};
 use synod_cluster::directory::Layout;
 use synod_cluster::founding::begin_services;
 use synod_cluster::lifecycle::{announce_restart, end_restart, enforce_level, hand_over_services};
-use synod_cluster::listening::{Listening, allow_connections, listen};
+use synod_cluster::listening::{Listening, allow_connections, check_exposure, listen};
 use synod_cluster::processes::die_with;
 use synod_cluster::rejoin::{Damaged, Successor, free_room, remember_members};
 use synod_cluster::{notify, secured};
@@ -25,7 +25,7 @@ use synod_runtime::{
     AnyNode, DiskReserve, FaultKind, Handle, PeerVersion, Reserved, Resolver, StartError,
     StopReason,
 };
-use synod_tls::Connector;
+use synod_tls::{Connector, PlainAccess};
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -40,6 +40,9 @@ mod volumes;
 
 /// Time between two attempts to return free memory to the system.
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Stands for the services' logins until they have been declared.
+const UNDECLARED: &str = "any service";
 
 /// The parts of a node that the `etcd` command line sets up itself.
 #[derive(Default)]
@@ -98,6 +101,7 @@ pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
     if args.check {
         return synod_ops::check(args.source(), &config);
     }
+    check_exposure(&config, &Resolver::default())?;
     let overrides = Overrides { has_parent: args.parent.is_some(), ..Overrides::default() };
     run_with(&config, overrides, log_format)
 }
@@ -134,6 +138,10 @@ fn end(config: &Node, ending: Ending, has_parent: bool) -> Result<Exit> {
 /// Sets up the process. Returns the services to host.
 fn prepare(config: &Node, connector: Option<Connector>) -> Result<Vec<Service>> {
     synod_runtime::private::restrict_umask();
+    let access = config.plain_access()?;
+    access.protect(UNDECLARED, true);
+    access.install();
+
     let limits = config.limits.native();
     let http_files = 2 * limits.max_http_connections as u32; // Two descriptors per connection.
     let named = config.services.names().filter_map(Service::named);
@@ -239,6 +247,7 @@ async fn serve(
     node.share_peer_port(http_server.security().ports().clone());
     server.report_services_of(http_server.clone());
     attach(&mut fronts, &server, &http_server, &clients, &overrides);
+    PlainAccess::current().protect(UNDECLARED, false);
     let background_tasks = tokio::spawn(background_tasks(
         server.clone(),
         http_server.clone(),

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use serde_json::json;
+use synod_cli::access::AccessArgs;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{make_nonblocking, print_json};
@@ -52,6 +53,8 @@ pub(crate) struct UpArgs {
     port: Option<u16>,
     #[command(flatten)]
     flags: ServiceFlags,
+    #[command(flatten)]
+    access: AccessArgs,
     /// The settings that the flags stand for.
     #[arg(skip)]
     settings: Vec<Setting>,
@@ -62,7 +65,7 @@ pub(crate) struct UpArgs {
     #[arg(long, short)]
     detach: bool,
     /// Print all addresses, keys and examples of the running cluster, and start nothing
-    #[arg(long, conflicts_with_all = ["services", "nodes", "engine", "port", "restart", "detach", "json"])]
+    #[arg(long, conflicts_with_all = ["services", "nodes", "engine", "port", "restart", "detach", "json", "insecure", "local_users"])]
     show: bool,
     /// Print one JSON object per event, for programs
     #[arg(long)]
@@ -129,6 +132,7 @@ pub(crate) async fn run(mut args: UpArgs, log_format: LogFormat) -> Result<Exit>
     if args.show {
         return show(&args.dir);
     }
+    args.access.install().map_err(|failure| failure.in_json(args.json))?;
     let settings = args.flags.prepare(&args.dir, &args.options());
     args.settings = settings.map_err(|failure| failure.in_json(args.json))?;
     complete_or_start(&args, log_format).await.map_err(|failure| failure.in_json(args.json))
@@ -149,6 +153,12 @@ fn show(dir: &Path) -> Result<Exit> {
 
 async fn complete_or_start(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
     while let Some(running) = holder(&args.dir) {
+        if args.access.insecure || !args.access.local_users.is_empty() {
+            return Err(Failure::usage(
+                "the cluster runs already, and --insecure and --local-users apply at its start; \
+                 nothing was changed; stop it with `synod down` first",
+            ));
+        }
         tokio::select! {
             completed = background::complete(args, running) => return completed,
             // The other `synod up` ends with its last node, and then starts no more.

@@ -40,6 +40,10 @@ pub struct Profile {
     /// Whether the service needs more than a leader to be ready. A local cluster then also waits
     /// for the nodes' health reports.
     pub reports_readiness: bool,
+    /// Whether a node's file stands for the settings of another system. Its addresses then need no
+    /// `insecure`, because that system's clients expect to be served there.
+    #[doc(hidden)]
+    pub follows_other_system: fn(&super::Node) -> bool,
 }
 
 impl Profile {
@@ -57,6 +61,7 @@ impl Profile {
             implies: None,
             forwards: &[],
             reports_readiness: false,
+            follows_other_system: |_| false,
         }
     }
 

@@ -14,7 +14,19 @@ use super::{Node, hosts, invalid, parse};
 use crate::error::{Error, Kind, Result};
 
 const PREFIX: &str = "SYNOD_NODE_";
-const KEYS: [&str; 8] = ["id", "dir", "cluster", "engine", "services", "join", "hosts", "node"];
+const KEYS: [&str; 11] = [
+    "id",
+    "dir",
+    "cluster",
+    "engine",
+    "services",
+    "join",
+    "hosts",
+    "node",
+    "insecure",
+    "local_users",
+    "trusted_hosts",
+];
 const SECTIONS: [&str; 4] = ["listen", "log", "limits", "tls"];
 
 /// The name of the configuration in messages, if there is no file.
@@ -32,6 +44,7 @@ const OTHER_VARIABLES: &[&str] = &[
     "GOSSIP_KEY_FILE",
     "GOSSIP_NAME",
     "GOSSIP_PORT",
+    "INSECURE",
     "JOBS",
     "JOB_FOLDER",
     "JOB_WORKER",
@@ -39,6 +52,7 @@ const OTHER_VARIABLES: &[&str] = &[
     "KEY",
     "LAB_MODULE",
     "LIMIT_MEMORY",
+    "LOCAL_USERS",
     "LOCK_KEY",
     "LOCK_LEASE",
     "LOCK_REVISION",
@@ -52,6 +66,7 @@ const OTHER_VARIABLES: &[&str] = &[
     "QUEUE_TASK",
     "RUN_ON",
     "TOKEN",
+    "TRUSTED_HOSTS",
     "USER",
     "VERSION",
     "VM_DETACHED",
@@ -212,7 +227,9 @@ fn value_of(key: &str, text: &str) -> std::result::Result<Value, ErrorMessage> {
         )),
         _ if text.is_empty() => Err("the value is empty".into()),
         "hosts" => Value::try_from(hosts::parse(text)?).map_err(ErrorMessage::new),
-        "services" => Ok(text.split(',').map(str::trim).collect::<Vec<_>>().into()),
+        "services" | "local_users" | "trusted_hosts" => {
+            Ok(text.split(',').map(str::trim).collect::<Vec<_>>().into())
+        }
         // `Node::checked` deals with a tilde that no shell has expanded.
         "dir" if text.starts_with('~') => Ok(text.into()),
         // Relative paths start at the working directory, not at the file.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use synod_tls::address::host;
-use synod_tls::{Connector, Files, Mode, Policy, Tls};
+use synod_tls::{Connector, Files, Mode, PlainAccess, PlainSettings, Policy, Tls};
 
 use super::{AUTH, Cluster, Node};
 use crate::error::{Error, Kind, Result};
@@ -23,8 +23,8 @@ pub struct TlsSettings {
     pub key: Option<PathBuf>,
     /// Revocation lists.
     pub revoked: Option<PathBuf>,
-    /// Whether a node also serves plain connections, without permission checks. Meant for migrating
-    /// a cluster to TLS.
+    /// Whether a node also serves callers without TLS or a login, as it did before it had TLS. Meant
+    /// for migrating a cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_plain: bool,
 }
@@ -80,6 +80,25 @@ impl Node {
     #[must_use]
     pub fn has_users(&self) -> bool {
         self.services.names().any(|name| name == AUTH)
+    }
+
+    /// Whether the node serves only callers with TLS and a login.
+    #[must_use]
+    pub fn requires_tls(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| !tls.accept_plain)
+    }
+
+    /// The rule for callers without TLS, from the node's settings and those of the process.
+    ///
+    /// # Errors
+    /// If a user does not exist, or a host is malformed.
+    pub fn plain_access(&self) -> Result<PlainAccess> {
+        let own = PlainSettings {
+            insecure: self.insecure,
+            local_users: self.local_users.clone(),
+            trusted_hosts: self.trusted_hosts.clone(),
+        };
+        PlainAccess::new(PlainAccess::current().settings().clone().and(own)).map_err(unusable)
     }
 
     /// Problems with the node's TLS files that do not prevent its start, each with advice.

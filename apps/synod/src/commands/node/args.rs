@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use synod_cli::access::AccessArgs;
 use synod_cli::exit::{Failure, Result};
 use synod_cli::input::read_text;
 use synod_cluster::config::{Node, Settings, WITHOUT_FILE};
@@ -46,6 +47,8 @@ pub(crate) struct NodeArgs {
     /// The replicated log. With --config, start only if the configuration names this one
     #[arg(long, value_enum)]
     engine: Option<EngineName>,
+    #[command(flatten)]
+    access: AccessArgs,
     /// Any setting of the file, such as tls.ca=ca.pem or listen.http=0.0.0.0:7301; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
@@ -66,6 +69,7 @@ impl NodeArgs {
 
     /// Combines the file, the environment and the flags.
     pub(super) fn load(&self) -> Result<Node> {
+        self.access.install()?;
         let text = self.config.as_deref().map(read_text).transpose()?;
         let config = self.settings()?.resolve(self.config.as_deref().zip(text.as_deref()))?;
         match self.engine {

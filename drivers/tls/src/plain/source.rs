@@ -1,0 +1,83 @@
+//! The facts that the kernel knows about a caller.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+
+use synod_io::socket::{Transport, owner};
+use tokio::net::TcpStream;
+
+/// The request headers by which a proxy speaks for another caller.
+const PROXY_HEADERS: [&str; 7] = [
+    "forwarded",
+    "via",
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-proto",
+    "x-forwarded-server",
+    "x-real-ip",
+];
+
+/// The place from which a caller comes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Source {
+    /// A process of this machine, with this uid.
+    User(u32),
+    /// Another machine.
+    Host(IpAddr),
+    /// A proxy, whose own user or address says nothing about its client.
+    Proxy,
+    /// A socket of this machine that is already closed, or that the system does not report.
+    Unknown,
+}
+
+impl Source {
+    /// The other end of a connection.
+    #[must_use]
+    pub fn of(socket: &TcpStream) -> Self {
+        match (socket.local_addr(), socket.peer_addr()) {
+            (Ok(own), Ok(other)) => Self::between(Transport::Tcp, own, other),
+            _ => Self::Unknown,
+        }
+    }
+
+    /// The socket at `other`, which has reached this process at `own`.
+    #[must_use]
+    pub fn between(transport: Transport, own: SocketAddr, other: SocketAddr) -> Self {
+        // A connection to an address of the same machine has that address as its source.
+        let ip = other.ip().to_canonical();
+        if !ip.is_loopback() && ip != own.ip().to_canonical() {
+            return Self::Host(ip);
+        }
+        match owner(transport, other, own) {
+            Ok(Some(uid)) => Self::User(uid),
+            Ok(None) | Err(_) => Self::Unknown,
+        }
+    }
+
+    /// The server at `other`, to which this process has connected from `own`.
+    #[must_use]
+    pub fn of_server(own: SocketAddr, other: SocketAddr) -> Self {
+        // A connection has no owner until it is accepted. Port 0 asks for the listener's.
+        match Self::between(Transport::Tcp, own, other) {
+            Self::Unknown => Self::between(Transport::Tcp, SocketAddr::new(own.ip(), 0), other),
+            source => source,
+        }
+    }
+
+    /// The source of one HTTP request on a connection. `has_header` gets names in lower case.
+    #[must_use]
+    pub fn of_request(self, has_header: impl Fn(&'static str) -> bool) -> Self {
+        if PROXY_HEADERS.into_iter().any(has_header) { Self::Proxy } else { self }
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::User(uid) => write!(f, "the local user {uid}"),
+            Self::Host(ip) => write!(f, "the machine {ip}"),
+            Self::Proxy => f.write_str("behind a proxy"),
+            Self::Unknown => f.write_str("unknown to the system, or has closed its socket"),
+        }
+    }
+}
