@@ -62,7 +62,7 @@ pub(crate) async fn authenticate(
         audit(&call, &claimed, "wrong user or password");
         return Err(AUTH_FAILED);
     };
-    let token = tokens::issue(api, &rights, &user, password).ok_or(Status::NOT_CAPABLE)?;
+    let token = tokens::issue(api, &rights, &user, password).await.ok_or(Status::NOT_CAPABLE)?;
     Ok(AuthenticateResponse { header: api.current_header(), token })
 }
 
