@@ -41,6 +41,8 @@ struct Members {
     ports: Vec<u16>,
     scheme: &'static str,
     running: Vec<Child>,
+    /// Whether the members get `SYNOD_INSECURE`.
+    is_insecure: bool,
 }
 
 impl Members {
@@ -49,7 +51,7 @@ impl Members {
         let dir = tempfile::tempdir().unwrap();
         symlink(program.into(), dir.path().join("etcd")).unwrap();
         let ports = (0..count).map(|_| three_ports()).collect();
-        Self { dir, ports, scheme: "http", running: Vec::new() }
+        Self { dir, ports, scheme: "http", running: Vec::new(), is_insecure: false }
     }
 
     fn of_synod(count: usize) -> Self {
@@ -117,6 +119,7 @@ impl Members {
     fn etcd(&self, flags: &str) -> Command {
         let mut command = Command::new(self.dir.path().join("etcd"));
         command.current_dir(&self.dir).env_clear().args(flags.split_whitespace());
+        command.envs(self.is_insecure.then_some(("SYNOD_INSECURE", "true")));
         command
     }
 

@@ -5,7 +5,7 @@
 
 mod differential;
 mod ensemble;
-mod machines;
+pub(crate) mod machines;
 mod membership;
 mod moving;
 mod peers;

@@ -83,8 +83,11 @@ impl Access {
     /// Checks the right to change a leader. A denial is logged, and returned as an error reply.
     pub(crate) fn check_cluster_admin(&self) -> Result<(), ErrorMessage> {
         let caller = self.caller.as_ref().ok_or("NOAUTH Authentication required.")?;
+
+        // Without users, a failover is part of the service, as it is behind the password of a sentinel.
+        let service = if caller.name().is_some() { CLUSTER } else { self.service };
         caller
-            .may(Kind::Admin.on(CLUSTER, Names::All))
+            .may(Kind::Admin.on(service, Names::All))
             .map_err(|denial| message!("NOPERM {denial}"))
     }
 

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use synod_auth_core::{Kind, Names};
 use synod_cache_keyspace::{Protocol, Reply};
 use synod_http::{Caller, ConnectionSlot, Origin, Unidentified};
 use synod_tls::{Mode, Refused, Stream, send_and_close};
@@ -176,8 +177,29 @@ async fn admit(front: &Front, socket: TcpStream) -> Option<(Stream, Option<Calle
         return Some((stream, None));
     }
     match front.security.identify(&Origin::of(&stream), None).await {
+        // Another member may have a password that this node's settings lack.
+        Ok(caller) if caller.is_stranger() => {
+            match caller.may(Kind::Read.on(front.service, Names::All)) {
+                Ok(()) => Some((stream, Some(caller))),
+                Err(denial) => {
+                    send_and_close(&mut stream, format!("-DENIED {denial}\r\n").as_bytes()).await;
+                    None
+                }
+            }
+        }
         Ok(caller) => Some((stream, Some(caller))),
         Err(Unidentified::Denied(_)) => Some((stream, None)),
+        // The users of a cluster that is being secured may still log in.
+        Err(Unidentified::Stranger(_))
+            if stream.is_secure() || matches!(front.passwords, Passwords::OfUsers) =>
+        {
+            Some((stream, None))
+        }
+        // Clients know this code from the protected mode of Redis.
+        Err(Unidentified::Stranger(why)) => {
+            send_and_close(&mut stream, format!("-DENIED {why}\r\n").as_bytes()).await;
+            None
+        }
         Err(error @ Unidentified::NotYet) => {
             send_and_close(&mut stream, format!("-LOADING {error}\r\n").as_bytes()).await;
             None

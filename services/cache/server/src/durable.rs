@@ -108,6 +108,9 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
         running.metrics.register_collector(Box::new(http::Counters(node.clone())));
         let (stopping, shown, file) = (node.clone(), http::shown(&node), file.clone());
         let attach = move |server: &Attachment<'_>| {
+            if node.settings.has_password() {
+                server.http.security().protect(NAME);
+            }
             synod_io::task::spawn(serve(node, file, listeners, server.http.clone()));
         };
         Ok(synod_service::Front {

@@ -9,6 +9,7 @@ use synod_service::{
     Attachment, Base, Front, Offline, OwnPort, Profile, Service, Startup, TableType,
 };
 
+use crate::client::Passwords;
 use crate::hosting::CacheSettings;
 use crate::{CacheLifecycle, Dormant, Groups, Settings};
 
@@ -51,13 +52,17 @@ pub static DECLARATION: Service = Service {
 fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let table = base.file.map(|file| file.settings(PROFILE.name)).transpose()?;
     let settings = Settings::checked(&table.unwrap_or_default())?;
-    base.file.map(|file| settings.passwords(file)).transpose()?;
+    let passwords = base.file.map(|file| settings.passwords(file)).transpose()?;
+    let has_password = matches!(passwords, Some(Passwords::Shared { .. }));
     let mut map = base.seed::<Map, Oneshot<Map>, MapDuties>(service, Map::default());
     let (cache, [election, exchange]) = Dormant::new(base.node.node, settings, GROUPS, &mut map);
-    base.front(|node, file| {
+    base.front(move |node, file| {
         let cache = cache.open(node, file)?;
         let (shown, stop) = (cache.shown(), Box::pin(cache.stop()));
         let attach = move |node: &Attachment<'_>| {
+            if has_password {
+                node.http.security().protect(PROFILE.name);
+            }
             cache.serve_beside(node.http.security().clone(), Some(node.http.clone()));
         };
         Ok(Front { shown: Some(shown), stop: Some(stop), attach: Some(Box::new(attach)) })

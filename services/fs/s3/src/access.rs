@@ -282,6 +282,18 @@ impl S3Access for Keys {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result {
         let arrival = context.extensions_mut().get::<Arc<Arrival>>().cloned();
         let arrival = arrival.expect("the server has added this to the request");
+        // Without TLS and a key, even a public bucket is only for the callers that the node admits.
+        if context.credentials().is_none() && !arrival.origin.is_secure() {
+            let admitted = self.security.plain_access().admit(|| arrival.origin.source());
+            admitted.map_err(|stranger| {
+                s3_error!(
+                    AccessDenied,
+                    "Access Denied: no access key was used, and {}",
+                    stranger.reason()
+                )
+            })?;
+        }
+
         let operation = context.s3_op().name();
         let write = public_write(operation);
         let mut requester = match context.credentials().map(|credentials| &credentials.access_key) {

@@ -135,6 +135,8 @@ impl Host {
         tracing::info!(address = self.address, "s3: listening");
         http.announce(AnnouncedPort::for_clients("s3 client", self.address));
         http.share_descriptors(PROFILE.name, &self.slots);
+        // This port always demands a key, and the objects are files.
+        http.security().protect("fs");
         if self.settings.secret_key.is_some() && http.security().has_node_certificate() {
             http.security().warn(Problem::warning(
                 "shared_key_pair",

@@ -205,7 +205,7 @@ impl Router {
             false => (&self.requests, body, forms::Fields::new()),
         };
         let arrival = Arc::new(Arrival {
-            origin: connection.origin.clone(),
+            origin: connection.origin.of_request(&head.headers),
             meter,
             form,
             exchange: Exchange::new(&head, connection.origin.is_secure(), originals),

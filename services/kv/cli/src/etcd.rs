@@ -117,6 +117,9 @@ fn configure(
     options.members =
         members.all.iter().map(|member| (NodeId(member.id), describe(member))).collect();
     (options.publishes_member, options.admission) = (true, network.admission);
+    let initial = flags.text("initial-cluster").unwrap_or_default().split(',');
+    let initial = initial.filter_map(|entry| Url::parse(entry.trim().split_once('=')?.1));
+    options.initial_peers = initial.map(|url| url.address).collect();
     let addresses = |member: &members::Member| {
         let peer = member.peer_url.address.clone();
         Member { id: member.id, client: peer.clone(), http: Some(peer.clone()), peer }
@@ -128,6 +131,9 @@ fn configure(
         engine: EngineName::default(),
         services: Services::default().with(&[DECLARATION.profile.name.into()]),
         join: members.joins,
+        insecure: false,
+        local_users: Vec::new(),
+        trusted_hosts: Vec::new(),
         listen: Listen::default(),
         log,
         limits,

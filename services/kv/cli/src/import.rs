@@ -129,13 +129,14 @@ async fn import(source: &mut Source<'_>, clerk: &Clerk, cluster: &ClusterArgs) -
     follow::run(source, clerk, cluster).await
 }
 
-/// Names the remedy if a copy of the users has closed the store to this command.
+/// Names the remedy if the store is closed to this command, which cannot log in without TLS.
 async fn check_access(clerk: &Clerk) -> Result<()> {
     match clerk.evaluate(Read::Stats).await {
         Err(error) if error.is_denial() && Connector::current().tls().is_none() => {
-            let what = "synod requires a user, and without TLS this command cannot log in there; run \
-                        `etcdctl auth disable` at synod, which opens the keys to all until `auth \
-                        enable`; nothing was changed";
+            let what = format!(
+                "{error}; run this command on the leader's machine, as its user or root; \
+                 nothing was changed"
+            );
             Err(Failure::new(Exit::NotDone, what))
         }
         // The following steps report any other failure.

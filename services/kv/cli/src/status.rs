@@ -86,7 +86,9 @@ pub async fn run(args: StatusArgs) -> Result<Exit> {
         }
         show_problems(&problems);
         show_damaged(&nodes).await;
-        let is_missing = |node: &Node| node.report.is_err() && !nodes.is_removed(node);
+        let is_missing = |node: &Node| {
+            node.report.as_ref().is_err_and(|error| !error.is_denial()) && !nodes.is_removed(node)
+        };
         if target.runner.is_some() && nodes.iter().any(is_missing) {
             show_how_to_start(args.cluster.cluster.as_deref());
         }
@@ -209,6 +211,9 @@ fn as_table(nodes: &Nodes, healths: &Healths) -> Table {
                 row[2] = Cell::new(&node.address);
                 row[8] = match nodes.is_removed(node) {
                     true => Cell::new(State::Removed.name()),
+                    false if error.is_lasting_denial() => {
+                        Cell::new(format!("refused: {error}")).fg(Color::Red)
+                    }
                     false if node.id.is_some_and(|id| is_restarting(id, healths)) => {
                         Cell::new(format!("unreachable (planned restart): {error}"))
                             .fg(Color::Yellow)
@@ -234,6 +239,12 @@ fn as_table(nodes: &Nodes, healths: &Healths) -> Table {
         table.add_row(row);
     }
     table
+}
+
+/// Whether the node serves strangers. The table shows the warning itself, below the nodes.
+fn is_insecure(health: &NodeHealth) -> bool {
+    let mut problems = health.services.values().flat_map(|service| &service.health.problems);
+    problems.any(|problem| problem.kind == "insecure")
 }
 
 fn is_restarting(node: NodeId, healths: &Healths) -> bool {
@@ -330,6 +341,7 @@ fn as_json(node: &Node, nodes: &Nodes, healths: &Healths, survives: Option<usize
                 "founding": health.and_then(|health| health.founding.as_ref()),
                 "draining": health.map(|health| health.cluster.draining.contains(&log.node)),
                 "feature_level": health.map(|health| health.cluster.level),
+                "insecure": health.map(is_insecure),
                 "problems": health.map(problems_as_json),
                 "usage": health.and_then(usage::of),
                 "version": version,
@@ -342,7 +354,11 @@ fn as_json(node: &Node, nodes: &Nodes, healths: &Healths, survives: Option<usize
             "node": node.id.map(|id| id.0),
             "address": address,
             "reachable": false,
-            "state": if nodes.is_removed(node) { State::Removed.name() } else { "unreachable" },
+            "state": match nodes.is_removed(node) {
+                true => State::Removed.name(),
+                false if error.is_lasting_denial() => "refused",
+                false => "unreachable",
+            },
             "heard": node.id.map(|id| nodes.is_responsive(id)),
             "error": error.to_string(),
         }),

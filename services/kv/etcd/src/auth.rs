@@ -2,7 +2,8 @@
 //!
 //! | the node | a call without a token or certificate |
 //! |---|---|
-//! | has no `[tls]` | may do everything until `auth enable`, and is refused afterwards |
+//! | has etcd's command line | may do everything until `auth enable`, and is refused afterwards |
+//! | has no `[tls]` | the same, if the node admits its user or address |
 //! | has `[tls]` with `accept_plain` | the same, except that it never manages users |
 //! | has `[tls]` | is refused |
 //!
@@ -13,9 +14,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_auth_core::{AUTH, KV, Kind, Names, Need, Proof, Rights};
-use synod_http::{Accounts, Caller, Gate};
+use synod_http::{Accounts, Caller, Gate, Unidentified};
 use synod_kv_core::mvcc::{Configure, Write};
-use synod_tls::{Connector, Credential, Mode};
+use synod_tls::{Credential, Mode, Relation};
 use tokio::time::timeout;
 
 use crate::call::{Api, Call};
@@ -61,8 +62,9 @@ pub(crate) async fn permissions(call: &Call) -> Result<Permissions, Status> {
 
 async fn identify_request(call: &Call) -> Result<Permissions, Status> {
     match identify(call, Purpose::Request).await {
-        // The token may be newer than this node's rights.
+        // The token may be newer than this node's rights, or than its copy of the issuer's key.
         Err(status) if status == INVALID_TOKEN && accounts(&call.api)?.catch_up().await => {
+            tokens::catch_up(&call.api).await;
             identify(call, Purpose::Request)
                 .await
                 .inspect_err(|_| audit(call, "", "the token is invalid"))
@@ -142,8 +144,19 @@ async fn identify(call: &Call, purpose: Purpose) -> Result<Permissions, Status> 
         loaded.ok().and_then(Result::ok).ok_or(Status::NO_LEADER)?;
     }
     let origin = &call.peer.origin;
-    if let Some(caller) = security.without_login(origin) {
-        return Ok(Permissions(caller));
+    if let Some(unchecked) = security.without_login(origin) {
+        // The addresses of etcd's command line serve everyone, as etcd does.
+        if call.peer.is_owner
+            || !api.options.listeners.is_empty()
+            || security.plain_access().admits_as_node(Relation::Stranger)
+        {
+            return Ok(Permissions(unchecked));
+        }
+
+        // A snapshot, a new member or a root user would get a stranger around the login of another
+        // service. The anonymous caller has the keys, and none of these.
+        let anonymous = Box::pin(security.anonymous(origin)).await.map_err(|why| refusal(&why))?;
+        return Ok(Permissions(if anonymous.is_stranger() { anonymous } else { unchecked }));
     }
 
     let is_secure_cluster = security.has_node_certificate();
@@ -177,15 +190,23 @@ async fn identify(call: &Call, purpose: Purpose) -> Result<Permissions, Status> 
                 Status::PERMISSION_DENIED
             })?
         }
-        (None, _) => Box::pin(security.identify(origin, None))
-            .await
-            .map_err(|_| Status::PERMISSION_DENIED)?,
+        (None, _) => {
+            Box::pin(security.identify(origin, None)).await.map_err(|why| refusal(&why))?
+        }
     };
     Ok(Permissions(caller))
 }
 
-/// Tells the operator what authentication does not protect, at each start and whenever it is enabled.
-pub(crate) async fn warn_of_open_ports(api: &Api) {
+/// Clients match etcd's own text. Only a stranger gets another one, since it has to learn the ways on.
+fn refusal(why: &Unidentified) -> Status {
+    match why {
+        Unidentified::Stranger(_) => Status::new(Code::PermissionDenied, format!("synod: {why}")),
+        Unidentified::Denied(_) | Unidentified::NotYet => Status::PERMISSION_DENIED,
+    }
+}
+
+/// Warns if clients can get around authentication, once that is enabled.
+pub(crate) async fn warn_of_shared_authority(api: &Api) {
     let Ok(accounts) = accounts(api) else { return };
     let mut enforced = accounts.enforced();
     if api.options.peers_trust_clients && enforced.wait_for(|is_on| *is_on).await.is_ok() {
@@ -194,15 +215,6 @@ pub(crate) async fn warn_of_open_ports(api: &Api) {
              that is also valid for a server has all permissions at the peer port; set \
              --peer-cert-allowed-cn, or give the peers their own authority"
         );
-    }
-    let are_nodes_verified =
-        Connector::current().tls().is_some_and(|tls| tls.mode() == Mode::Require);
-    while !are_nodes_verified && enforced.wait_for(|is_enforced| *is_enforced).await.is_ok() {
-        tracing::warn!(
-            "authentication is enabled, but nodes do not authenticate each other: whoever reaches this \
-             node's ports can change the members, and so obtain all keys; use TLS between the nodes"
-        );
-        enforced.wait_for(|is_enforced| !is_enforced).await.ok();
     }
 }
 

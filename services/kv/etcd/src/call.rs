@@ -72,12 +72,38 @@ pub(crate) struct Peer {
     pub(crate) buffers: Buffers,
     /// Whether the connection is beyond the limit, and may make only short calls.
     pub(crate) is_reserved: bool,
+    /// Whether the caller is the node's own user, so that its calls need not ask again.
+    pub(crate) is_owner: bool,
 }
 
 impl Peer {
     pub(crate) fn of(stream: &Stream, http: &HttpServer, is_reserved: bool) -> Self {
         let origin = http.security().origin("etcd", stream);
-        Self { buffers: http.buffers_of("etcd", &origin), origin, is_reserved }
+        let buffers = http.buffers_of("etcd", &origin);
+        Self::new(http, origin, buffers, is_reserved)
+    }
+
+    pub(crate) fn new(
+        http: &HttpServer,
+        origin: Origin,
+        buffers: Buffers,
+        is_reserved: bool,
+    ) -> Self {
+        let is_owner = http.security().plain_access().is_owner(origin.source());
+        Self { origin, buffers, is_reserved, is_owner }
+    }
+
+    /// The peer of one request on this connection, which a proxy may have sent.
+    pub(crate) fn of_request(
+        self: &Arc<Self>,
+        has_header: impl Fn(&'static str) -> bool,
+    ) -> Arc<Self> {
+        let source = self.origin.source().of_request(has_header);
+        if source == self.origin.source() {
+            return self.clone();
+        }
+        let origin = self.origin.clone().with_source(source);
+        Arc::new(Self { origin, buffers: self.buffers.clone(), is_owner: false, ..**self })
     }
 
     /// Counts memory for the connection, or refuses the call that needs it.

@@ -21,6 +21,7 @@ use crate::options::MemberInfo;
 use crate::{Code, Status, auth};
 use joining::Newcomer;
 
+pub(crate) mod hosts;
 pub(crate) mod joining;
 pub(crate) mod peer_urls;
 

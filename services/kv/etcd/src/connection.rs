@@ -83,7 +83,8 @@ impl http2::Service for &Connection {
     type Response = Http2Response;
 
     fn start(&mut self, head: &Fields, body: RequestBody) -> Http2Response {
-        let call = Call::new(self.api.clone(), self.peer.clone(), |name| head.get(name));
+        let peer = self.peer.of_request(|name| head.get(name).is_some());
+        let call = Call::new(self.api.clone(), peer, |name| head.get(name));
         match matches!(self.offer, Offer::Everything | Offer::Grpc) && grpc::serve::is_grpc(head) {
             true => Http2Response::Grpc(grpc::serve::Response::start(call, head, body)),
             false => {

@@ -22,6 +22,8 @@ pub struct Options {
     /// Whether this node's entry in `members` is to be stored for the other members, whose
     /// configurations lack its client URLs.
     pub publishes_member: bool,
+    /// The peer addresses in `--initial-cluster`. They count as members' until this node has joined.
+    pub initial_peers: Vec<String>,
     /// The proof that every connection must give, unless the node has `[tls]`. With `listeners`, it
     /// describes their connections with TLS.
     pub admission: Admission,
@@ -59,6 +61,7 @@ impl Default for Options {
         Self {
             members: BTreeMap::new(),
             publishes_member: false,
+            initial_peers: Vec::new(),
             admission: Admission::Any,
             token_ttl: Duration::from_secs(300),
             retention: None,

@@ -36,6 +36,7 @@ mod feed;
 mod handle;
 mod http;
 mod input;
+mod logins;
 mod memory;
 mod metrics;
 mod mvcc;

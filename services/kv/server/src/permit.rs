@@ -108,13 +108,15 @@ impl Permit {
             // A transaction that only reads needs a session too.
             Ok(Command::Open { .. }) if self.caller.has(Kind::Read.on(KV, Names::Any)) => Ok(()),
             Ok(Command::Open { .. }) => self.may(Kind::Write, Names::Any),
-            Ok(Command::KeepAlive { .. } | Command::Close { .. }) if self.caller.is_valid() => {
-                Ok(())
-            }
+            Ok(Command::KeepAlive { .. } | Command::Close { .. }) => match self.veil {
+                Some(_) if self.caller.is_valid() => Ok(()),
+                // Workers and anonymous callers have no veil, and can name the session of any client.
+                _ => use_any_key(&self.caller),
+            },
             // A newer node might understand a command that this one cannot decode.
-            Ok(Command::KeepAlive { .. } | Command::Close { .. } | Command::Tick { .. })
-            | Ok(Command::Expiry(_))
-            | Err(_) => self.may(Kind::Admin, Names::All),
+            Ok(Command::Tick { .. } | Command::Expiry(_)) | Err(_) => {
+                self.may(Kind::Admin, Names::All)
+            }
         }
     }
 
@@ -157,7 +159,7 @@ impl Permit {
                 check_lease(&self.caller, Kind::Write, &[])
             }
             Write::Compact { .. } | Write::Import(_) => self.may(Kind::Admin, Names::All),
-            // After etcd's `auth enable`, anonymous callers may still administer the cluster.
+            // After etcd's `auth enable`, the other members may still administer the cluster.
             _ => self.administer_cluster().and_then(|()| self.may(Kind::Admin, Names::All)),
         }
     }

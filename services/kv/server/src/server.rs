@@ -207,9 +207,15 @@ impl Server {
     }
 
     /// Maintains the cluster's state while this node leads: raises the feature level, and ends
-    /// restarts that take too long. `own` is the newest peer version that this node speaks. Never returns.
+    /// restarts that take too long. Also shares the logins that the members demand.
+    /// `own` is the newest peer version that this node speaks. Never returns.
     pub async fn maintain_cluster(&self, own: synod_runtime::PeerVersion) {
-        crate::cluster::maintain(&self.shared.handle, &self.shared.http, own).await;
+        let Shared { handle, http, .. } = &*self.shared;
+        let store = self.store();
+        tokio::join!(
+            crate::cluster::maintain(handle, http, own),
+            crate::logins::share(&store, http)
+        );
     }
 
     /// Stops serving, including HTTP. Waits a bounded time for in-flight requests, then sends

@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use synod_auth_core::{CLUSTER, Kind, Names, Permission, Proof};
 use synod_http::{Caller, Origin, Unidentified};
-use synod_tls::{Credential, Stream};
+use synod_tls::{Credential, Mode, Relation, Stranger, Stream};
 use synod_zookeeper_core::jute::Writer;
 use synod_zookeeper_core::{Acl, CONFIG, Create, Error, Identity, Request, Tree, parent};
 
@@ -25,6 +25,8 @@ pub(crate) struct Access<'a> {
     origin: Origin,
     /// `None` until the client has logged in, if the node requires that.
     pub(crate) caller: Option<Caller>,
+    /// Set for a client that the node serves only once it has proved an identity.
+    pub(crate) stranger: Option<Stranger>,
     /// The caller's permissions at the last refresh.
     permissions: Vec<Permission>,
     /// Whether no request needs a check.
@@ -45,40 +47,68 @@ impl<'a> Access<'a> {
             host,
             origin,
             caller: None,
+            stranger: None,
             permissions: Vec::new(),
             is_unlimited: false,
             identities: vec![Identity::new("ip", &address)],
             withheld: None,
             challenge: None,
         };
+
+        // Without the node's `[tls]` there are no users, and only the ACLs apply. The names in
+        // certificates of the service's own authority must not count as users either.
+        let has_users = security.has_node_certificate();
+        if !has_users {
+            let source = access.origin.source();
+            access.origin = Origin::new(access.origin.address(), false, None).with_source(source);
+        }
+        if access.origin.certificate_name().is_some() {
+            match security.identify(&access.origin, None).await {
+                Ok(caller) => access.set_caller(caller),
+                Err(Unidentified::Denied(_) | Unidentified::Stranger(_)) => {}
+                Err(Unidentified::NotYet) => return None,
+            }
+        } else if !has_users || security.tls_mode() != Some(Mode::Require) {
+            // Where TLS is required, a password follows the handshake instead.
+            access.admit_anonymous().await;
+        }
+
         stream.subject().into_iter().for_each(|name| access.add(Identity::new("x509", &name)));
         if host.settings.skip_acl {
             access.add(Identity::new("super", ""));
         }
-
-        // Without the node's `[tls]` there are no users, and only the ACLs apply. The names in
-        // certificates of the service's own authority must not count as users either.
-        if !security.has_node_certificate() {
-            access.origin = Origin::new(access.origin.address(), false, None);
-            access.set_caller(security.anonymous(&access.origin).await);
-            return Some(access);
-        }
-        // A password follows the handshake, so its absence is no denial yet.
-        let awaits_login = security.tls_mode() == Some(synod_tls::Mode::Require)
-            && access.origin.certificate_name().is_none();
-        if !awaits_login {
-            match security.identify(&access.origin, None).await {
-                Ok(caller) => access.set_caller(caller),
-                Err(Unidentified::Denied(_)) => {}
-                Err(Unidentified::NotYet) => return None,
-            }
-        }
         Some(access)
     }
 
+    async fn admit_anonymous(&mut self) {
+        let rule = self.host.http.security().plain_access();
+        let source = self.origin.source();
+        // The ports of a `zoo.cfg` serve everyone, as ZooKeeper does.
+        if self.host.settings.is_under_zoo_cfg()
+            || rule.is_insecure()
+            || rule.relation(source).await != Relation::Stranger
+        {
+            self.leave_to_acls();
+        } else {
+            self.stranger = Some(Stranger(source));
+        }
+    }
+
+    /// Serves a client that is no user of the cluster. Only the ACLs limit it.
+    fn leave_to_acls(&mut self) {
+        self.caller = Some(self.host.http.security().client_of(NAME, &self.origin));
+        self.stranger = None;
+        self.is_unlimited = true;
+    }
+
     fn add(&mut self, identity: Identity) {
-        if self.host.settings.is_super(&identity) {
+        let is_super = self.host.settings.is_super(&identity);
+        if is_super {
             self.add(Identity::new("super", ""));
+        }
+        // Every secret gives a digest, so a digest proves something only if the settings name it.
+        if self.stranger.is_some() && (is_super || ["sasl", "x509"].contains(&&*identity.scheme)) {
+            self.leave_to_acls();
         }
         if !self.identities.contains(&identity) {
             self.identities.push(identity);
@@ -86,6 +116,7 @@ impl<'a> Access<'a> {
     }
 
     fn set_caller(&mut self, caller: Caller) {
+        self.stranger = None;
         // ACLs name a user as `sasl:NAME`, however it has logged in. A digest of its password would put
         // a weak hash of it into the log.
         if let Some(name) = caller.name() {
@@ -230,7 +261,9 @@ impl<'a> Access<'a> {
                 // A node that still accepts anonymous clients also accepts their own digests.
                 Err(Unidentified::Denied(_)) if scheme == "digest" && self.caller.is_some() => {}
                 Ok(_) => return self.fail("the connection has a user already"),
-                Err(Unidentified::Denied(_)) => return Err(Error::AuthFailed),
+                Err(Unidentified::Denied(_) | Unidentified::Stranger(_)) => {
+                    return Err(Error::AuthFailed);
+                }
             }
         }
 

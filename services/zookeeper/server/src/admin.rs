@@ -59,7 +59,17 @@ pub(crate) async fn serve(listener: TcpListener, host: Arc<Host>) {
         .route("/commands/{name}", get(command))
         .route("/metrics", get(metrics))
         .layer(axum::middleware::from_fn(synod_http::contain_panics));
-    synod_net::http::serve(listener, MAX_CONNECTIONS, Some(IDLE_TIMEOUT), routes.with_state(host))
+    let routes = routes.with_state(host.clone());
+
+    // The ports of a `zoo.cfg` serve everyone, as ZooKeeper does.
+    let admit = move |source| {
+        let admitted = match host.settings.is_under_zoo_cfg() {
+            true => Ok(()),
+            false => host.http.security().plain_access().admit(|| source),
+        };
+        std::future::ready(admitted.map_err(|stranger| stranger.to_string()))
+    };
+    synod_net::http::serve_admitting(listener, MAX_CONNECTIONS, Some(IDLE_TIMEOUT), admit, routes)
         .await;
 }
 

@@ -278,8 +278,12 @@ impl<'a> Connection<'a> {
 
             let is_harmless = matches!(op, Ok(Op::Ping | Op::CloseSession));
             if !self.access.is_logged_in() && !is_harmless {
+                // The protocol has no room for a text, so only the log names the ways on.
+                self.access.deny(&match self.access.stranger {
+                    Some(stranger) => format!("ZooKeeper: {}", stranger.reason()),
+                    None => "a ZooKeeper client has not logged in".into(),
+                });
                 // Only clients from 3.6 on know the code that ZooKeeper's own setting gives.
-                self.access.deny("a ZooKeeper client has not logged in");
                 let error =
                     if self.access.caller.is_some() { Error::AuthRequired } else { Error::NoAuth };
                 server.answer_in_turn(self.id, xid, Err(error));

@@ -135,6 +135,13 @@ impl Dormant {
     /// Serves clients on a thread of their own, so that a large answer delays no other service.
     pub(crate) fn serve(self, http: HttpServer) {
         let Self { facts, mut listeners } = self;
+        // Any client can give its nodes an ACL at any time. Exports, backups and peers pass by all ACLs.
+        if listeners.is_some() {
+            http.security().protect(PROFILE.name);
+        }
+        if facts.settings.is_under_zoo_cfg() {
+            http.security().open_metrics();
+        }
         spawn(async move {
             if listeners.is_none() {
                 facts
@@ -144,6 +151,7 @@ impl Dormant {
                     .wait_for(|status| !status.log.members.is_empty())
                     .await
                     .ok();
+                http.security().protect(PROFILE.name);
             }
             loop {
                 let listeners = listeners.take().map_or_else(|| facts.listen(), Ok);

@@ -1,6 +1,7 @@
 //! Decides whether an address is that of a listed host, or of a host that a certificate names.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ const MAX_AGE: Duration = Duration::from_secs(10);
 
 static RESOLVED: Mutex<BTreeMap<String, (Instant, Vec<IpAddr>)>> = Mutex::new(BTreeMap::new());
 
-/// Whether one of `hosts` has this address. Blocks while names are looked up.
+/// Whether one of `hosts`, which may be networks, has this address. Blocks while names are looked up.
 pub(crate) fn includes(hosts: &[String], address: IpAddr) -> bool {
     // A connection to any loopback address comes from 127.0.0.1.
     let is_same = move |own: &IpAddr| {
@@ -26,7 +27,11 @@ pub(crate) fn includes(hosts: &[String], address: IpAddr) -> bool {
         match host.trim_matches(['[', ']']).parse() {
             Ok(own) if is_same(&own) => return true,
             Ok(_) => {}
-            Err(_) => names.push(host.clone()),
+            Err(_) => match Network::try_from(host.clone()) {
+                Ok(network) if network.contains(address) => return true,
+                Ok(_) => {}
+                Err(_) => names.push(host.clone()),
+            },
         }
     }
     {
@@ -116,8 +121,15 @@ impl TryFrom<String> for Network {
     }
 }
 
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let bits = if self.first.is_ipv4() { 32 } else { 128 };
+        write!(f, "{}/{}", self.first, bits - self.host_bits)
+    }
+}
+
 impl Network {
-    pub(crate) fn contains(self, address: IpAddr) -> bool {
+    fn contains(self, address: IpAddr) -> bool {
         let difference = match (self.first, address) {
             (IpAddr::V4(first), IpAddr::V4(other)) => (first.to_bits() ^ other.to_bits()).into(),
             (IpAddr::V6(first), IpAddr::V6(other)) => first.to_bits() ^ other.to_bits(),

@@ -2,7 +2,7 @@
 //!
 //! | settings | a server is whoever |
 //! |---|---|
-//! | none | calls from this machine, or from [an address](crate::sources) of a listed server |
+//! | none | is this server's user or root on this machine, or calls from [an address](crate::sources) of a listed server |
 //! | `sslQuorum` | has a trusted certificate that is valid for its address |
 //! | `quorum.auth.*` | has a key that is derived from a password of `QuorumServer` |
 //! | both | has such a certificate, and a proof of such a password in its chain |
@@ -22,7 +22,7 @@ use synod_cluster::config::{Node, Setting, TlsSettings};
 use synod_error::{ErrorMessage, bail, message};
 use synod_io::file::{PRIVATE_MODE, Replacement};
 use synod_io::sync::lock;
-use synod_tls::{Connector, Files, Mode, Pem, Policy, Remote, Tls, address};
+use synod_tls::{Connector, Files, Mode, Pem, PlainAccess, Policy, Remote, Tls, address};
 use synod_zookeeper_core::ensemble::Ensemble;
 
 use crate::host::Host;
@@ -134,6 +134,11 @@ impl Links {
             _ if modes.contains(&PortTls::Require) => Connector::new(links.tls(Mode::Require)?),
             _ => Connector::new(links.tls(Mode::Accept)?),
         };
+        if election_port.is_some() {
+            // The node's own rule for callers without TLS must know the same servers.
+            let links = links.clone();
+            PlainAccess::current().follow_listed_hosts(move || links.plain_servers());
+        }
         Ok(connector.checking(move |remote| links.check(remote)))
     }
 
@@ -203,14 +208,22 @@ impl Links {
         hosts
     }
 
+    /// The hosts and networks from which a server without TLS may call.
+    fn plain_servers(&self) -> Vec<String> {
+        let mut hosts = self.listed_hosts();
+        hosts.iter_mut().for_each(|host| *host = host.trim_matches(['[', ']']).to_owned());
+        hosts.extend(self.settings.server_networks.iter().map(ToString::to_string));
+        hosts.extend(sources::networks());
+        hosts.extend_from_slice(&PlainAccess::current().settings().trusted_hosts);
+        hosts
+    }
+
     /// Returns the reason why the other side is no server.
     fn check(&self, remote: &Remote) -> Result<(), ErrorMessage> {
         let (settings, address) = (&self.settings, remote.address.ip());
         let Some((certificate, others)) = remote.chain.split_first() else {
-            let is_server = remote.is_local
-                || settings.server_networks.iter().any(|network| network.contains(address))
-                || sources::includes(address)
-                || hosts::includes(&self.listed_hosts(), address);
+            // The node's own rule decides among the users of this machine.
+            let is_server = remote.is_local || hosts::includes(&self.plain_servers(), address);
             return is_server.then_some(()).ok_or_else(|| {
                 message!(
                     "{address} is no listed server: run commands on a server's machine; admit a \

@@ -26,12 +26,15 @@ pub(crate) static PROFILE: Profile = Profile {
     // A client stays with its server, whichever node leads.
     forwards: &[NAME],
     reports_readiness: true,
+    follows_other_system: |file| {
+        file.settings(NAME).is_ok_and(|own: Settings| own.is_under_zoo_cfg())
+    },
     ..Profile::new(NAME)
 };
 
 /// ZooKeeper's protocol as a service of a node.
 pub static DECLARATION: Service = Service {
-    check_settings: |file| Settings::of(file).map(drop).map_err(String::from),
+    check_settings: |file| Ok(Settings::of(file)?.check_exposure(file)?),
     connector: crate::links::connector,
     // The passwords of sessions, and the digests of clients.
     has_secrets: true,

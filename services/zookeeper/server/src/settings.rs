@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use serde::Deserialize;
 use synod_cluster::config::{Node, is_host_and_port};
 use synod_error::{Context, ErrorMessage, message};
+use synod_runtime::Resolver;
 use synod_zookeeper_core::ensemble::{Ensemble, Listing, Member};
 use synod_zookeeper_core::{Config, Identity};
 
@@ -232,6 +233,23 @@ impl Settings {
     /// The servers of `zoo.cfg`. `None` in a cluster whose members `synod members` changes.
     pub(crate) fn ensemble(&self) -> Option<Ensemble> {
         Ensemble::parse(&self.servers.join("\n")).filter(|ensemble| !ensemble.members.is_empty())
+    }
+
+    /// Whether `serve` has made these settings from a `zoo.cfg`.
+    pub(crate) fn is_under_zoo_cfg(&self) -> bool {
+        !self.servers.is_empty()
+    }
+
+    /// Refuses an admin port that other machines reach. It has neither TLS nor a login.
+    pub(crate) fn check_exposure(&self, file: &Node) -> Result<(), ErrorMessage> {
+        for address in self.admin_listen.iter().filter(|_| !self.is_under_zoo_cfg()) {
+            let access = file.plain_access().map_err(|error| error.what)?;
+            // An invalid address is reported when it is opened.
+            for address in Resolver::default().find(address).unwrap_or_default() {
+                access.check_listen(address, "read /metrics in place of admin_listen")?;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn listing(&self) -> Listing {

@@ -58,13 +58,14 @@ pub(crate) fn answer(caller: IpAddr) -> Sources {
     Sources { caller: caller.to_canonical(), own }
 }
 
-/// Whether a listed server may call from `address`.
-pub(crate) fn includes(address: IpAddr) -> bool {
-    lock(&ANSWERS).iter().any(|answer| match answer {
-        Answer::Sources(sources) => sources.own.contains(&address),
+/// The addresses and networks from which listed servers may call.
+pub(crate) fn networks() -> Vec<String> {
+    let of_server = |answer: &Answer| match answer {
+        Answer::Sources(sources) => Vec::from_iter(sources.own.iter().map(IpAddr::to_string)),
         // Such a server cannot name its addresses, and refusing it would stop a rolling upgrade.
-        Answer::Unprotected => true,
-    })
+        Answer::Unprotected => vec!["0.0.0.0/0".into(), "::/0".into()],
+    };
+    lock(&ANSWERS).iter().flat_map(of_server).collect()
 }
 
 /// Asks the routing table, because a system may let programs bind foreign addresses. No packet is sent.

@@ -48,9 +48,13 @@ pub(crate) fn answer(host: &Host, word: &str, access: &Access<'_>) -> Option<Str
     }
     let need = match word {
         "ruok" | "isro" => return Some(run(host, word)),
+        _ if !access.needs_checks() => return Some(run(host, word)),
         _ if PRIVILEGED.contains(&word) => Kind::Admin.on(NAME, Names::All),
         _ => Kind::Read.on(CLUSTER, Names::All),
     };
+    if let Some(stranger) = access.stranger {
+        return Some(format!("{stranger}\n"));
+    }
     Some(match access.caller.as_ref().map(|caller| caller.may(need)) {
         Some(Ok(())) => run(host, word),
         Some(Err(denial)) => format!("{denial}\n"),

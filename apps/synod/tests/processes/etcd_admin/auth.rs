@@ -139,8 +139,39 @@ async fn a_user_without_rights_has_leases_only_under_the_command_line_of_etcd() 
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn the_other_protocols_lose_the_keys_while_authentication_is_enabled() {
-    let mut members = Members::start(1).await;
+async fn a_token_needs_more_than_a_backup_and_survives_restarts() {
+    let mut members = Members::start(2).await;
+    let first = members.client(0).await;
+    enable(&first).await;
+    let token = token(&first, "root").await;
+    let read = async |members: &Members, token: &str| {
+        let client = members.client(1).await.with_metadata("token", token).unwrap();
+        client.call(&range("a", "")).await.map(drop).map_err(|status| status.message)
+    };
+    let is_accepted = async |members: &Members| read(members, &token).await.ok();
+    until("the second member accepts the token", async || is_accepted(&members).await).await;
+
+    // The password hashes in a backup give the first 32 bytes, for any user and time. The text of a
+    // token has four characters for three bytes, and ends with the time and the name.
+    let signature = 43..token.len() - 16;
+    let mut forged = token.clone();
+    forged.replace_range(signature.clone(), &"A".repeat(signature.len()));
+    assert_eq!(read(&members, &forged).await.unwrap_err(), "etcdserver: invalid auth token");
+
+    // The issuer has another key after its restart, and publishes that at the next login.
+    members.kill();
+    members = members.run("").await;
+    log_in(&members.client(0).await, "ann").await;
+    until("the token is still accepted", async || is_accepted(&members).await).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn strangers_lose_the_other_protocols_while_authentication_is_enabled() {
+    let mut members = Members::of_synod(1);
+    members.is_insecure = true;
+    members = members.run("").await;
+    let peer_port = members.ports[0] + 1;
     assert_eq!(members.synod("kv put a 1").code, Some(0));
     enable(&members.client(0).await).await;
     for is_restarted in [false, true] {
@@ -148,23 +179,31 @@ async fn the_other_protocols_lose_the_keys_while_authentication_is_enabled() {
             members.kill();
             members = members.run("").await;
         }
-        for words in ["kv get a", "kv put a 2", "kv lease grant 60s", "backup file"] {
-            let ran = members.synod(words);
-            assert!(
-                ran.code != Some(0) && ran.err.contains("the etcd API protects the keys"),
-                "{words}: {ran:?}"
-            );
+        for path in ["/kv/a", "/backup"] {
+            let (code, why) = gateway::get_as_stranger(peer_port, path).await.unwrap();
+            assert!(code == 403 && why.contains("the etcd API protects the keys"), "{path}: {why}");
         }
-        assert_eq!(gateway::get(members.ports[0] + 1, "/kv/a").await.unwrap().0, 403);
-        // Administration needs the peer port, where the other members have no credential either.
+        let connections = gateway::get_as_stranger(peer_port, "/health/connections");
+        assert_eq!(connections.await.unwrap().0, 403);
+
+        // The node's own user could read its directory, and so needs no login at the peer port.
+        for words in ["status", "kv get a", "kv lease grant 60s"] {
+            assert_eq!(members.synod(words).code, Some(0), "{words}");
+        }
         assert_eq!(gateway::get(members.ports[0], "/health/connections").await.unwrap().0, 404);
-        assert_eq!(gateway::get(members.ports[0] + 1, "/health/connections").await.unwrap().0, 200);
-        assert_eq!(members.synod("status").code, Some(0));
+        assert_eq!(gateway::get(peer_port, "/health/connections").await.unwrap().0, 200);
     }
-    let log = std::fs::read_to_string(members.dir.path().join("m0.log")).unwrap();
-    assert!(log.contains("nodes do not authenticate each other"), "{log}");
     log_in(&members.client(0).await, "root").await.call(&AuthDisableRequest {}).await.unwrap();
-    assert_eq!(members.synod("kv get a").out, "1\n");
+    let is_open = async || {
+        gateway::get_as_stranger(peer_port, "/kv/a").await.filter(|(code, _)| *code == 200)
+    };
+    until("the keys are open again", is_open).await;
+}
+
+/// The answer to a stranger who asks the first node for a backup.
+async fn backup_of_stranger(cluster: &Cluster) -> String {
+    let port = cluster.https[0].rsplit_once(':').unwrap().1.parse().unwrap();
+    gateway::get_as_stranger(port, "/backup").await.map(|(_, body)| body).unwrap_or_default()
 }
 
 #[tokio::test]
@@ -172,15 +211,14 @@ async fn the_other_protocols_lose_the_keys_while_authentication_is_enabled() {
 async fn a_node_takes_its_scheduled_backups_while_authentication_is_enabled() {
     let outside = tempfile::tempdir().unwrap();
     let folder = outside.path().join("volume/backups");
-    let services = "services = ['kv', 'etcd', 'store', 'fs']";
+    let services = "insecure = true\nservices = ['kv', 'etcd', 'store', 'fs']";
     let settings = format!("{services}\n[backup]\ndir = {folder:?}\nevery = '1s'");
     let cluster = Cluster::start_with(1, &settings).await;
     cluster.led().await;
     let client = Client::connect(&cluster.clients[0]).await.unwrap();
     until("the API takes a key", async || client.call(&put("a", "1")).await.ok()).await;
     enable(&client).await;
-    let is_denied = || cluster.synod(&["backup", "file"]).err.contains("protects the keys");
-    until("others get no backup", async || is_denied().then_some(())).await;
+    assert!(backup_of_stranger(&cluster).await.contains("protects the keys"));
 
     // No backup can begin before the volume exists.
     std::fs::create_dir(outside.path().join("volume")).unwrap();
@@ -194,7 +232,7 @@ async fn a_node_takes_its_scheduled_backups_while_authentication_is_enabled() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn root_takes_a_backup_with_the_files_while_authentication_is_enabled() {
-    let cluster = Cluster::start_with(1, "services = ['kv', 'etcd', 'fs']").await;
+    let cluster = Cluster::start_with(1, "insecure = true\nservices = ['kv', 'etcd', 'fs']").await;
     cluster.led().await;
     let (file, saved) = (cluster.config(1), cluster.path("saved"));
     let (file, saved) = (file.to_str().unwrap(), saved.to_str().unwrap());
@@ -203,8 +241,8 @@ async fn root_takes_a_backup_with_the_files_while_authentication_is_enabled() {
 
     let backup =
         |flags: &[&str]| cluster.synod_with_long_timeout(&[&["backup", saved], flags].concat());
+    assert!(backup_of_stranger(&cluster).await.contains("--user root"));
     for (flags, why) in [
-        (&[][..], "--user root"),
         (&["--user", "root:wrong"], "wrong user or password"),
         (&["--user", "ann:ann"], "ann lacks"),
     ] {
@@ -220,10 +258,14 @@ async fn root_takes_a_backup_with_the_files_while_authentication_is_enabled() {
 
 #[tokio::test]
 async fn a_member_that_restarts_without_a_majority_keeps_the_keys_closed() {
-    let mut members = Members::start(3).await;
+    let mut members = Members::of_synod(3);
+    members.is_insecure = true;
+    members = members.run("").await;
     enable(&members.client(0).await).await;
     let is_closed = async |members: &Members| {
-        gateway::get(members.ports[0] + 1, "/kv/a?stale").await.filter(|(code, _)| *code == 403)
+        gateway::get_as_stranger(members.ports[0] + 1, "/kv/a?stale")
+            .await
+            .filter(|(code, _)| *code == 403)
     };
     until("the keys are closed", async || is_closed(&members).await).await;
     // The member writes this file in the background, after it has closed the keys.

@@ -29,8 +29,17 @@ async fn send(
 }
 
 pub(super) async fn get(port: u16, path: &str) -> Option<(u16, String)> {
-    let ((status, mut stream), mut body) =
-        (send(port, &format!("GET {path}"), "", "").await?, String::new());
+    get_with(port, path, "").await
+}
+
+/// Like [`get`], for a caller behind a proxy.
+pub(super) async fn get_as_stranger(port: u16, path: &str) -> Option<(u16, String)> {
+    get_with(port, path, "x-forwarded-for: 192.0.2.1\r\n").await
+}
+
+async fn get_with(port: u16, path: &str, headers: &str) -> Option<(u16, String)> {
+    let (status, mut stream) = send(port, &format!("GET {path}"), headers, "").await?;
+    let mut body = String::new();
     stream.read_to_string(&mut body).await.ok()?;
     Some((status, body))
 }

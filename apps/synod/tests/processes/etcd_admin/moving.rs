@@ -169,7 +169,7 @@ async fn rights_that_etcd_has_revoked_since_a_rehearsal_are_deleted_and_synods_o
     let plain = format!("kv import --etcd {} --user root:root", source.url(0));
     let import = format!("{plain} --users-to {}", target.url(0));
     expect(&target.synod(&import), 0, &["synod's own: role \"root\" of user \"own\""]);
-    expect(&target.synod(&format!("{plain} --compare")), 3, &["`etcdctl auth disable`"]);
+    expect(&target.synod(&format!("{plain} --compare")), 0, &["1 equal"]);
 
     administer(&target, AS_ROOT, "auth disable");
     expect(&target.synod(&format!("{import} --compare")), 0, &["1 equal"]);

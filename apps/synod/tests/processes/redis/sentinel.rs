@@ -54,8 +54,7 @@ async fn next_master(listener: &mut Client, old: &str) -> String {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn sentinels_follow_a_handover_and_a_partition() {
-    let settings =
-        "services = ['kv', 'redis']\nredis.listen = '0.0.0.0:0'\nredis.master_name = 'jobs'";
+    let settings = "insecure = true\nservices = ['kv', 'redis']\nredis.listen = '0.0.0.0:0'\nredis.master_name = 'jobs'";
     let cluster = Cluster::start_in_network(EngineName::Raft, 3, settings).await;
     let (mut addresses, mut sentinels) = (Vec::new(), Vec::new());
     for node in 1..=3 {
@@ -118,7 +117,7 @@ async fn anyone_may_discover_and_nobody_may_forge_an_event() {
     std::fs::write(dir.path().join("password"), "sesame").unwrap();
     let settings = format!(
         "services = ['kv', 'redis']\nredis.password_file = {:?}\nredis.address = '0.0.0.0:{}'\n\
-         redis.sentinel_listen = '127.0.0.1:0'",
+         redis.sentinel_listen = '127.0.0.1:0'\ninsecure = true",
         dir.path().join("password"),
         crate::cluster::three_ports()
     );

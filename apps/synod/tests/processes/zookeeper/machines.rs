@@ -16,9 +16,9 @@ const BRIDGE: &str =
 const HOSTS: &str = "127.0.0.1 localhost\n10.9.0.1 zk1.nodes.test\n10.9.0.2 zk2.nodes.test\n10.9.0.3 zk3.nodes.test\n";
 
 /// The machine of the test. Machine `N` has the address `10.9.0.N`.
-pub(super) const OUTSIDE: usize = 9;
+pub(crate) const OUTSIDE: usize = 9;
 
-pub(super) struct Machines {
+pub(crate) struct Machines {
     dir: TempDir,
     /// The processes that hold the namespaces of the machines 1 to 3.
     holders: Vec<Child>,
@@ -27,7 +27,7 @@ pub(super) struct Machines {
 
 impl Machines {
     /// `None` in the process that has run the test in a namespace, or has skipped it.
-    pub(super) async fn new() -> Option<Self> {
+    pub(crate) async fn new() -> Option<Self> {
         if !is_isolated(BRIDGE, "several machines need network namespaces") {
             return None;
         }
@@ -54,11 +54,11 @@ impl Machines {
         Some(machines)
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    pub(super) fn command(&self, machine: usize, program: &str) -> Command {
+    pub(crate) fn command(&self, machine: usize, program: &str) -> Command {
         let mut command = Command::new(if machine == OUTSIDE { program } else { "nsenter" });
         if let Some(holder) = self.holders.get(machine - 1) {
             command.args(["-t", &holder.id().to_string(), "--net", "--mount", "--wd", program]);
@@ -74,16 +74,20 @@ impl Machines {
     }
 
     /// Runs `synod` with words that are separated by spaces.
-    pub(super) fn synod(&self, machine: usize, words: &str) -> Ran {
+    pub(crate) fn synod(&self, machine: usize, words: &str) -> Ran {
         run(self.command(machine, env!("CARGO_BIN_EXE_synod")).args(words.split(' ')))
     }
 
     /// Starts `synod` in the background, in place of what ran there before.
-    pub(super) fn spawn(&mut self, machine: usize, words: &str, flags: &str) {
+    pub(crate) fn spawn(&mut self, machine: usize, words: &str, flags: &str) {
+        let mut command = self.command(machine, env!("CARGO_BIN_EXE_synod"));
+        self.start(machine, command.args(words.split(' ')).env("JVMFLAGS", flags));
+    }
+
+    /// Starts a [command](Self::command) of this machine, in place of what ran there before.
+    pub(crate) fn start(&mut self, machine: usize, command: &mut Command) {
         self.stop(machine);
         let log = fs::File::create(self.path(&format!("{machine}.log"))).unwrap();
-        let mut command = self.command(machine, env!("CARGO_BIN_EXE_synod"));
-        command.args(words.split(' ')).env("JVMFLAGS", flags);
         let child = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
         self.servers.insert(machine, child);
     }
@@ -98,7 +102,7 @@ impl Machines {
         self.spawn(machine, &format!("zookeeper serve {id}.cfg"), &flags.replace("$ID", &id));
     }
 
-    pub(super) fn stop(&mut self, machine: usize) {
+    pub(crate) fn stop(&mut self, machine: usize) {
         if let Some(mut child) = self.servers.remove(&machine) {
             child.kill().unwrap();
             child.wait().unwrap();
@@ -110,7 +114,7 @@ impl Machines {
     }
 
     /// Waits until one of these machines has logged `text`.
-    pub(super) async fn logs(&self, machines: &[usize], text: &str) {
+    pub(crate) async fn logs(&self, machines: &[usize], text: &str) {
         let is_logged = || machines.iter().any(|machine| self.log(*machine).contains(text));
         until(text, async || is_logged().then_some(())).await;
     }

@@ -72,7 +72,7 @@ async fn refuses_impostor(machines: &mut Machines) {
         .replace("zk", "10.9.0.")
         .replace(".nodes.test", "");
     fs::write(machines.path("impostor.toml"), format!("id = 3\ndir = 'impostor'\n{file}")).unwrap();
-    machines.spawn(OUTSIDE, "node --config impostor.toml", "");
+    machines.spawn(OUTSIDE, "node --config impostor.toml --insecure", "");
     machines.logs(&[1, 2], "refused a peer: 10.9.0.9 is no listed server").await;
 }
 

@@ -304,7 +304,7 @@ impl Move<'_> {
                 true => "Set password_file in the nodes' files, or use a secure cluster",
                 false => "Set requirepass there",
             };
-            self.gap(Gap::Password, &format!("the source needs a login and the target does not, so anybody could read the keys. {remedy}."));
+            self.gap(Gap::Password, &format!("the source needs a login and the target does not, so every caller that it admits could read the keys. {remedy}."));
         }
         if source.has_tls() && !target.has_tls() {
             self.gap(Gap::Tls, "the source has TLS and the target does not, so keys would travel unencrypted. Give the target TLS.");

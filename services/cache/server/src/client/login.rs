@@ -23,7 +23,7 @@ const WRONG: &str = "WRONGPASS invalid username-password pair or user is disable
 /// The ways to log in without TLS.
 #[derive(Clone, Default)]
 pub(crate) enum Passwords {
-    /// None: a secure cluster needs TLS, and any other lets every client in.
+    /// None: a secure cluster needs TLS, and any other admits clients by their user or address.
     #[default]
     NeedTls,
     /// The users of a secure cluster may send theirs.
@@ -177,7 +177,21 @@ impl Client {
         if has_user && may_be_user && self.log_in_as_user(user, secret).await.is_ok() {
             return Ok(());
         }
-        self.identify(&self.origin.clone(), None).await
+        if self.origin.certificate_name().is_some() {
+            return self.identify(&self.origin.clone(), None).await;
+        }
+
+        // The password admits a caller from anywhere, and only to this service.
+        self.set_caller(Some(self.front.security.client_of(self.front.service, &self.origin)));
+        self.has_sent_password = true;
+        Ok(())
+    }
+
+    /// Whether the node refuses this client unless it logs in. Loopback is all that such a node
+    /// listens on, so no member's address can occur.
+    pub(crate) fn is_stranger(&self) -> bool {
+        let access = self.front.security.plain_access();
+        !self.origin.is_secure() && access.admit(|| self.origin.source()).is_err()
     }
 
     async fn log_in_as_user(&mut self, user: &[u8], secret: &[u8]) -> Result<(), ErrorMessage> {
@@ -224,7 +238,7 @@ impl Client {
     ) -> Result<(), ErrorMessage> {
         match self.front.security.identify(origin, header).await {
             Ok(caller) => self.set_caller(Some(caller)),
-            Err(Unidentified::Denied(_)) => return Err(WRONG.into()),
+            Err(Unidentified::Denied(_) | Unidentified::Stranger(_)) => return Err(WRONG.into()),
             Err(error @ Unidentified::NotYet) => bail!("LOADING {error}"),
         }
         self.has_sent_password = true;

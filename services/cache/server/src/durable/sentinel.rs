@@ -115,7 +115,7 @@ impl Session {
         // A sentinel's `INFO` has no counters.
         client.stop_counting();
         let is_secure = client.front.security.tls_mode().is_some();
-        let needs_login = node.settings.sentinel_needs_login(is_secure);
+        let needs_login = node.settings.sentinel_needs_login(is_secure) || client.is_stranger();
         client.access.discovery =
             Some(if needs_login { Discovery::ForUsers } else { Discovery::ForAnyone });
         Self { node: node.clone(), client }

@@ -102,7 +102,7 @@ impl Settings {
     }
 
     /// A secure cluster shows its members only after a login at every other port. Without TLS it shows
-    /// them to anyone, even if the port for data has a password.
+    /// them to every caller that it admits, even if the port for data has a password.
     pub(super) fn sentinel_needs_login(&self, is_secure: bool) -> bool {
         self.sentinel_needs_login.unwrap_or(is_secure || self.sentinel_password_file.is_some())
     }
@@ -120,6 +120,10 @@ impl Settings {
             self.allow_plain_passwords,
             self.password_file.as_deref(),
         )
+    }
+
+    pub(super) fn has_password(&self) -> bool {
+        self.password_file.is_some()
     }
 
     pub(super) fn max_connections(&self) -> u32 {

@@ -1,7 +1,8 @@
 //! A file that exists while authentication is enabled.
 //!
 //! A node that restarts without a majority has loaded its keys, but may not have applied
-//! `auth enable` yet. The file keeps the keys closed to anonymous callers until the node knows.
+//! `auth enable` yet. The file keeps the keys closed to anonymous callers until the node knows, and
+//! the peer port closed to strangers.
 
 use std::path::Path;
 
@@ -17,6 +18,7 @@ pub fn remember_authentication(http: &HttpServer, dir: &Path) -> impl Future<Out
     if exists {
         security.presume_authentication();
     }
+    security.plain_access().protect("etcd", exists);
     async move {
         let Some(mut rights) = security.gate().map(|gate| gate.rights()) else { return };
         let is_enabled = |rights: &Rights| rights.enforced_since().is_some();
@@ -27,6 +29,7 @@ pub fn remember_authentication(http: &HttpServer, dir: &Path) -> impl Future<Out
                 return;
             }
             exists = !exists;
+            security.plain_access().protect("etcd", exists);
             let changed = match exists {
                 true => synod_io::file::write_durably(&path, b""),
                 false => std::fs::remove_file(&path),

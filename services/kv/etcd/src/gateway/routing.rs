@@ -61,11 +61,8 @@ impl SharedRoutes for Routes {
 
         let head_bytes: usize = request.headers().values().map(HeaderValue::len).sum();
         let charge = connection.buffers.charge(CALL_BYTES + head_bytes);
-        let peer = Peer {
-            origin: api.http.security().speaking("etcd", connection.origin.clone()),
-            buffers: connection.buffers.clone(),
-            is_reserved: connection.is_reserved,
-        };
+        let origin = api.http.security().speaking("etcd", connection.origin.clone());
+        let peer = Peer::new(&api.http, origin, connection.buffers.clone(), connection.is_reserved);
         let header = |name: &str| request.headers().get(name).map(HeaderValue::as_bytes);
         let call = Call::new(api, Arc::new(peer), header);
         Box::pin(async move {

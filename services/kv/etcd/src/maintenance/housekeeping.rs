@@ -1,6 +1,7 @@
 //! The background work that the node's options ask for.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use synod_kv_core::mvcc::{Alarm, Configure, Write};
@@ -17,12 +18,13 @@ const REVISIONS_INTERVAL: Duration = Duration::from_secs(300);
 const STEPS_PER_PERIOD: u32 = 10;
 
 /// Never returns.
-pub(crate) async fn run(api: &Api) {
+pub(crate) async fn run(api: &Arc<Api>) {
     tokio::join!(
         adoption::run(api),
         cluster::publish(api),
         cluster::joining::admit(api),
-        auth::warn_of_open_ports(api),
+        cluster::hosts::follow(api),
+        auth::warn_of_shared_authority(api),
         enforce_quota(api),
         compact(api),
         std::future::pending::<()>()

@@ -141,6 +141,9 @@ pub(super) fn node(
         engine,
         services: Services::default().with(&["zookeeper".into()]),
         join,
+        insecure: false,
+        local_users: Vec::new(),
+        trusted_hosts: Vec::new(),
         listen: Listen {
             client: at(own.election_port),
             peer: at(own.quorum_port),
