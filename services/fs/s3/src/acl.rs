@@ -15,9 +15,6 @@ const ALL_USERS: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
 /// The same group, in the report of a right that only the bucket's policy gives. `s3cmd mv` writes the
 /// reported ACL to its target. With [`ALL_USERS`], an object would stay public outside its prefix.
 const BY_POLICY: &str = "http://acs.amazonaws.com/groups/global/AllUsers#bucket-policy";
-/// Accompanies a grant to [`ALL_USERS`] that an object has only from its bucket's ACL. Both are
-/// needed: `s3cmd setacl --acl-private` does nothing unless it finds the usual grant to remove.
-const BY_BUCKET: &str = "http://acs.amazonaws.com/groups/global/AllUsers#bucket-acl";
 
 pub(crate) fn named(name: &str) -> S3Result<Acl> {
     match name {
@@ -34,8 +31,8 @@ pub(crate) fn attributes(acl: Option<Acl>) -> Attributes {
     Attributes::from_iter(acl.map(|acl| (ACL.into(), acl.name().into())))
 }
 
-/// The attributes that a copy takes from its source, unless its request has an ACL. Without them, the
-/// copy of a private object would be as public as its bucket. A public ACL is never copied, as at Amazon.
+/// The attributes that a copy takes from its source, unless its request has an ACL. A public ACL is
+/// never copied, as at Amazon.
 pub(crate) fn inherited(source: &Attributes) -> Attributes {
     attributes(Acl::of(source).filter(|acl| *acl == Acl::Private))
 }
@@ -48,11 +45,10 @@ pub(crate) fn audit(call: &Call, key: &Key, acl: Acl) {
     }
 }
 
-/// The ACL that a request sets: by its name, or by grants that amount to one. `None` for the grants
-/// of an object that follows its bucket.
-fn requested(name: Option<&str>, policy: Option<AccessControlPolicy>) -> S3Result<Option<Acl>> {
+/// The ACL that a request sets: by its name, or by grants that amount to one.
+fn requested(name: Option<&str>, policy: Option<AccessControlPolicy>) -> S3Result<Acl> {
     let AccessControlPolicy { grants, owner } = match (name, policy) {
-        (Some(name), None) => return named(name).map(Some),
+        (Some(name), None) => return named(name),
         (None, Some(policy)) => policy,
         _ => {
             return Err(s3_error!(
@@ -64,23 +60,21 @@ fn requested(name: Option<&str>, policy: Option<AccessControlPolicy>) -> S3Resul
     let owner = owner.and_then(|owner| owner.id);
     let mut reads = false;
     let mut writes = false;
-    let mut follows_bucket = false;
     for Grant { grantee, permission } in grants.unwrap_or_default() {
         let (id, group) = grantee.map_or((None, None), |grantee| (grantee.id, grantee.uri));
         match (group.as_deref(), permission.as_ref().map(Permission::as_str)) {
             (None, Some(Permission::FULL_CONTROL)) if id.is_some() && id == owner => {}
             (Some(ALL_USERS), Some(Permission::READ)) => reads = true,
             (Some(ALL_USERS), Some(Permission::WRITE)) => writes = true,
-            (Some(BY_BUCKET), Some(Permission::READ)) => follows_bucket = true,
             // This describes the policy, which an ACL cannot change.
             (Some(BY_POLICY), _) => {}
             _ => return Err(unsupported("a grant to another user")),
         }
     }
     match (reads, writes) {
-        (false, false) => Ok(Some(Acl::Private)),
-        (true, false) => Ok((!follows_bucket).then_some(Acl::Public)),
-        (true, true) => Ok(Some(Acl::Writable)),
+        (false, false) => Ok(Acl::Private),
+        (true, false) => Ok(Acl::Public),
+        (true, true) => Ok(Acl::Writable),
         (false, true) => Err(unsupported("a grant to write without one to read")),
     }
 }
@@ -142,8 +136,7 @@ impl Gateway {
         let bucket = self.bucket(&input.bucket)?;
         call.requester.may_configure(&bucket)?;
         let name = input.acl.as_ref().map(dto::BucketCannedACL::as_str);
-        let acl = requested(name, input.access_control_policy)?;
-        let name = acl.ok_or_else(|| unsupported("the grant #bucket-acl on a bucket"))?.name();
+        let name = requested(name, input.access_control_policy)?.name();
 
         call.audit(format_args!("give the bucket {:?} the ACL {name}", bucket.as_str()));
         self.configure(call, &input.bucket, ACL, Some(name.into())).await?;
@@ -163,10 +156,8 @@ impl Gateway {
         let object = object.ok_or_else(no_key)?;
 
         let own = Acl::of(&object.attributes);
-        let readers = match Grants::of(&key.bucket, &bucket).decide(Action::Get, &key.name, own) {
-            Some(Ground::Acl) if own.is_none() => &[ALL_USERS, BY_BUCKET],
-            ground => groups(ground),
-        };
+        let grants = Grants::of(&key.bucket, &bucket);
+        let readers = groups(grants.decide(Action::Get, &key.name, own));
         // Amazon also reports this grant, which has no meaning on an object.
         let writers = groups((own == Some(Acl::Writable)).then_some(Ground::Acl));
         let name = &object.summary.owner;
@@ -187,13 +178,8 @@ impl Gateway {
         let name = input.acl.as_ref().map(dto::ObjectCannedACL::as_str);
         let acl = requested(name, input.access_control_policy)?;
 
-        if let Some(acl) = acl {
-            audit(&call, &key, acl);
-        } else {
-            let path = format!("{}/{}", key.bucket.as_str(), key.name);
-            call.audit(format_args!("let the object {path:?} follow the ACL of its bucket"));
-        }
-        let value = acl.map(|acl| acl.name().into());
+        audit(&call, &key, acl);
+        let value = Some(acl.name().into());
         self.perform(ObjectOp::SetAttribute(key, ACL.into(), value)).await?;
         Ok(dto::PutObjectAclOutput::default())
     }

@@ -213,7 +213,10 @@ impl Gateway {
         let is_public = || {
             found.as_ref().is_ok_and(|(bucket, object)| {
                 let own = object.as_ref().and_then(|object| Acl::of(&object.attributes));
-                Grants::of(&key.bucket, bucket).decide(Action::Get, &key.name, own).is_some()
+                let grants = Grants::of(&key.bucket, bucket);
+                let allows = |action| grants.decide(action, &key.name, own).is_some();
+                // As at Amazon, a requester who may list a key also learns that it is missing.
+                allows(Action::Get) || object.is_none() && allows(Action::List)
             })
         };
         if !has_right && !is_public() {

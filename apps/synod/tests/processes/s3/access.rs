@@ -104,21 +104,25 @@ async fn a_key_has_the_rights_of_its_user_and_is_no_login() {
 async fn anyone_gets_only_what_a_bucket_allows() {
     let (_cluster, s3) = start(1, "").await;
     let anyone = S3 { keys: None, ..s3.clone() };
-    s3.send("PUT /box/page <script></script>", &[("content-type", "text/html")]).await;
+    let headers = [("content-type", "text/html"), ("x-amz-acl", "public-read")];
+    s3.send("PUT /box/page <script></script>", &headers).await;
+    s3.done("PUT /box/plain x").await;
     s3.send("PUT /box/hidden x", &[("x-amz-acl", "private")]).await;
     for (acl, expected) in [
         ("private", [403, 403, 403]),
-        ("public-read", [200, 200, 403]),
-        ("public-read-write", [200, 200, 200]),
+        ("public-read", [404, 200, 403]),
+        ("public-read-write", [404, 200, 200]),
     ] {
         assert_eq!(s3.send("PUT /box?acl=", &[("x-amz-acl", acl)]).await.status, 200);
         for (request, status) in
-            ["GET /box/page", "GET /box", "PUT /box/new x"].into_iter().zip(expected)
+            ["GET /box/missing", "GET /box", "PUT /box/new x"].into_iter().zip(expected)
         {
             assert_eq!(anyone.send(request, &[]).await.status, status, "{acl}: {request}");
         }
-        for request in ["GET /box/hidden", "GET /", "DELETE /box", "DELETE /box?cors=", "PUT /more"]
-        {
+        // A bucket's ACL publishes no object.
+        let objects = ["GET /box/plain", "HEAD /box/plain", "GET /box/hidden"];
+        let others = ["GET /", "DELETE /box", "DELETE /box?cors=", "PUT /more"];
+        for request in objects.into_iter().chain(others) {
             assert_eq!(anyone.send(request, &[]).await.status, 403, "{acl}: {request}");
         }
     }
@@ -234,27 +238,6 @@ async fn a_policy_opens_one_action_on_its_keys_and_is_logged_and_listed() {
         let is_logged =
             || std::fs::read_to_string(cluster.path("node1.log")).unwrap().contains(line);
         until(line, async || is_logged().then_some(())).await;
-    }
-}
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
-async fn a_reported_acl_does_not_carry_the_access_of_its_bucket() {
-    let (_cluster, s3) = start(1, "").await;
-    let anyone = S3 { keys: None, ..s3.clone() };
-    assert_eq!(s3.send("PUT /open", &[("x-amz-acl", "public-read")]).await.status, 200);
-    for request in ["PUT /open/k x", "PUT /box/k x"] {
-        s3.done(request).await;
-    }
-
-    // `s3cmd cp` writes the source's ACL to the copy, and `s3cmd setacl` removes the usual grant.
-    let reported = s3.done("GET /open/k?acl=").await.body;
-    let revoked = reported.replace("AllUsers<", "AllUsers#bucket-acl<");
-    for (target, acl, status) in
-        [("box/k", &reported, 403), ("open/k", &revoked, 403), ("open/k", &reported, 200)]
-    {
-        s3.done(&format!("PUT /{target}?acl= {acl}")).await;
-        assert_eq!(anyone.send(&format!("GET /{target}"), &[]).await.status, status, "{acl}");
     }
 }
 

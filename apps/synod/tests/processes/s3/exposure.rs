@@ -12,8 +12,7 @@ async fn send(site: &Site, request: &str, acl: &str) {
 #[ignore = "ci: starts real processes"]
 async fn a_large_file_is_not_public_before_its_last_piece_is_restored() {
     let site = Site::start("").await;
-    send(&site, "PUT /box?acl=", "public-read").await;
-    site.s3.done(&format!("PUT /box/large {}", "x".repeat(5 << 20))).await;
+    send(&site, &format!("PUT /box/large {}", "x".repeat(5 << 20)), "public-read").await;
     site.done("synod backup saved; synod fs rm /buckets/box/large");
     site.done("synod fs quota /buckets/box --bytes 4500KiB");
 
@@ -33,7 +32,7 @@ async fn a_full_restore_keeps_private_what_has_been_made_private() {
     for request in ["PUT /box?acl=", "PUT /emptied", "PUT /gone", "PUT /box/logo 1"] {
         send(&site, request, "public-read").await;
     }
-    for key in ["box/old", "emptied/old", "gone/old", "gone/old.sig"] {
+    for key in ["box/old", "emptied/old", "gone/old"] {
         site.s3.done(&format!("PUT /{key} 1")).await;
     }
     send(&site, "PUT /gone/old?acl=", "private").await;
@@ -47,7 +46,9 @@ async fn a_full_restore_keeps_private_what_has_been_made_private() {
         assert!(!site.is_public(key).await, "{key}");
         assert_eq!(site.s3.done(&format!("GET /{key}")).await.body, "1");
     }
-    assert!(site.is_public("gone/old.sig").await);
+    for (bucket, is_listed) in [("box", false), ("emptied", false), ("gone", true)] {
+        assert_eq!(site.is_public(bucket).await, is_listed, "{bucket}");
+    }
     assert_eq!(code, Some(4), "{output}");
     for text in ["/box\"", "/emptied\"", "/box/logo\"", "put-bucket-acl", "put-object-acl"] {
         assert!(output.contains(text), "{text}: {output}");
@@ -64,17 +65,14 @@ async fn programs_replace_a_private_object_through_a_mount_without_publishing_it
     let _mount = Mount::start(&site.cluster, "mount", &[]);
     send(&site, "PUT /box?acl=", "public-read").await;
     send(&site, "PUT /box/key 1", "private").await;
-    for (line, key, is_public) in [
-        ("echo 2 >key.tmp", "key.tmp", false),
-        ("mv key.tmp key", "key", false),
-        ("(umask 077; echo 3 >sedAb12Cd); chmod 644 sedAb12Cd", "sedAb12Cd", false),
-        ("mv key key~; echo 4 >key; rm key~", "key", false),
-        ("sed -i s/4/5/ key", "key", false),
-        ("echo 1 >page", "page", true),
-        ("sed -i s/1/2/ page", "page", true),
-        ("cp -p page page.html", "page.html", true),
+    // `rsync --delay-updates` writes into a folder of its own.
+    for (line, key) in [
+        ("echo 2 >key.tmp", "key.tmp"),
+        ("mv key.tmp key", "key"),
+        ("mkdir .~tmp~; echo 3 >.~tmp~/key", ".~tmp~/key"),
+        ("sed -i s/2/4/ key", "key"),
     ] {
         site.done(&format!("cd mount/buckets/box; {line}; sync {key}"));
-        assert_eq!(site.is_public(&format!("box/{key}")).await, is_public, "{line}");
+        assert!(!site.is_public(&format!("box/{key}")).await, "{line}");
     }
 }

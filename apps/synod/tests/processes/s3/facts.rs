@@ -10,6 +10,7 @@ use synod_fs_client::objects::{ACL, Key, Object, ObjectAnswer, ObjectQuery};
 use synod_fs_client::{Client, Options, Path};
 use synod_io::clock::now_ms;
 
+use super::access::{await_policies, policy};
 use super::{Response, S3, elements, start};
 use crate::cluster::{Cluster, run, until};
 use crate::fs::mount::{Mount, runs_here};
@@ -225,11 +226,14 @@ async fn check(site: &Site, rows: &[Row]) {
             assert_eq!(site.write(bucket, name, way).await, Ok(()), "{bucket}/{name}");
 
             let key = format!("{name}/{}", if name == "job" { "mr-out-0" } else { "f" });
-            let Object { summary, opened, .. } = site.object(bucket, &key).await;
+            let Object { summary, opened, attributes, .. } = site.object(bucket, &key).await;
             assert!((began_ms..=now_ms()).contains(&summary.stored_ms), "{bucket}/{key}");
             let owner = if owner == "-" { user.trim() } else { owner };
             assert_eq!((&*summary.owner, opened.stat.mode), (owner, mode), "{bucket}/{key}");
-            let is_public = keeps == if bucket == "open" { Keeps::Neither } else { Keeps::Both };
+            let is_public = bucket == "closed" && keeps == Keeps::Both;
+            if bucket == "open" {
+                assert_eq!(attributes.contains_key(ACL), keeps != Keeps::Neither, "{bucket}/{key}");
+            }
             assert_eq!(
                 site.is_public(&format!("{bucket}/{key}")).await,
                 is_public,
@@ -298,7 +302,7 @@ async fn a_rule_spares_folders_and_the_duplicates_of_its_bucket() {
     };
     for bucket in ["snapshot", "restored"] {
         assert_eq!(site.s3.send(&format!("GET /{bucket}?lifecycle="), &[]).await.status, 404);
-        assert!(!site.is_public(&format!("{bucket}/prefix/f")).await);
+        assert!(!site.is_public(bucket).await);
         for key in ["folder/f", "prefix/f"] {
             site.s3.done(&format!("DELETE /{bucket}/{key}")).await;
         }
@@ -317,24 +321,6 @@ async fn a_rule_spares_folders_and_the_duplicates_of_its_bucket() {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn a_restore_that_fails_halfway_has_not_published_a_private_object() {
-    let site = Site::start("").await;
-    let private = format!("PUT /box/large {}", "x".repeat(5 << 20));
-    for (request, acl) in [("PUT /box?acl=", "public-read"), (&*private, "private")] {
-        assert_eq!(site.s3.send(request, &[("x-amz-acl", acl)]).await.status, 200);
-    }
-    site.done("synod backup saved; synod fs rm /buckets/box/large");
-    site.done("synod fs quota /buckets/box --bytes 4500KiB");
-
-    let (code, output) =
-        site.shell("synod restore saved --into cluster.toml --only /buckets/box/large");
-    assert!(code != Some(0) && output.contains("quota"), "{output}");
-    assert!(site.object("box", "large").await.summary.size > 0);
-    assert!(!site.is_public("box/large").await);
-}
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
 async fn a_restore_does_not_publish_a_bucket_in_use_again() {
     let site = Site::start("").await;
     let set_acl = async |acl| site.s3.send("PUT /box?acl=", &[("x-amz-acl", acl)]).await.status;
@@ -348,16 +334,17 @@ async fn a_restore_does_not_publish_a_bucket_in_use_again() {
         site.s3.done(request).await;
     }
     let (code, output) = site.shell(restore);
-    assert!(!site.is_public("box/new").await);
+    assert!(!site.is_public("box").await);
     assert!(code == Some(4) && output.contains("policy and rules are left out"), "{output}");
     assert_eq!(site.s3.done("GET /box/old").await.body, "1");
 }
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn the_unfinished_replacement_of_a_private_object_is_not_public() {
+async fn an_unfinished_file_is_not_public_under_a_policy() {
     let site = Site::start("").await;
-    assert_eq!(site.s3.send("PUT /box?acl=", &[("x-amz-acl", "public-read")]).await.status, 200);
+    await_policies(&site.s3).await;
+    site.s3.done(&format!("PUT /box?policy= {}", policy("s3:GetObject", "box/d/.*"))).await;
     site.plant("/buckets/box/d/f", "private").await;
     let mut put = site.cluster.command(&["fs", "put", "--force", "-", "/buckets/box/d/f"]);
     let mut put = put.stdin(Stdio::piped()).spawn().unwrap();

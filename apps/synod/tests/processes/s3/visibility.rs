@@ -1,5 +1,5 @@
 //! Random calls to a real node. After each, an object must be readable without a login exactly if a
-//! call has asked for that: on the object, on its prefix or on its bucket.
+//! call has asked for that: on the object or on its prefix. A bucket's ACL allows only listing.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ struct Asked {
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Bug {
     CreateSetsAcl,
-    CopyForgetsPrivate,
+    CopyPublishes,
 }
 
 struct Run {
@@ -134,14 +134,12 @@ impl Run {
                 let source = self.buckets[from].objects.get(name).copied();
                 new = source.map(|_| acl.or(kept(source)).or(kept(old))).or(old);
 
-                let forgets = self.bug == Some(Bug::CopyForgetsPrivate)
-                    && self.buckets[bucket].is_public
-                    && kept(source).is_some();
+                let publishes = self.bug == Some(Bug::CopyPublishes) && kept(source).is_some();
                 let headers = [
                     ("x-amz-copy-source", &*format!("/{from}/{name}")),
                     ("x-amz-metadata-directive", "REPLACE"),
                 ];
-                let acl = acl.or(forgets.then_some("public-read"));
+                let acl = acl.or(publishes.then_some("public-read"));
                 if source.is_some() && self.random.below(2) == 0 {
                     self.upload(&target, acl, &headers[..1]).await;
                 } else {
@@ -159,12 +157,11 @@ impl Run {
                 self.send(&format!("PUT {target}?tagging= {tags}"), acl, &[]).await;
                 new = old;
             }
-            // `s3cmd modify` writes back the reported ACL, which must not keep the bucket's access.
+            // `s3cmd modify` writes back the reported ACL, which must not keep the policy's access.
             9 | 10 if old.is_some() => {
                 let reported = self.s3.done(&format!("GET {target}?acl=")).await.body;
                 self.send(&format!("PUT {target}?acl= {reported}"), None, &[]).await;
-                let closed = (!self.buckets[bucket].is_public).then_some("private");
-                new = old.map(|own| own.or(closed));
+                new = old.map(|own| own.or(Some("private")));
             }
             _ => {
                 self.send(&format!("DELETE {target}"), None, &[]).await;
@@ -196,7 +193,7 @@ impl Run {
         let Some(asked) = self.buckets.get(bucket) else { return Ok(()) };
         let mut expected = vec![(format!("/{bucket}"), asked.is_public)];
         expected.extend(asked.objects.iter().map(|(key, acl)| {
-            let by_acl = acl.map_or(asked.is_public, |acl| acl == "public-read");
+            let by_acl = *acl == Some("public-read");
             let by_policy = asked.prefix.is_some_and(|prefix| key.starts_with(prefix));
             (format!("/{bucket}/{key}"), by_acl || by_policy)
         }));
@@ -249,7 +246,7 @@ async fn only_a_call_that_asks_for_it_makes_an_object_public() {
     super::access::await_policies(&s3).await;
     // One seed does not reach every case, so only the long run injects the bugs.
     let (seeds, mut uncaught) = match std::env::var_os("SYNOD_TEST_ALL_SEEDS") {
-        Some(_) => (30, vec![Bug::CreateSetsAcl, Bug::CopyForgetsPrivate]),
+        Some(_) => (30, vec![Bug::CreateSetsAcl, Bug::CopyPublishes]),
         None => (1, Vec::new()),
     };
     for seed in 0..seeds {

@@ -10,7 +10,7 @@ use synod_fs_chunks::Rules;
 use super::{ACL, PREFIX, TAGS};
 use crate::{InodeId, Namespace};
 
-/// The value of [`ACL`] that keeps an object private in a public bucket.
+/// The value of [`ACL`] that a private object passes on to its replacement.
 pub(super) const PRIVATE: &[u8] = b"private";
 /// The value of [`ACL`] on a file that may become a private object. It grants nothing, like `private`,
 /// but does not pass to a replacement, and a rename can end it.

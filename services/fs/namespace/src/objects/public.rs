@@ -24,9 +24,9 @@ pub const UNFINISHED_PREFIX: &str = ".put-";
 /// The value of the attribute [`ACL`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Acl {
-    /// Grants nothing. On an object, it also overrides the bucket's ACL.
+    /// Grants nothing.
     Private,
-    /// Anyone may read the object, or list and read the bucket.
+    /// Anyone may read the object, or list the bucket.
     Public,
     /// Like `Public`. On a bucket, anyone may also put and delete objects.
     Writable,
@@ -120,7 +120,7 @@ impl BucketPolicy {
 /// The setting that allows a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ground {
-    /// The ACL of the object or of its bucket.
+    /// The object's ACL for reading it, and the bucket's for anything else.
     Acl,
     /// The bucket's policy.
     Policy,
@@ -148,15 +148,18 @@ impl Grants {
     /// the ACL of the object that has the key, if both exist.
     #[must_use]
     pub fn decide(&self, action: Action, name: &str, own: Option<Acl>) -> Option<Ground> {
-        // Such a file may be about to replace a private object, whose ACL it gets only then.
-        if action == Action::Get && own.is_none() && is_unfinished(name) {
-            return None;
+        // As at Amazon, only an object's own ACL allows reading it. All else is a right to the bucket.
+        let is_granted = match action {
+            Action::Get => own.is_some_and(|acl| acl != Acl::Private),
+            _ => actions_of(self.acl).contains(&action),
+        };
+        if is_granted {
+            return Some(Ground::Acl);
         }
 
-        // An object's ACL decides only on reading it. As at Amazon, writing is a right to the bucket.
-        let acl = own.filter(|_| action == Action::Get).unwrap_or(self.acl);
-        if actions_of(acl).contains(&action) {
-            return Some(Ground::Acl);
+        // Such a file may be about to get a key that the policy does not cover.
+        if action == Action::Get && is_unfinished(name) {
+            return None;
         }
 
         // As at Amazon, `private` is no denial to a policy. Some clients send it with every upload.
@@ -187,12 +190,13 @@ fn is_unfinished(key: &str) -> bool {
     digits.is_some_and(|text| text.len() == 24 && text.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
+/// The actions that the ACL of a bucket allows.
 fn actions_of(acl: Acl) -> &'static [Action] {
-    use Action::{Abort, Delete, Get, List, Locate, Publish, Put};
+    use Action::{Abort, Delete, List, Locate, Publish, Put};
     match acl {
         Acl::Private => &[],
-        Acl::Public => &[Get, List, Locate],
-        Acl::Writable => &[Get, List, Locate, Put, Delete, Abort, Publish],
+        Acl::Public => &[List, Locate],
+        Acl::Writable => &[List, Locate, Put, Delete, Abort, Publish],
     }
 }
 

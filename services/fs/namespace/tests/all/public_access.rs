@@ -19,19 +19,19 @@ fn grants(at: &str, acl: Option<&'static str>, patterns: &[(&str, Action)]) -> G
 }
 
 #[test]
-fn acls_decide_as_in_the_first_release_with_s3() {
+fn only_its_own_acl_makes_an_object_readable() {
     // The columns are the ACLs of the object: none, private, public-read, public-read-write.
     let owns = [None, Some(Acl::Private), Some(Acl::Public), Some(Acl::Writable)];
-    for (acl, reads, lists, writes) in [
-        (None, [false, false, true, true], false, false),
-        (Some("private"), [false, false, true, true], false, false),
-        (Some("Public-Read"), [false, false, true, true], false, false),
-        (Some("public-read"), [true, false, true, true], true, false),
-        (Some("public-read-write"), [true, false, true, true], true, true),
+    for (acl, lists, writes) in [
+        (None, false, false),
+        (Some("private"), false, false),
+        (Some("Public-Read"), false, false),
+        (Some("public-read"), true, false),
+        (Some("public-read-write"), true, true),
     ] {
         let grants = grants("/buckets/box", acl, &[]);
         let allows = |action| owns.map(|own| grants.decide(action, "k", own).is_some());
-        assert_eq!(allows(Get), reads, "{acl:?}");
+        assert_eq!(allows(Get), [false, false, true, true], "{acl:?}");
         assert_eq!(allows(List), [lists; 4], "{acl:?}");
         assert_eq!([Put, Delete, Abort, Publish].map(allows), [[writes; 4]; 4], "{acl:?}");
         assert_eq!([ListParts, ListUploads].map(allows), [[false; 4]; 2], "{acl:?}");

@@ -31,7 +31,7 @@ const MAX_STATUS_BYTES: usize = 1 << 20;
 enum Replaced {
     /// The file is missing, unfinished or public, so the saved ACL applies.
     Open,
-    /// The file has no ACL, and follows its bucket.
+    /// The file has no ACL.
     Unset,
     /// The file has this ACL, which grants nothing.
     Private(Bytes),
