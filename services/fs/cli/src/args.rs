@@ -326,7 +326,7 @@ pub(crate) struct UndeleteArgs {
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct CopyArgs {
-    /// Copy a folder, with modes, times and symbolic links
+    /// Copy a folder, with times and symbolic links
     #[arg(long, short, short_alias = 'R')]
     pub(crate) recursive: bool,
     /// Replace existing files

@@ -10,7 +10,7 @@ use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, symlink};
 use std::path::PathBuf;
 
 use indicatif::ProgressBar;
@@ -18,10 +18,12 @@ use synod_cli::exit::{Failure, Result};
 use synod_cli::note;
 use synod_fs_client::inode::Kind;
 use synod_fs_client::{Client, Error, LossDetector, Path, Refusal, SNAPSHOTS};
+use synod_io::mode::take_over;
+use synod_io::socket::own_uid;
+use tempfile::NamedTempFile;
 
 use crate::About;
 use crate::args::CopyArgs;
-use crate::attributes::Attributes;
 use crate::entry::{self, in_words};
 use crate::pattern::{expand, for_each};
 use crate::plan::{
@@ -29,9 +31,12 @@ use crate::plan::{
 };
 use crate::show::{done, one_line};
 use crate::stream::{blocking, cat};
+use crate::times::Times;
 
 /// Maximum number of files in the final error. Every file is also named when it fails.
 const MAX_NAMED: usize = 20;
+/// On a directory, this bit grants no rights, but chooses the group of new entries.
+const SET_GROUP_ID: u32 = 0o2000;
 
 pub(crate) async fn get(
     client: &Client,
@@ -76,7 +81,10 @@ pub(crate) async fn get(
         make_symlink(item).about(item.local.display())?;
     }
     // A directory's new mode may deny access to its subdirectories.
-    plan.directories.iter().rev().for_each(|item| keep_attributes(item, &item.local));
+    for item in plan.directories.iter().rev().filter(|item| item.times.is_some()) {
+        keep_times(item, &item.local);
+        warn(item, set_directory_mode(item, 0));
+    }
     summary["local"] = to.to_string_lossy().into();
     let mut failed = failed.into_inner();
     failed.sort_by(|a, b| a.0.cmp(&b.0));
@@ -94,9 +102,28 @@ pub(crate) async fn get(
 
 /// Makes a directory that its owner can fill, and that others can see no more of than the original.
 fn make_directory(item: &Item) -> io::Result<()> {
+    // The folder that the user has named keeps its mode.
+    if item.times.is_none() {
+        return Ok(());
+    }
+    if item.local.is_dir() {
+        // The directory may be all that protects the files, so it closes before they arrive.
+        warn(item, set_directory_mode(item, 0o700));
+        return Ok(());
+    }
     item.local.parent().map(fs::create_dir_all).transpose()?;
-    let mode = item.attributes.map_or(0o777, |attributes| attributes.mode | 0o700);
-    DirBuilder::new().recursive(true).mode(mode.into()).create(&item.local)
+    DirBuilder::new().recursive(true).mode(item.mode_of_copy(None) | 0o700).create(&item.local)
+}
+
+/// Narrows the mode of an existing directory to that of its source, but gives it the rights `added`.
+fn set_directory_mode(item: &Item, added: u32) -> io::Result<()> {
+    let present = fs::metadata(&item.local)?.mode() & 0o7777;
+    let mode = item.mode_of_copy(Some(present)) | present & SET_GROUP_ID | added;
+    // Only the owner may set the mode, even to the same value.
+    if mode == present {
+        return Ok(());
+    }
+    fs::set_permissions(&item.local, Permissions::from_mode(mode))
 }
 
 fn make_symlink(item: &Item) -> io::Result<()> {
@@ -104,20 +131,40 @@ fn make_symlink(item: &Item) -> io::Result<()> {
     let draft = tempfile::Builder::new().make_in(local.parent().unwrap_or(local), |name| {
         symlink(OsStr::from_bytes(target), name)
     })?;
-    keep_attributes(item, draft.path());
+    keep_times(item, draft.path());
     Ok(draft.into_temp_path().persist(local)?)
 }
 
-/// Sets the mode and times of `copy`. Some local file systems have none, so a failure is only a warning.
-fn keep_attributes(item: &Item, copy: &std::path::Path) {
-    let Some(attributes) = item.attributes else { return };
-    let result = match item.kind {
-        Kind::Symlink(_) => attributes.set_times_locally(copy),
-        _ => attributes.set_locally(copy),
-    };
+fn keep_times(item: &Item, copy: &std::path::Path) {
+    if let Some(times) = item.times {
+        warn(item, times.set_locally(copy));
+    }
+}
+
+/// Some local file systems have no modes or times, so a failure to set them is only a warning.
+fn warn(item: &Item, result: io::Result<()>) {
     if let Err(error) = result {
         note!("{}: cannot set the mode and times: {error}", one_line(item.local.display()));
     }
+}
+
+/// Creates the file that gets the name of `item` later. It has its final owner and mode before any
+/// byte is written.
+fn create_draft(item: &Item) -> io::Result<NamedTempFile> {
+    let folder = item.local.parent().unwrap_or(&item.local);
+    let create = |mode| {
+        tempfile::Builder::new().permissions(Permissions::from_mode(mode)).tempfile_in(folder)
+    };
+    let Ok(old) = item.local.symlink_metadata() else { return create(item.mode_of_copy(None)) };
+    let mode = item.mode_of_copy(Some(old.mode()));
+
+    // In a folder like /tmp, any user could create the name first, and so get a private file.
+    if old.uid() != own_uid() && fs::metadata(folder.join("."))?.mode() & 0o002 != 0 {
+        return create(mode & item.mode_of_copy(None));
+    }
+    let draft = create(mode & 0o600)?;
+    warn(item, take_over(draft.as_file(), old.uid(), old.gid(), mode));
+    Ok(draft)
 }
 
 /// Copies one file. The outer error is local, and the inner one is the file system's.
@@ -127,7 +174,7 @@ async fn download(
     item: &Item,
     progress: &ProgressBar,
 ) -> io::Result<std::result::Result<(), Error>> {
-    let Item { local, path, attributes, .. } = item;
+    let Item { local, path, .. } = item;
     let open = async {
         let file = client.open(path).await?.pinned(u64::MAX).await;
         detector.check(&file, 0..u64::MAX).await.map(|()| file.reader(0..u64::MAX))
@@ -137,15 +184,12 @@ async fn download(
         Err(error) => return Ok(Err(error)),
     };
     // The draft's name stays in this task, so that an interruption removes the file at once.
-    let (mut file, draft) = tempfile::Builder::new()
-        .permissions(Permissions::from_mode(attributes.map_or(0o666, |kept| kept.mode).into()))
-        .tempfile_in(local.parent().unwrap_or(local))?
-        .into_parts();
+    let (mut file, draft) = create_draft(item)?.into_parts();
     loop {
         let piece = match reader.next().await {
             Ok(Some(piece)) => piece,
             Ok(None) => {
-                keep_attributes(item, &draft);
+                keep_times(item, &draft);
                 return Ok(Ok(draft.persist(local)?));
             }
             Err(error) => return Ok(Err(error)),
@@ -186,8 +230,10 @@ async fn plan(
     while let Some((local, path, entry)) = stack.pop() {
         // The root is copied into the folder that the user has named, which keeps its attributes.
         let is_named_folder = local == to && to.is_dir();
-        let attributes = (flags.recursive && !is_named_folder).then(|| Attributes::from(&entry));
-        let item = Item { local, path, bytes: entry.status.length(), kind: entry.kind, attributes };
+        let times = (flags.recursive && !is_named_folder).then(|| Times::from(&entry));
+        let mode = entry.mode.into();
+        let item =
+            Item { local, path, bytes: entry.status.length(), kind: entry.kind, mode, times };
         if !is_named_folder {
             check_destination(&item, flags)?;
         }

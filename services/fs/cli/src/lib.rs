@@ -1,14 +1,13 @@
 //! `synod fs`: the commands of the file system.
 //!
 //! `args` defines the arguments. `put` and `get` copy files and folders according to a `plan`,
-//! keep their `attributes`, and `put` can `resume`. `entry` tells links and special files from files.
+//! keep their `times`, and `put` can `resume`. `entry` tells links and special files from files.
 //! `stream` handles standard input and output, `tree` changes names, and `draft` cleans up after a
 //! failure. `list`, `describe`, `space` and `show` print metadata. `pattern` expands wildcards.
 //! `serve` runs a storage node, `disks`, `check` and `release` look after the disks, and `quota` limits directories.
 //! `mount` serves a mount, and `fstab` starts one for mount(8).
 
 mod args;
-mod attributes;
 mod check;
 mod declaration;
 mod describe;
@@ -34,6 +33,7 @@ mod serve;
 mod show;
 mod space;
 mod stream;
+mod times;
 mod tree;
 mod undelete;
 

@@ -9,9 +9,10 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_fs_client::Path;
 use synod_fs_client::inode::Kind;
+use synod_io::mode;
 
-use crate::attributes::Attributes;
 use crate::failure;
+use crate::times::Times;
 
 /// Small files wait for syncs most of the time, so several are copied at once.
 pub(crate) const PARALLEL: usize = 8;
@@ -23,8 +24,22 @@ pub(crate) struct Item {
     pub(crate) kind: Kind,
     /// The length of a file.
     pub(crate) bytes: u64,
-    /// The mode and the times, if the copy keeps them.
-    pub(crate) attributes: Option<Attributes>,
+    /// The mode of the source.
+    pub(crate) mode: u32,
+    /// The times, if the copy is part of a tree and so keeps them.
+    pub(crate) times: Option<Times>,
+}
+
+impl Item {
+    /// The mode of the copy, given that of the file or directory which has its name now.
+    pub(crate) fn mode_of_copy(&self, existing: Option<u32>) -> u32 {
+        match existing {
+            None => mode::of_new(self.mode),
+            Some(existing) if self.times.is_some() => mode::of_merged(self.mode, existing),
+            // As with `cp`, a single file keeps its mode.
+            Some(existing) => existing & 0o777,
+        }
+    }
 }
 
 /// The files and directories that a command copies. Directories precede their subdirectories.

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -22,13 +23,13 @@ use tokio::sync::RwLock;
 use tokio::time::timeout;
 
 use crate::args::CopyArgs;
-use crate::attributes::Attributes;
 use crate::draft::{self, CLEANUP};
 use crate::entry::is_extended;
 use crate::plan::{Item, NEEDS_DIRECTORY, NEEDS_RECURSIVE, PARALLEL, Plan, SAME_NAME, refuse};
 use crate::resume::{self, Existing};
 use crate::show::one_line;
 use crate::stream::{blocking, upload};
+use crate::times::Times;
 use crate::{About, user};
 
 /// The pieces of a lone file that are written at a time. Several files share their syncs anyway.
@@ -74,12 +75,22 @@ pub(crate) async fn put(
         created.insert(parent.clone());
         parent = parent.parent();
     }
+    // `put -r . /existing` adds to a directory that is no copy of the folder.
+    let is_copy = |item: &Item| {
+        marker.is_some() || item.local.file_name().is_some() || !existing.contains(&item.path)
+    };
     let copied = async {
-        for item in plan.directories.iter().filter(|item| !existing.is_directory(&item.path)) {
-            if !existing.contains(&item.path) {
-                created.insert(item.path.clone());
+        for item @ Item { path, times, .. } in &plan.directories {
+            let mode = existing.mode_of_copy(item);
+            if !existing.is_directory(path) {
+                if !existing.contains(path) {
+                    created.insert(path.clone());
+                }
+                make_directory(client, path, mode, marker.as_ref()).await.about(path)?;
+            } else if let Some(times) = times.filter(|_| is_copy(item) && existing.narrows(item)) {
+                // The directory may be all that protects the files, so it closes before they arrive.
+                times.set(client, path, mode).await.about(path)?;
             }
-            make_directory(client, item, marker.as_ref()).await.about(&item.path)?;
         }
         make_symlinks(client, &plan, flags).await?;
         upload_files(client, &plan, &existing, flags, layout).await
@@ -89,11 +100,8 @@ pub(crate) async fn put(
         clean_up(client, &created, marker.as_ref()).await;
     }
     let mut summary = copied?;
-    // `put -r . /existing` adds to a directory that is no copy of the folder.
-    plan.directories.retain(|item| {
-        marker.is_some() || item.local.file_name().is_some() || !existing.contains(&item.path)
-    });
-    finish_directories(client, &plan.directories, marker.as_ref()).await?;
+    plan.directories.retain(is_copy);
+    finish_directories(client, &plan.directories, &existing, marker.as_ref()).await?;
     (summary["path"], summary["skipped"]) = (json!(path), json!(skipped));
     Ok(summary)
 }
@@ -128,12 +136,12 @@ async fn destinations(client: &Client, sources: Vec<PathBuf>, to: &Path) -> Resu
 
 async fn make_directory(
     client: &Client,
-    item: &Item,
+    path: &Path,
+    mode: u16,
     marker: Option<&Path>,
 ) -> std::result::Result<(), Error> {
-    let mode = item.attributes.map_or(0o755, |attributes| attributes.mode);
-    client.change(&item.path, Change::MakeDirectory(Access::new(&user(), mode))).await?;
-    let Some(marker) = marker.filter(|marker| marker.parent() == item.path) else { return Ok(()) };
+    client.change(path, Change::MakeDirectory(Access::new(&user(), mode))).await?;
+    let Some(marker) = marker.filter(|marker| marker.parent() == *path) else { return Ok(()) };
     match client.create(marker, Layout::default()).await {
         Err(Error::Refused(Refusal::Exists)) => Ok(()),
         created => created.map(drop),
@@ -141,9 +149,10 @@ async fn make_directory(
 }
 
 async fn make_symlinks(client: &Client, plan: &Plan, flags: CopyArgs) -> Result<()> {
-    let make_one = async |Item { path, kind, attributes, .. }: &Item| {
+    let make_one = async |Item { path, kind, mode, times, .. }: &Item| {
         let mut make = Make::new(path, kind.clone());
-        make.update = attributes.as_ref().map(Attributes::as_update).unwrap_or_default();
+        make.update = times.as_ref().map(Times::as_update).unwrap_or_default();
+        make.update.mode = Some(*mode as u16);
         (make.update.owner, make.replace) = (Some(Owner { name: user(), id: None }), flags.force);
         client.make(make).await.about(path).map(drop)
     };
@@ -154,10 +163,11 @@ async fn make_symlinks(client: &Client, plan: &Plan, flags: CopyArgs) -> Result<
 async fn finish_directories(
     client: &Client,
     directories: &[Item],
+    existing: &Existing,
     marker: Option<&Path>,
 ) -> Result<()> {
-    let finish = async |Item { path, attributes, .. }: &Item| match attributes {
-        Some(attributes) => attributes.set(client, path).await.about(path),
+    let finish = async |item @ Item { path, times, .. }: &Item| match times {
+        Some(times) => times.set(client, path, existing.mode_of_copy(item)).await.about(path),
         None => Ok(()),
     };
     let Some((first, others)) = directories.split_first() else { return Ok(()) };
@@ -192,8 +202,9 @@ async fn upload_files(
 ) -> Result<Value> {
     let (unfinished, creating) = (RefCell::new(BTreeSet::new()), Arc::new(RwLock::new(())));
     let pieces = if plan.files.len() == 1 { OVERLAPPING_PIECES } else { 1 };
-    let copied = plan.run(async |item @ Item { local, path, attributes, .. }, progress| {
-        if !existing.contains(path) && upload_whole(client, item, layout).await? {
+    let copied = plan.run(async |item @ Item { local, path, times, .. }, progress| {
+        let mode = existing.mode_of_copy(item);
+        if !existing.contains(path) && upload_whole(client, item, mode, layout).await? {
             progress.inc(item.bytes);
             return Ok(());
         }
@@ -203,13 +214,13 @@ async fn upload_files(
         };
         let draft = draft::beside(path).about(path)?;
         unfinished.borrow_mut().insert(draft.clone());
-        let replaced = match flags.force && attributes.is_none() {
+        let replaced = match flags.force && times.is_none() {
             true => replaced_file(client, path).await.about(path)?,
             false => None,
         };
         let access = match &replaced {
             Some(old) => Access::clone(&old.status.access),
-            None => Access::new(&user(), attributes.map_or(0o644, |attributes| attributes.mode)),
+            None => Access::new(&user(), mode),
         };
         // A cancelled creation could take effect after the cleanup, so it always runs to its end.
         let (guard, creator, name) =
@@ -226,8 +237,8 @@ async fn upload_files(
         };
         upload(source, file.writer(0).overlapping(pieces), explain, progress).await?;
         // The time is from before the upload, so the copy of a file that has changed since differs.
-        if let Some(attributes) = attributes {
-            attributes.set(client, &draft).await.about(path)?;
+        if let Some(times) = times {
+            times.set(client, &draft, mode).await.about(path)?;
         }
         if let Some(Stat { status, uid, gid, .. }) = replaced {
             let mut update = Update::default();
@@ -250,11 +261,11 @@ async fn upload_files(
 }
 
 /// Makes a short file together with its contents. Returns `false` if it must be uploaded as usual.
-async fn upload_whole(client: &Client, item: &Item, layout: Layout) -> Result<bool> {
-    let Item { local, path, attributes, bytes, .. } = item;
+async fn upload_whole(client: &Client, item: &Item, mode: u16, layout: Layout) -> Result<bool> {
+    let Item { local, path, times, bytes, .. } = item;
     // In a bucket, a new file that only its owner may read can count as a temporary one, and be
     // withheld from the public. A rename ends that.
-    if attributes.is_some_and(|attributes| attributes.mode & 0o077 == 0) {
+    if mode & 0o077 == 0 {
         return Ok(false);
     }
     // Pipes and devices have the length 0, so only a file that can be read again gets here.
@@ -271,7 +282,8 @@ async fn upload_whole(client: &Client, item: &Item, layout: Layout) -> Result<bo
 
     let mut make = Make::new(path, Kind::File);
     make.layout = layout;
-    make.update = attributes.as_ref().map(Attributes::as_update).unwrap_or_default();
+    make.update = times.as_ref().map(Times::as_update).unwrap_or_default();
+    make.update.mode = Some(mode);
     make.update.owner = Some(Owner { name: user(), id: None });
     match client.perform_staged(Op::Make(make.into()), layout, contents.into()).await {
         // A refusal changes nothing. The usual way makes the parents, or reports it.
@@ -296,16 +308,24 @@ fn plan_put(mut stack: Vec<(PathBuf, Path)>, flags: CopyArgs) -> Result<Plan> {
     let mut plan = Plan::default();
     while let Some((local, path)) = stack.pop() {
         if local.as_os_str() == "-" {
-            plan.files.push(Item { local, path, kind: Kind::File, bytes: 0, attributes: None });
+            plan.files.push(Item {
+                local,
+                path,
+                kind: Kind::File,
+                bytes: 0,
+                mode: 0o644,
+                times: None,
+            });
             continue;
         }
         let metadata =
             fs::metadata(&local).or_else(|error| refuse(local.display(), &error.to_string()))?;
         let is_kept = flags.recursive && (metadata.is_dir() || metadata.is_file());
-        let attributes = is_kept.then(|| Attributes::from(&metadata));
+        let times = is_kept.then(|| Times::from(&metadata));
+        let mode = metadata.mode();
         if !metadata.is_dir() {
             let bytes = metadata.len();
-            plan.files.push(Item { local, path, kind: Kind::File, bytes, attributes });
+            plan.files.push(Item { local, path, kind: Kind::File, bytes, mode, times });
             continue;
         }
         if !flags.recursive {
@@ -328,13 +348,13 @@ fn plan_put(mut stack: Vec<(PathBuf, Path)>, flags: CopyArgs) -> Result<Plan> {
                 false => stack.push((child, path)),
             }
         }
-        plan.directories.push(Item { local, path, kind: Kind::Directory, bytes: 0, attributes });
+        plan.directories.push(Item { local, path, kind: Kind::Directory, bytes: 0, mode, times });
     }
     Ok(plan)
 }
 
 fn symlink(local: &std::path::Path, path: Path) -> io::Result<Item> {
-    let attributes = Some(Attributes::from(&local.symlink_metadata()?));
+    let times = Some(Times::from(&local.symlink_metadata()?));
     let kind = Kind::Symlink(local.read_link()?.into_os_string().into_vec().into());
-    Ok(Item { local: local.into(), path, kind, bytes: 0, attributes })
+    Ok(Item { local: local.into(), path, kind, bytes: 0, mode: 0o777, times })
 }

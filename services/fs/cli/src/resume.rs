@@ -52,6 +52,17 @@ impl Existing {
         self.0.get(path).is_some_and(|entry| entry.status.is_directory())
     }
 
+    /// The mode that the copy of `item` gets.
+    pub(crate) fn mode_of_copy(&self, item: &Item) -> u16 {
+        let existing = self.0.get(&item.path).filter(|entry| entry.kind == item.kind);
+        item.mode_of_copy(existing.map(|entry| entry.mode.into())) as u16
+    }
+
+    /// Whether the copy of `item` exists, and is about to lose rights.
+    pub(crate) fn narrows(&self, item: &Item) -> bool {
+        self.0.get(&item.path).is_some_and(|old| old.mode & 0o077 & !self.mode_of_copy(item) != 0)
+    }
+
     /// Takes the finished files and links out of the plan, and returns their number. Fails if another
     /// one would replace something without `--force`.
     pub(crate) fn skip_finished(&self, plan: &mut Plan, flags: CopyArgs) -> Result<usize> {
@@ -64,7 +75,7 @@ impl Existing {
                     }
                     Some(found) if !flags.force && is_copy(found, &item) => skipped += 1,
                     Some(_) if !flags.force => {
-                        let is_compared = item.kind == Kind::File && item.attributes.is_some();
+                        let is_compared = item.kind == Kind::File && item.times.is_some();
                         return refuse(item.path, if is_compared { DIFFERS } else { NEEDS_FORCE });
                     }
                     Some(_) | None => items.push(item),
@@ -88,7 +99,7 @@ impl Existing {
 }
 
 fn is_copy(found: &Entry, item: &Item) -> bool {
-    let Some(attributes) = item.attributes else { return false };
-    let is_equal = found.status.size == item.bytes && attributes.has_time_of(found);
+    let Some(times) = item.times else { return false };
+    let is_equal = found.status.size == item.bytes && times.has_time_of(found);
     found.kind == item.kind && (is_equal || item.kind != Kind::File)
 }

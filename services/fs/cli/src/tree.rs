@@ -2,7 +2,10 @@
 
 use serde_json::json;
 use synod_cli::exit::{Exit, Result};
-use synod_fs_client::{Change, Client, Error, Path, Refusal, Status, check_visible};
+use synod_fs_client::{
+    Access, Attribute, Change, Client, Error, Path, Refusal, Status, check_visible,
+};
+use synod_io::mode;
 
 use crate::args::CpArgs;
 use crate::destination::Destination;
@@ -144,11 +147,18 @@ async fn merge(
     Ok(())
 }
 
-/// Replaces the file `to` atomically with a copy of `from`.
+/// Replaces the file `to` atomically with a copy of `from`, whose mode is no wider than either's.
 async fn replace(client: &Client, from: &Path, to: Path) -> std::result::Result<(), Error> {
     let draft = draft::beside(&to)?;
     let replace = async {
         client.change(from, Change::Snapshot(draft.clone())).await?;
+        let copied = Access::clone(&client.status(&draft).await?.access);
+        let old_mode = client.status(&to).await?.access.mode;
+        let mode = mode::of_merged(copied.mode.into(), old_mode.into()) as u16;
+        if mode != copied.mode {
+            let narrow = Attribute::Access { to: Access { mode, ..copied.clone() }, from: copied };
+            client.change(&draft, Change::Set(vec![narrow])).await?;
+        }
         client.change(&draft, Change::Rename { to, replace: true }).await
     };
     let replaced = replace.await;

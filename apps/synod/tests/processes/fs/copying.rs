@@ -3,6 +3,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::os::unix::net::UnixListener;
+use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
 use synod_fs_client::inode::{Kind, Make};
@@ -10,7 +11,7 @@ use synod_fs_client::{Client, Options};
 
 use super::webhdfs::start_extended;
 use super::{healthy, path};
-use crate::cluster::{Cluster, until};
+use crate::cluster::{Cluster, run, until};
 use crate::verbs::{expect, expect_all, objects};
 
 /// Local files and folders with their modes, each folder after its entries.
@@ -101,6 +102,42 @@ async fn a_tree_keeps_its_modes_times_and_links_and_no_link_is_followed() {
         ],
     );
     assert_eq!(fs::read_dir(cluster.path("outside")).unwrap().count(), 0);
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_copy_gets_no_wider_mode_than_cp_gives_it() {
+    let (cluster, client) = start_extended(1).await;
+    let script = r#"synod() { "$0" fs "$@" --cluster cluster.toml; }
+        mkdir open kept kept/open; echo 1 | tee private open/file kept/file kept/open/file
+        chmod 600 private kept/file kept/open/file; chmod 700 kept/open; chmod 6777 open/file; chmod 777 open
+        umask 0; synod put -r open /open; synod put -r kept /kept
+        umask 027
+        for to in /private /kept/cp; do synod put private $to; done; synod get /private private-copy
+        synod put open/file /masked; synod get /open/file masked
+        synod put -r open /tree; synod get -r /open tree
+        synod put -f open/file /kept/file; synod get -f /open/file kept/file
+        synod put -rf open /kept; synod get -rf /open kept; synod cp /open/file /kept/cp"#;
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]).arg(cluster.command(&[]).get_program());
+    let ran = run(shell.current_dir(cluster.path("")));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+
+    for (name, mode) in [
+        ("private", 0o600),
+        ("masked", 0o750),
+        ("tree", 0o750),
+        ("tree/file", 0o750),
+        ("kept/file", 0o600),
+        ("kept/open", 0o700),
+        ("kept/open/file", 0o700),
+    ] {
+        let stored = client.stat(&path(&format!("/{name}"))).await.unwrap().mode;
+        let local = cluster.path(if name == "private" { "private-copy" } else { name });
+        let local = fs::metadata(local).unwrap().mode() & 0o7777;
+        assert_eq!([stored.into(), local], [mode; 2], "{name}");
+    }
+    assert_eq!(client.stat(&path("/kept/cp")).await.unwrap().mode, 0o700);
 }
 
 #[tokio::test]

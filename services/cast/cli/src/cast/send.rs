@@ -3,7 +3,6 @@
 use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::num::NonZeroU8;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use synod_cast_server::files::{
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{counted, print_json, table};
-use synod_cli::{note, outln};
+use synod_cli::outln;
 use synod_error::ErrorMessage;
 use synod_io::{duration, size};
 
@@ -48,7 +47,7 @@ pub struct SendArgs {
     /// [default: only warn]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_nonzero)]
     stall_timeout: Option<Duration>,
-    /// Send permissions and modification times; always done with a folder
+    /// Keep permissions exactly, whatever the receiver's umask and files, and modification times
     #[arg(long)]
     preserve: bool,
     /// Maximum rate including headers, such as 500kbit or 1gbit
@@ -96,9 +95,6 @@ pub(super) async fn run(args: &SendArgs) -> Result<Exit> {
         patience: args.patience,
     };
     let (options, json) = (args.options()?, args.place.json);
-    if !json && args.drops_executable_bit() {
-        note!("the copies will not be executable; --preserve keeps the permissions");
-    }
 
     let bar = bar(if is_stream { STREAM_BAR } else { FILES_BAR }, json);
     let summary = match is_stream {
@@ -118,13 +114,6 @@ pub(super) async fn run(args: &SendArgs) -> Result<Exit> {
 }
 
 impl SendArgs {
-    fn drops_executable_bit(&self) -> bool {
-        let found = || self.files.iter().filter_map(|path| path.metadata().ok());
-        // With a folder, permissions are always sent.
-        let preserves = self.preserve || found().any(|file| file.is_dir());
-        !preserves && found().any(|file| file.permissions().mode() & 0o100 != 0)
-    }
-
     fn options(&self) -> Result<SendOptions> {
         let mut one_way = OneWay::default();
         one_way.parity_percent = self.parity.unwrap_or(one_way.parity_percent);

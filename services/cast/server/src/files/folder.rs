@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::fs::{File, Metadata, Permissions};
 use std::io::{self, Read};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -15,10 +15,12 @@ use std::sync::{Arc, Mutex};
 use rustix::fs::{self as at, AtFlags, Mode, OFlags, Timespec, Timestamps};
 use rustix::io::Errno;
 use synod_codec::Hash;
+use synod_io::mode;
+use synod_io::socket::own_uid;
 use synod_io::sync::lock;
 
 use super::list::Listed;
-use super::manifest::{Attributes, Link, Tree};
+use super::manifest::{Attributes, Handling, Link, Tree};
 use super::parts::{self, part};
 
 /// Held while a part moves to its name. Two transfers of one file share the part, and the second
@@ -81,20 +83,15 @@ impl Folder {
         Ok((folder, name))
     }
 
-    /// Opens or creates the part of a file for writing.
-    pub(crate) fn create_part(
-        &self,
-        listed: &Listed,
-        attributes: Option<Attributes>,
-    ) -> io::Result<File> {
-        // Only a new plain file gets the default permissions. Any other may turn out to be secret.
-        let is_private = attributes.is_some() || replaced(&self.root, &listed.name).is_some();
-        let mode = if is_private { 0o600 } else { 0o666 };
+    /// Opens or creates the part of a file for writing. The part is private, because the file's own
+    /// folder may be.
+    pub(crate) fn create_part(&self, listed: &Listed) -> io::Result<File> {
         let flags = OFlags::CREATE | OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let file = File::from(at::openat(&self.root, part(listed), flags, Mode::from(mode))?);
+        let file =
+            File::from(at::openat(&self.root, part(listed), flags, Mode::RUSR | Mode::WUSR)?);
 
         // An earlier transfer may have left the part with wider permissions.
-        if is_private && file.metadata()?.mode() & 0o077 != 0 {
+        if file.metadata()?.mode() & 0o077 != 0 {
             // File systems such as FAT have no permissions, and refuse this.
             file.set_permissions(Permissions::from_mode(0o600)).ok();
         }
@@ -110,7 +107,7 @@ impl Folder {
     }
 
     /// Whether the file is there already. If so, it gets the attributes.
-    pub(crate) fn keep(&self, listed: &Listed, attributes: Option<Attributes>) -> bool {
+    pub(crate) fn keep(&self, listed: &Listed, attributes: Attributes) -> bool {
         let check = || -> io::Result<bool> {
             let (folder, name) = self.parent(&listed.name)?;
             // Opening a device can have effects, so the type is checked first.
@@ -122,12 +119,18 @@ impl Folder {
             if !has_contents(&file, &metadata, listed, &self.steps)? {
                 return Ok(false);
             }
-            match attributes.filter(|wanted| !has_attributes(&metadata, *wanted)) {
-                None => Ok(true),
-                // The file's other name may be outside the folder, so the file is replaced instead.
-                Some(_) if metadata.nlink() > 1 => Ok(false),
-                Some(attributes) => apply(&file, attributes).map(|()| true),
+            let mode = attributes.mode_of_copy(Some(metadata.mode()));
+            if attributes.handling() == Handling::Single || is_current(&metadata, mode, attributes)
+            {
+                return Ok(true);
             }
+            // The file's other name may be outside the folder, so the file is replaced instead.
+            if metadata.nlink() > 1 {
+                return Ok(false);
+            }
+            mode::set(&file, mode)?;
+            at::futimens(&file, &times(attributes))?;
+            Ok(true)
         };
         check().unwrap_or(false)
     }
@@ -136,7 +139,7 @@ impl Folder {
     pub(crate) fn place(
         &self,
         listed: &Listed,
-        attributes: Option<Attributes>,
+        attributes: Attributes,
         is_synced: bool,
     ) -> io::Result<()> {
         let mut placed = self.place_part(listed, attributes, is_synced);
@@ -155,13 +158,13 @@ impl Folder {
     fn place_part(
         &self,
         listed: &Listed,
-        attributes: Option<Attributes>,
+        attributes: Attributes,
         is_synced: bool,
     ) -> io::Result<()> {
         // An empty file has no blocks, so its part does not exist yet.
         let part = part(listed);
         let file = match listed.size_bytes {
-            0 => self.create_part(listed, attributes)?,
+            0 => self.create_part(listed)?,
             _ => open(&self.root, &part, OFlags::empty())?,
         };
         if !has_contents(&file, &file.metadata()?, listed, &self.steps)? {
@@ -178,17 +181,7 @@ impl Folder {
         let (folder, name) = self.parent(&listed.name)?;
         let moving = lock(&MOVING);
         at::renameat(&self.root, &part, &folder, &part)?;
-        let permitted = match attributes {
-            Some(attributes) => {
-                if let Some(old) = replaced(&folder, name)
-                    && self.is_protected(&listed.name)
-                {
-                    keep_owner(&file, &old);
-                }
-                apply(&file, attributes)
-            }
-            None => replaced(&folder, name).map_or(Ok(()), |old| inherit(&file, &old)),
-        };
+        let permitted = self.apply(&file, &listed.name, replaced(&folder, name), attributes);
         if let Err(error) =
             permitted.and_then(|()| Ok(at::renameat(&folder, &part, &folder, name)?))
         {
@@ -204,6 +197,32 @@ impl Folder {
         Ok(())
     }
 
+    /// Gives a part the owner, mode and time with which it becomes `path`, in place of the file `old`.
+    fn apply(
+        &self,
+        file: &File,
+        path: &str,
+        old: Option<at::Stat>,
+        attributes: Attributes,
+    ) -> io::Result<()> {
+        let is_single = attributes.handling() == Handling::Single;
+        #[allow(clippy::useless_conversion, reason = "the field has 16 bits on macOS")]
+        let mode = attributes.mode_of_copy(old.map(|old| old.st_mode.into()));
+        match old {
+            Some(old) if old.st_uid == own_uid() || self.is_protected(path) => {
+                mode::take_over(file, old.st_uid, old.st_gid, mode)?;
+            }
+            // File systems such as FAT have no permissions. Elsewhere, a failure leaves the file private.
+            _ if is_single => drop(mode::set(file, mode & attributes.mode_of_copy(None))),
+            // The user who put the old file there must not choose the rights of the new one.
+            _ => mode::set(file, mode & attributes.mode_of_copy(None))?,
+        }
+        if !is_single {
+            at::futimens(file, &times(attributes))?;
+        }
+        Ok(())
+    }
+
     /// Whether the owner of an existing file can be trusted. Below a folder like /tmp, any user
     /// could create the path first, and so get a private file.
     fn is_protected(&self, path: &str) -> bool {
@@ -214,7 +233,7 @@ impl Folder {
     }
 
     /// Creates a folder, replacing a file or link of that name. Until `finish_tree`, its owner may
-    /// fill it, and other users have only the rights that they have both before and after.
+    /// fill it, and other users have no right that they lack before or after.
     pub(crate) fn make_folder(&self, path: &str, attributes: Attributes) -> io::Result<()> {
         let (parent, name) = self.parent(path)?;
         let folder = match open(&parent, name, OFlags::DIRECTORY) {
@@ -223,11 +242,18 @@ impl Folder {
                 if errno != Errno::NOENT {
                     at::unlinkat(&parent, name, AtFlags::empty())?;
                 }
-                return match at::mkdirat(&parent, name, Mode::RWXU) {
+                match at::mkdirat(&parent, name, Mode::RWXU) {
+                    // Only a preserved mode can widen later, so any other is set from the start.
+                    Ok(()) if attributes.handling() != Handling::Preserved => {
+                        let folder = open(&parent, name, OFlags::DIRECTORY)?;
+                        let inherited = folder.metadata()?.mode() & SET_ID;
+                        mode::set(&folder, attributes.mode_of_copy(None) | inherited | 0o700)?;
+                        folder
+                    }
                     // Another transfer may be creating the same folder.
-                    Ok(()) | Err(Errno::EXIST) => Ok(()),
-                    Err(errno) => Err(errno.into()),
-                };
+                    Ok(()) | Err(Errno::EXIST) => return Ok(()),
+                    Err(errno) => return Err(errno.into()),
+                }
             }
             Err(errno) => return Err(errno.into()),
         };
@@ -236,9 +262,10 @@ impl Folder {
         if before & WRITABLE_BY_ALL != 0 {
             lock(&self.public).insert(path.to_owned());
         }
-        let opened = set_mode(&folder, before & (attributes.mode() | SET_ID | 0o1000) | 0o700);
+        let after = attributes.mode_of_copy(Some(before));
+        let opened = mode::set(&folder, before & (after | SET_ID | 0o1000) | 0o700);
         // Another user's folder cannot be changed, and need not be if it has its final mode.
-        if before & 0o1777 == attributes.mode() { Ok(()) } else { opened }
+        if before & 0o1777 == after { Ok(()) } else { opened }
     }
 
     /// Creates the links, and gives the folders their attributes. Must come after the files.
@@ -287,45 +314,14 @@ fn replaced(folder: &File, name: &str) -> Option<at::Stat> {
     at::FileType::from_raw_mode(stat.st_mode).is_file().then_some(stat)
 }
 
-/// Gives a file the owner and group of the file that it replaces, so that a service can still read it.
-fn keep_owner(file: &File, old: &at::Stat) {
-    // Only root may give a file away, and other users may choose only among their own groups.
-    fchown(file, None, Some(old.st_gid)).ok();
-    fchown(file, Some(old.st_uid), None).ok();
-}
-
-/// Gives a plain file the owner, group and permissions of the file that it replaces.
-fn inherit(file: &File, old: &at::Stat) -> io::Result<()> {
-    // Only root may give a file away.
-    fchown(file, Some(old.st_uid), None).ok();
-    #[allow(clippy::useless_conversion, reason = "the field has 16 bits on macOS")]
-    let mode = u32::from(old.st_mode) & 0o777;
-    let has_group =
-        file.metadata()?.gid() == old.st_gid || fchown(file, None, Some(old.st_gid)).is_ok();
-    // Another group gets no more than all other users.
-    set_mode(file, if has_group { mode } else { mode & (0o707 | (mode & 0o007) << 3) })
-}
-
-fn apply(file: &File, attributes: Attributes) -> io::Result<()> {
-    set_mode(file, attributes.mode())?;
-    Ok(at::futimens(file, &times(attributes))?)
-}
-
 fn apply_to_folder(folder: &File, attributes: Attributes) -> io::Result<()> {
-    set_mode(folder, attributes.mode() | folder.metadata()?.mode() & SET_ID)?;
+    let present = folder.metadata()?.mode();
+    mode::set(folder, attributes.mode_of_copy(Some(present)) | present & SET_ID)?;
     match at::futimens(folder, &times(attributes)) {
         // Only the owner may set the time, but a shared folder is usable without it.
         Ok(()) | Err(Errno::PERM) => Ok(()),
         Err(errno) => Err(errno.into()),
     }
-}
-
-fn set_mode(file: &File, mode: u32) -> io::Result<()> {
-    // Only the owner may set the mode, even to the same value.
-    if file.metadata()?.mode() & 0o7777 == mode {
-        return Ok(());
-    }
-    file.set_permissions(Permissions::from_mode(mode))
 }
 
 fn times(attributes: Attributes) -> Timestamps {
@@ -336,8 +332,8 @@ fn times(attributes: Attributes) -> Timestamps {
     }
 }
 
-fn has_attributes(metadata: &Metadata, wanted: Attributes) -> bool {
-    metadata.mode() & 0o7777 == wanted.mode()
+fn is_current(metadata: &Metadata, mode: u32, wanted: Attributes) -> bool {
+    metadata.mode() & 0o7777 == mode
         && (metadata.mtime(), metadata.mtime_nsec()) == (wanted.seconds, wanted.nanoseconds.into())
 }
 

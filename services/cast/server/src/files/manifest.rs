@@ -1,13 +1,15 @@
 //! The description of a transfer that precedes its data: the file list, and what the files are part of.
 //!
-//! Plain files are described by their list alone, which every release reads. Anything else appends
-//! to the list. Release 0.1.2 refuses a list with a suffix, so it never stores half of a folder.
+//! Plain files, which have the mode 0644, are described by their list alone, which every release
+//! reads. Anything else appends to the list. Release 0.1.2 refuses a list with a suffix, so it never
+//! stores half of a folder.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 
 use serde::{Deserialize, Serialize};
+use synod_io::mode;
 
 use super::list::{self, Listed};
 use super::message::Offer;
@@ -60,10 +62,23 @@ pub(crate) struct Link {
 /// The permissions and the modification time of an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Attributes {
+    /// The source's mode, with the [`Handling`] above its 16 bits. Release 0.1.5 ignores those, and
+    /// preserves every mode.
     mode: u32,
     /// The modification time since 1970.
     pub(crate) seconds: i64,
     pub(crate) nanoseconds: u32,
+}
+
+/// The way in which a receiver applies [`Attributes`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Handling {
+    /// As `cp -p`: the copy gets the mode and the time.
+    Preserved = 0,
+    /// The copy gets the time. The umask limits a new entry's mode, and an existing one's never widens.
+    Merged = 1,
+    /// As `cp`: the umask limits a new file's mode, and an existing file keeps its own.
+    Single = 2,
 }
 
 /// The place of a transfer in a stream.
@@ -77,12 +92,38 @@ pub(crate) struct Segment {
 }
 
 impl Attributes {
+    /// The attributes of a file that is described by the list alone.
+    pub(crate) const PLAIN: Self =
+        Self { mode: 0o644 | (Handling::Single as u32) << 16, seconds: 0, nanoseconds: 0 };
+
     pub(crate) fn of(metadata: &Metadata) -> Self {
         let nanoseconds = metadata.mtime_nsec() as u32;
         Self { mode: metadata.mode() & 0o7777, seconds: metadata.mtime(), nanoseconds }
     }
 
-    /// The permissions that a receiver applies. Entries belong to the receiver's user, so a set-id
+    pub(crate) fn set_handling(&mut self, handling: Handling) {
+        self.mode = self.mode & 0o7777 | (handling as u32) << 16;
+    }
+
+    pub(crate) fn handling(self) -> Handling {
+        match self.mode >> 16 {
+            0 => Handling::Preserved,
+            1 => Handling::Merged,
+            _ => Handling::Single,
+        }
+    }
+
+    /// The mode of the copy, given that of the entry which has its name now.
+    pub(crate) fn mode_of_copy(self, existing: Option<u32>) -> u32 {
+        match (self.handling(), existing) {
+            (Handling::Preserved, _) => self.mode(),
+            (Handling::Merged | Handling::Single, None) => mode::of_new(self.mode()),
+            (Handling::Merged, Some(existing)) => mode::of_merged(self.mode(), existing),
+            (Handling::Single, Some(existing)) => existing & 0o777,
+        }
+    }
+
+    /// The source's permissions. Entries belong to the receiver's user, so a set-id
     /// bit would give that user's rights to any user who runs the file.
     pub(crate) fn mode(self) -> u32 {
         self.mode & 0o1777

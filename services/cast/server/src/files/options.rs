@@ -17,8 +17,8 @@ const MAX_OUTAGE: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SendOptions {
-    /// Whether plain files carry their permissions and modification times. They always do if a
-    /// folder is sent too. Receivers of release 0.1.2 refuse such a transfer.
+    /// Whether copies get their sources' modes and modification times, as with `cp -p`. Otherwise the
+    /// receiver's umask and existing files limit the modes, and only folders carry times.
     pub preserves_attributes: bool,
     /// The group's key, which encrypts and authenticates all datagrams. All receivers need it.
     pub key: Option<KeyFile>,

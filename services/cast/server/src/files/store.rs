@@ -19,7 +19,7 @@ use synod_io::file::write_atomically;
 use super::bits::Bits;
 use super::folder::{Failure, Folder, Steps};
 use super::list::{self, Listed};
-use super::manifest::{Attributes, Extension, Manifest, Tree};
+use super::manifest::{Attributes, Extension, Handling, Manifest, Tree};
 use super::parts::{self, note, part};
 
 /// Maximum number of open files.
@@ -60,7 +60,7 @@ enum Medium {
 /// A file of the transfer.
 struct Arriving {
     listed: Listed,
-    attributes: Option<Attributes>,
+    attributes: Attributes,
     /// Number of missing blocks.
     lacks: u32,
     state: State,
@@ -81,7 +81,7 @@ enum State {
 /// A slow job that follows the arrival of blocks.
 pub(crate) enum Finish {
     /// Verifies and renames a file that has all its blocks.
-    File { folder: Arc<Folder>, file: usize, listed: Listed, attributes: Option<Attributes> },
+    File { folder: Arc<Folder>, file: usize, listed: Listed, attributes: Attributes },
     /// Finishes folders and links, after all files.
     Tree { folder: Arc<Folder>, tree: Tree, failures: Vec<Failure> },
     /// Verifies and outputs a segment of a stream.
@@ -110,7 +110,7 @@ impl Store {
         }
 
         for (file, listed) in manifest.files.into_iter().enumerate() {
-            let attributes = store.tree.as_ref().map(|tree| tree.files[file]);
+            let attributes = store.tree.as_ref().map_or(Attributes::PLAIN, |tree| tree.files[file]);
             if folder.keep(&listed, attributes) {
                 let all = Bits::all(listed.blocks() as usize);
                 store.add(listed, attributes, &all);
@@ -130,7 +130,7 @@ impl Store {
     pub(crate) fn in_memory(files: Vec<Listed>, mut buffer: Vec<u8>) -> Self {
         buffer.resize(files.iter().map(|file| file.size_bytes as usize).sum(), 0);
         let mut store = Self::new(Medium::Memory(buffer), &files);
-        files.into_iter().for_each(|listed| store.add(listed, None, &Bits::none(0)));
+        files.into_iter().for_each(|listed| store.add(listed, Attributes::PLAIN, &Bits::none(0)));
         store
     }
 
@@ -153,7 +153,7 @@ impl Store {
     }
 
     /// Adds the next file, of which the blocks in `known` have arrived earlier.
-    fn add(&mut self, listed: Listed, attributes: Option<Attributes>, known: &Bits) {
+    fn add(&mut self, listed: Listed, attributes: Attributes, known: &Bits) {
         let file = self.files.len();
         for block in (0..known.bound()).filter(|block| known.has(*block)) {
             self.have.put(self.starts[file] as usize + block);
@@ -272,7 +272,7 @@ impl Store {
     }
 
     fn write_to(&mut self, file: usize, block: u32, blocks: &[&[u8]]) -> io::Result<()> {
-        let Arriving { listed, attributes, .. } = &self.files[file];
+        let listed = &self.files[file].listed;
         let fits = |(block, bytes): (u32, &&[u8])| {
             let range = listed.bytes_of(block);
             bytes.len() as u64 == range.end - range.start
@@ -295,7 +295,7 @@ impl Store {
             while self.open.len() >= MAX_OPEN {
                 self.open.pop_first();
             }
-            self.open.insert(file, folder.create_part(listed, *attributes)?);
+            self.open.insert(file, folder.create_part(listed)?);
         }
         let mut slices: Vec<_> = blocks.iter().map(|bytes| IoSlice::new(bytes)).collect();
         let (mut slices, mut at) = (&mut slices[..], listed.bytes_of(block).start);
@@ -321,11 +321,11 @@ impl Store {
         if !is_same || *state != State::Arrives {
             return false;
         }
-        if attributes.is_some() {
+        if attributes.handling() == Handling::Single {
+            self.whole += 1;
+        } else {
             // The file's job finds it in place, and applies this transfer's attributes.
             self.complete.push(file);
-        } else {
-            self.whole += 1;
         }
         self.settle(file);
         true

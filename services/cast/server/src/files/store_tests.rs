@@ -148,8 +148,15 @@ fn snapshot(path: &Path) -> Vec<String> {
 
 /// Stores all blocks of a folder with small files, without finishing them.
 fn arrive(source: &Path, inbox: &Path) -> Store {
-    let options = SendOptions::default();
-    let (manifest, paths) = walk::list(&[source.into()], &options, BLOCK_BYTES as u16).unwrap();
+    arrive_with(
+        &SendOptions { preserves_attributes: true, ..SendOptions::default() },
+        source,
+        inbox,
+    )
+}
+
+fn arrive_with(options: &SendOptions, source: &Path, inbox: &Path) -> Store {
+    let (manifest, paths) = walk::list(&[source.into()], options, BLOCK_BYTES as u16).unwrap();
     let mut store = Store::open(inbox, manifest, Steps::default()).unwrap();
     for (block, path) in (0..).zip(paths) {
         store.write(block, &[&fs::read(path).unwrap()]).unwrap();
@@ -199,6 +206,44 @@ fn a_plain_file_keeps_the_permissions_of_the_one_that_it_replaces() {
         assert_eq!(store.write(0, &[b"new"]), Ok(true));
         assert_eq!(mode(&dir.path().join(part(&file))), 0o600);
         assert_eq!((finish(&mut store), mode(&dir.path().join("a"))), (vec![Ok(())], before));
+    }
+}
+
+#[test]
+fn without_preserve_a_copy_is_no_wider_than_cp_makes_it() {
+    // The path in the sent entry, its mode, the mode of an existing copy, and the resulting one.
+    let new = synod_io::mode::of_new;
+    for (name, source, before, after) in [
+        ("file", 0o600, None, 0o600),
+        ("file", 0o6777, None, new(0o777)),
+        ("file", 0o777, Some(0o640), 0o640),
+        ("top/file", 0o666, None, new(0o666)),
+        ("top/file", 0o755, Some(0o640), 0o740),
+        ("top/file", 0o600, Some(0o644), 0o600),
+    ] {
+        let [from, inbox] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let copy = inbox.path().join(name);
+        write(&from.path().join(name), source);
+        if let Some(before) = before {
+            write(&copy, before);
+            fs::write(&copy, "old").unwrap();
+            chmod(copy.parent().unwrap(), 0o700);
+        }
+        let top = name.split('/').next().unwrap();
+        if top != name {
+            chmod(&from.path().join(top), 0o777);
+        }
+
+        // The second transfer finds the contents in place.
+        for _ in 0..2 {
+            let mut store =
+                arrive_with(&SendOptions::default(), &from.path().join(top), inbox.path());
+            assert!(finish(&mut store).iter().all(Result::is_ok));
+            assert_eq!(mode(&copy), after, "{name} {source:o}");
+        }
+        if top != name {
+            assert_eq!(mode(&inbox.path().join(top)), before.map_or(new(0o777), |_| 0o700));
+        }
     }
 }
 

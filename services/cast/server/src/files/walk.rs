@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::folder::checksum;
 use super::list::Listed;
-use super::manifest::{Attributes, Extension, Link, MAX_PATH_BYTES, Manifest, Tree};
+use super::manifest::{Attributes, Extension, Handling, Link, MAX_PATH_BYTES, Manifest, Tree};
 use super::{Error, SendOptions, parts};
 
 /// The entries found so far.
@@ -54,12 +54,26 @@ pub(crate) fn list(
         }
     }
 
-    let is_tree = options.preserves_attributes || !walk.tree.folders.is_empty();
-    if is_tree && let Some(first) = walk.set_id.first() {
+    let handling = if options.preserves_attributes {
+        Handling::Preserved
+    } else if walk.tree.folders.is_empty() {
+        Handling::Single
+    } else {
+        Handling::Merged
+    };
+    let folders = walk.tree.folders.iter_mut().map(|(_, attributes)| attributes);
+    for attributes in walk.tree.files.iter_mut().chain(folders) {
+        attributes.set_handling(handling);
+    }
+    if let Some(first) = walk.set_id.first() {
         let (count, first) = (walk.set_id.len(), first.display());
         tracing::warn!("receivers drop the set-id bits of {count} entries, such as {first}");
     }
-    let extension = is_tree.then_some(Extension::Tree(walk.tree));
+
+    // An earlier release takes any attributes for `--preserve`, so ordinary files go without them.
+    let is_plain = handling == Handling::Single
+        && walk.tree.files.iter().all(|file| file.mode() == Attributes::PLAIN.mode());
+    let extension = (!is_plain).then_some(Extension::Tree(walk.tree));
     Ok((Manifest { files: walk.files, extension }, walk.paths))
 }
 

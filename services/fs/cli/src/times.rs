@@ -1,8 +1,8 @@
-//! The mode and the times that `put -r` and `get -r` keep.
+//! The times that `put -r` and `get -r` keep.
 
-use std::fs::{self, Metadata, Permissions};
+use std::fs::Metadata;
 use std::io;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::MetadataExt;
 
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
 use synod_fs_client::inode::{Time, Update};
@@ -10,34 +10,29 @@ use synod_fs_client::{Access, Attribute, Change, Client, Error, Path};
 
 use crate::entry::{Entry, is_extended};
 
-/// A copy has another owner than its original, so it does not get the setuid and setgid bits.
-const COPIED_BITS: u16 = 0o1777;
-
-/// The attributes that a copy gets from its original.
+/// The times that a copy gets from its original.
 #[derive(Clone, Copy)]
-pub(crate) struct Attributes {
-    pub(crate) mode: u16,
+pub(crate) struct Times {
     accessed: Time,
     modified: Time,
 }
 
-impl From<&Metadata> for Attributes {
+impl From<&Metadata> for Times {
     fn from(metadata: &Metadata) -> Self {
         Self {
-            mode: metadata.mode() as u16 & COPIED_BITS,
             accessed: Time { seconds: metadata.atime(), nanos: metadata.atime_nsec() as u32 },
             modified: Time { seconds: metadata.mtime(), nanos: metadata.mtime_nsec() as u32 },
         }
     }
 }
 
-impl From<&Entry> for Attributes {
+impl From<&Entry> for Times {
     fn from(entry: &Entry) -> Self {
-        Self { mode: entry.mode & COPIED_BITS, accessed: entry.accessed, modified: entry.modified }
+        Self { accessed: entry.accessed, modified: entry.modified }
     }
 }
 
-impl Attributes {
+impl Times {
     /// Whether `copy` has this time of modification. Below feature level 3, an upload keeps only
     /// milliseconds since 1970.
     pub(crate) fn has_time_of(&self, copy: &Entry) -> bool {
@@ -47,33 +42,28 @@ impl Attributes {
 
     pub(crate) fn as_update(&self) -> Update {
         let mut update = Update::default();
-        update.mode = Some(self.mode);
         (update.accessed, update.modified) = (Some(self.accessed), Some(self.modified));
         update
     }
 
-    /// Gives the attributes to a file or directory of the cluster.
-    pub(crate) async fn set(&self, client: &Client, path: &Path) -> Result<(), Error> {
+    /// Gives the times and `mode` to a file or directory of the cluster.
+    pub(crate) async fn set(&self, client: &Client, path: &Path, mode: u16) -> Result<(), Error> {
         if is_extended(client).await? {
-            return client.update(path, self.as_update()).await.map(drop);
+            let mut update = self.as_update();
+            update.mode = Some(mode);
+            return client.update(path, update).await.map(drop);
         }
         let from = Access::clone(&client.status(path).await?.access);
         let attributes = vec![
-            Attribute::Access { to: Access { mode: self.mode, ..from.clone() }, from },
+            Attribute::Access { to: Access { mode, ..from.clone() }, from },
             Attribute::Accessed(self.accessed.to_ms()),
             Attribute::Modified(self.modified.to_ms()),
         ];
         client.change(path, Change::Set(attributes)).await
     }
 
-    /// Gives the attributes to a local file or directory.
+    /// Gives the times to a local entry, and does not follow a symbolic link.
     pub(crate) fn set_locally(&self, local: &std::path::Path) -> io::Result<()> {
-        self.set_times_locally(local)?;
-        fs::set_permissions(local, Permissions::from_mode(self.mode.into()))
-    }
-
-    /// Sets only the times, and does not follow a symbolic link.
-    pub(crate) fn set_times_locally(&self, local: &std::path::Path) -> io::Result<()> {
         let [last_access, last_modification] = [self.accessed, self.modified]
             .map(|time| Timespec { tv_sec: time.seconds, tv_nsec: time.nanos.into() });
         let times = Timestamps { last_access, last_modification };
