@@ -85,7 +85,7 @@ class Synod(Site):
         (host.folder / "node.toml").write_text(text)
 
     def commands(self, host: bridge.Host) -> list[list[str]]:
-        return [[self.program, "node", "--config", "node.toml"]]
+        return [["env", "SYNOD_INSECURE=true", self.program, "node", "--config", "node.toml"]]
 
     def leader(self) -> bridge.Host | None:
         named = set()
@@ -102,7 +102,8 @@ class SynodBehindHaproxy(Synod):
         super().__init__(program, folder)
         (folder / "haproxy.cfg").write_text(HAPROXY_FILE.read_text().replace(" 10.0.0.", f" {bridge.SUBNET}."))
         with open(folder / "haproxy.log", "w") as log:
-            subprocess.Popen(["haproxy", "-db", "-f", "haproxy.cfg"], cwd=folder, stdout=log, stderr=log)
+            command = ["env", "SYNOD_INSECURE=true", "haproxy", "-db", "-f", "haproxy.cfg"]
+            subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
 
 
 class Valkey(Site):

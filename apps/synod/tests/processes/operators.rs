@@ -3,6 +3,7 @@
 use std::fs;
 
 use crate::cluster::{Cluster, until};
+use crate::conformance::namespace::is_isolated;
 use crate::serving::get;
 
 /// Waits until `synod doctor` exits with `code` and prints all of `lines`.
@@ -61,6 +62,31 @@ async fn the_doctor_finds_members_that_are_refused_full_or_down() {
     doctor_reports(&cluster, 1, &lines).await;
     cluster.kill(2);
     doctor_reports(&cluster, 1, &["PROBLEM  leaders: kv has no leader"]).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: needs a network namespace"]
+async fn a_node_that_other_machines_reach_needs_tls_or_insecure() {
+    if !is_isolated("true", "it needs a network namespace") {
+        return;
+    }
+    let mut cluster = Cluster::make(1, "");
+    let exposed = cluster.https[0].replace("127.0.0.1", "0.0.0.0");
+    let file = fs::read_to_string(cluster.config(1)).unwrap();
+    let file = format!("{file}[listen]\nhttp = {exposed:?}\n");
+    fs::write(cluster.config(1), &file).unwrap();
+    for check in [&["--check"][..], &[]] {
+        let ran = cluster.synod(&[&["node", "--config", "node1.toml"], check].concat());
+        let output = format!("{}{}", ran.out, ran.err);
+        let names_remedies = output.contains("synod init") && output.contains("--insecure");
+        assert!(ran.code == Some(2) && output.contains(&exposed) && names_remedies, "{ran:?}");
+        assert!(!cluster.path("node1").exists());
+    }
+
+    fs::write(cluster.config(1), format!("insecure = true\n{file}")).unwrap();
+    cluster.run(1);
+    cluster.ready().await;
+    doctor_reports(&cluster, 0, &["`insecure` is set"]).await;
 }
 
 #[tokio::test]
