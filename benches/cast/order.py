@@ -75,7 +75,7 @@ def corosync(lan, count, folder, losses, args):
 
 def synod(start, hosts, program, args):
     """The rate of one round of `synod-cast-server`, whose members `start` starts by their place."""
-    command = lambda place: ["timeout", PATIENCE + args.seconds, program, args.seconds, BYTES, place, *hosts]  # noqa: E731
+    command = lambda place: ["env", "SYNOD_INSECURE=true", "timeout", PATIENCE + args.seconds, program, args.seconds, BYTES, place, *hosts]  # noqa: E731
     members = [start(place, list(map(str, command(place))), stdout=subprocess.PIPE, text=True) for place in range(len(hosts))]
     rate = rate_of(members)
     for member in members:

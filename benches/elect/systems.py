@@ -121,7 +121,7 @@ class Elect(System):
         peers = ",".join(f"{peer.number}={peer.ip}:7051" for peer in self.hosts)
         words = [self.synod, "elect", "--id", str(host.number), "--peers", peers, "--algorithm", self.algorithm]
         words += ["--dir", str(self.directory(host)), "--timeout-ms", str(self.timeout_ms), *flags]
-        words += ["--address", FLOATING, "--stay", "--stop-ms", "100"]
+        words += ["--address", FLOATING, "--insecure", "--stay", "--stop-ms", "100"]
         words += ["--check-command", CHECK.replace("*", "'*'")]
         words += ["--check-ms", str(CHECK_S * 1000), "--check-count", str(CHECK_COUNT), "--start-ms", "3000"]
         self.nodes[host] = host.start([*words, "--exec", "sh", "-c", LOCKED, "sh", *nginx(host)])

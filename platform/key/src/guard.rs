@@ -5,11 +5,14 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use std::{fmt, mem};
 
+use synod_error::ErrorMessage;
 use synod_io::clock;
+use synod_tls::{PlainAccess, Source};
 
 use crate::file::{KeyFile, RELOAD_INTERVAL};
 use crate::keys::Keys;
-use crate::mismatch::{Cause, Mismatch, Mismatches, is_due, read_refusal};
+use crate::mismatch::{Cause, Mismatch, Mismatches, Refusal, is_due, read_refusal};
+use crate::senders::Senders;
 use crate::session::{Challenged, Incoming, Outgoing};
 use crate::window::Window;
 use crate::wire::{Cipher, Header, Kind, OVERHEAD_BYTES, SessionId, Token};
@@ -26,6 +29,18 @@ const MAX_SKEW_US: u64 = 30_000_000;
 const MAX_WAITING: usize = 1_024;
 /// Number of destinations beyond which no new address is challenged.
 const MAX_DESTINATIONS: usize = 65_536;
+
+/// Checks an address at which a member of a group is to listen.
+///
+/// # Errors
+/// If other machines reach the address, and there is neither a key nor the setting `insecure`.
+pub fn check_listen(key: Option<&KeyFile>, address: SocketAddr) -> Result<(), ErrorMessage> {
+    if key.is_some() {
+        return Ok(());
+    }
+    let safe_way = "make a key with `synod key create` and give it to each process as --key-file";
+    PlainAccess::current().check_listen(address, safe_way)
+}
 
 /// Seals and opens the datagrams of one process. Without a key, datagrams pass unchanged.
 ///
@@ -47,6 +62,7 @@ pub struct Guard {
     waiting: VecDeque<(Header, SocketAddr, Vec<u8>)>,
     replies: VecDeque<(SocketAddr, Vec<u8>)>,
     mismatches: Mismatches,
+    senders: Senders,
     /// The buffer for the datagram that is being opened.
     plain: Vec<u8>,
 }
@@ -70,6 +86,7 @@ impl Guard {
             waiting: VecDeque::new(),
             replies: VecDeque::new(),
             mismatches: Mismatches::default(),
+            senders: Senders::new(PlainAccess::current()),
             plain: Vec::new(),
         }
     }
@@ -101,6 +118,31 @@ impl Guard {
         let mut out = Vec::new();
         self.seal_as(Kind::Beacon, to, &clock::now_us().to_le_bytes(), &mut out, now);
         Some(out)
+    }
+
+    /// Whether datagrams from `source` may be [opened](Self::open). Without a key, those of a
+    /// stranger may not: the guard logs that, and notifies the sender. `own` is the receiver's
+    /// unicast address, and `datagram` the first of a batch.
+    pub fn admits(
+        &mut self,
+        own: SocketAddr,
+        source: SocketAddr,
+        datagram: &[u8],
+        now: Instant,
+    ) -> bool {
+        if self.keys.is_some() {
+            return true;
+        }
+        if read_refusal(datagram) == Some(Refusal::Stranger) {
+            self.mismatches.record(source, Cause::StrangerHere, now);
+            return false;
+        }
+        let Some(stranger) = self.senders.stranger(own, source, now) else { return true };
+        // A member that has exited just after its first datagram deserves no warning.
+        if stranger != Source::Unknown || !self.senders.are_reported(own, now) {
+            self.refuse(source, datagram, Cause::StrangerThere(stranger), now);
+        }
+        false
     }
 
     /// Handles a received datagram. Calls `deliver` with the source and contents of each datagram
@@ -151,7 +193,8 @@ impl Guard {
     /// Call this for a delivered datagram that the protocol cannot parse. If the cause is that this
     /// process lacks a key, the guard logs that, notifies the sender, and returns true.
     pub fn explain(&mut self, source: SocketAddr, datagram: &[u8], now: Instant) -> bool {
-        let needs_key = Header::read(datagram).is_some() || read_refusal(datagram) == Some(true);
+        let needs_key =
+            Header::read(datagram).is_some() || read_refusal(datagram) == Some(Refusal::HasKey);
         if self.keys.is_some() || !needs_key {
             return false;
         }
@@ -183,7 +226,7 @@ impl Guard {
     /// Authenticates a datagram and puts its contents into `self.plain`, or reports the mismatch.
     fn decrypt(&mut self, source: SocketAddr, datagram: &[u8], now: Instant) -> Option<Header> {
         let Some(header) = Header::read(datagram) else {
-            let has_key = read_refusal(datagram).unwrap_or(false);
+            let has_key = read_refusal(datagram) == Some(Refusal::HasKey);
             let cause = if has_key { Cause::OtherKey } else { Cause::NoKeyThere };
             self.refuse(source, datagram, cause, now);
             return None;
@@ -318,8 +361,13 @@ impl Guard {
 
     fn refuse(&mut self, source: SocketAddr, datagram: &[u8], cause: Cause, now: Instant) {
         self.mismatches.record(source, cause, now);
+        let refusal = match cause {
+            Cause::StrangerThere(_) => Refusal::Stranger,
+            _ if self.keys.is_some() => Refusal::HasKey,
+            _ => Refusal::HasNoKey,
+        };
         if !self.is_silent
-            && let Some(refusal) = self.mismatches.refuse(datagram, self.keys.is_some(), now)
+            && let Some(refusal) = self.mismatches.refuse(datagram, refusal, now)
         {
             push_bounded(&mut self.replies, (source, refusal));
         }

@@ -27,11 +27,17 @@
 //! A receiver that cannot send accepts a session by a [beacon](Guard::beacon), which needs clocks.
 //!
 //! Everybody who has the key is trusted, and can read recordings that were made with it.
+//!
+//! # Without a key
+//!
+//! A key counts as TLS in [the rule for unidentified callers](synod_tls::PlainAccess). A process
+//! without one calls [`check_listen`] before it binds, and [`Guard::admits`] for what it receives.
 
 mod file;
 mod guard;
 mod keys;
 mod mismatch;
+mod senders;
 mod session;
 #[cfg(test)]
 mod tests;
@@ -39,7 +45,7 @@ mod window;
 mod wire;
 
 pub use file::{Error, KeyFile};
-pub use guard::Guard;
+pub use guard::{Guard, check_listen};
 pub use keys::Role;
 pub use mismatch::Mismatch;
 pub use wire::OVERHEAD_BYTES;

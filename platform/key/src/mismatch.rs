@@ -7,11 +7,22 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use synod_tls::Source;
+
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 const REFUSAL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The start of a refusal. The byte after it shows whether its sender has a key.
+/// The start of a refusal. The byte after it is a [`Refusal`].
 const REFUSAL: &[u8] = b"\xf9no";
+
+/// The statement of a refusal about its sender.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Refusal {
+    HasNoKey = 0,
+    HasKey = 1,
+    /// The sender has no key, and does not serve the receiver's user.
+    Stranger = 2,
+}
 
 /// The reason why another process cannot take part. Its text is a message for the user.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,6 +37,10 @@ pub(crate) enum Cause {
     NoKeyThere,
     NoKeyHere,
     Clock,
+    /// This process does not serve the peer.
+    StrangerThere(Source),
+    /// The peer does not serve this process.
+    StrangerHere,
 }
 
 impl fmt::Display for Mismatch {
@@ -39,6 +54,15 @@ impl fmt::Display for Mismatch {
             Cause::Clock => {
                 "sends a time that is far from this machine's: with a key, a silent receiver needs \
                  clocks that agree within 30 s"
+            }
+            Cause::StrangerThere(source) => &format!(
+                "is {source}, and without a key only this process's own user and root are served: \
+                 give each process the same --key-file, name the user in --local-users, or serve \
+                 everyone with --insecure"
+            ),
+            Cause::StrangerHere => {
+                "has no key, and does not serve this user: give each process the same --key-file, \
+                 or name this user in the other's --local-users"
             }
         };
         write!(f, "{} {text}", self.peer)
@@ -66,20 +90,21 @@ impl Mismatches {
     pub(crate) fn refuse(
         &mut self,
         datagram: &[u8],
-        has_key: bool,
+        refusal: Refusal,
         now: Instant,
     ) -> Option<Vec<u8>> {
-        let refusal = [REFUSAL, &[has_key.into()]].concat();
+        let refusal = [REFUSAL, &[refusal as u8]].concat();
         // Only a longer datagram is refused, so refusals neither amplify traffic nor answer each other.
         let is_longer = datagram.len() > refusal.len();
         (is_longer && is_due(&mut self.refused_at, REFUSAL_INTERVAL, now)).then_some(refusal)
     }
 }
 
-/// If `datagram` is a refusal: whether its sender has a key.
-pub(crate) fn read_refusal(datagram: &[u8]) -> Option<bool> {
+pub(crate) fn read_refusal(datagram: &[u8]) -> Option<Refusal> {
     match datagram.strip_prefix(REFUSAL)? {
-        [has_key] => Some(*has_key != 0),
+        [0] => Some(Refusal::HasNoKey),
+        [2] => Some(Refusal::Stranger),
+        [_] => Some(Refusal::HasKey),
         _ => None,
     }
 }

@@ -272,7 +272,7 @@ fn a_named_receiver_may_answer_from_another_of_its_addresses() {
     let (place, port) = (Place::new(), three_ports());
     place.write("file", 10);
     let listen = format!("0.0.0.0:{port}");
-    let mut receiver = place.receive_apart(&["a", "--once", "--listen", &listen]);
+    let mut receiver = place.receive_apart(&["a", "--once", "--insecure", "--listen", &listen]);
     let ran = run(&mut place.command(&["send", "file", "--to", &format!("127.0.0.3:{port}")]));
     assert_eq!((ran.code, receiver.wait().unwrap().code()), (Some(0), Some(0)), "{ran:?}");
 }

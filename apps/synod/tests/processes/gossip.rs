@@ -164,7 +164,9 @@ fn a_frozen_member_comes_back_by_itself_and_catches_up() {
 fn an_oversized_datagram_or_fact_is_reported_and_nothing_is_lost() {
     let a = Running::first();
     a.ask("set k v");
-    UdpSocket::bind("127.0.0.1:0").unwrap().send_to(&[7; 9000], a.address()).unwrap();
+    // A datagram from a socket that is already closed has no known owner.
+    let sender = UdpSocket::bind("127.0.0.1:0").unwrap();
+    sender.send_to(&[7; 9000], a.address()).unwrap();
     a.warns("it has 9000 bytes, and at most 1200 are allowed");
     let refused = a.ask(&format!("set k {}", "x".repeat(769)));
     assert!(refused.code == Some(2) && refused.err.contains("at most 768"), "{}", refused.err);

@@ -73,6 +73,10 @@ pub fn start_at<E: HostedEngine, U: User<E>>(
     let io = |error| StartError::Io { path: config.dir.clone(), error };
     let taken = |(address, error)| StartError::listen(&config.dir, address, error);
     let own = endpoints.own_addresses(config.node, config.listen);
+    for address in own.iter() {
+        synod_key::check_listen(endpoints.key.as_ref(), address)
+            .map_err(|why| StartError::Limits(format!("{why}; nothing was changed")))?;
+    }
     let sockets = own.bind(UdpSocket::bind).map_err(taken)?;
     let lock = Lock::take(&config.dir)?;
     let mut identity = lock.identity(config.cluster, config.node, Some(ENGINE), false)?;

@@ -1,5 +1,5 @@
 //! The UDP sockets of a solo node: one for each of its addresses. With a key, they seal and open
-//! all datagrams.
+//! all datagrams. Without one, they drop those of strangers.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -23,6 +23,7 @@ pub(crate) struct Sockets {
     bound: Vec<(SocketAddr, UdpSocket)>,
     /// The socket that is read first. It rotates, so that a busy socket starves no other.
     next: usize,
+    key: Option<KeyFile>,
     guard: Guard,
     /// Datagrams that the guard has released, with their sources.
     opened: VecDeque<(SocketAddr, Vec<u8>)>,
@@ -34,14 +35,18 @@ impl Sockets {
     /// Takes over bound sockets. Must be called within a runtime.
     pub(crate) fn new(sockets: Vec<std::net::UdpSocket>, key: Option<KeyFile>) -> io::Result<Self> {
         let bound = sockets.into_iter().map(register).collect::<io::Result<_>>()?;
-        let guard = Guard::new(key, "solo");
-        Ok(Self { bound, next: 0, guard, opened: VecDeque::new(), sealed: Vec::new() })
+        let guard = Guard::new(key.clone(), "solo");
+        Ok(Self { bound, next: 0, key, guard, opened: VecDeque::new(), sealed: Vec::new() })
     }
 
     /// Also listens on those of `addresses` that are new, and prefers `addresses` for sending.
     pub(crate) fn follow(&mut self, addresses: &[SocketAddr]) {
         for &address in addresses {
             if self.bound.iter().any(|(bound, _)| *bound == address) {
+                continue;
+            }
+            if let Err(why) = synod_key::check_listen(self.key.as_ref(), address) {
+                debug!("not listening on a new address of this node's name: {why}");
                 continue;
             }
             match std::net::UdpSocket::bind(address).and_then(register) {
@@ -71,8 +76,8 @@ impl Sockets {
     /// Takes a datagram, and returns its length and source. `None` if none is ready, or the system
     /// reports an unreachable peer. A datagram that is longer than `buffer` is cut.
     pub(crate) fn receive(&mut self, buffer: &mut [u8]) -> Option<(usize, SocketAddr)> {
-        if self.guard.overhead() == 0 {
-            return receive_raw(&self.bound, &mut self.next, buffer);
+        if self.key.is_none() {
+            return self.receive_plain(buffer);
         }
 
         // The sockets stay readable, so the caller returns for whatever is beyond this limit.
@@ -81,7 +86,7 @@ impl Sockets {
             if !self.opened.is_empty() {
                 break;
             }
-            let (length, source) = receive_raw(&self.bound, &mut self.next, &mut self.sealed)?;
+            let (length, source, _) = receive_raw(&self.bound, &mut self.next, &mut self.sealed)?;
             self.guard.open(source, &self.sealed[..length], Instant::now(), |source, plain| {
                 self.opened.push_back((source, plain.to_vec()));
             });
@@ -90,6 +95,17 @@ impl Sockets {
         let (source, plain) = self.opened.pop_front()?;
         buffer[..plain.len()].copy_from_slice(&plain);
         Some((plain.len(), source))
+    }
+
+    fn receive_plain(&mut self, buffer: &mut [u8]) -> Option<(usize, SocketAddr)> {
+        for _ in 0..MAX_UNOPENED {
+            let (length, source, own) = receive_raw(&self.bound, &mut self.next, buffer)?;
+            if self.guard.admits(own, source, &buffer[..length], Instant::now()) {
+                return Some((length, source));
+            }
+            self.send_replies();
+        }
+        None
     }
 
     /// Reports a datagram that could not be parsed, in case its sender uses a key.
@@ -118,14 +134,17 @@ impl Sockets {
     }
 }
 
+/// Returns the length of a datagram, its source, and the address at which it arrived.
 fn receive_raw(
     bound: &[(SocketAddr, UdpSocket)],
     next: &mut usize,
     buffer: &mut [u8],
-) -> Option<(usize, SocketAddr)> {
+) -> Option<(usize, SocketAddr, SocketAddr)> {
     (0..bound.len()).find_map(|_| {
         *next = (*next + 1) % bound.len();
-        bound[*next].1.try_recv_from(buffer).ok()
+        let (own, socket) = &bound[*next];
+        let (length, source) = socket.try_recv_from(buffer).ok()?;
+        Some((length, source, *own))
     })
 }
 

@@ -96,6 +96,11 @@ impl OwnAddresses {
         }
     }
 
+    /// All addresses, including those that this host may not have.
+    pub fn iter(&self) -> impl Iterator<Item = SocketAddr> {
+        self.addresses.iter().copied()
+    }
+
     pub(crate) fn single(address: SocketAddr) -> Self {
         Self { addresses: vec![address], loopback: None }
     }

@@ -83,6 +83,7 @@ pub struct Network {
     /// A multicast address, and the port of all receivers.
     pub group: SocketAddr,
     /// The address of this machine in the network that is used. The loopback address reaches this machine alone.
+    /// Any other needs a key, or `SYNOD_INSECURE=true`.
     pub via: IpAddr,
 }
 

@@ -1,20 +1,31 @@
-//! Applies the group's key to batches of datagrams. Without a key, batches pass without a copy.
+//! Applies the group's key to batches of datagrams. Without a key, those of the process's own user
+//! pass without a copy, and those of strangers are dropped.
 
 use std::collections::VecDeque;
+use std::io;
 use std::net::SocketAddr;
 use std::slice::Chunks;
 use std::time::Instant;
 
-use synod_key::Guard;
+use synod_key::{Guard, KeyFile};
 
 use crate::socket::Socket;
 
 /// Maximum number of sources whose multicast datagrams are known to wait in the guard.
 const MAX_WAITING_SOURCES: usize = 64;
 
+/// Refuses an address beyond loopback, unless there is a key or the process is `insecure`.
+pub(crate) fn check_listen(key: Option<&KeyFile>, address: SocketAddr) -> io::Result<()> {
+    synod_key::check_listen(key, address).map_err(|why| {
+        io::Error::new(io::ErrorKind::InvalidInput, format!("{why}; nothing was changed"))
+    })
+}
+
 /// The boundary between a process's sockets and its protocol.
 pub(crate) struct Gate {
     pub(crate) guard: Guard,
+    /// The address of the process's unicast socket.
+    own: SocketAddr,
     /// Sources whose last multicast datagram was not delivered. The guard releases such datagrams
     /// when an answer arrives by unicast, but they must still count as multicast.
     waiting_sources: VecDeque<SocketAddr>,
@@ -23,8 +34,8 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    pub(crate) fn new(guard: Guard) -> Self {
-        Self { guard, waiting_sources: VecDeque::new(), batch: Vec::new() }
+    pub(crate) fn new(guard: Guard, own: SocketAddr) -> Self {
+        Self { guard, own, waiting_sources: VecDeque::new(), batch: Vec::new() }
     }
 
     /// Seals datagrams of `each` bytes for one destination. Returns them with their new length.
@@ -55,15 +66,20 @@ impl Gate {
         mut take: impl FnMut(SocketAddr, Chunks<'_, u8>, bool),
     ) -> usize {
         if self.guard.overhead() == 0 {
-            if let Some(first) = all.clone().next().filter(|first| !has_frame_length(first)) {
-                self.guard.explain(from, first, Instant::now());
+            let first = all.clone().next().unwrap_or_default();
+            let now = Instant::now();
+            if !self.guard.admits(self.own, from, first, now) {
+                return all.len();
+            }
+            if !has_frame_length(first) {
+                self.guard.explain(from, first, now);
             }
             take(from, all, by_group);
             return 0;
         }
 
         // Consecutive blocks are written to disk in one call, so the batch is put together again.
-        let Self { guard, waiting_sources, batch } = self;
+        let Self { guard, waiting_sources, batch, .. } = self;
         let (now, count) = (Instant::now(), all.len());
         let mut flush = |batch: &mut Vec<u8>, source: SocketAddr, each: usize| {
             if !batch.is_empty() {

@@ -38,7 +38,7 @@ pub use config::{Config, Error, Faults, JoinOptions};
 
 use self::core::{Clock, Core, HEARTBEAT_MS, Out, Published, heartbeats};
 pub use self::events::Events;
-use crate::gate::Gate;
+use crate::gate::{Gate, check_listen};
 use crate::membership::Membership;
 use crate::socket::Socket;
 
@@ -103,6 +103,7 @@ impl Group {
         let hosts = addresses::find(config, &Resolver::default())?;
         let address =
             hosts.get(member).copied().flatten().ok_or(Error::Nobody { member, count })?;
+        check_listen(options.key.as_ref(), address)?;
         let runtime = Runtime::start()?;
         let (socket, membership) = {
             let _entered = runtime.0.as_ref().map(tokio::runtime::Runtime::enter);
@@ -128,7 +129,7 @@ impl Group {
             incarnation: synod_io::random::u64(),
         };
         let others = all.zip(hosts).filter(|(other, _)| *other != node);
-        let out = Out::new(me, socket, Gate::new(guard), config, others, event_sender);
+        let out = Out::new(me, socket, Gate::new(guard, address), config, others, event_sender);
         let random = Random::new(synod_io::random::u64());
         let engine = <Multicast as synod_engine::Engine>::new(engine);
         let core = Core {

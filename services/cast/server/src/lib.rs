@@ -10,8 +10,8 @@
 //! use synod_cast_server::{Config, Event, Group, Order};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! // This is member 0 of three, which need not run yet.
-//! let hosts = ["10.0.0.1:7470", "10.0.0.2:7470", "10.0.0.3:7470"];
+//! // This is member 0 of three, which need not run yet. Between machines, `join_with` gives a key.
+//! let hosts = ["127.0.0.1:7470", "127.0.0.1:7471", "127.0.0.1:7472"];
 //! let (group, mut events) = Group::join(&Config::new(0, hosts))?;
 //! group.cast(Order::Total, "all members deliver this in the same order").await?;
 //! while let Some(event) = events.next().await {

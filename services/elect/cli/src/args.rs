@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
+use synod_cli::access::AccessArgs;
 use synod_elect_server::{Algorithm, Config};
 
 const AFTER_HELP: &str = "\
@@ -63,9 +64,11 @@ pub struct ElectArgs {
     #[arg(long, value_name = "EPOCH", default_value_t = 0)]
     pub(crate) epochs_above: u64,
     /// The group's key, from `synod key create`. Traffic is then encrypted, and only nodes with the
-    /// key take part
+    /// key take part. An address beyond loopback needs it, or --insecure
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) access: AccessArgs,
     /// Replace this node's lost directory or machine in a running group. The node prints the
     /// `synod elect replace` command that admits it
     #[arg(long)]

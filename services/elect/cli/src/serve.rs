@@ -19,6 +19,7 @@ pub(crate) fn run(args: &ElectArgs, log_format: LogFormat) -> Result<Exit> {
 
 async fn serve(args: &ElectArgs) -> Result<Exit> {
     let id = args.id.expect("it is required without a subcommand");
+    args.access.install()?;
     let config = config(args, id)?;
     let options = options(args)?;
     let stop = stop_signal()?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use synod_io::process::is_executable;
+use synod_key::KeyFile;
 use synod_runtime::solo::{BadPeers, Peers};
 use synod_runtime::{IdentityError, StartError};
 
@@ -130,6 +131,17 @@ impl Config {
     /// The time that the command may take to stop.
     pub(crate) fn stop(&self) -> Duration {
         Duration::from_millis(self.stop_ms)
+    }
+
+    /// Resolves the peers. Refuses an own address beyond loopback, unless there is a key or the
+    /// process is `insecure`.
+    pub(crate) fn find_peers(&self, key: Option<&KeyFile>) -> Result<Peers, Error> {
+        let peers = Peers::find(&self.peers)?;
+        for address in peers.own_addresses(self.id)?.iter() {
+            synod_key::check_listen(key, address)
+                .map_err(|why| Error::Senseless(why.to_string()))?;
+        }
+        Ok(peers)
     }
 
     /// Rejects an unusable configuration before this node can be elected.

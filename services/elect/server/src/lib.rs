@@ -8,7 +8,8 @@
 //! use synod_elect_server::{Campaign, Config};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let peers = [(1, "10.0.0.1:7500"), (2, "10.0.0.2:7500"), (3, "10.0.0.3:7500")];
+//! // Between machines, `start_with` gives a key.
+//! let peers = [(1, "127.0.0.1:7501"), (2, "127.0.0.1:7502"), (3, "127.0.0.1:7503")];
 //! let mut campaign = Campaign::start(&Config::new(1, peers))?;
 //! loop {
 //!     let standing = *campaign.standing.borrow_and_update();

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use synod_cli::absent::AbsentArgs;
+use synod_cli::access::AccessArgs;
 use synod_io::duration;
 
 /// The default port of members.
@@ -98,7 +99,7 @@ pub(crate) struct JoinArgs {
     /// For gossip (UDP) and commands (TCP, loopback only). 0 takes a free one
     #[arg(long, env = "SYNOD_GOSSIP_PORT", default_value_t = PORT)]
     pub(crate) port: u16,
-    /// The address to gossip on. Without --key-file, any process that can reach it can join
+    /// The address to gossip on. Beyond loopback it needs --key-file or --insecure
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     pub(crate) bind: IpAddr,
     /// This member's address for others, if not --bind and --port
@@ -127,6 +128,8 @@ pub(crate) struct JoinArgs {
     /// [default: only warn]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_nonzero)]
     pub(crate) stall_timeout: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) access: AccessArgs,
 }
 
 fn fact(typed: &str) -> Result<(String, String), &'static str> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use synod_cli::backlog::WARN_AFTER;
 use synod_gossip_server::{KeyFile, Member, Mesh};
+use synod_tls::{DENIED, PlainAccess, Source};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::tcp::WriteHalf;
 use tokio::net::{TcpListener, TcpStream};
@@ -52,7 +53,18 @@ pub(crate) fn tokens(key: &KeyFile) -> Vec<[u8; 32]> {
     key.derive("gossip control")
 }
 
-/// Every local user can reach the port, so a closed group requires its key here too.
+/// Refuses other users of the machine, even if they have the group's key.
+fn check_user(stream: &TcpStream) -> io::Result<()> {
+    PlainAccess::current().admit(|| Source::of(stream)).map_err(|stranger| {
+        io::Error::other(format!(
+            "{DENIED}: the member serves only its own user and root, and the caller is {}; start \
+             it with --local-users or --insecure; nothing was changed",
+            stranger.0
+        ))
+    })
+}
+
+/// A closed group requires its key here too.
 fn check_token(key: Option<&KeyFile>, token: Option<[u8; 32]>) -> io::Result<()> {
     // The comparison has no early exit, so its duration does not reveal the token.
     let is_same = |one: [u8; 32], other: [u8; 32]| {
@@ -108,12 +120,15 @@ async fn answer(
     key: Option<&KeyFile>,
     stall_timeout: Option<Duration>,
 ) -> io::Result<()> {
+    // The refusal follows the request, because closing with unread input would reset the connection.
+    let admitted = check_user(stream);
     let (reader, mut writer) = stream.split();
     let mut reader = BufReader::new(reader.take(MAX_REQUEST_BYTES));
     let (token, request) = match read_request(&mut reader).await? {
         Request::Token(token) => (Some(token), read_request(&mut reader).await?),
         request => (None, request),
     };
+    admitted?;
     check_token(key, token)?;
 
     match request {

@@ -24,6 +24,12 @@ pub(crate) async fn run(
     log_format: LogFormat,
 ) -> Result<()> {
     let (key_file, key) = key.unzip();
+    let mut options = Options::default();
+    options.key.clone_from(&key);
+    // The member checks its address too, but only after the peers file has been created.
+    args.access.install()?;
+    options.check_listen(SocketAddr::new(args.bind, args.port)).map_err(failure)?;
+
     args.handler.as_deref().map(handler::check).transpose()?;
     let peers_file = args.peers_file.as_deref().map(|path| PeersFile::open(path, args.bind));
     let peers_file = peers_file.transpose()?;
@@ -35,8 +41,6 @@ pub(crate) async fn run(
     // A member that waited for a slow reader of its output would be declared dead.
     make_nonblocking()?;
     let mut stop = Stop::listen()?;
-    let mut options = Options::default();
-    options.key.clone_from(&key);
     let mut started = start(&args, &addresses, &options).await;
     // A port that is free for TCP may be taken for UDP.
     for _ in 0..10 {

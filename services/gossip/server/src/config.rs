@@ -17,7 +17,7 @@ pub struct Config {
     pub name: String,
     /// Members of different groups ignore each other. This prevents accidents; it is no password.
     pub group: String,
-    /// The UDP address. Port 0 takes a free one.
+    /// The UDP address. Port 0 takes a free one. Beyond loopback it needs a [key](Options::key), or `SYNOD_INSECURE=true`.
     pub listen: SocketAddr,
     /// The address at which peers reach this member, if it differs from `listen`.
     pub advertise: Option<SocketAddr>,
@@ -37,6 +37,15 @@ pub struct Config {
 pub struct Options {
     /// The group's key. With it, datagrams are encrypted, and only members that have it are accepted.
     pub key: Option<KeyFile>,
+}
+
+impl Options {
+    /// Refuses an address beyond loopback, unless there is a key or the process is `insecure`.
+    #[doc(hidden)]
+    pub fn check_listen(&self, address: SocketAddr) -> Result<(), Error> {
+        synod_key::check_listen(self.key.as_ref(), address)
+            .map_err(|why| Error::Invalid(why.to_string()))
+    }
 }
 
 impl Config {

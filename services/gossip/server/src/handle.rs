@@ -42,17 +42,19 @@ impl Mesh {
     /// As [`join`](Self::join).
     pub async fn join_with(config: Config, options: Options) -> Result<Self, Error> {
         config.check()?;
+        options.check_listen(config.listen)?;
         let guard = Guard::new(options.key, "gossip");
         let cannot_listen = |error| Error::Listen(config.listen, Arc::new(error));
         let socket = UdpSocket::bind(config.listen).await.map_err(cannot_listen)?;
-        let address = config.advertise.unwrap_or(socket.local_addr().map_err(cannot_listen)?);
+        let own = socket.local_addr().map_err(cannot_listen)?;
+        let address = config.advertise.unwrap_or(own);
         let group = config.group.clone();
         let node = Node::start(config, address)?;
         let (calls, mut queue) = mpsc::channel(QUEUED_CALLS);
         let ended = Arc::new(OnceLock::new());
         let mesh = Self { address, calls, ended: Arc::clone(&ended) };
         synod_io::task::spawn(async move {
-            if let Some(reason) = task::run(node, socket, guard, &group, &mut queue).await {
+            if let Some(reason) = task::run(node, socket, own, guard, &group, &mut queue).await {
                 ended.get_or_init(|| reason);
             }
         });

@@ -1,6 +1,7 @@
 //! The task that owns a member's socket and its node.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use socket2::{SockAddr, SockRef};
@@ -27,6 +28,7 @@ const SEND_BUFFER_BYTES: usize = 1 << 20;
 pub(crate) async fn run(
     mut node: Node,
     socket: UdpSocket,
+    own: SocketAddr,
     mut guard: Guard,
     group: &str,
     calls: &mut mpsc::Receiver<Call>,
@@ -46,6 +48,9 @@ pub(crate) async fn run(
         for _ in 0..BATCH {
             let Ok((size, source)) = socket.try_recv_from(&mut buffer) else { break };
             let (bytes, now) = (&buffer[..size], Instant::now());
+            if !guard.admits(own, source, bytes, now) {
+                continue;
+            }
             let mut fault = None;
             guard.open(source, bytes, now, |source, plain| match Datagram::read(plain, group) {
                 Ok(datagram) => node.receive(source, datagram),

@@ -6,9 +6,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use synod_cli::access::AccessArgs;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::{LogFormat, block_on};
 use synod_paxos_server::{Error, Way};
+use synod_runtime::StartError;
 use synod_runtime::solo::{BadPeers, Peers};
 
 mod node;
@@ -63,6 +65,8 @@ pub(crate) struct UpArgs {
     #[arg(long, default_value_t = 7401)]
     pub(crate) port: u16,
     #[command(flatten)]
+    pub(crate) access: AccessArgs,
+    #[command(flatten)]
     pub(crate) show: Show,
 }
 
@@ -78,6 +82,8 @@ pub(crate) struct NodeArgs {
     pub(crate) dir: PathBuf,
     #[command(flatten)]
     pub(crate) show: Show,
+    #[command(flatten)]
+    pub(crate) access: AccessArgs,
     /// Die with this process, the parent
     #[arg(long, hide = true)]
     pub(crate) parent: Option<i32>,
@@ -169,6 +175,7 @@ fn unreachable(what: &str) -> Failure {
 fn failure(error: Error) -> Failure {
     match error {
         Error::Peers(error) => error.into(),
+        Error::Start(StartError::Limits(why)) => Failure::usage(why),
         Error::Start(error) => error.into(),
         Error::Config(error) => Failure::usage(error),
         Error::Listen { .. } => {

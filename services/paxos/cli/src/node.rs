@@ -20,6 +20,7 @@ pub(super) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
 }
 
 async fn serve(args: &NodeArgs) -> Result<Exit> {
+    args.access.install()?;
     let stop_request = stop_signal()?;
     let mut config = Config::new(args.id, args.peers.find()?, &args.dir);
     config.learning = args.show.learning;

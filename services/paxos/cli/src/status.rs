@@ -2,9 +2,9 @@
 
 use serde_json::json;
 use synod_cli::exit::{Exit, Result};
-use synod_cli::outln;
 use synod_cli::output::{print_json, table};
-use synod_paxos_server::console::status;
+use synod_cli::{note, outln};
+use synod_paxos_server::console::status_or_refusal;
 use synod_paxos_server::seen::{ballot_json, proposal_json, value_json};
 
 use super::{StatusArgs, unreachable};
@@ -12,7 +12,11 @@ use super::{StatusArgs, unreachable};
 pub(super) async fn run(args: StatusArgs) -> Result<Exit> {
     let mut statuses = Vec::new();
     for (node, address) in &args.peers.find()?.addresses {
-        statuses.push((node.0, status(*address).await));
+        let answer = status_or_refusal(*address).await;
+        if let Some(Err(why)) = &answer {
+            note!("node {} refuses: {why}", node.0);
+        }
+        statuses.push((node.0, answer.and_then(std::result::Result::ok)));
     }
     if statuses.iter().all(|(_, status)| status.is_none()) {
         return Err(unreachable("no node can be reached").in_json(args.json));

@@ -27,6 +27,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
     if args.port == 0 || last.is_none() {
         return Err(Failure::usage("--port leaves no room for all nodes; nothing was changed"));
     }
+    let environment = args.access.install()?.settings().environment();
     let mut stop = Stop::listen()?;
     let peers = (0..args.nodes).map(|node| {
         let port = u64::from(args.port) + node;
@@ -35,7 +36,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
     let peers = peers.collect::<Vec<_>>().join(",");
     let (mut running, mut exits, since_us) = (BTreeMap::new(), JoinSet::new(), now_us());
     for node in 1..=args.nodes {
-        let child = spawn(args, log_format, node, since_us, &peers)?.monitor();
+        let child = spawn(args, log_format, node, since_us, &peers, &environment)?.monitor();
         running.insert(node, child.clone());
         exits.spawn(async move { (node, child.wait().await) });
     }
@@ -90,6 +91,7 @@ fn spawn(
     node: u64,
     since_us: u64,
     peers: &str,
+    environment: &[(&str, String)],
 ) -> Result<Child> {
     let cannot = |error: std::io::Error| {
         Failure::new(Exit::Fatal, format!("node {node} cannot be started: {error}"))
@@ -105,6 +107,7 @@ fn spawn(
         .args(["--since-us", &since_us.to_string()])
         .args(args.show.json.then_some("--json"))
         .env("SYNOD_LOG", std::env::var("SYNOD_LOG").unwrap_or_else(|_| "warn".into()))
+        .envs(environment.iter().cloned())
         .stdin(Stdio::null());
     Child::spawn(&mut command).map_err(cannot)
 }

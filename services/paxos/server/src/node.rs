@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use synod_engine::NodeId;
 use synod_paxos::basic::{Paxos, Request, Value};
-use synod_runtime::{Endpoints, Reserved, StopReason, solo};
+use synod_runtime::{Endpoints, Reserved, StartError, StopReason, solo};
+use synod_tls::{DENIED, PlainAccess, Source};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -37,7 +38,9 @@ impl Node {
         let (node, address) = (NodeId(config.id), config.peers.address(config.id)?);
         let engine = config.engine();
         engine.check()?;
-        let consoles = config.peers.own_addresses(config.id)?.bind(listen);
+        let own = config.peers.own_addresses(config.id)?;
+        own.iter().try_for_each(check_listen)?;
+        let consoles = own.bind(listen);
         let consoles = consoles.map_err(|(address, error)| Error::Listen { address, error })?;
         let endpoints = Endpoints::fixed_group(config.peers.names.clone());
         let peers = config.peers.addresses.clone();
@@ -70,6 +73,12 @@ impl Drop for Node {
     }
 }
 
+fn check_listen(address: SocketAddr) -> Result<(), StartError> {
+    let safe_way = "this tool has no key, so use `synod init` for a cluster with TLS";
+    let checked = PlainAccess::current().check_listen(address, safe_way);
+    checked.map_err(|why| StartError::Limits(format!("{why}; nothing was changed")))
+}
+
 fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
     let listener = Reserved::take(address)?.listen()?;
     listener.set_nonblocking(true)?;
@@ -91,8 +100,20 @@ async fn serve_client(
     node: &Running,
     subscribers: &Subscribers,
 ) -> std::io::Result<()> {
+    let admitted = PlainAccess::current().admit(|| Source::of(&stream));
     let mut conversation = Conversation::on(stream);
-    match conversation.question().await? {
+    // The refusal follows the request, because closing with unread input would reset the connection.
+    let question = conversation.question().await?;
+    if let Err(stranger) = admitted {
+        let why = format!(
+            "{DENIED}: it serves only its own user and root, and the caller is {}; start it with \
+             --local-users or --insecure",
+            stranger.0
+        );
+        return conversation.send(&Answer::Refused(why)).await;
+    }
+
+    match question {
         Ok(Question::Propose(value)) => propose(conversation, node, subscribers, value).await,
         Ok(Question::Status) => {
             let answer = match subscribers.view() {

@@ -39,7 +39,7 @@ const FUNCTIONS: &str = r#"
 /// No node has a command.
 const FAULTS: &str = r#"
     start() {
-        nsenter --net=/run/netns/elect$1 "$0" elect --id $1 \
+        nsenter --net=/run/netns/elect$1 "$0" elect --id $1 --insecure \
             --address 10.0.0.100,10.0.0.101 --address fd00::100 \
             --peers 1=10.0.0.1:7051,2=10.0.0.2:7051,3=10.0.0.3:7051 >&2 &
         echo $! > node$1

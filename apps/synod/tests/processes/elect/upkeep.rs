@@ -126,7 +126,7 @@ async fn nodes_whose_own_names_resolve_to_loopback_reach_each_other() {
     const NETWORK: &str = "ip link set lo up && ip addr add 10.0.0.1/32 dev lo";
     const NODES: &str = r#"for id in 1 2 3; do
         printf '10.0.0.1 node%s\n' 1 2 3 | sed "s/.* node$id/127.0.1.1 node$id/" > hosts$id
-        unshare --mount sh -c 'mount --bind "$0" /etc/hosts && exec "$@"' hosts$id "$0" elect \
+        unshare --mount sh -c 'mount --bind "$0" /etc/hosts && exec "$@"' hosts$id "$0" elect --insecure \
             --id $id --peers 1=node1:7051,2=node2:7052,3=node3:7053 --algorithm $1 > events$id &
     done; wait"#;
     let isolated = |dir: &Path, script: &str| {

@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use synod_cast_server::KeyFile;
 use synod_cast_server::files::{Error, Network, StreamError};
+use synod_cli::access::AccessArgs;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{escape_for_terminal, start_logging};
 use synod_cli::{LogFormat, block_on};
@@ -34,14 +35,14 @@ A stream, from standard input to standard output:
   synod cast receive - | tar x
   tar c . | synod cast send -
 
-Between machines, give --via the machine's own address on the network. Without --key-file, \
-any host on that network can put files into the receiver's folder.
-  synod cast receive inbox --via 10.0.0.2        # on one machine
-  synod cast send image.iso --via 10.0.0.1       # on another
+Between machines, give --via the machine's own address on the network, and a copy of one key:
+  synod key create group.key
+  synod cast receive inbox --via 10.0.0.2 --key-file group.key      # on one machine
+  synod cast send image.iso --via 10.0.0.1 --key-file group.key     # on another
 
 Where multicast is blocked, give each receiver its own port, and list it with --to:
-  synod cast receive inbox --via 10.0.0.2 --listen 10.0.0.2:7471
-  synod cast send image.iso --via 10.0.0.1 --to 10.0.0.2:7471
+  synod cast receive inbox --via 10.0.0.2 --key-file group.key --listen 10.0.0.2:7471
+  synod cast send image.iso --via 10.0.0.1 --key-file group.key --to 10.0.0.2:7471
 
 An interrupted transfer resumes when the same file is sent again.";
 
@@ -59,7 +60,8 @@ pub enum Cast {
 /// Options shared by sender and receiver.
 #[derive(Args, Debug)]
 struct NetworkArgs {
-    /// This machine's address on the network to use; the default reaches only this machine
+    /// This machine's address on the network to use; the default reaches only this machine, and
+    /// any other needs --key-file or --insecure
     #[arg(long, value_name = "ADDRESS", default_value_t = Network::default().via)]
     via: IpAddr,
     /// The multicast address [default: 239.255.77.71:7471, or [ff02::7471]:7471 with IPv6]
@@ -69,6 +71,8 @@ struct NetworkArgs {
     /// have it
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    #[command(flatten)]
+    access: AccessArgs,
     /// The stream's name; a receiver refuses any other
     #[arg(long, value_name = "NAME")]
     stream_name: Option<String>,
@@ -108,7 +112,9 @@ impl NetworkArgs {
         Ok(Network { group, via })
     }
 
+    /// Reads the key, and installs the rule that applies without one.
     fn key(&self) -> Result<Option<KeyFile>> {
+        self.access.install()?;
         self.key_file.as_ref().map(KeyFile::open).transpose().map_err(Failure::usage)
     }
 }

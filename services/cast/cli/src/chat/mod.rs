@@ -4,6 +4,7 @@
 mod demo;
 mod lines;
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use clap::Args;
 use serde_json::json;
 use synod_cast_server::chat::{Chat, Plan, Report, Shown, Update};
 use synod_cast_server::{Config, Error, Faults, JoinOptions, KeyFile};
+use synod_cli::access::AccessArgs;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_bytes;
 use synod_cli::interrupt::Stop;
@@ -69,9 +71,11 @@ pub struct ChatArgs {
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The group's key, from `synod key create`. It encrypts all traffic, and admits only those who
-    /// have it
+    /// have it. An address beyond loopback needs it, or --insecure
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    #[command(flatten)]
+    access: AccessArgs,
     /// Run N processes with automatic messages, by default with DELAY 0.2 and DROP_RATE 0.3
     #[arg(long, value_name = "N")]
     demo: Option<String>,
@@ -87,6 +91,7 @@ pub struct ChatArgs {
 pub fn run(args: &ChatArgs, log_format: LogFormat) -> Result<Exit> {
     start_logging(log_format, "warn")?;
     let run = async {
+        args.access.install()?;
         match &args.demo {
             Some(count) => demo::run(args, count).await,
             None => talk(args).await,
@@ -332,11 +337,12 @@ fn usage_error(what: impl std::fmt::Display) -> Failure {
 }
 
 fn failure(error: Error) -> Failure {
-    let exit = match error {
+    let exit = match &error {
         Error::Nobody { .. } | Error::TooMany(_) | Error::Twice(..) => Exit::Usage,
         Error::Unknown { .. } | Error::Listen { .. } | Error::Join { .. } | Error::Taken { .. } => {
             Exit::Address
         }
+        Error::Io(error) if error.kind() == ErrorKind::InvalidInput => Exit::Usage,
         Error::Io(_) => Exit::Fatal,
     };
     Failure::new(exit, error)

@@ -10,7 +10,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::receiver::{Receiver, Work};
 use super::{Error, KEY_PROTOCOL, Network, ReceiveOptions, Receiving};
-use crate::gate::Gate;
+use crate::gate::{Gate, check_listen};
 use crate::membership::Membership;
 use crate::socket::Socket;
 
@@ -34,13 +34,17 @@ impl Inlet {
         results: UnboundedReceiver<Work>,
     ) -> Result<Self, Error> {
         let Network { group, via } = config.place;
+        let listen = config.listen.unwrap_or_else(|| SocketAddr::new(via, 0));
+        check_listen(options.key.as_ref(), SocketAddr::new(via, group.port()))?;
+        check_listen(options.key.as_ref(), listen)?;
+
         let multicast =
             Membership::join(group, via).map_err(|error| Error::Join { group, via, error })?;
-        let listen = config.listen.unwrap_or_else(|| SocketAddr::new(via, 0));
         let own = Socket::bind(listen).map_err(|error| Error::Listen { listen, error })?;
 
         let guard = Guard::new(options.key.clone(), KEY_PROTOCOL);
-        let gate = Gate::new(if options.is_silent { guard.silent() } else { guard });
+        let gate =
+            Gate::new(if options.is_silent { guard.silent() } else { guard }, own.address()?);
         let mut ticks = interval(Duration::from_millis(100));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(Self { multicast, own, gate, is_silent: options.is_silent, results, ticks })

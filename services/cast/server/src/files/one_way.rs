@@ -104,11 +104,13 @@ impl<'a> OneWayRun<'a> {
             tokio::task::yield_now().await;
         }
 
+        let elapsed = self.begin.elapsed();
+        self.port.linger().await;
         Ok(Summary {
             files: self.source.files.len(),
             bytes: self.source.bytes,
             sent_bytes: self.writer.stamp() * u64::from(self.source.block_bytes),
-            elapsed: self.begin.elapsed(),
+            elapsed,
             receivers: Vec::new(),
         })
     }

@@ -10,7 +10,7 @@ use synod_key::Guard;
 use super::message::{self, MAX_BLOCK_BYTES, SAFE_BLOCK_BYTES};
 use super::pacer::Pacer;
 use super::{Error, KEY_PROTOCOL, Network, SendOptions, Sending};
-use crate::gate::Gate;
+use crate::gate::{Gate, check_listen};
 use crate::socket::Socket;
 
 /// A silent receiver drops everything before its first beacon, so a one-way transfer begins with
@@ -20,6 +20,9 @@ const FIRST_BEACONS: usize = 5;
 /// Minimum time and data between later beacons. The latter keeps them below 1 % of a low rate.
 const BEACON_INTERVAL: Duration = Duration::from_millis(100);
 const BEACON_BYTES: usize = 10_000;
+
+/// Time for which a one-way sender on loopback keeps its socket after the last datagram.
+const LINGER: Duration = Duration::from_millis(250);
 
 /// The socket through which a sender reaches the group and its receivers.
 pub(crate) struct Port {
@@ -36,10 +39,11 @@ pub(crate) struct Port {
 impl Port {
     pub(crate) fn open(network: Network, options: &SendOptions) -> Result<Self, Error> {
         let listen = SocketAddr::new(network.via, options.port);
+        check_listen(options.key.as_ref(), listen)?;
         let socket = Socket::bind(listen).map_err(|error| Error::Listen { listen, error })?;
         let hops = options.hops.get();
         socket.cast_within(network.via, hops)?;
-        let gate = Gate::new(Guard::new(options.key.clone(), KEY_PROTOCOL));
+        let gate = Gate::new(Guard::new(options.key.clone(), KEY_PROTOCOL), socket.address()?);
         let beacons = options.one_way.map(|_| BTreeMap::new());
         Ok(Self { socket, gate, beacons, via: network.via, hops, refused: None })
     }
@@ -127,6 +131,14 @@ impl Port {
         // A receiver that is not silent sends a challenge, or reports a wrong key. The transfer does
         // not depend on replies, so a read error changes nothing.
         self.receive(&mut |_, _| {}).ok();
+    }
+
+    /// Ends a one-way transfer. A local receiver without a key asks the kernel whose socket this is
+    /// when it reads the first datagram, and a short transfer may be over by then.
+    pub(crate) async fn linger(&self) {
+        if self.via.is_loopback() && self.gate.guard.overhead() == 0 {
+            tokio::time::sleep(LINGER).await;
+        }
     }
 
     /// The error of the last `transmit` that failed since the previous call.

@@ -95,12 +95,13 @@ pub async fn receive_with<T>(
     mut on_event: impl FnMut(Arrival),
 ) -> Result<Option<T>, Error> {
     check_stream_name(options.stream_name.as_deref(), false)?;
+    let (finished, results) = mpsc::unbounded_channel();
+    let mut inlet = Inlet::open(config, options, results)?;
+
     let io = |error| Error::Folder { path: config.dir.clone(), error };
     std::fs::create_dir_all(&config.dir).map_err(io)?;
     parts::sweep(&config.dir, &BTreeSet::new(), &BTreeSet::new());
 
-    let (finished, results) = mpsc::unbounded_channel();
-    let mut inlet = Inlet::open(config, options, results)?;
     let me = message::receiver_id(folder_hash(&config.dir).map_err(io)?, synod_io::random::u64());
     let mut receiver = Receiver::new(config, options, me, inlet.room(), finished);
     tokio::pin!(stop);

@@ -12,6 +12,7 @@ pub struct Config {
     /// This member's index in `hosts`, from 0.
     pub member: usize,
     /// The UDP `host:port` of every member. Must be equal on all members. They need not be running.
+    /// An own address beyond loopback needs a [key](JoinOptions::key), or `SYNOD_INSECURE=true`.
     pub hosts: Vec<String>,
     /// An IP multicast address, with a port that all members share. A message for all is sent there
     /// once. Members that it does not reach get unicast copies.

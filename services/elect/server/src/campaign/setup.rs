@@ -15,7 +15,7 @@ use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
 use synod_hosted_logs::create_log;
 use synod_log::Part;
-use synod_runtime::solo::{self, Peers, Sight, User};
+use synod_runtime::solo::{self, Sight, User};
 use synod_runtime::{
     AnySeed, Endpoints, HostedEngine, Identity, Limits, NodeConfig, NodeStatus, Oneshot, StartError,
 };
@@ -50,7 +50,7 @@ struct NodeSetup {
 
 /// Joins the election of the configured algorithm.
 pub(super) fn start(config: &Config, options: &CampaignOptions) -> Result<Campaign, Error> {
-    let peers = Peers::find(&config.peers)?;
+    let peers = config.find_peers(options.key.as_ref())?;
     let (address, ids) = (peers.address(config.id)?, peers.addresses.keys());
     let name = format!("elect {} {:?} {ids:?}", config.name, config.algorithm);
     // An unusable directory is reported when the node starts on it.

@@ -9,7 +9,6 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use synod_runtime::solo::Peers;
 use synod_runtime::{Lock, StartError, StopReason};
 use tokio::sync::watch;
 use tracing::warn;
@@ -51,7 +50,7 @@ impl Participation {
         if Self::is_wanted(config, report) {
             participation.join(config, options, own)?;
         } else {
-            Peers::find(&config.peers)?.address(config.id)?;
+            config.find_peers(options.campaign.key.as_ref())?;
             participation.lock = Some(Lock::take(&config.dir).map_err(StartError::from)?);
         }
         Ok(participation)
