@@ -11,6 +11,7 @@ use synod_cluster::config::{Member, resolve};
 use synod_cluster::layout::{self, CLUSTER_FILE, LocalOptions};
 use synod_engines::EngineName;
 use synod_network::{LinkState, Network};
+use synod_tls::{PlainAccess, Source};
 
 use crate::client::Client;
 use crate::demo::{Demo, cannot};
@@ -83,7 +84,11 @@ impl<'a> Cluster<'a> {
             ..LocalOptions::default()
         };
         let (described, _lock) = layout::prepare(&demo.path(CLUSTER_DIR), &options)?;
-        let network = Rc::new(Network::start().map_err(cannot("start the proxies"))?);
+        // Through the proxies, other users of the machine could otherwise act as nodes.
+        let network = Network::start_admitting(|caller| {
+            PlainAccess::current().admit(|| Source::of(caller)).is_ok()
+        });
+        let network = Rc::new(network.map_err(cannot("start the proxies"))?);
         demo.retain(network.clone());
 
         let timeouts = if plan.engine == EngineName::Zab { ZAB_TIMEOUTS } else { TIMEOUTS };

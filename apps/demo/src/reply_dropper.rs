@@ -5,6 +5,9 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use synod_io::socket::Transport;
+use synod_tls::{PlainAccess, Source};
+
 /// Forwards the first connection to the returned address to `server`. Once the client has sent
 /// `marker`, nothing comes back to it. The proxy ends with that connection.
 pub(crate) fn start(server: &str, marker: &'static str) -> io::Result<SocketAddr> {
@@ -12,8 +15,19 @@ pub(crate) fn start(server: &str, marker: &'static str) -> io::Result<SocketAddr
     let address = listener.local_addr()?;
     let server = server.to_owned();
     // A failure looks like a broken connection to the client, and the story sees its consequences.
-    thread::spawn(move || relay(&listener.accept()?.0, &TcpStream::connect(server)?, marker));
+    thread::spawn(move || relay(&accept_owner(&listener)?, &TcpStream::connect(server)?, marker));
     Ok(address)
+}
+
+/// Skips other users of the machine, whom the server would take for the user of this process.
+fn accept_owner(listener: &TcpListener) -> io::Result<TcpStream> {
+    let own = listener.local_addr()?;
+    loop {
+        let (client, from) = listener.accept()?;
+        if PlainAccess::current().admit(|| Source::between(Transport::Tcp, own, from)).is_ok() {
+            return Ok(client);
+        }
+    }
 }
 
 fn relay(client: &TcpStream, server: &TcpStream, marker: &str) -> io::Result<()> {

@@ -107,6 +107,7 @@ pub struct Network {
 
 #[derive(Debug)]
 struct Shared {
+    admits: fn(&TcpStream) -> bool,
     /// Links without an entry deliver normally.
     states: watch::Sender<BTreeMap<DirectedLink, LinkState>>,
     /// Links without an entry run at full speed.
@@ -119,9 +120,18 @@ impl Network {
     /// # Errors
     /// If the thread or its event loop cannot be created.
     pub fn start() -> io::Result<Self> {
+        Self::start_admitting(|_| true)
+    }
+
+    /// Like [`start`](Self::start), but closes the connections that `admits` refuses. A node takes
+    /// each forwarded caller for the user of this process.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub fn start_admitting(admits: fn(&TcpStream) -> bool) -> io::Result<Self> {
         let (states, speeds) =
             (watch::channel(BTreeMap::new()).0, watch::channel(BTreeMap::new()).0);
-        let shared = Arc::new(Shared { states, speeds });
+        let shared = Arc::new(Shared { admits, states, speeds });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();
@@ -216,6 +226,9 @@ impl Drop for Network {
 impl Shared {
     /// Relays a connection to the node `to`, which listens at `at`.
     async fn relay(&self, mut stream: TcpStream, to: usize, at: SocketAddr) -> io::Result<()> {
+        if !(self.admits)(&stream) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         let (from, hello) = read_hello(&mut stream).await?;
         // A handshake needs both directions.
         self.passes((from, to)).await?;
