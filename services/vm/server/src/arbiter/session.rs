@@ -21,7 +21,7 @@ const SURVEY_TIMEOUT_MS: u64 = 1_000;
 
 pub(super) enum Session {
     Directory(PathBuf),
-    Store(Store),
+    Store(Box<Store>),
 }
 
 pub(super) struct Store {
@@ -95,7 +95,7 @@ impl Session {
             (cluster, connected) = (other.0, connect(other.0).await);
         }
         let clerk = connected.map_err(|error| not_connected(&error))?;
-        Ok(Self::Store(Store { clerk, cluster, addresses, connector }))
+        Ok(Self::Store(Box::new(Store { clerk, cluster, addresses, connector })))
     }
 
     /// The id of a store's cluster.
@@ -182,9 +182,8 @@ impl Session {
 
     /// Asks all nodes of a store, and stores the addresses of the members that answer.
     pub(super) async fn learn_members(&self, route: &Route, machine: u64) -> Members {
-        let Self::Store(Store { cluster, addresses, connector, .. }) = self else {
-            return Members::default();
-        };
+        let Self::Store(store) = self else { return Members::default() };
+        let Store { cluster, addresses, connector, .. } = &**store;
         let options = options(*cluster, SURVEY_TIMEOUT_MS);
         let nodes = connector.clone().scope(Nodes::ask(addresses, &[], &options)).await;
         let (removed, members): (Vec<_>, Vec<_>) =
