@@ -198,8 +198,7 @@ impl Cluster {
 
     /// Starts a node.
     pub(crate) fn run(&mut self, node: usize) {
-        let program = std::env::var("SYNOD_TEST_PROGRAM");
-        self.run_program(node, program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_synod")).as_ref());
+        self.run_program(node, &program());
     }
 
     /// Starts a node with another program than the one under test.
@@ -410,6 +409,11 @@ pub(crate) fn three_ports() -> u16 {
     // Each is held by an open file until all tests have ended: more than the usual 1,024.
     synod_cluster::listening::allow_connections(10_000);
     ports::free(3).unwrap()[0]
+}
+
+/// The program of the nodes: the one under test, unless `SYNOD_TEST_PROGRAM` names another.
+pub(crate) fn program() -> PathBuf {
+    std::env::var_os("SYNOD_TEST_PROGRAM").map_or(env!("CARGO_BIN_EXE_synod").into(), Into::into)
 }
 
 /// The binary, in a directory, knowing of no cluster.

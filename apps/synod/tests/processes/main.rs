@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod access;
 mod addresses;
 mod backup;
 mod bad_input;
@@ -37,6 +38,7 @@ mod greedy;
 mod history;
 mod hung_disk;
 mod job;
+mod keyless_groups;
 mod kv_http;
 mod kv_leases;
 mod kv_mvcc;
@@ -55,6 +57,7 @@ mod partitions;
 mod paxos;
 mod ports;
 mod preload;
+mod protocol_ports;
 mod queue;
 mod recover;
 mod redis;

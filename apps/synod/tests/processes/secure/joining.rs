@@ -16,34 +16,37 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::cluster::{Ran, run, synod, until};
+use crate::cluster::{Ran, program, run, synod_of, until};
 
-struct Machines {
+pub(crate) struct Machines {
     dir: TempDir,
     network: String,
+    /// Further variables of all commands, and of the processes that they start.
+    pub(crate) variables: Vec<(&'static str, &'static str)>,
 }
 
 impl Machines {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = 16 * std::process::id() + COUNT.fetch_add(1, Ordering::Relaxed);
         let network = format!("127.{}.{}.", 1 + number % 250, 1 + number / 250 % 250);
-        Self { dir: tempfile::tempdir().unwrap(), network }
+        Self { dir: tempfile::tempdir().unwrap(), network, variables: Vec::new() }
     }
 
-    fn host(&self, machine: u8) -> String {
+    pub(crate) fn host(&self, machine: u8) -> String {
         format!("{}{machine}", self.network)
     }
 
     /// A file in the machine's `~/.config/synod`.
-    fn path(&self, machine: u8, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, machine: u8, name: &str) -> PathBuf {
         self.dir.path().join(format!("{machine}/synod/{name}"))
     }
 
     fn command(&self, machine: u8, words: &str) -> Command {
-        let mut command = synod(self.dir.path());
+        let mut command = synod_of(&program(), self.dir.path());
         command
             .args(words.split_whitespace())
+            .envs(self.variables.iter().copied())
             .env("XDG_CONFIG_HOME", self.dir.path().join(machine.to_string()));
         command
     }
@@ -54,7 +57,7 @@ impl Machines {
     }
 
     /// Runs a command that must succeed. One that meets an election is repeated, as a person would.
-    fn done(&self, machine: u8, words: &str) -> String {
+    pub(crate) fn done(&self, machine: u8, words: &str) -> String {
         let mut ran = self.on(machine, words);
         for _ in 0..5 {
             if matches!(ran.code, Some(4 | 5)) {
@@ -75,11 +78,11 @@ impl Machines {
     }
 
     /// Returns the address and the token for joining.
-    fn init(&self, flags: &str) -> String {
+    pub(crate) fn init(&self, flags: &str) -> String {
         Self::ticket(&self.done(1, &format!("init {flags} {}", self.flags(1))))
     }
 
-    fn invite(&self, machine: u8, flags: &str) -> String {
+    pub(crate) fn invite(&self, machine: u8, flags: &str) -> String {
         Self::ticket(&self.done(machine, &format!("access invite {flags}")))
     }
 
@@ -87,7 +90,7 @@ impl Machines {
         printed.split_whitespace().skip(2).take(2).collect::<Vec<_>>().join(" ")
     }
 
-    fn join(&self, machine: u8, ticket: &str) -> String {
+    pub(crate) fn join(&self, machine: u8, ticket: &str) -> String {
         self.done(machine, &format!("join {ticket} {}", self.flags(machine)))
     }
 
