@@ -27,6 +27,7 @@ pub(crate) mod peers;
 mod pieces;
 mod refusal;
 pub(crate) mod session;
+pub(crate) mod strangers;
 pub(crate) mod version;
 
 use std::io;

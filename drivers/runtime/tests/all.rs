@@ -31,6 +31,8 @@ mod repair;
 mod slow_install;
 mod small_files;
 mod solo;
+#[cfg(target_os = "linux")]
+mod strangers;
 mod three_nodes;
 mod versions;
 mod volumes;

@@ -18,7 +18,7 @@ use crate::storage::known_peers::PeerMatch;
 use crate::transport::contacts::Route;
 use crate::transport::handshake::{self, Failure, Purpose};
 use crate::transport::version::PeerVersion;
-use crate::transport::{Net, kind, tune};
+use crate::transport::{Net, kind, strangers, tune};
 
 /// The protocol version of blob transfers. Later versions did not change them.
 const VERSION: PeerVersion = PeerVersion::OLDEST;
@@ -86,6 +86,10 @@ fn dial_at(
 ) -> io::Result<(Stream, Incarnation)> {
     let failed = |failure: Failure| io::Error::other(failure.to_string());
     let socket = net.connector.connect_blocking(address, net.handshake_timeout())?;
+    if !socket.is_secure() {
+        let own = socket.socket().local_addr()?;
+        strangers::check_listener(&net.connector, own, address).map_err(failed)?;
+    }
     prepare(net, transfer, socket.socket())?;
     socket.socket().set_read_timeout(Some(net.handshake_timeout()))?;
     let mut stream = Stream::new(socket, BytesMut::new(), group);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use synod_engine::{ClusterId, NodeId};
 use synod_founding::{Answer, Stage, State};
-use synod_tls::{Certificate, Connector};
+use synod_tls::{Certificate, Connector, Source};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -104,6 +104,12 @@ async fn answer(
     let mut stream = synod_tls::accept(connector.tls(), socket).await.ok()?;
     if stream.is_secure() && !stream.certificate().is_some_and(Certificate::is_node) {
         return None;
+    }
+
+    // The members' addresses are in the log, which is still being read. Other machines therefore get
+    // the answer, which has no data, and without which they might found a second cluster.
+    if !stream.is_secure() && !matches!(stream.source(), Source::Host(_)) {
+        connector.plain_access().admit(|| stream.source()).ok()?;
     }
 
     let (version, frame) =

@@ -23,7 +23,7 @@ use super::names::Names;
 use super::peers::Peer;
 use super::session::SessionPeer;
 use super::version::PeerVersion;
-use super::{Net, kind, session, tune};
+use super::{Net, kind, session, strangers, tune};
 use crate::founding::links;
 
 /// Delay before the next address is tried while an attempt is pending (RFC 8305, section 8).
@@ -163,7 +163,7 @@ async fn connect_in(
 ) -> Result<(SessionPeer, Stream, BytesMut), Failure> {
     let introduction = async {
         let begin = Instant::now();
-        let mut stream = net.connector.connect(&address.to_string()).await?;
+        let mut stream = strangers::connect(&net.connector, address).await?;
         let connected = Instant::now();
         tune(stream.socket(), net.link_timeout())?;
         let mut buffer = BytesMut::new();

@@ -20,7 +20,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 pub(crate) use super::refusal::{EXCLUDED, Failure, Refusal};
 use super::version::PeerVersion;
-use super::{NO_GROUP, Net, kind};
+use super::{NO_GROUP, Net, kind, strangers};
 use crate::founding::links;
 use crate::storage::known_peers::PeerMatch;
 
@@ -191,7 +191,7 @@ pub(crate) async fn ask(
     stage: Stage,
     request: Request,
 ) -> Result<Answer, Failure> {
-    let mut stream = net.connector.connect(&address.to_string()).await?;
+    let mut stream = strangers::connect(&net.connector, address).await?;
     let mut out = Vec::new();
     write_hello(net, peer, Purpose::Founding(stage, request), PeerVersion::FOUNDING, &mut out);
     stream.write_all(&out).await?;

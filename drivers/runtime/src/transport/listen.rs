@@ -19,7 +19,7 @@ use super::handshake::{self, Failure, Hello, Purpose, Refusal, Welcome};
 use super::lobby::Lobby;
 use super::session::SessionPeer;
 use super::version::PeerVersion;
-use super::{Net, kind, session, tune};
+use super::{Net, kind, session, strangers, tune};
 use crate::blobs::receive;
 use crate::founding::{agreement, links};
 
@@ -33,6 +33,7 @@ const PERIOD: Duration = Duration::from_secs(600);
 pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
     let lobby = Arc::new(Lobby::new(net.limits.max_handshakes));
     let warnings = Arc::new(WarningLimiter::default());
+    strangers::follow_members(&net);
     loop {
         let (stream, address, place) = lobby.accept(&listener).await;
         let net = net.clone();
@@ -101,13 +102,16 @@ async fn authenticated(net: &Net, socket: TcpStream) -> Result<Stream, Failure> 
     };
     net.connector.screen(arrival.stream()).await;
     let ports = net.shared_ports.get().cloned().unwrap_or_default();
-    let mut stream = match ports.route(Port::Peer, arrival).await {
+    let stream = match ports.route(Port::Peer, arrival).await {
         Some(Arrival::Accepted(stream))
             if stream.distrust().is_none()
                 && (!stream.is_secure()
                     || stream.certificate().is_some_and(Certificate::is_node)) =>
         {
-            return Ok(stream);
+            return match strangers::check_caller(&net.connector, &stream).await {
+                Ok(()) => Ok(stream),
+                Err(failure) => Err(refuse(net, stream, Refusal::Unproven, failure).await),
+            };
         }
         Some(Arrival::Accepted(stream) | Arrival::LacksTls(stream)) => stream,
         None => return Err(Failure::Broken("the caller is a client".into())),
@@ -116,10 +120,15 @@ async fn authenticated(net: &Net, socket: TcpStream) -> Result<Stream, Failure> 
         Some(why) => (Refusal::UnknownNode, Failure::Untrusted(why.into())),
         None => (Refusal::Unproven, Failure::Refuses(NodeId(0), Refusal::Unproven)),
     };
+    Err(refuse(net, stream, refusal, failure).await)
+}
+
+/// Sends `refusal` in place of a welcome, and returns `failure`.
+async fn refuse(net: &Net, mut stream: Stream, refusal: Refusal, failure: Failure) -> Failure {
     let mut words = Vec::new();
     handshake::write(kind::REFUSED, net.newest_version, &refusal, &mut words);
     send_and_close(&mut stream, &words).await;
-    Err(failure)
+    failure
 }
 
 /// Runs the listener's side of the handshake. A refused peer is sent the reason.

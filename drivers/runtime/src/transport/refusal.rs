@@ -39,7 +39,7 @@ pub(crate) enum Refusal {
     NoMember,
     /// The other side runs another engine, with incompatible messages.
     Engine,
-    /// The other side requires TLS, and the certificate of a node.
+    /// The other side requires TLS and the certificate of a node, or takes this side for a stranger.
     Unproven,
     /// From version 13 on: the two sides do not share a founding.
     Founding {
@@ -78,7 +78,8 @@ impl fmt::Display for Refusal {
             Self::Unproven => {
                 write!(
                     f,
-                    "it requires TLS and the certificate of a node; compare [tls] in the configurations of both"
+                    "it requires TLS and the certificate of a node, or does not trust this user or \
+                     machine; compare [tls] in the configurations of both, and see its log"
                 )
             }
             Self::Replaced { known: Incarnation(0) } => write!(
@@ -112,7 +113,7 @@ pub(crate) enum Failure {
     Garbage(String),
     /// One side does not accept the other's certificate, or only one speaks TLS.
     Tls(String),
-    /// The caller has failed the connector's check, for this reason.
+    /// The other side is a stranger or has failed the connector's check, for this reason.
     Untrusted(String),
     /// In a fixed group, the two sides do not have the same key.
     Key { is_set_here: bool },
