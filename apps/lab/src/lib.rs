@@ -7,7 +7,8 @@
 //! | `GET /api/recording` | the run of a student's program that `run/index.html` shows, if one is served |
 //!
 //! Commands reach only simulations in memory. Requests for another host name, or from another
-//! origin, are refused, so that a web site cannot use the server through the user's browser.
+//! origin, are refused, so that a web site cannot use the server through the user's browser. So are
+//! other users of the machine, unless `SYNOD_LOCAL_USERS` names them or `SYNOD_INSECURE` is true.
 
 mod recording;
 mod routes;

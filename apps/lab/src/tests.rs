@@ -44,6 +44,7 @@ fn only_the_embedded_files_are_served_and_only_to_the_own_page() {
     let status = |line, headers: &str| request(address, line, headers, "").0;
     assert_eq!(status("GET /", &own), 200);
     assert_eq!(status("GET /", "Host: localhost:1"), 200);
+    assert_eq!(status("GET /", &format!("{own}\r\nX-Forwarded-For: 192.0.2.1")), 403);
     for line in ["GET /../Cargo.toml", "GET /Cargo.toml", "GET /web/index.html"] {
         assert_eq!(status(line, &own), 404, "{line}");
     }

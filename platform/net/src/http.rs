@@ -26,5 +26,5 @@ pub use connect::upgraded;
 pub use hyper::{StatusCode, header};
 pub use request::Request;
 pub use response::{LOST_LEADER, Response, UNCHANGED};
-pub use server::{BackgroundServer, Page, RequestHead, connection_builder, serve};
+pub use server::{BackgroundServer, Page, RequestHead, connection_builder, serve, serve_admitting};
 pub use web_file::web_file_headers;

@@ -10,13 +10,16 @@ use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use bytes::Bytes;
+use http_body_util::Either;
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
+use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use synod_tls::Stream;
+use synod_tls::{PlainAccess, Source, Stream};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tower_service::Service;
@@ -40,8 +43,9 @@ pub fn connection_builder(idle_timeout: Option<Duration>) -> http1::Builder {
     builder
 }
 
-/// Serves plain HTTP with `service`, such as an axum `Router`. Never returns. The limits are those
-/// of [`crate::serve`] and [`connection_builder`].
+/// Serves plain HTTP with `service`, such as an axum `Router`, to the callers that the process's
+/// [rule](PlainAccess::admit) admits. Others get 403. Never returns. The limits are those of
+/// [`crate::serve`] and [`connection_builder`].
 pub async fn serve<S, B>(
     listener: TcpListener,
     max_connections: usize,
@@ -50,16 +54,53 @@ pub async fn serve<S, B>(
 ) where
     S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible, Future: Send>,
     S: Clone + Send + 'static,
-    B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+    B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
+    let access = PlainAccess::current();
+    let admit = move |source| ready(access.admit(|| source).map_err(|why| why.to_string()));
+    serve_admitting(listener, max_connections, idle_timeout, admit, service).await;
+}
+
+/// Like [`serve`], with another rule. `admit` gets the source of each request, and returns the text
+/// of the refusal.
+pub async fn serve_admitting<A, S, B>(
+    listener: TcpListener,
+    max_connections: usize,
+    idle_timeout: Option<Duration>,
+    admit: impl Fn(Source) -> A + Clone + Send + 'static,
+    service: S,
+) where
+    A: Future<Output = Result<(), String>> + Send + 'static,
+    S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible, Future: Send>,
+    S: Clone + Send + 'static,
+    B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
     let builder = connection_builder(idle_timeout);
     crate::serve(listener, max_connections, move |socket| {
         // The call fails only if the client has already disconnected.
         socket.set_nodelay(true).ok();
+        let source = Source::of(&socket);
+        let admit = admit.clone();
         let service = TowerToHyperService::new(service.clone());
-        builder.serve_connection(TokioIo::new(Stream::from(socket)), service).with_upgrades()
+        let answer = service_fn(move |request: Request<Incoming>| {
+            let verdict = admit(source.of_request(|name| request.headers().contains_key(name)));
+            let service = service.clone();
+            async move {
+                if let Err(why) = verdict.await {
+                    return Ok(forbidden(why).map(Either::Right));
+                }
+                let response = hyper::service::Service::call(&service, request);
+                response.await.map(|response| response.map(Either::Left))
+            }
+        });
+        builder.serve_connection(TokioIo::new(Stream::from(socket)), answer).with_upgrades()
     })
     .await;
+}
+
+fn forbidden(why: String) -> Response<String> {
+    let content_type = "text/plain; charset=utf-8";
+    Page { status: StatusCode::FORBIDDEN, content_type, body: why + "\n" }.into_response()
 }
 
 /// A response of a [`BackgroundServer`].
@@ -73,8 +114,17 @@ pub struct Page {
     pub body: String,
 }
 
-/// A small HTTP server on its own thread, for a program without an async runtime. Dropping it
-/// closes the port and all connections.
+impl Page {
+    fn into_response(self) -> Response<String> {
+        let mut response = Response::new(self.body);
+        *response.status_mut() = self.status;
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(self.content_type));
+        response
+    }
+}
+
+/// A small HTTP server on its own thread, for a program without an async runtime. It admits the same
+/// callers as [`serve`]. Dropping it closes the port and all connections.
 #[derive(Debug)]
 pub struct BackgroundServer {
     address: SocketAddr,
@@ -144,10 +194,6 @@ impl Service<Request<Incoming>> for Pages {
     }
 
     fn call(&mut self, request: Request<Incoming>) -> Self::Future {
-        let page = (self.0)(&request.into_parts().0);
-        let mut response = Response::new(page.body);
-        *response.status_mut() = page.status;
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(page.content_type));
-        ready(Ok(response))
+        ready(Ok((self.0)(&request.into_parts().0).into_response()))
     }
 }

@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_net::http::{BackgroundServer, Client, Page, Request, Response, StatusCode, Timeouts};
+use synod_net::http::{
+    BackgroundServer, Client, Page, Request, Response, StatusCode, Timeouts, header,
+};
 use synod_net::{Error, Outcome};
 use synod_tls::Connector;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -123,4 +125,19 @@ async fn a_background_server_answers_until_it_is_dropped() {
     assert_eq!(response.bytes(100).await.unwrap(), format!("/a?b {address:?}"));
     drop(server);
     assert!(client.send(&address, &request).await.is_err());
+}
+
+#[tokio::test]
+async fn a_server_refuses_a_request_that_a_proxy_has_passed_on() {
+    let server = BackgroundServer::start("127.0.0.1:0".parse().unwrap(), |_| Page {
+        status: StatusCode::OK,
+        content_type: "text/plain",
+        body: "private".into(),
+    });
+    let server = server.unwrap();
+    let request = Request::get("/").header(header::FORWARDED, "for=192.0.2.1");
+    let response = client(LONG).send(&server.address().to_string(), &request).await.unwrap();
+    assert_eq!(response.status(), StatusCode::FORBIDDEN);
+    let body = response.bytes(1_000).await.unwrap();
+    assert!(String::from_utf8_lossy(&body).contains("behind a proxy"), "{body:?}");
 }

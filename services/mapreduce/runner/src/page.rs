@@ -1,4 +1,5 @@
-//! The status page of a running job: progress, workers and failures. Served on loopback only.
+//! The status page of a running job: progress, workers and failures. Served on loopback only, to the
+//! job's own user and root.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
@@ -145,6 +146,7 @@ mod tests {
             ("localhost", "/task/map-0", 200, "== map-0.1.1\na warning"),
             ("localhost", "/task/map-1", 404, "printed nothing"),
             ("other.invalid", "/", 403, "127.0.0.1"),
+            ("localhost\r\nX-Forwarded-For: 192.0.2.1", "/task/map-0", 403, "behind a proxy"),
         ] {
             let mut socket = TcpStream::connect(page.server.address()).unwrap();
             write!(socket, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")
