@@ -1,6 +1,7 @@
 //! Coordination among the processes of your own program. None of it needs a cluster of synod.
 //!
-//! Without a `KeyFile`, these protocols have no authentication or encryption, and need a trusted network.
+//! A `KeyFile` authenticates and encrypts the traffic. Without one, a process serves only its own user, root and
+//! the users in `SYNOD_LOCAL_USERS`, and an address beyond loopback needs `SYNOD_INSECURE=true`.
 
 #[cfg(feature = "elect")]
 pub mod elect;

@@ -36,8 +36,14 @@ pub struct Config {
     pub joins: bool,
     /// The authority, and this node's certificate with the common name `node`. Clients then need a
     /// certificate of that authority, and only `root` and `node` may change the members. Without
-    /// TLS, anyone who reaches the port may do everything.
+    /// TLS, the node serves only its own user and root, on its own machine.
     pub tls: Option<Tls>,
+    /// Whether everyone who reaches the port may do everything. Without TLS, an address beyond loopback
+    /// needs this, or the variable `SYNOD_INSECURE=true`.
+    pub insecure: bool,
+    /// Further users of this machine who may do everything without TLS, by name or uid. Those in the
+    /// variable `SYNOD_LOCAL_USERS` count too.
+    pub local_users: Vec<String>,
     /// The log. It is the same on all nodes, and cannot be changed later. Default: Raft.
     pub log: Log,
     /// Minimum time for which a node waits for a silent leader. The default of 1 s tolerates short
@@ -69,6 +75,8 @@ impl Config {
             listen: None,
             joins: false,
             tls: None,
+            insecure: false,
+            local_users: Vec::new(),
             log: Log::RAFT,
             leader_timeout_ms: 1_000,
             snapshot_every: 100_000,

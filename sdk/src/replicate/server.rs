@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use synod_net::Arrival;
+use synod_tls::Stranger;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
@@ -36,9 +37,20 @@ pub(super) async fn run(replica: Arc<Replica>, mut arrivals: mpsc::Receiver<Arri
 }
 
 async fn serve(replica: &Replica, arrival: Arrival) -> io::Result<()> {
-    let is_admitted = match &arrival {
-        Arrival::Accepted(stream) => !stream.is_secure() || stream.certificate().is_some(),
-        Arrival::LacksTls(_) => false,
+    let admitted = match &arrival {
+        Arrival::Accepted(stream) if !stream.is_secure() => {
+            let access = replica.dialler.connector.plain_access();
+            access.admit(|| stream.source()).map_err(|Stranger(source)| {
+                format!(
+                    "without TLS, the node serves only its own user and root, and the caller is \
+                     {source}; set `tls`, `local_users` or `insecure` in its `Config`"
+                )
+            })
+        }
+        Arrival::Accepted(stream) if stream.certificate().is_some() => Ok(()),
+        Arrival::Accepted(_) | Arrival::LacksTls(_) => {
+            Err("the node requires TLS with a client certificate".into())
+        }
     };
     let (Arrival::Accepted(stream) | Arrival::LacksTls(stream)) = arrival;
     let may_operate =
@@ -47,12 +59,14 @@ async fn serve(replica: &Replica, arrival: Arrival) -> io::Result<()> {
 
     let hello: Hello = timeout(CLIENT_TIMEOUT, receive(&mut connection, 0)).await??;
     let refusal = |reason: &str| framed(&Err::<(), _>(Declined::Refused(reason.into())));
-    let protocol = hello.protocol(&replica.name).filter(|_| is_admitted);
+    let protocol = hello.protocol(&replica.name).filter(|_| admitted.is_ok());
     let welcome = match protocol {
         Some(Protocol::Released) => framed(&Ok::<_, Declined>(&replica.welcome)),
         Some(Protocol::Named) => framed(&Ok::<_, Declined>((&replica.welcome, replica.group()))),
-        None if is_admitted => refusal("the node belongs to a group of another name"),
-        None => refusal("the node requires TLS with a client certificate"),
+        None => match &admitted {
+            Ok(()) => refusal("the node belongs to a group of another name"),
+            Err(why) => refusal(why),
+        },
     };
     connection.send(&welcome).await?;
     if protocol.is_none() {

@@ -12,7 +12,7 @@ use synod_io::file::create_dir_durably;
 use synod_log::Part;
 use synod_net::{Port, SharedPorts};
 use synod_runtime::{AnyNode, Endpoints, Identity, Lock, NodeConfig, Resolver, start_mixed};
-use synod_tls::{Connector, Mode};
+use synod_tls::{Connector, Mode, PlainAccess, PlainSettings};
 use tokio::sync::{Semaphore, watch};
 
 use super::config::GROUP;
@@ -65,6 +65,7 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
     };
     let tls = load_tls(config)?;
     let connector = tls.clone().map(Connector::new).unwrap_or_default();
+    let connector = connector.admitting(plain_access(config)?);
     let dialler = Dialler { name: config.name.clone(), connector: connector.clone() };
 
     let is_new = Identity::stored(&config.dir).map_err(io::Error::other)?.is_none();
@@ -131,14 +132,19 @@ fn open(
     mut program: Program,
     sample: Option<Bytes>,
 ) -> io::Result<(NodeConfig, Machine, Record)> {
+    let listen = config
+        .listen
+        .map_or_else(|| Resolver::default().find(address).map(|found| found[0]), Ok)?;
+    if config.tls.is_none() {
+        let safe_way = "set `Config::tls`, or else `Config::insecure`";
+        dialler.connector.plain_access().check_listen(listen, safe_way).map_err(invalid)?;
+    }
+
     let (identity, stored) = directory::inspect(config)?.unzip();
     let stored = stored.flatten();
     let cluster = identity
         .as_ref()
         .map_or_else(|| discover(config, dialler), |identity| Ok(identity.cluster))?;
-    let listen = config
-        .listen
-        .map_or_else(|| Resolver::default().find(address).map(|found| found[0]), Ok)?;
     let settings = NodeConfig {
         engine: config.log.engine.written(),
         joins: config.joins,
@@ -219,6 +225,20 @@ fn serve(
     if let Some(tls) = tls {
         node.runtime().spawn(refresh(tls));
     }
+}
+
+/// The node's own rule for callers without TLS. The nodes of one process may have different ones.
+fn plain_access(config: &Config) -> io::Result<PlainAccess> {
+    let own = PlainSettings {
+        insecure: config.insecure,
+        local_users: config.local_users.clone(),
+        ..PlainSettings::default()
+    };
+    if config.tls.is_some() && own != PlainSettings::default() {
+        return Err(invalid("`insecure` and `local_users` are for a node without `tls`"));
+    }
+    let settings = PlainSettings::from_environment().map_err(invalid)?.and(own);
+    PlainAccess::new(settings).map_err(invalid)
 }
 
 fn load_tls(config: &Config) -> io::Result<Option<synod_tls::Tls>> {

@@ -13,4 +13,5 @@ mod replicate;
 mod secure;
 mod sim;
 mod slips;
+mod strangers;
 mod upgrade;
