@@ -82,6 +82,7 @@ mod usability;
 mod verbs;
 mod volumes;
 mod watches;
+mod workers;
 mod zookeeper;
 
 use synod_signals as signals;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
+use synod_cli::access::AccessArgs;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{print_json, start_logging};
@@ -22,7 +23,7 @@ const FILES_PER_DISK: u32 = 2_048;
 
 const EXAMPLES: &str = "\
 Examples:
-  synod fs serve --cluster a:7301,b:7301,c:7301 --disk /mnt/d1 /mnt/d2 --listen 0.0.0.0:7400
+  synod fs serve --cluster a:7301,b:7301,c:7301 --disk /mnt/d1 /mnt/d2 --listen 0.0.0.0:7400 --insecure
   SYNOD_CA=ca.pem SYNOD_CERT=store1.pem synod fs serve --cluster a:7301 --disk /mnt/d1 --revoked revoked.pem";
 
 #[derive(Args, Debug)]
@@ -56,6 +57,8 @@ pub(crate) struct ServeArgs {
     /// With TLS, also serve plain connections as long as the members do
     #[arg(long)]
     accept_plain: bool,
+    #[command(flatten)]
+    access: AccessArgs,
     /// Only check the flags, the certificate and the directories. Contacts nobody
     #[arg(long)]
     check: bool,
@@ -99,6 +102,7 @@ fn resolve(listen: &str) -> Result<(SocketAddr, Option<String>)> {
 
 impl ServeArgs {
     fn options(&self, cluster: Option<String>) -> Result<StorageOptions> {
+        let access = self.access.install()?;
         let capacities = match self.capacity[..] {
             [] | [_] => vec![self.capacity.first().copied(); self.disk.len()],
             ref sizes if sizes.len() == self.disk.len() => {
@@ -119,6 +123,9 @@ impl ServeArgs {
             None => target.addresses,
         };
         options.check().map_err(|error| failure(&error))?;
+        if options.tls.is_none() {
+            access.check_cluster(&options.members).map_err(usage)?;
+        }
         Ok(options)
     }
 

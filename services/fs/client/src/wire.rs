@@ -4,7 +4,7 @@
 //! file system needs no port of its own. The node then sends [`Hello`], and answers one [`Request`] at a
 //! time. A message is its length, its checksum and its encoding; bulk bytes follow it as they are.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
 use std::time::Duration;
 use std::{fmt, io};
@@ -18,7 +18,7 @@ use synod_fs_chunks::{Fault, Handle, Lease, Mutation, Stamp, Write};
 use synod_fs_namespace::{Command, Path, Query};
 use synod_net::http::{self, StatusCode, Timeouts};
 use synod_net::{Framed, Outcome};
-use synod_tls::{Connector, Stream};
+use synod_tls::{Connector, Relation, Source, Stream};
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
@@ -99,7 +99,7 @@ pub struct Inquiry {
 /// The facts by which a caller is identified.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Presented {
-    /// The caller's IP address, for the audit log.
+    /// The caller's IP address. That of [an anonymous caller](Self::anonymous) decides on its rights.
     pub address: IpAddr,
     /// Whether the connection uses TLS.
     pub is_secure: bool,
@@ -107,6 +107,23 @@ pub struct Presented {
     pub certificate_name: Option<String>,
     /// The value of the header `Authorization`.
     pub authorization: Option<Vec<u8>>,
+}
+
+impl Presented {
+    /// A caller without a login, which has this `relation` to the process that asks.
+    ///
+    /// A member cannot know the users of another machine. The address is therefore that of loopback
+    /// if the asking process vouches for the caller, and unspecified for its other local callers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn anonymous(source: Source, relation: Relation) -> Self {
+        let address = match (relation, source) {
+            (Relation::Owner | Relation::Member, _) => Ipv4Addr::LOCALHOST.into(),
+            (Relation::Stranger, Source::Host(ip)) => ip,
+            (Relation::Stranger, _) => Ipv4Addr::UNSPECIFIED.into(),
+        };
+        Self { address, is_secure: false, certificate_name: None, authorization: None }
+    }
 }
 
 /// Leaves out the password or token.
@@ -243,7 +260,8 @@ impl Connection {
     }
 
     /// The IP address of this end, and whether the other end has the same.
-    pub(crate) fn local_ip(&self) -> io::Result<(IpAddr, bool)> {
+    #[doc(hidden)]
+    pub fn local_ip(&self) -> io::Result<(IpAddr, bool)> {
         let socket = self.0.stream().socket();
         let local = socket.local_addr()?.ip();
         Ok((local, socket.peer_addr()?.ip() == local))

@@ -265,7 +265,8 @@ impl Node {
                 to.send(&master.stale_query(query).await).await
             }
             (Request::Authorize(inquiry), Some((master, caller))) => {
-                to.send(&master.answer_inquiry(caller, *inquiry).await).await
+                let (own_ip, _) = to.local_ip()?;
+                to.send(&master.answer_inquiry(caller, *inquiry, own_ip).await).await
             }
             (
                 Request::Command(_)

@@ -1,6 +1,7 @@
 //! A member's answers to storage nodes, which ask whether their callers may send a request.
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -8,11 +9,12 @@ use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_engine::NodeId;
 use synod_fs_client::wire::{Action, Declined, Inquiry, Presented, Verdict};
 use synod_http::{Caller, Origin, Unidentified};
+use synod_io::socket::own_uid;
 use synod_io::sync::lock;
-use synod_tls::Tls;
+use synod_tls::{Source, Tls};
 
 use crate::master::Master;
-use crate::permit::{is_unrestricted, verdict};
+use crate::permit::{FS, is_unrestricted, verdict};
 
 /// Maximum number of remembered callers. Beyond it, all are forgotten.
 const MAX_CALLERS: usize = 4_096;
@@ -52,7 +54,12 @@ impl Callers {
         outdated.keys().copied().collect()
     }
 
-    async fn identify(&self, node: &Caller, presented: Presented) -> Result<Caller, Unidentified> {
+    async fn identify(
+        &self,
+        node: &Caller,
+        presented: Presented,
+        own_ip: IpAddr,
+    ) -> Result<Caller, Unidentified> {
         if let Some(caller) = lock(&self.known).get_mut(&presented) {
             caller.refresh();
             if caller.is_valid() {
@@ -60,8 +67,20 @@ impl Callers {
             }
         }
         let name = presented.certificate_name.clone();
-        let origin = Origin::new(presented.address, presented.is_secure, name);
+        let source = match presented.address.to_canonical() {
+            // The storage node vouches for the caller, or the caller is this member, whose list of
+            // members has only the others.
+            ip if ip.is_loopback() || ip == own_ip.to_canonical() => Source::User(own_uid()),
+            ip if ip.is_unspecified() => Source::Unknown,
+            ip => Source::Host(ip),
+        };
+        let origin = Origin::new(presented.address, presented.is_secure, name).with_source(source);
         let caller = node.identify_client(&origin, presented.authorization.as_deref()).await?;
+
+        // The rights of an address change with the members.
+        if caller.name().is_none() {
+            return Ok(caller);
+        }
         let mut known = lock(&self.known);
         if known.len() >= MAX_CALLERS {
             known.clear();
@@ -72,15 +91,17 @@ impl Callers {
 }
 
 impl Master {
-    /// Answers the inquiry of `node`, which has been authorized to send one.
+    /// Answers the inquiry of `node`, which has been authorized to send one, and has reached this
+    /// member at `own_ip`.
     pub(crate) async fn answer_inquiry(
         &self,
         node: &Caller,
         Inquiry { caller: presented, revoked, action }: Inquiry,
+        own_ip: IpAddr,
     ) -> Result<Verdict, Declined> {
         let lacks_revocations =
             presented.certificate_name.is_some() && self.callers.is_outdated(revoked);
-        let caller = match self.callers.identify(node, presented).await {
+        let caller = match self.callers.identify(node, presented, own_ip).await {
             Ok(caller) => caller,
             Err(Unidentified::NotYet) => {
                 return Err(Declined::Refused("this node has not loaded its users yet".into()));
@@ -93,6 +114,9 @@ impl Master {
             return Ok(verdict(Err(caller.deny(why.into()))));
         }
         let verdict = match action {
+            Action::Connect if caller.is_stranger() => {
+                verdict(caller.may(Kind::Read.on(FS, Names::Any)))
+            }
             Action::Connect => Verdict::Allowed,
             Action::ReadMetrics => verdict(caller.may(Kind::Read.on(CLUSTER, Names::All))),
             Action::Send(within, encoded) => match synod_codec::decode(&encoded) {

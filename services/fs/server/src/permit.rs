@@ -17,7 +17,7 @@ use synod_http::{Caller, Denial};
 
 use crate::master::Master;
 
-const FS: &str = "fs";
+pub(crate) const FS: &str = "fs";
 
 /// Finds the path by which the rights to an inode are checked.
 type Locate<'a> = &'a dyn Fn(InodeId) -> Path;
@@ -55,10 +55,17 @@ fn require_user(caller: &Caller) -> Result<(), Denial> {
 }
 
 fn require_node(caller: &Caller) -> Result<(), Denial> {
-    match caller.is_trusted_as_node() {
-        true => Ok(()),
-        false => Err(caller.deny("this request of the file system is for nodes".into())),
+    if caller.is_trusted_as_node() {
+        return Ok(());
     }
+    let advice = match caller.is_stranger() {
+        true => {
+            "; a service demands a login, so the members must name a storage node's machine in \
+                 `trusted_hosts`, or its user in `local_users`"
+        }
+        false => "",
+    };
+    Err(caller.deny(format!("this request of the file system is for nodes{advice}")))
 }
 
 fn name(path: &Path) -> String {

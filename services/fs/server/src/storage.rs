@@ -24,8 +24,9 @@ use std::{fmt, fs, io, thread};
 
 use rustix::fs::Access;
 use synod_engine::ClusterId;
+use synod_error::ErrorMessage;
 use synod_http::StandaloneServer;
-use synod_tls::Tls;
+use synod_tls::{Mode, PlainAccess, Tls};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
@@ -126,7 +127,24 @@ impl StorageOptions {
         if self.listen.is_some_and(|first| usize::from(first.port()) + self.disks.len() > 1 << 16) {
             return invalid("each disk needs a port, and the last would be above 65535".into());
         }
+        if let Some(Err(why)) = self.listen.map(|first| self.check_listen(first)) {
+            return invalid(why.to_string());
+        }
         Ok(())
+    }
+
+    fn requires_tls(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.mode() == Mode::Require)
+    }
+
+    /// Refuses an address at which other machines could call without TLS, unless that is allowed.
+    fn check_listen(&self, address: SocketAddr) -> Result<(), ErrorMessage> {
+        let safe_way = match self.tls {
+            Some(_) if self.requires_tls() => return Ok(()),
+            Some(_) => "remove --accept-plain",
+            None => "set up TLS with `synod init` and `synod join`",
+        };
+        PlainAccess::current().check_listen(address, safe_way)
     }
 }
 

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use synod_cli::access::AccessArgs;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::start_logging;
@@ -52,11 +53,14 @@ pub struct WorkerArgs {
     /// Run programs as this worker's user, even root, without isolation
     #[arg(long)]
     no_switch_user: bool,
+    #[command(flatten)]
+    access: AccessArgs,
 }
 
 pub(crate) fn run(place: &PlaceArgs, args: &WorkerArgs) -> Result<Exit> {
     // The worker prints its own messages. The log is for a panic, which must end it.
     start_logging(LogFormat::Text, "off")?;
+    args.access.install()?;
     let nodes = place.nodes(None)?;
     let tls = tls(args)?;
     let host = args.host.clone().or_else(|| nodes.iter().find_map(|node| own_address(node).ok()));

@@ -30,7 +30,7 @@ use synod_mapreduce_core::cluster::{
 };
 use synod_mapreduce_core::{Failure, Output};
 use synod_runtime::{DiskReserve, FreeSpace};
-use synod_tls::{Connector, Tls};
+use synod_tls::{Connector, PlainAccess, Tls};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -39,6 +39,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use self::fetcher::Fetcher;
 use self::pool::Pool;
 pub(crate) use self::pool::check_limits;
+use self::shuffle::Gate;
 
 /// The disk space that a worker leaves free on a machine that is no node.
 const RESERVE_BYTES: u64 = 512 << 20;
@@ -139,10 +140,11 @@ impl Worker {
     ///
     /// # Errors
     /// [`ErrorKind::WouldBlock`] if another worker uses the directory, and
-    /// [`ErrorKind::InvalidInput`] if a limit is invalid.
+    /// [`ErrorKind::InvalidInput`] if a limit is invalid, or the address needs TLS.
     pub async fn open(options: Options) -> io::Result<Self> {
         let checked = check_limits(options.memory_bytes, &options.pass_env);
         checked.map_err(|why| io::Error::new(ErrorKind::InvalidInput, why))?;
+        let listener = shuffle::listen(&options.host, options.port, options.tls.as_ref()).await?;
         DirBuilder::new().recursive(true).mode(0o700).create(&options.dir)?;
         let lock = File::create(options.dir.join("lock"))?;
         lock.try_lock().map_err(|error| match error {
@@ -155,7 +157,6 @@ impl Worker {
         // Steps of a killed worker may still be ending. Their files have other names than new ones.
         fs::remove_dir_all(scratch.root()).ok();
         fs::create_dir_all(scratch.root())?;
-        let listener = shuffle::listen(&options.host, options.port).await?;
         let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
         let info = WorkerInfo {
             id: WorkerId(random::u64()),
@@ -202,7 +203,8 @@ impl Worker {
         let mut uplink =
             synod_io::task::spawn(uplink::run(nodes, is_isolating, latest, sender.clone()));
         let listener = self.listener.take().expect("a worker runs once");
-        self.tasks.spawn(shuffle::serve(listener, self.options.tls.clone(), self.scratch.clone()));
+        let gate = Gate::new(self.options.tls.clone(), PlainAccess::current(), &self.options.nodes);
+        self.tasks.spawn(shuffle::serve(listener, gate, self.scratch.clone()));
         let mut heartbeat = interval(Duration::from_millis(HEARTBEAT_MS));
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut stop, mut is_full) = (pin!(stop), false);

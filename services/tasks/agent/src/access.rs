@@ -1,8 +1,7 @@
 //! The containers of an agent, and who may call the agent in the name of their executors.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, SocketAddrV4};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use axum::body::{Body, HttpBody, to_bytes};
 use axum::http::header::AUTHORIZATION;
@@ -10,12 +9,11 @@ use axum::http::{HeaderMap, StatusCode};
 use serde_json::Value;
 use synod_io::sync::lock;
 use synod_tasks_core::{ContainerId, ExecutorId, ExecutorKind, FrameworkId};
+use synod_tls::{PlainAccess, Source};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
-use tokio::task::spawn_blocking;
 
 use crate::container::Monitor;
-use crate::sockets;
 
 const MAX_REQUEST_BYTES: usize = 2 << 20;
 /// Maximum length of a request that is decoded to find the token in it.
@@ -27,29 +25,14 @@ type Refusal = (StatusCode, String);
 /// The other end of a connection to the agent.
 #[derive(Clone)]
 pub(crate) struct Peer {
-    /// The peer's address and the agent's.
-    addresses: Option<(SocketAddrV4, SocketAddrV4)>,
-    uid: Arc<OnceLock<u32>>,
+    source: Source,
     /// Counts the connection as unidentified, until one of its requests is authorized.
     permit: Arc<Mutex<Option<OwnedSemaphorePermit>>>,
 }
 
 impl Peer {
     pub(crate) fn of(socket: &TcpStream, permit: Option<OwnedSemaphorePermit>) -> Self {
-        let addresses = match (socket.peer_addr(), socket.local_addr()) {
-            (Ok(SocketAddr::V4(peer)), Ok(SocketAddr::V4(own))) => Some((peer, own)),
-            _ => None,
-        };
-        Self { addresses, uid: Arc::default(), permit: Arc::new(Mutex::new(permit)) }
-    }
-
-    async fn uid(&self) -> Option<u32> {
-        if let Some(uid) = self.uid.get() {
-            return Some(*uid);
-        }
-        let (peer, own) = self.addresses?;
-        let uid = spawn_blocking(move || sockets::owner(peer, own)).await.ok()??;
-        Some(*self.uid.get_or_init(|| uid))
+        Self { source: Source::of(socket), permit: Arc::new(Mutex::new(permit)) }
     }
 }
 
@@ -86,8 +69,8 @@ impl Containers {
     }
 
     /// Checks that a caller may act as some executor, without reading its request.
-    pub(crate) async fn identify(&self, token: Option<&str>, peer: &Peer) -> Result<(), Refusal> {
-        check(&self.all(), token, peer).await
+    pub(crate) fn identify(&self, token: Option<&str>, peer: &Peer) -> Result<(), Refusal> {
+        check(&self.all(), token, peer)
     }
 
     /// Receives and decodes a request. A long one must come from an identified caller.
@@ -97,9 +80,14 @@ impl Containers {
         headers: &HeaderMap,
         body: Body,
     ) -> Result<Value, Refusal> {
-        // Finding the caller's user reads the list of all sockets, which is too slow for every call.
+        // Executors are on this machine, and a proxy would lend its own user to any client.
+        if peer.source.of_request(|name| headers.contains_key(name)) == Source::Proxy {
+            return Err((StatusCode::FORBIDDEN, "requests through a proxy are not allowed".into()));
+        }
+
+        // A short request may have its token in the body.
         if body.size_hint().upper().is_none_or(|length| length > MAX_LOGIN_BYTES) {
-            self.identify(bearer(headers), peer).await?;
+            self.identify(bearer(headers), peer)?;
         }
         let text = to_bytes(body, MAX_REQUEST_BYTES).await;
         let text = text.map_err(|error| (StatusCode::PAYLOAD_TOO_LARGE, error.to_string()))?;
@@ -107,8 +95,8 @@ impl Containers {
     }
 
     /// Checks that a caller may act as this executor. The caller must have the container's token, or
-    /// run as the container's user, the agent's user or root.
-    pub(crate) async fn authorize(
+    /// run as the container's user, the agent's user, one of its `local_users` or root.
+    pub(crate) fn authorize(
         &self,
         executor_key: &(FrameworkId, ExecutorId),
         token: Option<&str>,
@@ -123,7 +111,7 @@ impl Containers {
             let why = format!("framework {framework} has no executor {executor} here");
             return Err((StatusCode::BAD_REQUEST, why));
         };
-        check(std::slice::from_ref(&monitor), token, peer).await?;
+        check(std::slice::from_ref(&monitor), token, peer)?;
         *lock(&peer.permit) = None;
         Ok(monitor.container.id)
     }
@@ -135,8 +123,8 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Checks that a caller may act for one of these containers.
-async fn check(monitors: &[Arc<Monitor>], token: Option<&str>, peer: &Peer) -> Result<(), Refusal> {
-    let mut users = vec![0, rustix::process::geteuid().as_raw()];
+fn check(monitors: &[Arc<Monitor>], token: Option<&str>, peer: &Peer) -> Result<(), Refusal> {
+    let mut users = Vec::new();
     for monitor in monitors {
         let Some(record) = monitor.record.get() else { continue };
         match &record.setup {
@@ -150,16 +138,14 @@ async fn check(monitors: &[Arc<Monitor>], token: Option<&str>, peer: &Peer) -> R
         }
     }
 
-    match peer.uid().await {
-        Some(uid) if users.contains(&uid) => Ok(()),
-        Some(uid) => {
+    match peer.source {
+        Source::User(uid) if users.contains(&uid) => Ok(()),
+        source if PlainAccess::current().is_owner(source) => Ok(()),
+        Source::User(uid) => {
             let why = format!("the executor does not run as the caller's user {uid}");
             Err((StatusCode::FORBIDDEN, why))
         }
-        None => {
-            let why = "the caller's user is not in /proc/net/tcp".into();
-            Err((StatusCode::SERVICE_UNAVAILABLE, why))
-        }
+        source => Err((StatusCode::SERVICE_UNAVAILABLE, format!("the caller is {source}"))),
     }
 }
 

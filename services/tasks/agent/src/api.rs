@@ -91,10 +91,7 @@ impl Api {
             async move {
                 // A caller whose user cannot be found may still have a token.
                 let is_refused = is_crowded
-                    && matches!(
-                        containers.identify(None, &peer).await,
-                        Err((StatusCode::FORBIDDEN, _))
-                    );
+                    && matches!(containers.identify(None, &peer), Err((StatusCode::FORBIDDEN, _)));
                 if !is_refused {
                     // An error means that the client left in the middle of a request.
                     tolerate_future(Box::pin(connection)).await;
@@ -154,7 +151,7 @@ async fn call(
         return Ok(StatusCode::ACCEPTED.into_response());
     };
     let token = body.1["token"].as_str().or_else(|| bearer(&headers));
-    api.containers.authorize(&executor_key, token, &peer).await?;
+    api.containers.authorize(&executor_key, token, &peer)?;
     let (link, (reply, replied)) = (Link(random::u64()), oneshot::channel());
     let stream = matches!(call, ExecutorCall::Subscribe(..)).then(|| {
         let (sender, events) = mpsc::channel(MAX_UNSENT);

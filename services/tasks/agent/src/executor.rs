@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use rustix::fs::Mode;
-use rustix::process::{Signal, geteuid, setsid, umask};
+use rustix::process::{Signal, setsid, umask};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_error::ErrorMessage;
@@ -31,6 +31,7 @@ use synod_tasks_client::recordio::Events;
 use synod_tasks_client::write::{self, id, typed};
 use synod_tasks_core::agent::GRACE_MS;
 use synod_tasks_core::{State, Status, TaskId};
+use synod_tls::{PlainAccess, Stream};
 use tokio::net::TcpStream;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
@@ -38,7 +39,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::api::ROUTE;
 use crate::record::End;
-use crate::sockets;
 pub(crate) use shared::Shared;
 
 /// An executor that cannot reach its agent for this time ends its tasks.
@@ -175,12 +175,11 @@ impl Executor {
 
     /// While the agent is down, any user can listen on its port and pose as the agent.
     async fn subscribe_again(&self) -> io::Result<Response> {
-        // A refused connection is cheaper than a listing of the machine's sockets.
-        timeout(REQUEST_TIMEOUT, TcpStream::connect(("127.0.0.1", self.shared.port))).await??;
-        match sockets::listener(self.shared.port) {
-            Some(uid) if uid == 0 || uid == geteuid().as_raw() => self.subscribe().await,
-            _ => Err(io::Error::other("another user listens on the agent's port")),
-        }
+        let connect = TcpStream::connect(("127.0.0.1", self.shared.port));
+        let probe = Stream::from(timeout(REQUEST_TIMEOUT, connect).await??);
+        PlainAccess::default().admit_server(&probe).map_err(io::Error::other)?;
+        drop(probe);
+        self.subscribe().await
     }
 
     async fn subscribe(&self) -> io::Result<Response> {

@@ -53,7 +53,6 @@ mod reserve;
 mod routes;
 mod sandbox;
 mod secrets;
-mod sockets;
 mod supervisor;
 mod system;
 mod uplink;

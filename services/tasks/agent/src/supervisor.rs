@@ -17,7 +17,7 @@ use synod_io::process::{Child, Signal};
 use synod_io::random;
 use synod_io::sync::lock;
 use synod_runtime::{Health, private};
-use synod_tls::Connector;
+use synod_tls::{Connector, PlainAccess};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
@@ -194,6 +194,7 @@ impl Supervisor {
             .args(["tasks", "agent-process", &std::process::id().to_string()])
             .arg(serde_json::to_string(&self.placement)?)
             .envs(Connector::current().environment())
+            .envs(PlainAccess::current().settings().environment())
             .stdin(OwnedFd::from(self.listener.try_clone()?))
             .stdout(OwnedFd::from(agent_end));
         Ok((Child::spawn(&mut command)?, own_end))

@@ -161,6 +161,8 @@ pub(crate) enum Command {
         /// The agent's directory, with its tasks and tasks.toml
         #[arg(long, default_value = "synod-agent")]
         dir: PathBuf,
+        #[command(flatten)]
+        access: synod_cli::access::AccessArgs,
     },
     /// Run as an agent's process; only its supervisor uses this command
     #[command(hide = true)]

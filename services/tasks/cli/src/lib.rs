@@ -33,6 +33,7 @@ use synod_cli::target::ClusterArgs;
 use synod_cli::{LogFormat, block_on, hosting, note};
 use synod_io::process::die_with_parent;
 use synod_tasks_agent::{Config, Placement, Supervisor};
+use synod_tls::Connector;
 
 use app_file::AppFile;
 pub use args::TasksArgs;
@@ -114,7 +115,14 @@ async fn dispatch(
         Command::Agents | Command::Status { name: None } => {
             Ok(show::agents(&master()?.overview(None).await?, json))
         }
-        Command::Agent { dir } => supervise(&dir, addresses(cluster)?, log_format).await,
+        Command::Agent { dir, access } => {
+            let access = access.install()?;
+            let masters = addresses(cluster)?;
+            if Connector::current().tls().is_none() {
+                access.check_cluster(&masters).map_err(synod_cli::access::refused)?;
+            }
+            supervise(&dir, masters, log_format).await
+        }
         Command::AgentProcess { parent, placement } => {
             die_with_parent(parent).map_err(|error| Failure::new(Exit::Fatal, error))?;
             start_logging(log_format, "info")?;

@@ -7,18 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use synod_codec::{decode, encode, frame};
 use synod_io::random;
 use synod_net::Framed;
+use synod_net::http::upgraded;
 use synod_tasks_core::routes::Table;
 use synod_tasks_core::{ContainerId, ToAgent, ToMaster};
+use synod_tls::{PlainAccess, Stream};
 use tokio::io::{ReadHalf, WriteHalf};
 
-use crate::http::{Ask, Masters};
+use crate::http::{Ask, Masters, body};
 
 /// The path to which agents connect.
 pub const ROUTE: &str = "/tasks/link";
@@ -93,15 +94,15 @@ pub struct Piece {
 }
 
 /// The receiving half of a link.
-pub struct Reader(Framed<ReadHalf<TokioIo<Upgraded>>>);
+pub struct Reader(Framed<ReadHalf<Stream>>);
 
 /// The sending half of a link, with the messages that are not sent yet.
-pub struct Writer(Framed<WriteHalf<TokioIo<Upgraded>>>, Vec<u8>);
+pub struct Writer(Framed<WriteHalf<Stream>>, Vec<u8>);
 
 /// The halves of a connection that was upgraded.
 #[must_use]
-pub fn halves(upgraded: Upgraded) -> (Reader, Writer) {
-    let (read, write) = Framed::new(TokioIo::new(upgraded)).split();
+pub fn halves(link: Framed<Stream>) -> (Reader, Writer) {
+    let (read, write) = link.split();
     (Reader(read), Writer(write, Vec::new()))
 }
 
@@ -120,10 +121,17 @@ pub async fn connect_named(masters: &mut Masters) -> io::Result<((Reader, Writer
     // When this link ends, the next attempt should try other nodes first.
     masters.forget_leader();
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return Err(io::Error::other(format!("a node answers {} to {ROUTE}", answer.status())));
+        let status = answer.status();
+        let body: Value = serde_json::from_slice(&body(answer).await?).unwrap_or_default();
+        let why = body["error"].as_str().map(|why| format!(": {why}")).unwrap_or_default();
+        return Err(io::Error::other(format!("a node answers {status} to {ROUTE}{why}")));
     }
     let founding = synod_net::http::founding::read(answer.headers());
-    Ok((halves(hyper::upgrade::on(answer).await.map_err(io::Error::other)?), founding))
+    let link = upgraded(hyper::upgrade::on(answer).await.map_err(io::Error::other)?)?;
+
+    // The master can run any program as the agent's user.
+    PlainAccess::current().admit_server(link.stream()).map_err(io::Error::other)?;
+    Ok((halves(link), founding))
 }
 
 /// The backoff after `failures` consecutive failed or short links. It is random, so that agents do

@@ -171,7 +171,8 @@ pub(crate) async fn upgrade(
     let stopping = visit.stopping();
     let named = visit.server().founding_named();
     serve_upgraded(request, move |upgraded| async move {
-        let ((reader, writer), mut session) = (halves(upgraded), front.open(true));
+        let Ok(connection) = synod_net::http::upgraded(upgraded) else { return };
+        let ((reader, writer), mut session) = (halves(connection), front.open(true));
         let (link, pending, (sender, reads)) =
             (session.link, PendingReads::default(), mpsc::channel(1));
         let _registration = front.readers.register(link, sender);

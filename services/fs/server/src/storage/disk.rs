@@ -189,7 +189,9 @@ impl Disk {
                 let port = if let Some(port) = bound {
                     port
                 } else {
-                    let listener = super::listen_after(SocketAddr::new(own_ip, 0), 0);
+                    let address = SocketAddr::new(own_ip, 0);
+                    self.options.check_listen(address)?;
+                    let listener = super::listen_after(address, 0);
                     *bound.insert(open_port(listener.map_err(ErrorMessage::new)?)?)
                 };
                 let address = self.advertised(port, own_ip);

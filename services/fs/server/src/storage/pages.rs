@@ -58,7 +58,10 @@ async fn connect(
     Extension(origin): Extension<Origin>,
     request: Request,
 ) -> Response {
-    let visitor = Visitor::new(disk.clone(), &origin, request.headers());
+    let visitor = match Visitor::new(disk.clone(), &origin, request.headers()).await {
+        Ok(visitor) => visitor,
+        Err(why) => return refuse(StatusCode::FORBIDDEN, why),
+    };
     if !visitor.is_unrestricted()
         && let Some(denial) = denial(&disk, &visitor, Action::Connect).await
     {
@@ -87,8 +90,13 @@ async fn metrics(
     Extension(origin): Extension<Origin>,
     headers: HeaderMap,
 ) -> Response {
-    let visitor = Visitor::new(disk.clone(), &origin, &headers);
-    if !visitor.is_superuser()
+    let visitor = match Visitor::new(disk.clone(), &origin, &headers).await {
+        Ok(visitor) => visitor,
+        Err(why) => return refuse(StatusCode::FORBIDDEN, why),
+    };
+    // No login guards metrics without TLS, and a disk that reaches no member must still report that.
+    if disk.options.tls.is_some()
+        && !visitor.is_superuser()
         && let Some(denial) = denial(&disk, &visitor, Action::ReadMetrics).await
     {
         return denial;

@@ -1,7 +1,8 @@
 //! Permissions on a storage node, which has neither users nor a namespace.
 //!
-//! Nodes and root are known by their certificates. For any other caller a member identifies the
-//! caller and checks the request, by the code that checks its own callers.
+//! Nodes and root are known by their certificates, and without TLS the node's own user is known to the
+//! kernel. For any other caller a member identifies the caller and checks the request, by the code that
+//! checks its own callers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -13,9 +14,9 @@ use synod_auth_core::{NODE, ROOT};
 use synod_fs_client::wire::{Action, Inquiry, Presented, Request, Verdict};
 use synod_fs_client::{Error, Links};
 use synod_fs_namespace::Path;
-use synod_http::Origin;
+use synod_http::{Origin, Unidentified};
 use synod_io::sync::lock;
-use synod_tls::Tls;
+use synod_tls::{Relation, Tls};
 
 use super::disk::Disk;
 
@@ -31,21 +32,40 @@ pub(super) type Unrestricted = Mutex<HashMap<Presented, Instant>>;
 pub(crate) struct Visitor {
     disk: Arc<Disk>,
     presented: Presented,
-    /// Whether the caller is a storage node that has joined with a token.
-    is_storage_node: bool,
+    /// Whether the caller counts as a node without having a member's certificate.
+    is_trusted: bool,
 }
 
 impl Visitor {
-    pub(super) fn new(disk: Arc<Disk>, origin: &Origin, headers: &HeaderMap) -> Self {
+    /// Fails for a caller without a login whom this storage node does not serve.
+    pub(super) async fn new(
+        disk: Arc<Disk>,
+        origin: &Origin,
+        headers: &HeaderMap,
+    ) -> Result<Self, Unidentified> {
         let authorization = headers.get(AUTHORIZATION).filter(|_| origin.is_secure());
+        let has_login = authorization.is_some() || origin.certificate_name().is_some();
+        if !has_login {
+            if disk.options.requires_tls() {
+                let why = "no certificate, password or token was presented";
+                return Err(Unidentified::Denied(why.into()));
+            }
+            let relation = disk.http.security().admit(origin).await?;
+            let presented = Presented::anonymous(origin.source(), relation);
+            // With TLS, the members decide when the time for callers without a login is over.
+            let is_trusted = relation != Relation::Stranger && disk.options.tls.is_none();
+            return Ok(Self { disk, presented, is_trusted });
+        }
+
         let presented = Presented {
             address: origin.address(),
             is_secure: origin.is_secure(),
             certificate_name: origin.certificate_name().map(Into::into),
             authorization: authorization.map(|header| header.as_bytes().into()),
         };
-        let is_storage_node = origin.worker_service() == Some("fs") && authorization.is_none();
-        Self { disk, presented, is_storage_node }
+        // Such a storage node has joined with a token.
+        let is_trusted = origin.worker_service() == Some("fs") && authorization.is_none();
+        Ok(Self { disk, presented, is_trusted })
     }
 
     /// Whether the caller is identified by a certificate for `name`. A password or token takes
@@ -55,12 +75,11 @@ impl Visitor {
         authorization.is_none() && certificate_name.as_deref() == Some(name)
     }
 
-    /// Without TLS a disk trusts everyone, as a member does.
     fn is_node(&self) -> bool {
-        self.disk.options.tls.is_none() || self.is(NODE) || self.is_storage_node
+        self.is(NODE) || self.is_trusted
     }
 
-    /// Whether the caller may do all that a client can, by its certificate.
+    /// Whether the caller may do all that a client can, without asking a member.
     pub(super) fn is_superuser(&self) -> bool {
         self.is_node() || self.is(ROOT)
     }

@@ -248,7 +248,7 @@ impl Batch<'_> {
 async fn connect(address: &str) -> io::Result<Connection> {
     let connector = Connector::current();
     let stream = timeout(CONNECT_TIMEOUT, connector.connect(address)).await??;
-    if !shuffle::is_trusted(&stream, connector.tls()) {
+    if !shuffle::is_trusted(&stream, &connector) {
         return Err(ErrorKind::PermissionDenied.into());
     }
     Ok(BufReader::new(stream))
@@ -273,9 +273,10 @@ mod tests {
         fs::create_dir_all(holder.attempt(job, map)).unwrap();
         fs::write(holder.index(job, map), offsets.map(u64::to_le_bytes).as_flattened()).unwrap();
         fs::write(holder.own(fetch(0)).unwrap().0, &bytes).unwrap();
-        let listener = shuffle::listen("127.0.0.1", 0).await.unwrap();
+        let listener = shuffle::listen("127.0.0.1", 0, None).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        tokio::spawn(shuffle::serve(listener, None, holder));
+        let gate = shuffle::Gate::new(None, synod_tls::PlainAccess::default(), &[]);
+        tokio::spawn(shuffle::serve(listener, gate, holder));
 
         let with_room = |room| {
             Fetcher::new(reducer.clone(), DiskReserve::new(FreeSpace::of(move |_| Ok(room)), 0))

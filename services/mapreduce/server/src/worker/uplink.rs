@@ -6,8 +6,8 @@ use std::time::Duration;
 use synod_io::random;
 use synod_mapreduce_client::link::{self, Down, Up};
 use synod_mapreduce_core::cluster::LINK_TIMEOUT_MS;
-use synod_net::{Failover, Framed, Outcome};
-use synod_tls::{Connector, Stream};
+use synod_net::{Error, Failover, Framed, Outcome};
+use synod_tls::{Connector, PlainAccess, Source, Stream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
@@ -25,7 +25,8 @@ pub(super) async fn run(
     let mut nodes = Failover::new(known.clone());
     let mut connector = Connector::current();
     loop {
-        match connector.clone().scope(link::connect_named(&nodes, is_isolating)).await {
+        let connected = connector.clone().scope(link::connect_named(&nodes, is_isolating)).await;
+        match connected.and_then(|connected| check_leader(&connected.0).map(|()| connected)) {
             Ok((link, founding)) => {
                 // The leader of another founding would end this worker's attempts, and discard its
                 // map output. Neither outlives the process, so the id is not stored.
@@ -58,6 +59,17 @@ pub(super) async fn run(
         }
         sleep(Duration::from_millis(20 + random::u64() % (50 << failures.min(3)))).await;
     }
+}
+
+/// The leader can run any program as this worker's user.
+fn check_leader(link: &Framed<Stream>) -> Result<(), Error> {
+    PlainAccess::current().admit_server(link.stream()).map_err(|why| {
+        let address = link.stream().socket().peer_addr().map(|address| address.to_string());
+        // A leader that has just closed the link is no reason to give up.
+        let is_gone = link.stream().source() == Source::Unknown;
+        let outcome = if is_gone { Outcome::Unavailable } else { Outcome::Denied };
+        Error::new(outcome, &address.unwrap_or_default(), why)
+    })
 }
 
 /// Serves one link. `known` becomes the addresses that the leader names, and the configured ones.

@@ -70,7 +70,7 @@ async fn fetch(
     let body = context.containers.read_request(&peer, &headers, body).await?;
     let request: Request = serde_json::from_value(body).map_err(|error| bad(error.to_string()))?;
     let key = (request.framework.into(), request.executor.into());
-    let container = context.containers.authorize(&key, request.token.as_deref(), &peer).await?;
+    let container = context.containers.authorize(&key, request.token.as_deref(), &peer)?;
     let uri = Uri::read(Field("uri", &request.uri)).map_err(bad)?;
     if let Origin::Local(_) = uri.origin {
         return Err(bad("a local file must be read with the rights of the task".into()));
