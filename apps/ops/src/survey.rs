@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use serde::Deserialize;
-use synod_cli::exit::{Failure, Result};
+use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::target::Target;
 use synod_net::Outcome;
+use synod_net::http::StatusCode;
 
 use crate::http::{get, get_json, json_of};
 
@@ -101,6 +102,8 @@ pub(crate) struct Survey {
     pub(crate) foreign: Vec<String>,
     /// Whether a node runs, but has failed the TLS handshake.
     pub(crate) has_tls_fault: bool,
+    /// The text with which a node has refused this caller.
+    refusal: Option<String>,
     /// The members, according to the best-informed node.
     pub(crate) members: Vec<Member>,
 }
@@ -119,6 +122,9 @@ impl Survey {
         survey.ask(target, http_addresses(target)).await;
         let newest = survey.nodes.iter().max_by_key(|node| (node.status.term, node.status.commit));
         let Some(newest) = newest else {
+            if let Some(refusal) = survey.refusal {
+                return Err(Failure::new(Exit::NotDone, format!("{refusal}; nothing was changed")));
+            }
             let whys: Vec<_> =
                 survey.silent.iter().map(|(at, why)| format!("{at}: {why}")).collect();
             return Err(match whys.is_empty() {
@@ -145,11 +151,14 @@ impl Survey {
 
     async fn ask(&mut self, target: &Target, addresses: Vec<String>) {
         let ask = async |address: &String| match get(target, address, "/status").await {
-            Ok(response) => (json_of::<Status>(response, "/status").await, false),
-            Err(error) => (Err(error.reason.into()), error.outcome == Outcome::Denied),
+            Ok(response) => {
+                let is_refused = response.status() == StatusCode::FORBIDDEN;
+                (json_of::<Status>(response, "/status").await, false, is_refused)
+            }
+            Err(error) => (Err(error.reason.into()), error.outcome == Outcome::Denied, false),
         };
         let answers = join_all(addresses.iter().map(ask)).await;
-        for (address, (answer, is_tls_fault)) in addresses.into_iter().zip(answers) {
+        for (address, (answer, is_tls_fault, is_refused)) in addresses.into_iter().zip(answers) {
             self.has_tls_fault |= is_tls_fault;
             let named = target.cluster.as_ref().map(|file| format!("{:016x}", file.cluster));
             let cluster = named.or_else(|| Some(self.nodes.first()?.status.cluster.clone()));
@@ -164,7 +173,12 @@ impl Survey {
                 Ok(status)
                     if self.nodes.iter().any(|known| known.status.is_same_process(&status)) => {}
                 Ok(status) => self.nodes.push(Node { address, status }),
-                Err(why) => drop(self.silent.insert(address, why.into())),
+                Err(why) => {
+                    if is_refused {
+                        self.refusal = Some(why.to_string());
+                    }
+                    self.silent.insert(address, why.into());
+                }
             }
         }
     }

@@ -7,15 +7,16 @@ use std::error::Error;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::iter::successors;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use socket2::{Domain, Socket, Type};
 use synod_error::ErrorMessage;
 use synod_io::sync::lock;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -269,10 +270,10 @@ impl Connector {
             return Err(io::Error::new(ErrorKind::PermissionDenied, fault.clone()));
         }
         let address = self.host_and_port(address)?;
-        let socket = dial(address).await?;
+        let socket = dial(address, self.bound_by()).await?;
         let Some(tls) = &self.tls else { return Ok(socket.into()) };
         let stream = match tls.connect(host(address), socket, offers_http2).await {
-            Err(_) if tls.mode() == Mode::Accept => dial(address).await?.into(),
+            Err(_) if tls.mode() == Mode::Accept => dial(address, self.bound_by()).await?.into(),
             session => Stream::secure(session?),
         };
         if let Some(check) = self.check.as_ref().filter(|_| stream.is_secure()) {
@@ -286,13 +287,24 @@ impl Connector {
         Ok(stream)
     }
 
+    /// The rule that chooses the source address. With TLS, a certificate identifies the node instead.
+    fn bound_by(&self) -> Option<PlainAccess> {
+        let requires_tls = self.tls.as_ref().is_some_and(|tls| tls.mode() == Mode::Require);
+        (!requires_tls).then(|| self.plain_access())
+    }
+
     /// Like `connect`, but blocking. `timeout` is the timeout of each step and of later reads.
     ///
     /// # Errors
     /// As [`connect`](Self::connect).
     pub fn connect_blocking(&self, address: SocketAddr, timeout: Duration) -> io::Result<Blocking> {
         let dial = || {
-            let socket = std::net::TcpStream::connect_timeout(&address, timeout)?;
+            let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+            if let Some(source) = self.bound_by().and_then(|access| access.source_for(address)) {
+                socket.bind(&SocketAddr::new(source, 0).into())?;
+            }
+            socket.connect_timeout(&address.into(), timeout)?;
+            let socket = std::net::TcpStream::from(socket);
             socket.set_nodelay(true)?;
             socket.set_read_timeout(Some(timeout)).map(|()| socket)
         };
@@ -324,13 +336,16 @@ pub fn refusal_behind<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Er
 }
 
 /// Returns the first successful connection to any address of a name.
-async fn dial(address: &str) -> io::Result<TcpStream> {
+async fn dial(address: &str, access: Option<PlainAccess>) -> io::Result<TcpStream> {
     let mut addresses = lookup_host(resolvable(address).into_owned()).await?;
     let mut attempts = JoinSet::new();
     let mut last = io::Error::new(ErrorKind::NotFound, "the name resolves to no address");
     loop {
         match addresses.next() {
-            Some(address) => drop(attempts.spawn(TcpStream::connect(address))),
+            Some(address) => {
+                let source = access.as_ref().and_then(|access| access.source_for(address));
+                attempts.spawn(connect_from(source, address));
+            }
             None if attempts.is_empty() => return Err(last),
             None => {}
         }
@@ -342,4 +357,11 @@ async fn dial(address: &str) -> io::Result<TcpStream> {
             () = sleep(NEXT_AFTER) => {}
         }
     }
+}
+
+async fn connect_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
+    let Some(source) = source else { return TcpStream::connect(address).await };
+    let socket = if source.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.bind(SocketAddr::new(source, 0))?;
+    socket.connect(address).await
 }

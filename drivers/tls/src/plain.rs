@@ -15,7 +15,7 @@ mod source;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::{Arc, Mutex};
 
 use synod_error::{ErrorMessage, bail};
@@ -52,6 +52,8 @@ struct Shared {
     /// The uids of `local_users`.
     uids: Vec<u32>,
     members: Arc<MemberHosts>,
+    /// The addresses by which the other members know this one.
+    own: Mutex<Vec<IpAddr>>,
     protected: Mutex<BTreeSet<&'static str>>,
 }
 
@@ -67,7 +69,7 @@ impl PlainAccess {
     pub fn new(settings: PlainSettings) -> Result<Self, ErrorMessage> {
         let uids = settings.uids()?;
         let members = Arc::new(MemberHosts::new(&settings.trusted_hosts)?);
-        Ok(Self(Arc::new(Shared { settings, uids, members, protected: Mutex::default() })))
+        Ok(Self(Arc::new(Shared { settings, uids, members, ..Shared::default() })))
     }
 
     /// The [installed](Self::install) rule, else that of [the environment](PlainSettings::from_environment).
@@ -203,6 +205,34 @@ impl PlainAccess {
         self.0.members.follow_listed(Box::new(hosts));
     }
 
+    /// Sets the addresses by which the other members know this one.
+    pub fn call_from(&self, own: Vec<IpAddr>) {
+        *lock(&self.0.own) = own;
+    }
+
+    /// The address to which a plain connection to `target` must be bound. A machine with several
+    /// addresses would otherwise call a member from one that this member takes for a stranger's.
+    pub(crate) fn source_for(&self, target: SocketAddr) -> Option<IpAddr> {
+        if target.ip().is_loopback() || self.admits_as_node(Relation::Stranger) {
+            return None;
+        }
+        let is_usable = |ip: &IpAddr| !ip.is_loopback() && ip.is_ipv4() == target.is_ipv4();
+        let own = Vec::from_iter(lock(&self.0.own).iter().copied().filter(is_usable));
+        if own.is_empty() || !self.0.members.is_member(target.ip()) {
+            return None;
+        }
+
+        // Connecting a UDP socket sends nothing, and shows the address that the kernel would choose.
+        let any = if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+        let probe = UdpSocket::bind(any).ok()?;
+        let chosen = probe.connect(target).and_then(|()| probe.local_addr()).ok()?.ip();
+        if own.contains(&chosen) {
+            return None;
+        }
+        // Behind NAT, the machine does not have its listed address.
+        own.into_iter().find(|ip| UdpSocket::bind((*ip, 0)).is_ok())
+    }
+
     /// Records whether a login guards the data of `service`.
     pub fn protect(&self, service: &'static str, is_protected: bool) {
         let mut protected = lock(&self.0.protected);
@@ -224,11 +254,17 @@ impl Stranger {
     /// The text after [`DENIED`].
     #[must_use]
     pub fn reason(&self) -> String {
+        let source = self.0;
+        let name_it = match source {
+            Source::Host(_) => "SYNOD_TRUSTED_HOSTS to name further machines",
+            Source::User(_) | Source::Proxy | Source::Unknown => {
+                "SYNOD_LOCAL_USERS to name further users"
+            }
+        };
         format!(
-            "without TLS, only this process's own user and root are served, and the caller is {}; \
-             set up TLS and users with `synod init`, give the service a password, name further \
-             users in SYNOD_LOCAL_USERS, or serve everyone with SYNOD_INSECURE=true",
-            self.0
+            "without TLS, the server serves only its own user and root, and the caller is {source}; \
+             call as one of those, set up TLS and users with `synod init`, give the service a \
+             password, or start the server with {name_it}, or with SYNOD_INSECURE=true"
         )
     }
 }

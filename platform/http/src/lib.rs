@@ -70,6 +70,7 @@ mod ports;
 mod readiness;
 #[doc(hidden)]
 pub mod rejoin;
+mod releases;
 mod request;
 mod revocable;
 mod security;

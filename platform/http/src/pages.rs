@@ -170,7 +170,7 @@ pub(crate) struct Member {
     seat: &'static str,
     priority: u8,
     leads: bool,
-    peer: Option<String>,
+    pub(crate) peer: Option<String>,
     pub(crate) client: Option<String>,
     pub(crate) http: Option<String>,
     /// The ports of services. A node knows only its own.

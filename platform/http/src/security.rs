@@ -38,6 +38,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use self::plain::Guarded;
 use crate::callers::{Activity, Callers, Client, Presence};
 use crate::certificates::{Gauges, reload_files};
 use crate::origin::address_of;
@@ -78,9 +79,8 @@ pub struct Security {
     /// Decides which callers at the shared ports are nodes.
     screen: OnceLock<Connector>,
     plain_access: OnceLock<PlainAccess>,
-    /// The services that strangers lose once any service demands a login.
-    pub(crate) guarded: Mutex<Vec<String>>,
-    /// Whether a service has [declared](Self::protect) a password or key.
+    pub(crate) guarded: Mutex<Guarded>,
+    /// Whether `guarded` has a login. Every request of a stranger reads it.
     pub(crate) has_secrets: AtomicBool,
     pub(crate) are_metrics_open: AtomicBool,
     pub(crate) gate: OnceLock<Arc<dyn Gate>>,

@@ -11,6 +11,8 @@ mod lsof;
 #[cfg(any(test, windows))]
 mod netstat;
 #[cfg(target_os = "linux")]
+mod proc_net;
+#[cfg(target_os = "linux")]
 mod sock_diag;
 
 #[cfg(all(unix, not(target_os = "linux")))]
@@ -61,6 +63,20 @@ mod tests {
     use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 
     use super::*;
+
+    /// Also checks that the tables in `/proc` name the same owner.
+    fn owner(
+        transport: Transport,
+        address: SocketAddr,
+        peer: SocketAddr,
+    ) -> io::Result<Option<u32>> {
+        #[cfg(target_os = "linux")]
+        let listed = proc_net::owner(transport, address, peer);
+        let found = super::owner(transport, address, peer)?;
+        #[cfg(target_os = "linux")]
+        assert!(listed == found || proc_net::owner(transport, address, peer) == found);
+        Ok(found)
+    }
 
     #[test]
     fn open_sockets_have_an_owner_and_closed_ones_have_none() {

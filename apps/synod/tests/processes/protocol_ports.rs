@@ -342,3 +342,75 @@ async fn under_etcds_flags_a_member_follows_a_leader_that_joined_while_it_was_do
     start_member(&mut machines, 3, &[1, 2, 3], "new");
     etcd_at("10.9.0.3:2379").await;
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_member_without_the_password_guards_the_data_too() {
+    let Some(mut machines) = Machines::new().await else { return };
+    let password = machines.path("password");
+    fs::write(&password, "sesame").unwrap();
+    let services = "services = ['kv', 'redis']";
+    let guarded = format!("{services}\nredis.password_file = {password:?}");
+    let backup_has = async |status| {
+        (http_status("10.9.0.2:7301", "/backup").await == Some(status)).then_some(())
+    };
+    start_node(&mut machines, 1, &[1, 2], &guarded);
+    start_node(&mut machines, 2, &[1, 2], services);
+
+    until("node 2 refuses a backup", async || backup_has(403).await).await;
+    let answer = exchange("10.9.0.2:7801", b"GET a\r\nQUIT\r\n").await;
+    assert!(answer.starts_with("-DENIED ") && answer.contains("data of redis"), "{answer}");
+
+    machines.stop(1);
+    start_node(&mut machines, 1, &[1, 2], services);
+    until("the guard ends with the last password", async || backup_has(200).await).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn members_that_are_listed_by_a_second_address_call_from_it() {
+    let Some(mut machines) = Machines::new().await else { return };
+    for id in [1, 2] {
+        let address = format!("10.9.0.1{id}/24");
+        let mut command = machines.command(id, "ip");
+        assert!(
+            command.args(["address", "add", &address, "dev", "eth0"]).status().unwrap().success()
+        );
+        let flags = "--cluster 1 --hosts 10.9.0.11,10.9.0.12 --services kv,zookeeper --insecure";
+        machines.spawn(id, &format!("node --dir n{id} --id {id} {flags}"), "");
+    }
+    let put = machines.synod(OUTSIDE, "kv put a 1 --cluster 10.9.0.11:7101 --timeout-ms 60000");
+    assert_eq!(put.code, Some(0), "{put:?}");
+
+    // The owner's own command calls from the machine's first address.
+    let backup = machines.synod(1, "backup saved --node 1 --cluster 10.9.0.11:7101");
+    assert_eq!(backup.code, Some(0), "{backup:?}");
+}
+
+#[tokio::test]
+#[ignore = "ci: needs root, to call as another user"]
+async fn a_task_of_another_user_gets_nothing_through_the_downloads_of_its_agent() {
+    if !can_change_user() {
+        return;
+    }
+    let cluster = Cluster::start_with(1, "services = ['kv', 'tasks']").await;
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "k", ""]).code, Some(0));
+    let hash_of_nothing = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+    let file = format!("http://{}/kv/k#to=got,sha256={hash_of_nothing}", cluster.https[0]);
+    let run = ["tasks", "run", "--timeout-ms", "60000", "--wait", "--user", "nobody", "--file"];
+    let ran = cluster.synod(&[&run[..], &[&file, "--", "true"]].concat());
+    assert!(ran.code != Some(0) && format!("{ran:?}").contains("403"), "{ran:?}");
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn the_doctor_gives_a_refused_caller_no_advice_on_recovery() {
+    let Some(mut machines) = Machines::new().await else { return };
+    start_member(&mut machines, 1, &[1], "new");
+    etcd_at("10.9.0.1:2379").await;
+    for command in ["doctor", "backup saved"] {
+        let ran = machines.synod(2, &format!("{command} --cluster 10.9.0.1:2380"));
+        assert!(ran.code == Some(3) && ran.err.contains(WAYS_ON), "{ran:?}");
+        assert!(!format!("{ran:?}").contains("recover"), "{ran:?}");
+    }
+}

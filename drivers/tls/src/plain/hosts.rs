@@ -74,17 +74,32 @@ impl MemberHosts {
         *lock(&self.listed) = Some(hosts);
     }
 
-    /// Whether `ip` belongs to one of the hosts. Unless `may_wait`, only earlier lookups count.
-    pub(super) async fn contains(self: &Arc<Self>, ip: IpAddr, may_wait: bool) -> bool {
+    /// The members' IP addresses, and the names of those that are listed by one.
+    fn members(&self) -> (Vec<IpAddr>, Vec<String>) {
         let members = lock(&self.members).as_ref().map(|list| list()).unwrap_or_default();
-        let mut names = self.trusted_names.clone();
-        let mut is_listed = self.networks.iter().any(|network| network.contains(ip));
+        let mut addresses = Vec::new();
+        let mut names = Vec::new();
         for member in members.iter().map(|address| host(address)) {
             match member.parse::<IpAddr>() {
-                Ok(address) => is_listed |= address.to_canonical() == ip,
+                Ok(address) => addresses.push(address.to_canonical()),
                 Err(_) => names.push(member.into()),
             }
         }
+        (addresses, names)
+    }
+
+    /// Whether `ip` is a member's, by the lookups so far. `trusted_hosts` do not count.
+    pub(super) fn is_member(&self, ip: IpAddr) -> bool {
+        let (addresses, names) = self.members();
+        addresses.contains(&ip) || has_address(&self.lookups.borrow(), &names, ip)
+    }
+
+    /// Whether `ip` belongs to one of the hosts. Unless `may_wait`, only earlier lookups count.
+    pub(super) async fn contains(self: &Arc<Self>, ip: IpAddr, may_wait: bool) -> bool {
+        let (addresses, mut names) = self.members();
+        names.extend(self.trusted_names.iter().cloned());
+        let mut is_listed =
+            addresses.contains(&ip) || self.networks.iter().any(|network| network.contains(ip));
         let listed = lock(&self.listed).as_ref().map(|list| list()).unwrap_or_default();
         for host in listed {
             match Network::parse(&host) {
@@ -96,10 +111,7 @@ impl MemberHosts {
             return is_listed;
         }
 
-        let has_match = |lookups: &BTreeMap<String, Lookup>| {
-            let mut current = names.iter().filter_map(|name| lookups.get(name));
-            current.any(|lookup| lookup.addresses.contains(&ip))
-        };
+        let has_match = |lookups: &BTreeMap<String, Lookup>| has_address(lookups, &names, ip);
         let mut lookups = self.lookups.subscribe();
         let is_known = has_match(&lookups.borrow());
         self.refresh(&names, if is_known { MAX_AGE } else { MIN_INTERVAL });
@@ -146,6 +158,10 @@ impl MemberHosts {
             });
         }
     }
+}
+
+fn has_address(lookups: &BTreeMap<String, Lookup>, names: &[String], ip: IpAddr) -> bool {
+    names.iter().filter_map(|name| lookups.get(name)).any(|lookup| lookup.addresses.contains(&ip))
 }
 
 impl Network {

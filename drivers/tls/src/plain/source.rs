@@ -43,14 +43,17 @@ impl Source {
     /// The socket at `other`, which has reached this process at `own`.
     #[must_use]
     pub fn between(transport: Transport, own: SocketAddr, other: SocketAddr) -> Self {
-        // A connection to an address of the same machine has that address as its source.
+        // A connection to an address of the same machine mostly has that address as its source. One to
+        // a secondary address has the primary, which shows where the kernel is cheap to ask. UDP
+        // sockets and listeners are left out, because they may be bound to every address.
         let ip = other.ip().to_canonical();
-        if !ip.is_loopback() && ip != own.ip().to_canonical() {
-            return Self::Host(ip);
-        }
-        match owner(transport, other, own) {
-            Ok(Some(uid)) => Self::User(uid),
-            Ok(None) | Err(_) => Self::Unknown,
+        let is_local = ip.is_loopback() || ip == own.ip().to_canonical();
+        let is_connection = transport == Transport::Tcp && own.port() != 0;
+        let may_be_local = is_local || cfg!(target_os = "linux") && is_connection;
+        match may_be_local.then(|| owner(transport, other, own)) {
+            Some(Ok(Some(uid))) => Self::User(uid),
+            _ if is_local => Self::Unknown,
+            _ => Self::Host(ip),
         }
     }
 

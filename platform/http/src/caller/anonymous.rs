@@ -1,6 +1,7 @@
 //! The rights of a caller without a login. They follow from its [`Relation`] to the node, and from
 //! the logins that the node's services demand.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use synod_io::sync::lock;
@@ -69,7 +70,7 @@ impl Anonymous {
         } else if self.lacks_secret(security) {
             // A new member gets all data, and a program can read the node's directory.
             let changes_members = is_administration && need.service == synod_rights::CLUSTER;
-            let is_guarded = lock(&security.guarded).iter().any(|name| name == need.service);
+            let is_guarded = lock(&security.guarded).has(need.service);
             (is_all_data || changes_members || is_guarded).then_some(Obstacle::Secret)
         } else {
             None
@@ -124,12 +125,19 @@ impl Anonymous {
                 them, take backups or administer; use the etcd API, or a user over TLS"
                     .into()
             }
-            Some(Obstacle::Secret) | None => format!(
-                "a service of this node demands a login, which {need} would get around, and the \
-                caller is {}; use that service's own port, call as the node's own user, name the \
-                caller in `local_users` or `trusted_hosts`, or set up TLS with `synod init`",
-                self.source
-            ),
+            Some(Obstacle::Secret) | None => {
+                let guarded = lock(&security.guarded);
+                let keys = self.lacks_keys(security).then_some(KV);
+                let logins = Vec::from_iter(BTreeSet::from_iter(guarded.logins().chain(keys)));
+                format!(
+                    "this cluster demands a login for the data of {}, which {need} would get \
+                    around, and the caller is {}; use the port that takes the login, call as the \
+                    node's own user, name the caller in the nodes' `local_users` or \
+                    `trusted_hosts`, or set up TLS with `synod init`",
+                    logins.join(" and "),
+                    self.source
+                )
+            }
         }
     }
 }

@@ -14,6 +14,27 @@ use tokio::time::timeout_at;
 use super::{Security, Unidentified, WAIT_TIMEOUT};
 use crate::{Caller, Origin, Service};
 
+/// The services that strangers lose once any service demands a login.
+#[derive(Default)]
+pub(crate) struct Guarded {
+    /// The services whose data a login at this node guards.
+    own: Vec<&'static str>,
+    /// The same for the other members.
+    elsewhere: Vec<String>,
+    /// The services that run their callers' programs.
+    programs: Vec<String>,
+}
+
+impl Guarded {
+    pub(crate) fn logins(&self) -> impl Iterator<Item = &str> {
+        self.own.iter().copied().chain(self.elsewhere.iter().map(String::as_str))
+    }
+
+    pub(crate) fn has(&self, service: &str) -> bool {
+        self.logins().chain(self.programs.iter().map(String::as_str)).any(|name| name == service)
+    }
+}
+
 impl Security {
     /// The node's rule for callers without a proof.
     #[must_use]
@@ -26,14 +47,29 @@ impl Security {
     /// the routes of nodes, and the services that [run programs](crate::Service::runs_programs).
     /// Call it before the node serves.
     pub fn protect(&self, service: &'static str) {
-        lock(&self.guarded).push(service.into());
+        lock(&self.guarded).own.push(service);
         self.has_secrets.store(true, Ordering::Relaxed);
         self.plain_access().protect(service, true);
     }
 
+    /// The services that have [declared](Self::protect) a login at this node.
+    #[must_use]
+    pub fn protected(&self) -> Vec<&'static str> {
+        lock(&self.guarded).own.clone()
+    }
+
+    /// Sets the services that have declared a login at other members. This node has the same data,
+    /// and so guards it too, even if its own settings lack the password.
+    pub fn protect_like_others(&self, services: Vec<String>) {
+        self.plain_access().protect("the other members", !services.is_empty());
+        let mut guarded = lock(&self.guarded);
+        guarded.elsewhere = services;
+        self.has_secrets.store(guarded.logins().next().is_some(), Ordering::Relaxed);
+    }
+
     pub(crate) fn add_service(&self, service: &dyn Service) {
         if service.runs_programs() {
-            lock(&self.guarded).push(service.name().into());
+            lock(&self.guarded).programs.push(service.name().into());
         }
     }
 
@@ -106,8 +142,9 @@ impl Security {
     /// The warning of a node that serves strangers.
     pub(crate) fn exposure(&self) -> Option<Problem> {
         let what = if self.plain_access().protects_any() {
-            "`insecure` is set: only their addresses tell the members from strangers, which is \
-             weaker than TLS, since any program on a member's machine gets around the logins"
+            "`insecure` is set: everyone who reaches this node may use the services that demand no \
+             login; only their addresses tell the members from strangers, which is weaker than \
+             TLS, since any program on a member's machine gets around the logins"
         } else {
             "`insecure` is set: everyone who reaches this node may read, change and run anything"
         };

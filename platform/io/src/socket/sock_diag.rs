@@ -1,12 +1,12 @@
 //! Asks Linux for one socket, as in `sock_diag(7)`.
 
 use std::io::{self, Read};
-use std::net::{IpAddr, SocketAddr};
-use std::sync::Mutex;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::sync::{Mutex, OnceLock};
 
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::Transport;
+use super::{Transport, proc_net};
 use crate::sync::lock;
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
@@ -28,6 +28,34 @@ pub(super) fn owner(
     address: SocketAddr,
     peer: SocketAddr,
 ) -> io::Result<Option<u32>> {
+    match look_up(transport, address, peer) {
+        Ok(None) | Err(_) if !is_supported(transport)? => {
+            Ok(proc_net::owner(transport, address, peer))
+        }
+        found => found,
+    }
+}
+
+/// A kernel that lacks the protocol's module answers that there is no such socket. Only a socket
+/// that is known to exist shows the difference.
+fn is_supported(transport: Transport) -> io::Result<bool> {
+    static KNOWN: [OnceLock<bool>; 2] = [const { OnceLock::new() }; 2];
+    let known = &KNOWN[transport as usize];
+    if let Some(is_supported) = known.get() {
+        return Ok(*is_supported);
+    }
+
+    let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let probe = match transport {
+        Transport::Tcp => Socket::from(TcpListener::bind(any_port)?),
+        Transport::Udp => Socket::from(UdpSocket::bind(any_port)?),
+    };
+    let address = probe.local_addr()?.as_socket().expect("the probe has an IP address");
+    let found = look_up(transport, address, any_port);
+    Ok(*known.get_or_init(|| matches!(found, Ok(Some(_)))))
+}
+
+fn look_up(transport: Transport, address: SocketAddr, peer: SocketAddr) -> io::Result<Option<u32>> {
     let reply = ask(&request(transport, address, peer))?;
     let word = |at: usize| [reply[at], reply[at + 1], reply[at + 2], reply[at + 3]];
     if u16::from_ne_bytes([reply[TYPE_AT], reply[TYPE_AT + 1]]) != SOCK_DIAG_BY_FAMILY {
@@ -51,9 +79,11 @@ fn request(transport: Transport, address: SocketAddr, peer: SocketAddr) -> Vec<u
         Transport::Tcp => (libc::IPPROTO_TCP, address, peer),
         Transport::Udp => (libc::IPPROTO_UDP, peer, address),
     };
+    // A socket that is bound to a device is found only on that device. Loopback has the index 1.
+    let loopback = u32::from(address.ip().is_loopback());
     let (family, interface) = match address {
-        SocketAddr::V4(_) => (libc::AF_INET, 0),
-        SocketAddr::V6(address) => (libc::AF_INET6, address.scope_id()),
+        SocketAddr::V4(_) => (libc::AF_INET, loopback),
+        SocketAddr::V6(address) => (libc::AF_INET6, address.scope_id().max(loopback)),
     };
     let padded = |ip: IpAddr| match ip {
         IpAddr::V4(ip) => (u128::from(ip.to_bits()) << 96).to_be_bytes(),

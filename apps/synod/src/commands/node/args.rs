@@ -17,7 +17,10 @@ Every setting of the file is also a flag and an environment variable:
 Flags override variables, and variables override the file. Unknown settings are refused.
 
 The same command on each of the machines a, b and c:
-  synod node --dir data --cluster 541ab5484aa97e54 --hosts a,b,c --services kv,fs";
+  synod node --dir data --cluster 541ab5484aa97e54 --hosts a,b,c --services kv,fs \\
+    --set tls.ca=ca.pem --set tls.cert=node.pem
+
+Without TLS, a node serves only its own user and root, and addresses beyond loopback need --insecure.";
 
 #[derive(Args, Debug)]
 #[command(after_help = SETTINGS)]

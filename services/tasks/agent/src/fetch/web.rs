@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::Empty;
 use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, HOST, LOCATION, USER_AGENT};
+use hyper::header::{ACCEPT, HOST, LOCATION, USER_AGENT, VIA};
 use hyper::{Request, Uri as Url};
 use hyper_util::rt::TokioIo;
 use synod_tasks_client::files::parse_url;
@@ -72,6 +72,8 @@ async fn get_once(url: &Url, ca: Option<&Path>) -> Result<Response, Failure> {
     let request = Request::get(url.path_and_query().map_or("/", |target| target.as_str()))
         .header(HOST, url.authority().map_or("", |authority| authority.as_str()))
         .header(USER_AGENT, concat!("synod/", env!("CARGO_PKG_VERSION")))
+        // The agent fetches for a task, which must not get the rights of the agent's user or machine.
+        .header(VIA, "1.1 synod")
         .header(ACCEPT, "*/*")
         .body(Empty::<Bytes>::new())
         .map_err(Failure::permanent)?;
