@@ -90,7 +90,7 @@ impl Connector {
         Self { plain_access: Some(access), ..self }
     }
 
-    /// That rule, else the one of the process.
+    /// The node's [own rule](Self::admitting), else that of the process.
     #[doc(hidden)]
     #[must_use]
     pub fn plain_access(&self) -> PlainAccess {

@@ -41,12 +41,21 @@ pub fn owner(
     address: SocketAddr,
     peer: SocketAddr,
 ) -> io::Result<Option<u32>> {
-    // One end may be an IPv6 socket with IPv4 addresses, as in a JVM.
+    // A socket may be of IPv6 and have IPv4 addresses, as in a JVM.
     let canonical = |mut address: SocketAddr| {
         address.set_ip(address.ip().to_canonical());
         address
     };
     system::owner(transport, canonical(address), canonical(peer))
+}
+
+/// Whether [`owner`] answers for a TCP socket in microseconds.
+#[must_use]
+pub fn is_lookup_cheap() -> bool {
+    #[cfg(target_os = "linux")]
+    return sock_diag::is_supported(Transport::Tcp).unwrap_or(false);
+    #[cfg(not(target_os = "linux"))]
+    return false;
 }
 
 /// The uid that [`owner`] returns for the sockets of this process.

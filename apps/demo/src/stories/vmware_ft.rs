@@ -107,7 +107,8 @@ fn start_machine(demo: &Demo) -> Result<String> {
     let address = demo.addresses(1)?.remove(0);
     demo.serve(0, &format!("{RUN} --tcplisten {address} adder.wasm"))?;
     let join = demo.wait_for_event("the relay's ticket", Moment(0), |event| {
-        event.text.strip_prefix("synod vm join ").map(|ticket| format!("vm join {ticket}"))
+        let (ticket, _) = event.text.strip_prefix("SYNOD_VM_TICKET=")?.split_once(' ')?;
+        Some(format!("vm join {ticket}"))
     })?;
 
     // Replicas that `run` starts by itself outlive it. `join` ends its replica, even a frozen one.

@@ -21,6 +21,7 @@ use synod_cluster::lock::holder;
 use synod_cluster::processes::{Ended, Program};
 use synod_cluster::{Local, LocalOptions};
 use synod_host::SERVICES;
+use synod_tls::{PlainAccess, PlainSettings};
 
 use crate::engines::EngineName;
 use flags::ServiceFlags;
@@ -158,6 +159,11 @@ async fn complete_or_start(args: &UpArgs, log_format: LogFormat) -> Result<Exit>
                 "the cluster runs already, and --insecure and --local-users apply at its start; \
                  nothing was changed; stop it with `synod down` first",
             ));
+        }
+        if *PlainAccess::current().settings() != PlainSettings::default() {
+            note!(
+                "the cluster runs already, and keeps the SYNOD_INSECURE and SYNOD_LOCAL_USERS of its start"
+            );
         }
         tokio::select! {
             completed = background::complete(args, running) => return completed,

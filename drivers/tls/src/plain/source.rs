@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use synod_io::socket::{Transport, owner};
+use synod_io::socket::{Transport, is_lookup_cheap, owner};
 use tokio::net::TcpStream;
 
 /// The request headers by which a proxy speaks for another caller.
@@ -24,7 +24,7 @@ pub enum Source {
     User(u32),
     /// Another machine.
     Host(IpAddr),
-    /// A proxy, whose own user or address says nothing about its client.
+    /// A proxy. Its own user or address does not identify its client.
     Proxy,
     /// A socket of this machine that is already closed, or that the system does not report.
     Unknown,
@@ -49,7 +49,7 @@ impl Source {
         let ip = other.ip().to_canonical();
         let is_local = ip.is_loopback() || ip == own.ip().to_canonical();
         let is_connection = transport == Transport::Tcp && own.port() != 0;
-        let may_be_local = is_local || cfg!(target_os = "linux") && is_connection;
+        let may_be_local = is_local || is_connection && is_lookup_cheap();
         match may_be_local.then(|| owner(transport, other, own)) {
             Some(Ok(Some(uid))) => Self::User(uid),
             _ if is_local => Self::Unknown,

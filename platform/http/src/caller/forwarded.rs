@@ -44,7 +44,7 @@ enum Claim {
         name: String,
         #[serde(with = "ProofFormat")]
         proof: Proof,
-        /// Tells the user from a later one with the same name.
+        /// Distinguishes the user from a later one with the same name.
         mark: Option<u64>,
     },
     Worker(String),

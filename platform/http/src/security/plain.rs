@@ -19,7 +19,7 @@ use crate::{Caller, Origin, Service};
 pub(crate) struct Guarded {
     /// The services whose data a login at this node guards.
     own: Vec<&'static str>,
-    /// The same for the other members.
+    /// The services whose data a login at another member guards.
     elsewhere: Vec<String>,
     /// The services that run their callers' programs.
     programs: Vec<String>,
@@ -143,7 +143,7 @@ impl Security {
     pub(crate) fn exposure(&self) -> Option<Problem> {
         let what = if self.plain_access().protects_any() {
             "`insecure` is set: everyone who reaches this node may use the services that demand no \
-             login; only their addresses tell the members from strangers, which is weaker than \
+             login; only their addresses distinguish members from strangers, which is weaker than \
              TLS, since any program on a member's machine gets around the logins"
         } else {
             "`insecure` is set: everyone who reaches this node may read, change and run anything"

@@ -38,7 +38,7 @@ pub(super) fn owner(
 
 /// A kernel that lacks the protocol's module answers that there is no such socket. Only a socket
 /// that is known to exist shows the difference.
-fn is_supported(transport: Transport) -> io::Result<bool> {
+pub(super) fn is_supported(transport: Transport) -> io::Result<bool> {
     static KNOWN: [OnceLock<bool>; 2] = [const { OnceLock::new() }; 2];
     let known = &KNOWN[transport as usize];
     if let Some(is_supported) = known.get() {

@@ -71,7 +71,8 @@ pub(crate) async fn serve(relay: Relay, signals: Signals, is_detached: bool) -> 
     }
     if signals == Signals::InterruptStopsGuest {
         note!("synod vm: {name} waits for its replicas; on each of their machines:");
-        note!("    synod vm join {}", relay.ticket());
+        // Other users of a machine can read the arguments of a process, but not its variables.
+        note!("    SYNOD_VM_TICKET={} synod vm join", relay.ticket());
     }
     if is_background() && is_detached {
         note!("{READY}{name}");

@@ -20,7 +20,8 @@ The same command on each of the machines a, b and c:
   synod node --dir data --cluster 541ab5484aa97e54 --hosts a,b,c --services kv,fs \\
     --set tls.ca=ca.pem --set tls.cert=node.pem
 
-Without TLS, a node serves only its own user and root, and addresses beyond loopback need --insecure.";
+Without TLS, a node serves only its own user and root, and addresses beyond loopback need --insecure.
+That setting and the further users add up from all three sources.";
 
 #[derive(Args, Debug)]
 #[command(after_help = SETTINGS)]

@@ -15,8 +15,8 @@ use synod_cast_server::files::{
 };
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_cli::output::{counted, print_json, table};
 use synod_cli::outln;
+use synod_cli::output::{counted, print_json, table};
 use synod_error::ErrorMessage;
 use synod_io::{duration, size};
 

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use rustix::process::Signal;
 use synod_io::process::KillOnDrop;
 
-use crate::sandbox::{Client, Sandbox, own_loopback_address, signal, wait_for};
+use crate::sandbox::{Client, Sandbox, own_loopback_address, signal, ticket_in, wait_for};
 
 const GUEST: &str = "--tcplisten 127.0.0.1:0 COUNTER";
 
@@ -176,7 +176,7 @@ fn a_restored_cluster_decides_nothing_until_a_forced_restart() {
     site.synod("up --detach --dir old --nodes 1 --port 0");
     let run =
         format!("run -d --listen 127.0.0.1:0 --arbiter store --cluster old/cluster.toml {GUEST}");
-    let ticket = first.expect(&run, 0, "vm join").err.split_whitespace().last().unwrap().to_owned();
+    let ticket = ticket_in(&first.expect(&run, 0, "vm join").err).unwrap().to_owned();
     let join = |flags: &str| {
         others.each_ref().map(|host| host.background(&format!("join {flags} {ticket}")))
     };

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use synod_io::process::KillOnDrop;
 
-use crate::sandbox::{Client, Sandbox, exit_code, signal};
+use crate::sandbox::{Client, Sandbox, exit_code, signal, ticket_in};
 
 /// A first host with the relay, and two hosts that have joined.
 struct Hosts {
@@ -23,8 +23,7 @@ const RUN: &str = "run -d --listen 127.0.0.1:0 --arbiter . --tcplisten 127.0.0.1
 impl Hosts {
     fn start() -> Self {
         let (first, others) = (Sandbox::new(), [(); 2].map(|()| Sandbox::new()));
-        let ticket =
-            first.expect(RUN, 0, "vm join").err.split_whitespace().last().unwrap().to_owned();
+        let ticket = ticket_in(&first.expect(RUN, 0, "vm join").err).unwrap().to_owned();
         let joined = others.iter().map(|host| host.background(&format!("join {ticket}"))).collect();
         let mut client = Client::new(&first.wait_until("protected"));
         client.ask();

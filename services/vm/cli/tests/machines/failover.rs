@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use serde_json::Value;
 
-use crate::sandbox::{Client, Sandbox, signal, wait_for};
+use crate::sandbox::{Client, Sandbox, signal, ticket_in, wait_for};
 
 const SERVER: &str = "--detach --tcplisten 127.0.0.1:0 COUNTER";
 
@@ -105,7 +105,7 @@ fn joined_machines_replace_each_other_and_a_suspended_primary_sends_no_more_outp
         0,
         "vm join",
     );
-    let ticket = result.err.split_whitespace().last().unwrap();
+    let ticket = ticket_in(&result.err).unwrap();
     sandbox.expect(
         &format!("join 0@{}", ticket.split_once('@').unwrap().1),
         5,
@@ -148,7 +148,7 @@ fn relay_and_replicas_work_on_an_address_with_a_zone() {
     let run = format!("run -d --listen [{host}]:0 --arbiter . --tcplisten [{host}]:0 COUNTER");
     let output = sandbox.expect(&run, 0, "vm join").err;
     // The printed ticket has the zone's number. Join by the interface's name instead.
-    let (key, address) = output.split_whitespace().last().unwrap().split_once('@').unwrap();
+    let (key, address) = ticket_in(&output).unwrap().split_once('@').unwrap();
     let join = format!("join {key}@[{host}]:{}", address.rsplit_once(':').unwrap().1);
     let joined = [(); 2].map(|()| sandbox.command(&join).stderr(Stdio::null()).spawn().unwrap());
     // `ps` shows addresses without their zone.

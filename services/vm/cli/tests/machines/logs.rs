@@ -8,12 +8,12 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::sandbox::{Client, Sandbox, signal};
+use crate::sandbox::{Client, Sandbox, signal, ticket_in};
 
 /// Starts a counter whose replicas join, and returns its ticket.
 fn start_relay(sandbox: &Sandbox) -> String {
     let run = "run -d --listen 127.0.0.1:0 --arbiter . --tcplisten 127.0.0.1:0 COUNTER";
-    sandbox.expect(run, 0, "vm join").err.split_whitespace().last().unwrap().to_owned()
+    ticket_in(&sandbox.expect(run, 0, "vm join").err).unwrap().to_owned()
 }
 
 fn join(sandbox: &Sandbox, arguments: &str) -> Child {

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::sandbox::{Sandbox, signal, wait_for};
+use crate::sandbox::{Sandbox, signal, ticket_in, wait_for};
 use crate::store::{STORE, Store, sandbox};
 
 /// Kills all processes of the machine at once.
@@ -142,7 +142,7 @@ fn stale_or_damaged_logs_are_refused_by_name_unless_forced() {
 fn a_restart_on_several_machines_waits_for_the_log_of_the_last_primary() {
     let sandbox = sandbox();
     let run = sandbox.expect(&format!("run -d --listen 127.0.0.1:0 --arbiter . {STORE}"), 0, "");
-    let ticket = run.err.split_whitespace().last().unwrap();
+    let ticket = ticket_in(&run.err).unwrap();
     let join = |host: usize| -> Child {
         let mut join = sandbox.command(&format!("join {ticket}"));
         join.env("XDG_STATE_HOME", sandbox.path(&format!("host-{host}")));

@@ -4,7 +4,7 @@
 use serde_json::Value;
 use synod_io::process::KillOnDrop;
 
-use crate::sandbox::{Sandbox, exit_code, wait_for};
+use crate::sandbox::{Sandbox, exit_code, ticket_in, wait_for};
 use crate::store::{STORE, Store, sandbox};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,7 +67,7 @@ impl Site {
         let (first, flags) =
             (sandbox(), if has_one_host { "" } else { "--listen 127.0.0.1:0 --arbiter ." });
         let started = first.expect(&format!("run -d {flags} {STORE}"), 0, "store");
-        let ticket = started.err.split_whitespace().last().unwrap().to_owned();
+        let ticket = ticket_in(&started.err).unwrap().to_owned();
         let others = (0..if has_one_host { 0 } else { 2 }).map(|_| Sandbox::new()).collect();
         let mut site = Self { joins: Vec::new(), others, first, ticket };
         site.join();

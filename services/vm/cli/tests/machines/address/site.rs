@@ -10,7 +10,7 @@ use serde_json::Value;
 use synod_error::ErrorMessage;
 
 use super::network::{Namespace, Switch};
-use crate::sandbox::{Sandbox, wait_for};
+use crate::sandbox::{Sandbox, ticket_in, wait_for};
 
 pub(super) const SERVER: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/machines/address/server.wasm");
@@ -92,9 +92,7 @@ impl Site {
              --tcplisten 0.0.0.0:7000 --tcplisten 10.77.0.50:7001 {arguments}"
             ),
         );
-        site.ticket = wait_for("the ticket", || {
-            Some(site.messages(0).split_once("vm join ")?.1.split_once('\n')?.0.to_owned())
-        });
+        site.ticket = wait_for("the ticket", || ticket_in(&site.messages(0)).map(str::to_owned));
         Some(site)
     }
 
@@ -163,7 +161,7 @@ impl Site {
         (0..3).for_each(|index| self.power_off(index));
         self.machines = [0, 1, 2].map(|index| Some(self.switch.plug(index + 1, INTERFACES[index])));
         self.spawn(0, "restart server");
-        let has_ticket = || self.messages(0).matches("vm join ").count() > 1;
+        let has_ticket = || self.messages(0).matches("vm join\n").count() > 1;
         wait_for("the new relay", || has_ticket().then_some(()));
         (0..3).for_each(|index| self.join(index));
     }
