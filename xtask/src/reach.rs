@@ -99,7 +99,7 @@ fn apart(repository: &Repository) -> impl Iterator<Item = String> {
     let apart = manifests.filter(|(path, text)| {
         path.starts_with("compat/") || text.lines().any(|line| line == "[workspace]")
     });
-    apart.flat_map(|(path, text)| {
+    let roots = apart.flat_map(|(path, text)| {
         let named = text.lines().filter_map(|line| line.strip_prefix("path = \""));
         let named = named.map(|rest| rest.trim_end_matches('"'));
         let roots = ["src/main.rs", "src/lib.rs"].into_iter().chain(named);
@@ -112,7 +112,11 @@ fn apart(repository: &Repository) -> impl Iterator<Item = String> {
                 .any(|folder| folder_of(path) == format!("{home}/{folder}"))
         });
         roots.map(|root| format!("{home}/{root}")).chain(programs).collect::<Vec<_>>()
-    })
+    });
+
+    // `released/check` builds these programs in a package that it writes.
+    let sources = repository.ending_in(".rs").map(|(path, _)| path.to_string());
+    roots.chain(sources.filter(|path| path.starts_with("released/")))
 }
 
 fn follow(repository: &Repository, path: &str, folder: &str, reached: &mut BTreeSet<String>) {

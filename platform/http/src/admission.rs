@@ -189,15 +189,7 @@ pub(crate) async fn admit(
         Some(_) if service.is_none() => Needs::User,
         Some(_) | None => needs,
     };
-    // Routes that check for themselves go by the caller's permissions, which show no loss to a login.
-    let may_name_data =
-        service.is_some() || ["/health/services", "/console/doctor"].contains(&context.uri.path());
-    let data = if service.is_some() { name } else { "*" };
-    if caller.is_stranger()
-        && may_name_data
-        && name != AUTH
-        && let Err(denial) = caller.may(Kind::Read.on(data, Names::Any))
-    {
+    if let Err(denial) = check_stranger(&caller, service.as_deref(), context.uri.path()) {
         return denial.into_response();
     }
     if let Needs::Right(kind) = needs
@@ -220,6 +212,23 @@ pub(crate) async fn admit(
     }
     request.extensions_mut().insert(caller);
     serve(request).await
+}
+
+/// Keeps a stranger from the routes of a service that it has lost to a login, and from the node's
+/// pages that may name that service's data. Such routes go by the caller's permissions, which do not
+/// show the loss.
+fn check_stranger(
+    caller: &Caller,
+    service: Option<&dyn Service>,
+    path: &str,
+) -> Result<(), Denial> {
+    let data = match (service.map(Service::name), path) {
+        _ if !caller.is_stranger() => return Ok(()),
+        (None, "/health/services" | "/console/doctor") => "*",
+        (Some(AUTH) | None, _) => return Ok(()),
+        (Some(name), _) => name,
+    };
+    caller.may(Kind::Read.on(data, Names::Any))
 }
 
 fn default_needs(request: &Request) -> Needs {

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 
+use synod_cluster::config::STORE;
 use synod_engine::GroupId;
 use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
@@ -98,7 +99,11 @@ impl Base<'_> {
     #[must_use]
     pub fn log_settings(&self, service: &Service) -> LogSettings {
         let mut settings = self.settings.clone();
-        if self.hosted.iter().any(|other| other.profile.forwards.contains(&service.profile.name)) {
+        let name = service.profile.name;
+        // A node that serves strangers writes its logins to the store, also as a follower.
+        let is_insecure = |file: &Node| file.plain_access().is_ok_and(|rule| rule.is_insecure());
+        let shares_logins = name == STORE && self.file.is_some_and(is_insecure);
+        if shares_logins || self.hosted.iter().any(|other| other.profile.forwards.contains(&name)) {
             settings.forward_proposals.get_or_insert(true);
         }
         settings

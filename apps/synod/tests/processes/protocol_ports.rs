@@ -370,17 +370,18 @@ async fn a_member_without_the_password_guards_the_data_too() {
 #[ignore = "ci: starts real processes"]
 async fn members_that_are_listed_by_a_second_address_call_from_it() {
     let Some(mut machines) = Machines::new().await else { return };
+    fs::write(machines.path("node.toml"), "cluster = '1'\nservices = ['kv', 'zookeeper']").unwrap();
     for id in [1, 2] {
         let address = format!("10.9.0.1{id}/24");
         let mut command = machines.command(id, "ip");
         assert!(
             command.args(["address", "add", &address, "dev", "eth0"]).status().unwrap().success()
         );
-        let flags = "--cluster 1 --hosts 10.9.0.11,10.9.0.12 --services kv,zookeeper --insecure";
+        let flags = "--config node.toml --hosts 10.9.0.11,10.9.0.12 --insecure";
         machines.spawn(id, &format!("node --dir n{id} --id {id} {flags}"), "");
     }
-    let put = machines.synod(OUTSIDE, "kv put a 1 --cluster 10.9.0.11:7101 --timeout-ms 60000");
-    assert_eq!(put.code, Some(0), "{put:?}");
+    let put = || machines.synod(OUTSIDE, "kv put a 1 --cluster 10.9.0.11:7101");
+    until("the members take a write", async || (put().code == Some(0)).then_some(())).await;
 
     // The owner's own command calls from the machine's first address.
     let backup = machines.synod(1, "backup saved --node 1 --cluster 10.9.0.11:7101");

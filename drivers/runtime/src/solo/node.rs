@@ -71,13 +71,7 @@ pub fn start_at<E: HostedEngine, U: User<E>>(
     user: U,
 ) -> Result<Node<E>, StartError> {
     let io = |error| StartError::Io { path: config.dir.clone(), error };
-    let taken = |(address, error)| StartError::listen(&config.dir, address, error);
-    let own = endpoints.own_addresses(config.node, config.listen);
-    for address in own.iter() {
-        synod_key::check_listen(endpoints.key.as_ref(), address)
-            .map_err(|why| StartError::Limits(format!("{why}; nothing was changed")))?;
-    }
-    let sockets = own.bind(UdpSocket::bind).map_err(taken)?;
+    let sockets = bind(config, endpoints)?;
     let lock = Lock::take(&config.dir)?;
     let mut identity = lock.identity(config.cluster, config.node, Some(ENGINE), false)?;
     let address = sockets[0].local_addr().map_err(io)?;
@@ -147,6 +141,17 @@ pub fn start_at<E: HostedEngine, U: User<E>>(
         stop_reason.send_replace(Some(stop.into()));
     });
     Ok(Node { identity, address, counters, mail, stopped, thread: Some(thread.map_err(io)?) })
+}
+
+/// Opens the node's sockets. Without a key, only `insecure` allows addresses beyond loopback.
+fn bind(config: &Config, endpoints: &Endpoints) -> Result<Vec<UdpSocket>, StartError> {
+    let taken = |(address, error)| StartError::listen(&config.dir, address, error);
+    let own = endpoints.own_addresses(config.node, config.listen);
+    for address in own.iter() {
+        synod_key::check_listen(endpoints.key.as_ref(), address)
+            .map_err(|why| StartError::Limits(format!("{why}; nothing was changed")))?;
+    }
+    own.bind(UdpSocket::bind).map_err(taken)
 }
 
 /// The other nodes, each with the incarnation that this node first met.
