@@ -73,7 +73,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("apps/console", &["apps/ops"]),
     ("apps/synod", &["apps/console", "apps/lab-cli", "apps/lab-systems", "apps/host", "apps/ops"]),
     ("sdk", LIBRARIES),
-    ("sdk/shapes", &[]),
     ("apps/synod", &["apps/admin", "apps/demo", "apps/simulations"]),
     ("xtask", &[]),
 ];
@@ -179,7 +178,6 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
         for dependency in &package.dependencies {
             match &dependency.home {
                 Some(to) if is_service_exception(home, to) || to == "core/error" => {}
-                Some(_) if enables(repository, home, "deprecated", &dependency.name) => {}
                 Some(to) if allows(SERVICE_FREE, home) && allows(SERVICES, to) => {
                     report(format!(
                         "depends on {to}, but its layer names no service; let the service declare \

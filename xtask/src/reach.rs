@@ -92,13 +92,11 @@ fn reached_from<'a>(
     reached
 }
 
-/// The root source files of packages with their own workspace. Benchmark baselines, former package
-/// names and fuzzing stay out of the main workspace.
+/// The root source files of packages with their own workspace. Benchmark baselines and fuzzing
+/// stay out of the main workspace.
 fn apart(repository: &Repository) -> impl Iterator<Item = String> {
     let manifests = repository.ending_in("/Cargo.toml");
-    let apart = manifests.filter(|(path, text)| {
-        path.starts_with("compat/") || text.lines().any(|line| line == "[workspace]")
-    });
+    let apart = manifests.filter(|(_, text)| text.lines().any(|line| line == "[workspace]"));
     let roots = apart.flat_map(|(path, text)| {
         let named = text.lines().filter_map(|line| line.strip_prefix("path = \""));
         let named = named.map(|rest| rest.trim_end_matches('"'));

@@ -25,7 +25,6 @@ use crate::mvcc;
 
 pub mod admin;
 mod command;
-mod deprecated;
 #[doc(hidden)]
 pub mod founding;
 mod kind;
@@ -37,14 +36,10 @@ pub use command::{decode_cluster_command, is_write_of_one_key, op_of_write};
 pub use command::{
     encode_cluster_command, encode_write, is_compaction, is_for_hosts, is_mvcc_write, txn_of_ranges,
 };
-#[allow(deprecated, reason = "released names")]
-pub use deprecated::{TELLS_MEMBERS, write_said};
 pub use request::{
     write_command, write_operation, write_query, write_read, write_services, write_stale,
     write_status,
 };
-#[doc(hidden)]
-pub use watch::WatchMessage as Said;
 pub use watch::{
     Ended, Filter, Watch, WatchMessage, write_cancel, write_events, write_progress, write_watch,
     write_watch_message,

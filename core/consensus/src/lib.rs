@@ -28,7 +28,6 @@ extern crate alloc;
 
 mod batch;
 pub mod beside;
-mod deprecated;
 mod log;
 mod members;
 #[doc(hidden)]
@@ -41,8 +40,6 @@ pub use log::{
     Event, LogRecord, Outcome, Output, Peer, Refusal, ReplicatedLog, Request, Role, Snapshot,
     Status, Task,
 };
-#[doc(hidden)]
-pub use members::MemberRole as Seat;
 pub use members::{
     BadChange, Change, Contact, DEFAULT_PRIORITY, MAX_ADDRESS_BYTES, MAX_MEMBERS, Member,
     MemberRole, Membership,

@@ -67,7 +67,6 @@ extern crate alloc;
 mod blob;
 mod config;
 mod context;
-mod deprecated;
 mod effect;
 mod embed;
 mod engine;
@@ -84,8 +83,6 @@ mod unchecked;
 pub use blob::Blob;
 pub use config::ConfigError;
 pub use context::Context;
-#[allow(deprecated, reason = "exports the former name")]
-pub use deprecated::Tale;
 pub use effect::{Effect, To, When};
 pub use embed::Embeds;
 pub use engine::{Class, Corrupt, Engine, Message, NoRecord, Record};
@@ -93,8 +90,6 @@ pub use held::{HeldQueue, Position};
 pub use id::{ClusterId, FoundingId, GroupId, Incarnation, NodeId, TaskId, Token};
 pub use input::{Input, LinkState};
 pub use invariants::{Invariants, Sometimes, Stepped, Violation, ensure};
-#[doc(hidden)]
-pub use narrative::Narrate as Tells;
 pub use narrative::{Narrate, Narrative, Scene, Span, all};
 pub use random::Random;
 pub use rules::{Sound, UnknownRule, Without};

@@ -49,7 +49,6 @@ extern crate alloc;
 mod backoff;
 mod bounds;
 mod catch_up;
-mod deprecated;
 mod effects;
 mod follower_reads;
 mod follower_requests;
@@ -78,8 +77,6 @@ mod written;
 pub use backoff::Backoff;
 pub use bounds::Bounds;
 pub use catch_up::CatchUp;
-#[allow(deprecated, reason = "exports the former names")]
-pub use deprecated::{Heir, Places, Pursuit, Questions, tell};
 pub use effects::{Effects, Numbered, Protocol, SharedMessage, SharedTimer};
 pub use follower_reads::{FollowerReads, ReadId, ReadIds, ReadResult};
 pub use follower_requests::FollowerRequests;

@@ -34,7 +34,6 @@
 extern crate alloc;
 
 mod callers;
-mod deprecated;
 mod duties;
 mod interactive;
 mod leadership;
@@ -44,8 +43,6 @@ mod pending;
 mod replica;
 mod runner;
 
-#[doc(hidden)]
-pub use callers::Action as Heard;
 pub use callers::{Action, Answer, Asked, Callers, NOBODY, Work};
 pub use duties::Duties;
 pub use interactive::{InteractiveDuties, NotLeader};

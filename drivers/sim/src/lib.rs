@@ -121,7 +121,6 @@ mod blobs;
 mod bottleneck;
 mod clock;
 mod decisions;
-mod deprecated;
 mod disk;
 mod driver;
 mod due;
@@ -162,8 +161,6 @@ mod world;
 pub use app::{App, AppContext, Caller};
 pub use blobs::Pieces;
 pub use decisions::{Decisions, DecisionsError};
-#[allow(deprecated, reason = "exports the former names")]
-pub use deprecated::{Desk, Dice};
 pub use faults::{Mix, Odds, Often, Recurring, Span};
 pub use journal::{Entry, EntryKind, TextEntry, timer_name};
 pub use manual::{InFlight, PendingTask, PendingTimer};

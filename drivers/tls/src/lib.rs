@@ -30,7 +30,6 @@ pub mod address;
 mod connector;
 mod credential;
 mod denial;
-mod deprecated;
 mod files;
 mod plain;
 mod policy;
@@ -44,8 +43,6 @@ pub use accept::{Refused, accept, send_and_close};
 pub use connector::{Connector, refusal_behind};
 pub use credential::Credential;
 pub use denial::{DENIED, Denial};
-#[allow(deprecated)]
-pub use deprecated::farewell;
 pub use files::{Certificate, CertificateId, Files, Mode, Pem, Provenance, worker_service};
 pub use plain::{PlainAccess, PlainSettings, Relation, Source, Stranger};
 pub use policy::Policy;

@@ -71,13 +71,6 @@ impl Queue {
         self.counters.duties_epoch
     }
 
-    /// The former name of [`duties_epoch`](Self::duties_epoch).
-    #[deprecated(note = "renamed to `duties_epoch`")]
-    #[must_use]
-    pub fn reign(&self) -> Epoch {
-        self.duties_epoch()
-    }
-
     /// The number of tasks that wait for a worker.
     #[must_use]
     pub fn waiting(&self) -> usize {

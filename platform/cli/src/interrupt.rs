@@ -11,8 +11,6 @@ use std::thread;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-#[allow(deprecated)]
-pub use crate::deprecated::{asked_to_stop, is_asked, wish};
 use crate::exit::{Exit, Failure, Result};
 use crate::note;
 

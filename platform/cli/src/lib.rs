@@ -22,9 +22,7 @@ pub mod access;
 #[doc(hidden)]
 pub mod allocator;
 pub mod backlog;
-mod deprecated;
 pub mod exit;
-pub mod footprint;
 #[doc(hidden)]
 pub mod guarded;
 pub mod hosting;
@@ -43,8 +41,6 @@ pub mod usage;
 use exit::Result;
 pub use output::LogFormat;
 use output::cannot_start;
-#[doc(hidden)]
-pub use target as place;
 
 /// Runs `future` on this thread.
 pub fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {

@@ -12,8 +12,6 @@ use serde_json::{Value, json};
 use synod_logging::{BackgroundWriter, Format};
 
 use crate::backlog;
-#[allow(deprecated)]
-pub use crate::deprecated::{never_wait, shown, tell};
 use crate::exit::{Exit, Failure, Result};
 
 /// The format of log lines.

@@ -3,8 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-#[allow(deprecated)]
-pub use crate::deprecated::word;
 
 const NAME: &str = "synod";
 

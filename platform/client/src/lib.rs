@@ -63,7 +63,6 @@ mod clerk;
 mod connection;
 mod crashes;
 mod delete;
-mod deprecated;
 mod driver;
 mod error;
 mod leaders;

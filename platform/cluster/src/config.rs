@@ -23,8 +23,6 @@ use synod_runtime::Resolver;
 #[allow(deprecated)]
 pub use crate::deprecated::services::{CACHE, CachePort, CacheSettings, ETCD};
 use crate::deprecated::services::{ReleasedTable, is_unset};
-#[allow(deprecated)]
-pub use crate::deprecated::{LimitKnobs, TlsKnobs};
 use crate::error::{Error, Kind, Result};
 
 mod budget;

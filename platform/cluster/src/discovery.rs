@@ -9,8 +9,6 @@ use std::path::{Path, PathBuf};
 use rustix::process::getuid;
 
 use crate::config::Cluster;
-#[allow(deprecated)]
-pub use crate::deprecated::Sign;
 use crate::layout::CLUSTER_FILE;
 use crate::lock::{Holder, holder};
 

@@ -9,8 +9,6 @@ use synod_engines::EngineName;
 use synod_io::file::{PRIVATE_MODE, Replacement, rename_durably};
 
 use crate::config::{Cluster, Member, Node, Services, Setting};
-#[allow(deprecated)]
-pub use crate::deprecated::Wish;
 use crate::error::{Error, Kind, Result};
 use crate::lock::{DirLock, LOCK_FILE, acquire, try_lock_dir};
 use crate::ports;

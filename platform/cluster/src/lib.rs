@@ -53,11 +53,7 @@ pub mod running;
 pub mod secured;
 
 pub use background::Background;
-#[allow(deprecated)]
-pub use deprecated::Wish;
 pub use error::{Error, Kind, Result};
 pub use layout::LocalOptions;
 pub use local::Local;
 pub use processes::Program;
-#[doc(hidden)]
-pub use {discovery as sign, lock as hold};

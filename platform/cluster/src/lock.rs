@@ -7,8 +7,6 @@ use std::path::Path;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 
-#[allow(deprecated)]
-pub use crate::deprecated::{Hold, hold};
 use crate::error::{Error, Kind, Result};
 use crate::layout::{cannot, node_dir};
 

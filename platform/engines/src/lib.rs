@@ -4,7 +4,6 @@
 //! with what programs need to know about a log, with one file per engine. [`settings`] holds the
 //! settings of all engines. To add an engine, add a name, an arm in `with_engine!`, and a file.
 
-mod deprecated;
 mod paxos;
 mod raft;
 mod restored;
@@ -21,8 +20,6 @@ use synod_engine::ConfigError;
 use synod_log::Part;
 
 pub use restored::Restorable;
-#[doc(hidden)]
-pub use settings as knobs;
 use settings::LogSettings;
 
 /// The name of a replicated log.

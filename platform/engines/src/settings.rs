@@ -48,8 +48,6 @@ macro_rules! apply_settings {
 }
 pub use apply_settings;
 
-#[allow(deprecated)]
-pub use crate::deprecated::{LogKnobs, turn};
 
 impl LogSettings {
     /// The limits on what a node accepts, sends and keeps.

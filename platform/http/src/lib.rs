@@ -43,7 +43,6 @@ mod calls;
 mod certificates;
 mod comparisons;
 mod connections;
-mod deprecated;
 mod descriptors;
 mod disk_health;
 mod download;
@@ -92,8 +91,6 @@ pub use buffers::{BufferCharge, Buffers};
 pub use caller::{Caller, Denial, IdPermutation};
 pub use calls::{Awaited, Calls, JsonRequest};
 pub use connections::Unreachable;
-#[allow(deprecated)]
-pub use deprecated::{Located, Place, PlaceLimits, Places, Question, Small, Veil, Visit};
 pub use faults::contain_panics;
 pub use forward::follow_redirect;
 pub use http::{ConsoleRoutes, HttpLimits, HttpServer, NodeAddresses};
@@ -115,6 +112,4 @@ pub use serving::HttpConnections;
 pub use shared_routes::{HttpConnection, SharedRoutes};
 pub use slots::{ConnectionSlot, ConnectionSlots, SlotLimits};
 pub use standalone::StandaloneServer;
-#[allow(deprecated)]
-pub use synod_tls::farewell;
 pub use synod_tls::send_and_close;

@@ -29,7 +29,6 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::prelude::*;
 
-mod former;
 mod output;
 mod panics;
 mod writer;
@@ -39,10 +38,6 @@ pub use output::Output;
 #[doc(hidden)]
 pub use panics::exit_on_panic;
 pub use writer::BackgroundWriter;
-
-/// The former name of [`BackgroundWriter`].
-#[deprecated(note = "renamed to `BackgroundWriter`")]
-pub type Aside = BackgroundWriter;
 
 /// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -98,7 +93,7 @@ pub fn start_with(format: Format, level: &str, outputs: &[Output]) -> io::Result
         filter = filter.with_target("s3s", LevelFilter::OFF);
     }
     let filter = filter.with_target(panics::TARGET, LevelFilter::ERROR);
-    let log = tracing_subscriber::registry().with(former::translate(&filter));
+    let log = tracing_subscriber::registry().with(filter);
     let lines = tracing_subscriber::fmt::layer().with_writer(lines);
     match format {
         Format::Text => log.with(lines.with_ansi(false)).init(),

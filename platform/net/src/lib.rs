@@ -14,7 +14,6 @@
 //! The crate defines no wire format. TLS and credentials come from [`synod_tls`].
 
 mod accept;
-mod deprecated;
 mod error;
 mod failover;
 mod framed;

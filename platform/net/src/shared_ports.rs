@@ -33,12 +33,6 @@ pub enum Port {
     Http,
     /// The protocol between nodes. Never served at another port.
     Peer,
-    /// The claim that the etcd API made when it was released.
-    #[deprecated(note = "use `Port::Claimed`")]
-    Etcd,
-    /// The claim that the cache made when it was released.
-    #[deprecated(note = "use `Port::Claimed`")]
-    Cache,
     /// A service's protocol that has no port of its own.
     Claimed(&'static Claim),
 }
@@ -109,7 +103,6 @@ struct Listener {
 impl SharedPorts {
     /// Registers a listener that is bound to `ip`, until the result is dropped.
     pub fn register(&self, port: Port, ip: IpAddr) -> mpsc::Receiver<Arrival> {
-        let (port, ip) = crate::deprecated::as_claim(port, ip);
         let (arrivals, receiver) = mpsc::channel(MAX_WAITING);
         self.listeners().push(Listener { port, ip, arrivals });
         receiver

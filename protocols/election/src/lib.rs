@@ -27,7 +27,6 @@ extern crate alloc;
 
 pub mod bully;
 mod candidates;
-mod deprecated;
 pub mod failover;
 pub mod fle;
 mod leadership;
@@ -37,7 +36,5 @@ mod promises;
 pub mod ring;
 
 pub use candidates::Candidates;
-#[allow(deprecated, reason = "exports the former name")]
-pub use deprecated::Reign;
 pub use leadership::{Elects, Event, Leadership, Request};
 pub use past::Begun;

@@ -16,7 +16,6 @@ extern crate alloc;
 
 mod ballot;
 pub mod basic;
-mod deprecated;
 pub mod multi;
 
 pub use ballot::Ballot;

@@ -27,10 +27,6 @@ use crate::source::Source;
 /// The format version. No other version is written or read.
 pub const VERSION: u32 = 1;
 
-/// Longest line in bytes.
-#[deprecated(note = "a history is bounded as a whole, by `MAX_TEXT_BYTES`")]
-pub const MAX_LINE_BYTES: u64 = 8 << 20;
-
 pub use crate::source::MAX_TEXT_BYTES;
 
 const NAME: &str = "synod";

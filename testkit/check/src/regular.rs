@@ -53,15 +53,6 @@ pub struct Output(pub Vec<u64>);
 /// An operation as it was recorded.
 pub type Recorded = Operation<Input, Output>;
 
-/// The old name of [`check`].
-///
-/// # Errors
-/// See [`check`].
-#[deprecated(note = "renamed to `check`")]
-pub fn judge(history: &[Recorded]) -> Result<(), String> {
-    check(history)
-}
-
 /// Checks that every read in `history` is regular.
 ///
 /// # Errors

@@ -36,10 +36,6 @@ pub struct Batch {
     pub events: Vec<Event>,
 }
 
-/// The old name of [`Batch`].
-#[deprecated(note = "renamed to `Batch`")]
-pub type Told = Batch;
-
 /// A watch and everything that it received.
 pub struct Watched<'a> {
     /// The first revision requested.

@@ -11,8 +11,6 @@
 //! recompile the simulations.
 
 pub mod compare;
-#[cfg(feature = "deprecated")]
-mod deprecated;
 pub mod report;
 pub mod sim;
 pub mod workload;

@@ -116,8 +116,6 @@ pub trait CheckedWorkload: Workload {
     }
 }
 
-#[doc(hidden)]
-pub use CheckedWorkload as Judged;
 
 /// The addresses of a node's services, as `host:port`.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -11,8 +11,6 @@
 
 pub mod bench;
 pub mod command;
-#[cfg(feature = "deprecated")]
-mod deprecated;
 pub mod torture;
 
 use synod_check::foreign::Foreign;

@@ -28,7 +28,6 @@
 mod alarms;
 mod cluster;
 mod confinement;
-mod deprecated;
 mod descendant;
 mod disk;
 mod error;

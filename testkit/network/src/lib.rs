@@ -23,7 +23,6 @@
 //! Only connections between nodes of `synod_runtime` and between their caches are forwarded. Any
 //! other connection is closed. Datagrams are not supported.
 
-mod deprecated;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -43,10 +42,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-#[doc(hidden)]
-pub use LinkState as Fate;
-#[allow(deprecated)]
-pub use deprecated::{Pace, Way};
 
 /// The treatment of bytes sent from one node to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -328,11 +323,10 @@ fn socket_for(address: SocketAddr) -> io::Result<TcpSocket> {
 }
 
 /// The id of the dialing node if it is a cache, in either mode. The outer `None` asks for more bytes.
-#[allow(deprecated, reason = "the mark is a fixed wire format, and this crate uses no service")]
 fn cache_caller(first: &[u8]) -> Option<Option<u64>> {
     // Replication, forwarding from the plain port, and the links of the durable mode.
-    let marks = [Port::CACHE_MARK, "SYNPROXY", "SYNREDIS", "SYNSENTI"].map(str::as_bytes);
-    match first.split_at_checked(Port::CACHE_MARK.len())? {
+    let marks = ["SYNCACHE", "SYNPROXY", "SYNREDIS", "SYNSENTI"].map(str::as_bytes);
+    match first.split_at_checked(marks[0].len())? {
         (mark, _) if !marks.contains(&mark) => Some(None),
         (_, rest) => Some(Some(u64::from_le_bytes(*rest.first_chunk()?))),
     }

@@ -25,7 +25,6 @@
 //! formats entries, and `moment` handles timestamps.
 
 mod columns;
-mod deprecated;
 mod entry;
 mod merge;
 mod moment;
@@ -34,8 +33,6 @@ mod topic;
 mod trace;
 
 pub use columns::{Clock, Columns};
-#[allow(deprecated)]
-pub use deprecated::{Wish, diary, span};
 pub use entry::{Entry, Writer};
 pub use moment::{Mark, Moment};
 pub use topic::Topic;

@@ -158,11 +158,6 @@ fn check_flags(args: &TortureArgs, service: &Subject) -> Result<()> {
     let Some((flag, _)) = unsupported.into_iter().find(|(_, is_given)| *is_given) else {
         return Ok(());
     };
-    // Earlier releases accepted this combination, so scripts may contain it.
-    if service.deprecated_flags.contains(&flag) {
-        note!("warning: {flag} has no effect on torture {}", service.name);
-        return Ok(());
-    }
     Err(Failure::usage(format!("torture {} does not support {flag}", service.name)))
 }
 

@@ -1,6 +1,6 @@
 //! Connections move between the ports of a node according to their first bytes.
 
-use synod_net::{Arrival, Port, SharedPorts};
+use synod_net::{Claim, Arrival, Port, SharedPorts};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -68,15 +68,15 @@ async fn http_that_is_bound_to_another_ip_address_stays_private() {
 }
 
 #[tokio::test]
-#[allow(deprecated, reason = "the released variant stands for a claim")]
-async fn replication_of_the_cache_is_served_only_at_the_peer_port() {
+async fn a_claim_holds_only_at_its_ports() {
+    static CACHE: Claim = Claim { ports: &[Port::Peer], starts: &["SYNCACHE"], except: &[] };
     let ports = SharedPorts::default();
-    let mut cache = ports.register(Port::Cache, [0, 0, 0, 0].into());
+    let mut cache = ports.register(Port::Claimed(&CACHE), [0, 0, 0, 0].into());
     for (port, start, is_for_cache) in [
-        (Port::Peer, Port::CACHE_MARK, true),
+        (Port::Peer, "SYNCACHE", true),
         (Port::Peer, "SYNCHRONY", false),
-        (Port::Client, Port::CACHE_MARK, false),
-        (Port::Http, Port::CACHE_MARK, false),
+        (Port::Client, "SYNCACHE", false),
+        (Port::Http, "SYNCACHE", false),
     ] {
         let kept = ports.route(port, arrive(start.as_bytes()).await.0).await;
         assert_eq!((cache.try_recv().is_ok(), kept.is_some()), (is_for_cache, !is_for_cache));
@@ -84,10 +84,14 @@ async fn replication_of_the_cache_is_served_only_at_the_peer_port() {
 }
 
 #[tokio::test]
-#[allow(deprecated, reason = "the released variant stands for a claim")]
-async fn the_etcd_api_takes_http2_and_its_own_routes() {
+async fn a_claim_takes_its_routes_except_those_that_a_port_keeps() {
+    static ETCD: Claim = Claim {
+        ports: &[Port::Client, Port::Http],
+        starts: &["PRI * HTTP/2", "POST /v3", "GET /health ", "GET /readyz "],
+        except: &[(Port::Http, "GET /readyz ")],
+    };
     let (ports, any) = (SharedPorts::default(), [0, 0, 0, 0].into());
-    let (mut http, mut etcd) = (ports.register(Port::Http, any), ports.register(Port::Etcd, any));
+    let (mut http, mut etcd) = (ports.register(Port::Http, any), ports.register(Port::Claimed(&ETCD), any));
     for (port, start, is_for_etcd) in [
         (Port::Client, "PRI * HTTP/2.0", true),
         (Port::Http, "POST /v3beta/kv/put HTTP/1.1", true),

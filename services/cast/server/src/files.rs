@@ -67,8 +67,6 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-#[allow(deprecated)]
-pub use crate::deprecated::Place;
 pub use options::{OneWay, ReceiveOptions, SendOptions};
 pub use receive::{Arrival, Receiving, receive, receive_with};
 pub use send::{Progress, Sending, Served, Summary, send, send_with};

@@ -24,7 +24,6 @@
 //! ```
 
 pub mod chat;
-mod deprecated;
 pub mod files;
 mod gate;
 pub mod group;

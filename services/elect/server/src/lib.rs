@@ -48,7 +48,6 @@ mod check;
 mod command;
 mod config;
 pub mod control;
-mod deprecated;
 mod event;
 mod group;
 #[cfg(feature = "kit")]
@@ -67,13 +66,9 @@ pub mod watchdog;
 pub use campaign::{Campaign, LeaderStatus};
 pub use command::Ended;
 pub use config::{Algorithm, Command, Config, Error};
-#[allow(deprecated)]
-pub use deprecated::Standing;
 pub use event::Event;
 pub use node::{run, run_with};
 pub use options::{CampaignOptions, Checks, FloatingAddress, FloatingAddresses, Options};
 pub use orphans::adopt_orphans;
 pub use synod_election::Leadership;
-#[allow(deprecated)]
-pub use synod_election::Reign;
 pub use synod_key::KeyFile;

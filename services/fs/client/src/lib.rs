@@ -25,7 +25,6 @@
 //! `synod-fs-core`; this crate adds sockets and time.
 
 mod client;
-mod deprecated;
 pub mod disks;
 mod file;
 mod inodes;

@@ -22,8 +22,6 @@ use synod_tls::{Connector, Relation, Source, Stream};
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
-#[expect(deprecated)]
-pub use crate::deprecated::{PATIENCE, random};
 
 /// The HTTP path at which a node accepts connections.
 pub const ROUTE: &str = "/fs/connect";

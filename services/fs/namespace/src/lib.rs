@@ -39,7 +39,6 @@ mod arrivals;
 mod checkpoint;
 mod command;
 mod composites;
-mod deprecated;
 pub mod disks;
 mod error;
 mod handles;
@@ -80,8 +79,6 @@ pub use command::{
     Access, Attribute, Change, Command, Done, Duty, Entry, InodeId, Layout, LeaseRequest,
     MAX_COPIES, Response, Server, Target,
 };
-#[expect(deprecated)]
-pub use deprecated::Steward;
 pub use error::Error;
 pub use handles::UNACCOUNTED;
 pub use held::Load;

@@ -31,7 +31,6 @@ mod admin;
 mod admission;
 mod cluster;
 mod connection;
-mod deprecated;
 mod feed;
 mod handle;
 mod http;

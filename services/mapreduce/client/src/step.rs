@@ -132,13 +132,6 @@ impl Scratch {
         self.job(job).join("fetched")
     }
 
-    /// The file in which earlier releases kept a segment that was fetched.
-    #[deprecated(note = "segments are in `fetched_segments`")]
-    #[must_use]
-    pub fn fetched(&self, fetch: Fetch) -> PathBuf {
-        self.job(fetch.job).join(format!("{}.part{}", fetch.map, fetch.partition))
-    }
-
     /// The file and the range of a segment of a map that ran on this worker.
     ///
     /// # Errors

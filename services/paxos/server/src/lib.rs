@@ -33,7 +33,6 @@
 
 mod config;
 pub mod console;
-mod deprecated;
 mod node;
 mod observer;
 pub mod seen;

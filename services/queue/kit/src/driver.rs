@@ -13,7 +13,6 @@ const WORKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The subject of `synod torture queue`.
 pub(super) static TORTURE: Subject = Subject {
     has_keys: false,
-    deprecated_flags: &["--keys"],
     tenant: Some(&super::tenant::TENANT),
     ..Subject::new("queue", "The work queue", || Box::new(Run))
 };

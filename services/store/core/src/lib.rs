@@ -62,7 +62,6 @@ mod address;
 mod call;
 mod config;
 mod default_ttl;
-mod deprecated;
 mod error;
 mod expiry;
 mod gaps;
@@ -91,8 +90,6 @@ pub use node::{Store, StoreEngine, TimedStore};
 pub use proposer::RingProposer;
 pub use replica::export;
 pub use replica::{Backlog, Disk, Fault, Replica, Space, Visitor};
-#[doc(hidden)]
-pub use ring::DiskIncarnation as Life;
 pub use ring::{
     Command, Conflicts, DEFAULT_KEYSPACE, DiskIncarnation, Keyspace, Members, Ring, RingChange,
 };

@@ -34,7 +34,6 @@ mod cgroups;
 mod config;
 mod confirm;
 mod container;
-mod deprecated;
 mod driver;
 mod exec;
 mod executor;
@@ -61,8 +60,6 @@ mod user;
 mod volume;
 
 pub use config::{Config, DnsSettings};
-#[expect(deprecated, reason = "the old name stays importable")]
-pub use deprecated::Seat;
 pub use driver::serve;
 pub use executor::execute;
 pub use fetch::FileSettings;

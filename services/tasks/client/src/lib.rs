@@ -18,7 +18,6 @@ pub mod app_task;
 pub mod command;
 #[doc(hidden)]
 pub mod confirm;
-mod deprecated;
 pub mod exec;
 pub mod files;
 pub mod hosts;
@@ -32,8 +31,6 @@ pub mod write;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-#[expect(deprecated, reason = "the old name stays importable")]
-pub use deprecated::random;
 
 /// Milliseconds since 1970, on a clock that does not step while this process runs. The master
 /// and the agent use it for timeouts as well as for timestamps.

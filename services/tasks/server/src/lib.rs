@@ -17,7 +17,6 @@
 mod access;
 mod agents;
 mod changes;
-mod deprecated;
 mod dns;
 mod exec;
 mod files;
@@ -60,8 +59,6 @@ use synod_tasks_client::exec::{AGENT_ROUTE, ROUTE as EXEC_ROUTE};
 use synod_tasks_client::link;
 use synod_tasks_core::Replicated;
 
-#[expect(deprecated, reason = "the old name stays importable")]
-pub use deprecated::open;
 pub use lifecycle::TasksLifecycle;
 use pump::Front;
 pub use pump::MasterHandle;

@@ -89,12 +89,6 @@ impl Home {
         xdg("XDG_STATE_HOME", ".local/state")
     }
 
-    /// A new path for a stored log.
-    #[deprecated(note = "use `joined_log_for`, whose logs a restart finds")]
-    pub fn joined_log() -> Result<PathBuf> {
-        Ok(Self::base()?.join(format!("joined-{:08x}.log", random::u64() as u32)))
-    }
-
     /// A new path for the stored log of `join`, with a name by which a restart finds it.
     pub fn joined_log_for(ticket: &Ticket) -> Result<PathBuf> {
         let name = format!("{}{:08x}.log", joined_prefix(ticket.key), random::u64() as u32);

@@ -38,8 +38,6 @@ use heartbeats::Heartbeats;
 use local::Local;
 use recorder::Recorder;
 use resume::OldLogs;
-#[expect(deprecated, reason = "a released name")]
-pub use startup::run;
 pub use startup::{Place, serve};
 
 /// Maximum delay before a running guest's progress is fetched. Short on a primary, because clients

@@ -30,7 +30,6 @@ pub struct Report {
     /// The version of the program.
     pub synod: String,
     /// The name of the service under test.
-    #[serde(default = "super::deprecated::unnamed_service")]
     pub service: String,
     /// The replicated log in use. `None` for an external cluster, and for a service without nodes.
     pub engine: Option<EngineName>,

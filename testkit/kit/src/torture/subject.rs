@@ -51,8 +51,6 @@ pub struct Subject {
     pub has_keys: bool,
     /// The service's own flags.
     pub flags: &'static [Flag],
-    /// Shared flags without effect that earlier releases accepted. They cause a warning, not an error.
-    pub deprecated_flags: &'static [&'static str],
     /// The service's part in `synod torture all`, if it has one.
     pub tenant: Option<&'static Tenant>,
 }
@@ -78,7 +76,6 @@ impl Subject {
             rate: Some(300),
             has_keys: true,
             flags: &[],
-            deprecated_flags: &[],
             tenant: None,
         }
     }

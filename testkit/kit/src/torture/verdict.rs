@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use synod_check::{DEFAULT_MAX_STEPS, Operation, check, draw, file};
-use synod_harness::workload::{Calls, History, Judged};
+use synod_harness::workload::{Calls, History, CheckedWorkload};
 
 /// The verdict of a round, or of a whole run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -104,14 +104,14 @@ pub fn keep_violation<T: Serialize>(
 }
 
 /// Checks calls against the sequential model of their service.
-pub fn check_calls<S: Judged>(service: &S, calls: Calls<S>, kept: &Path) -> Checked {
+pub fn check_calls<S: CheckedWorkload>(service: &S, calls: Calls<S>, kept: &Path) -> Checked {
     let history = service.history(calls);
     Checked::new(&history, check_history(service, &history, kept))
 }
 
 /// Checks the history. Unless it passes, saves it to `kept`, with a drawing if it is not
 /// linearizable.
-pub fn check_history<S: Judged>(service: &S, history: &History<S>, kept: &Path) -> Verdict {
+pub fn check_history<S: CheckedWorkload>(service: &S, history: &History<S>, kept: &Path) -> Verdict {
     let examined = || service.examine(history).map_err(Verdict::Violation);
     let (verdict, drawing) = match check(&S::Model::default(), history, DEFAULT_MAX_STEPS) {
         synod_check::Verdict::Ok => match examined() {
@@ -154,7 +154,7 @@ fn create(path: &Path) -> io::Result<BufWriter<File>> {
 }
 
 /// Writes a history in the format that `synod check` reads.
-fn save<S: Judged>(service: &S, history: &History<S>, path: &Path) -> io::Result<()> {
+fn save<S: CheckedWorkload>(service: &S, history: &History<S>, path: &Path) -> io::Result<()> {
     let out = create(path)?;
     let mut writer = match service.name() {
         None => file::Writer::new(out)?,

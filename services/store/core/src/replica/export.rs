@@ -83,19 +83,3 @@ impl Share {
     }
 }
 
-/// Makes `new`, which has some of the rows of `old`, a replica with the incarnation `fresh`. It counts
-/// in no quorum until it has pulled the rest, and its peers pull from it meanwhile.
-///
-/// # Errors
-/// If a disk fails, or the metadata of `old` cannot be read.
-#[doc(hidden)]
-#[deprecated(note = "use `Salvage`, which also records the lost rows")]
-pub fn succeed(old: &impl Disk, new: &mut impl Disk, fresh: DiskIncarnation) -> Result<(), Fault> {
-    let (Some(format), Some(meta)) = (known_format(old)?, load::<Meta>(old, META)?) else {
-        return Err(Fault::Broken("it holds no replica".into()));
-    };
-    save(new, FORMAT, &format)?;
-
-    // The old ring stays, so that rows which may have been deleted since are still hidden.
-    save(new, META, &Meta { incarnation: fresh, ..meta })
-}

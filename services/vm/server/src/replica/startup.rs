@@ -37,12 +37,6 @@ pub enum Place {
     Local(Vec<OsString>),
 }
 
-/// Like [`serve`] for [`Place::Joined`], but does not report how the machine ended.
-#[deprecated(note = "use `serve`; the machine assigns the id")]
-pub async fn run(ticket: &Ticket, _id: Option<u64>, log: PathBuf) -> Result<()> {
-    serve(ticket, Place::Joined(log), None).await.map(drop)
-}
-
 /// Listens on a port that depends on the ticket, so that a host's next replica has the address that
 /// other hosts remember. Any port will do if those are taken, and on the loopback interface.
 async fn bind(ticket: &Ticket, host: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {

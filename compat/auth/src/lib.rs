@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-auth-core`.
-
-#![no_std]
-
-pub use synod_auth_core::*;

@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-cast-server`.
-
-#![no_std]
-
-pub use synod_cast_server::*;

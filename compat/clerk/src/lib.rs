@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-kv-client`.
-
-#![no_std]
-
-pub use synod_kv_client::*;

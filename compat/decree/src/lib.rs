@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-paxos-server`.
-
-#![no_std]
-
-pub use synod_paxos_server::*;

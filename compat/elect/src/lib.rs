@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-elect-server`.
-
-#![no_std]
-
-pub use synod_elect_server::*;

@@ -1,5 +1,0 @@
-//! Deprecated: this package is now a part of `synod-trials`.
-
-#![no_std]
-
-pub use synod_trials::elections::*;

@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-fs-client`.
-
-#![no_std]
-
-pub use synod_fs_client::*;

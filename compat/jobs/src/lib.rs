@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-mapreduce-core`.
-
-#![no_std]
-
-pub use synod_mapreduce_core::*;

@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-kv-core`.
-
-#![no_std]
-
-pub use synod_kv_core::*;

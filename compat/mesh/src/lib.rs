@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-gossip-server`.
-
-#![no_std]
-
-pub use synod_gossip_server::*;

@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-tasks-server`.
-
-#![no_std]
-
-pub use synod_tasks_server::*;

@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-kv-server`.
-
-#![no_std]
-
-pub use synod_kv_server::*;

@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-http`.
-
-#![no_std]
-
-pub use synod_http::*;

@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-ops`.
-
-#![no_std]
-
-pub use synod_ops::*;

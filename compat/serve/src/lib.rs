@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-host`.
-
-#![no_std]
-
-pub use synod_host::*;

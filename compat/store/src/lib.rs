@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-store-core`.
-
-#![no_std]
-
-pub use synod_store_core::*;

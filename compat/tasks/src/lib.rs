@@ -1,5 +1,0 @@
-//! Deprecated: this package is now called `synod-tasks-core`.
-
-#![no_std]
-
-pub use synod_tasks_core::*;
