@@ -13,7 +13,7 @@ mod server {
 
 use crc::{CRC_64_REDIS, Crc};
 use libfuzzer_sys::fuzz_target;
-use synod_cache_formats::dump::{self, Consumer, Group, Pending, Stream, Value};
+use synod_cache_keyspace::formats::dump::{self, Consumer, Group, Pending, Stream, Value};
 use synod_cache_keyspace::command::Command;
 use synod_cache_keyspace::{Config, Keyspace, Now, Protocol, Reply};
 use synod_fuzz::{heap, input};

@@ -16,7 +16,7 @@ use synod_zookeeper_core::jute::Writer;
 use synod_zookeeper_core::{
     Acl, Config, Create, Handshake, Mode, Op, Request, Server, State, WatchLists,
 };
-use synod_zookeeper_files::{Directory, write_snapshot};
+use synod_zookeeper_server::files::{Directory, write_snapshot};
 
 const REQUESTS: u8 = 0;
 const FILES: u8 = 1;

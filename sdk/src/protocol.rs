@@ -50,6 +50,6 @@ pub mod log {
         Membership, Output, Payload, Peer, Refusal, ReplicatedLog, Request, Role, Snapshot, Status,
         Task,
     };
+    pub use synod_engine::quorum::{Outcome as VoteOutcome, Quorum, Tally, Voters};
     pub use synod_log::{Bounds, EntryId, Lease, Log, Part, SnapshotBounds, Timing};
-    pub use synod_quorum::{Outcome as VoteOutcome, Quorum, Tally, Voters};
 }

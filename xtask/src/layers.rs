@@ -10,14 +10,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("core/engine", &[]),
     ("core/codec", &[]),
     ("core/error", &[]),
-    ("core/quorum", &["core/engine"]),
     ("core/founding", &["core/engine"]),
     ("core/lifecycle", &["core/engine"]),
-    ("core/consensus", &["core/engine", "core/quorum"]),
+    ("core/consensus", &["core/engine"]),
     ("core/replica", &["core/consensus", "core/engine"]),
     ("core/api", &["core/codec", "core/consensus", "core/engine", "core/lifecycle"]),
     ("core/rights", &["core/codec", "core/consensus"]),
-    ("core/log", &["core/codec", "core/consensus", "core/engine", "core/quorum"]),
+    ("core/log", &["core/codec", "core/consensus", "core/engine"]),
     ("protocols/*", &["core/*"]),
     ("protocols/zab", &["protocols/election"]),
     ("examples/*", &["core/*"]),
@@ -29,23 +28,18 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("services/*/core", &["core/*", "protocols/gossip"]),
     ("services/cache/core", &["protocols/election"]),
     ("services/queue/core", &["examples/queue"]),
-    ("services/cache/formats", &[]),
-    ("services/cache/keyspace", &["core/codec", "services/cache/formats"]),
+    ("services/cache/keyspace", &["core/codec"]),
     ("services/cache/scripts", &["services/cache/keyspace"]),
     ("services/cache/durable", &["core/*", "services/cache/keyspace", "services/cache/scripts"]),
     ("services/cache/sim", &["protocols/election", "platform/engines", "services/cache/durable"]),
     ("services/cache/sim", &["services/cache/keyspace", "services/cache/scripts"]),
-    ("services/fs/chunks", &["core/*"]),
-    ("services/fs/namespace", &["core/*", "services/fs/chunks"]),
-    ("services/fs/core", &["services/fs/chunks", "services/fs/namespace"]),
+    ("services/fs/namespace", &["core/*"]),
+    ("services/fs/core", &["services/fs/namespace"]),
     ("services/*/client", &["core/*", "drivers/tls", "services/OWN/core"]),
-    ("services/kv/client", &["platform/client"]),
-    ("services/fs/client", &["services/fs/chunks", "services/fs/namespace"]),
+    ("services/fs/client", &["services/fs/namespace"]),
     ("services/*/server", SERVER),
     ("services/fs/mount", &["services/fs/client"]),
     ("services/fs/s3", SERVER),
-    ("services/fs/webhdfs", SERVER),
-    ("services/zookeeper/files", &["services/zookeeper/core"]),
     ("services/kv/etcd", SERVER),
     ("services/tasks/agent", SERVER),
     ("services/mapreduce/runner", SERVER),
@@ -53,14 +47,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "services/*/cli",
         &["core/*", "drivers/tls", "platform/*", "services/OWN/*", "services/*/client"],
     ),
-    ("services/kv/cli", &["drivers/runtime", "services/auth/core"]),
-    ("services/paxos/cli", &["drivers/runtime"]),
+    ("services/kv/cli", &["drivers/runtime"]),
     ("services/*/sim", &["core/*", "drivers/sim", "testkit/*", "services/OWN/core"]),
-    ("services/fs/sim", &["protocols/raft", "services/fs/chunks", "services/fs/namespace"]),
+    ("services/fs/sim", &["protocols/raft", "services/fs/namespace"]),
     ("services/mapreduce/sim", &["protocols/raft"]),
     ("services/zookeeper/sim", &["platform/engines"]),
     ("services/kv/sim", &["platform/engines"]),
-    ("services/*/kit", KIT),
     ("testkit/*", &["core/*", "protocols/*", "drivers/sim", "drivers/explore", "testkit/*"]),
     ("testkit/harness", &["drivers/tls", "platform/engines"]),
     ("testkit/kit", &["drivers/wal", "platform/*"]),
@@ -68,12 +60,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("apps/*", &["apps/catalogue"]),
     ("apps/lab", &["apps/lab-systems"]),
     ("apps/lab-cli", &["apps/course", "apps/lab", "apps/lab-systems"]),
-    ("apps/admin", &["apps/host"]),
     ("apps/ops", &["apps/host"]),
     ("apps/console", &["apps/ops"]),
     ("apps/synod", &["apps/console", "apps/lab-cli", "apps/lab-systems", "apps/host", "apps/ops"]),
     ("sdk", LIBRARIES),
-    ("apps/synod", &["apps/admin", "apps/demo", "apps/simulations"]),
+    ("apps/synod", &["apps/demo", "apps/simulations"]),
     ("xtask", &[]),
 ];
 
@@ -100,7 +91,6 @@ const SERVER: &[&str] = &[
     "platform/*",
     "services/OWN/*",
     "services/*/client",
-    "services/auth/core",
 ];
 
 /// Dependencies of a service's entries for the test tools. Outside a crate of their own, they must
@@ -319,7 +309,7 @@ mod tests {
     #[test]
     fn the_platform_and_the_test_kit_may_depend_on_no_service() {
         for from in ["platform/cluster", "platform/http", "platform/new", "testkit/kit"] {
-            for to in ["services/kv/client", "services/auth/core", "examples/queue"] {
+            for to in ["services/kv/client", "examples/queue"] {
                 for to in [on(to), in_tests(on(to))] {
                     assert!(findings(from, vec![to])[0].contains("names no service"), "{from}");
                 }

@@ -202,7 +202,7 @@ pub static SYSTEMS: &[System] = &[
         command: "synod up fs",
         lab: &[("gfs", "write"), ("fs", "old-lease")],
         subjects: &["fs"],
-        source: "services/fs/chunks/src/lib.rs",
+        source: "services/fs/namespace/src/chunks.rs",
     },
     System {
         name: "mapreduce",

@@ -11,10 +11,10 @@ use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
 use serde_json::{Value, json};
-use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_engine::NodeId;
 use synod_http::{Caller, RequestContext};
 use synod_net::http::{Client, Request, Timeouts};
+use synod_rights::{CLUSTER, Kind, Names};
 use synod_tls::Connector;
 
 use crate::json_response;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use synod_cli::exit::Result;
-use synod_client::{Clerk, Options};
+use synod_client::{KvClient, Options};
 use tokio::runtime::Runtime;
 
 use crate::demo::cannot;
@@ -18,7 +18,7 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The client works only during its calls, so use it within one step.
 pub(crate) struct Client {
-    clerk: Clerk,
+    kv: KvClient,
     runtime: Runtime,
     has_given_up: bool,
 }
@@ -26,26 +26,26 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn connect(addresses: Vec<String>) -> Result<Self> {
         let runtime = synod_io::task::runtime().map_err(cannot("start a client"))?;
-        let clerk = runtime.block_on(Clerk::connect(addresses, Options::default()))?;
-        Ok(Self { clerk, runtime, has_given_up: false })
+        let kv = runtime.block_on(KvClient::connect(addresses, Options::default()))?;
+        Ok(Self { kv, runtime, has_given_up: false })
     }
 
     pub(crate) fn put(&self, key: &str, value: &str) -> Result<()> {
-        let clerk = self.clerk.with_timeout(TIMEOUT);
-        Ok(self.runtime.block_on(clerk.put(key.to_owned(), value.to_owned())).map(drop)?)
+        let kv = self.kv.with_timeout(TIMEOUT);
+        Ok(self.runtime.block_on(kv.put(key.to_owned(), value.to_owned())).map(drop)?)
     }
 
     pub(crate) fn append(&self, key: &str, value: &str) -> Result<()> {
-        let clerk = self.clerk.with_timeout(TIMEOUT);
-        Ok(self.runtime.block_on(clerk.append(key.to_owned(), value.to_owned())).map(drop)?)
+        let kv = self.kv.with_timeout(TIMEOUT);
+        Ok(self.runtime.block_on(kv.append(key.to_owned(), value.to_owned())).map(drop)?)
     }
 
     /// Tries a write for a short time, and then stops as a crashed client would. Returns whether the
     /// write was acknowledged.
     pub(crate) fn put_and_give_up(mut self, key: &str, value: &str) -> bool {
         self.has_given_up = true;
-        let clerk = self.clerk.with_timeout(SHORT_TIMEOUT);
-        self.runtime.block_on(clerk.put(key.to_owned(), value.to_owned())).is_ok()
+        let kv = self.kv.with_timeout(SHORT_TIMEOUT);
+        self.runtime.block_on(kv.put(key.to_owned(), value.to_owned())).is_ok()
     }
 }
 
@@ -53,7 +53,7 @@ impl Drop for Client {
     fn drop(&mut self) {
         // While a session is open, the leader logs the passing of time, which would fill the tables.
         if !self.has_given_up {
-            self.runtime.block_on(self.clerk.with_timeout(SHORT_TIMEOUT).close());
+            self.runtime.block_on(self.kv.with_timeout(SHORT_TIMEOUT).close());
         }
     }
 }

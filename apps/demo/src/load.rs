@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use synod_check::Operation;
 use synod_check::registers::{Input, Output};
 use synod_cli::exit::Result;
-use synod_client::{Clerk, Options, WriteError};
+use synod_client::{KvClient, Options, WriteError};
 use synod_io::sync::lock;
 use tokio::task::JoinSet;
 
@@ -43,8 +43,8 @@ impl Load {
 
         let mut tasks = JoinSet::new();
         for client in 0..clients {
-            let clerk = runtime.block_on(Clerk::connect(addresses, Options::default()))?;
-            let work = shared.clone().run_client(client, clerk.with_timeout(TIMEOUT));
+            let kv = runtime.block_on(KvClient::connect(addresses, Options::default()))?;
+            let work = shared.clone().run_client(client, kv.with_timeout(TIMEOUT));
             tasks.spawn_on(work, runtime.handle());
         }
         let thread = thread::spawn(move || drop(runtime.block_on(tasks.join_all())));
@@ -71,7 +71,7 @@ impl Drop for Load {
 }
 
 impl Shared {
-    async fn run_client(self: Arc<Self>, client: u64, clerk: Clerk) {
+    async fn run_client(self: Arc<Self>, client: u64, kv: KvClient) {
         let now = || self.begin.elapsed().as_micros() as u64;
         for number in (0..).take_while(|_| !self.is_stopping.load(Ordering::Relaxed)) {
             let key = KEYS[(client as usize + number / 2) % KEYS.len()];
@@ -83,13 +83,13 @@ impl Shared {
                 let value = format!("[{client}.{number}]");
                 let input = Input::Append { key: key.into(), value: value.clone().into() };
                 let written = Output::Written { revision: None };
-                match clerk.append(key, value).await {
+                match kv.append(key, value).await {
                     Ok(_) => Some(Operation::returned(client, invoked..=now(), input, written)),
                     Err(WriteError::Unknown(_)) => Some(Operation::unknown(client, invoked, input)),
                     Err(WriteError::NotDone(_)) => None,
                 }
             } else {
-                clerk.get(key).await.ok().map(|entry| {
+                kv.get(key).await.ok().map(|entry| {
                     let found =
                         Output::Value { value: entry.map(|entry| entry.value), revision: None };
                     Operation::returned(

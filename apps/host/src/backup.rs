@@ -158,9 +158,9 @@ pub fn convert_etcd(path: &Path) -> Result<Converted, String> {
 
     let at = (Index::ZERO, Epoch(0));
     let states = vec![Frozen::of(&store, at.0, at.1), Frozen::of(&rights, at.0, at.1)];
-    for (name, state) in [synod_auth_core::KV, synod_auth_core::AUTH].into_iter().zip(&states) {
+    for (name, state) in [synod_rights::KV, synod_rights::AUTH].into_iter().zip(&states) {
         let mut facts = facts(state);
-        if name == synod_auth_core::AUTH {
+        if name == synod_rights::AUTH {
             facts.insert(WITHOUT_TLS.into(), true.into());
         }
         manifest.services.push(Held { name: name.into(), index: 0, epoch: 0, facts });

@@ -11,8 +11,8 @@
 use crate::registration::register;
 
 register! {
-    (true) [], node: synod_kv_server::DECLARATION, cli: synod_kv_cli::COMMANDS, kit: synod_kv_kit::KIT;
-    (true) [], node: synod_queue_server::DECLARATION, cli: synod_queue_cli::COMMANDS, kit: synod_queue_kit::KIT;
+    (true) [], node: synod_kv_server::DECLARATION, cli: synod_kv_cli::COMMANDS, kit: synod_kv_cli::kit::KIT;
+    (true) [], node: synod_queue_server::DECLARATION, cli: synod_queue_cli::COMMANDS, kit: synod_queue_cli::kit::KIT;
     (feature = "store") ["store", "up store"], node: synod_store_server::DECLARATION, cli: synod_store_cli::COMMANDS, kit: synod_store_cli::kit::KIT;
     (any(feature = "fs", feature = "trial")) ["fs", "up fs"], node: synod_fs_server::DECLARATION, cli: synod_fs_cli::COMMANDS, kit: synod_fs_cli::kit::KIT;
     (any(feature = "s3", feature = "trial")) ["up s3"], node: synod_fs_s3::DECLARATION;
@@ -23,8 +23,8 @@ register! {
     (feature = "cache") ["up redis"], node: synod_cache_server::DURABLE;
     (feature = "cache") ["cache", "up cache", "up --safe"], node: synod_cache_server::DECLARATION, cli: synod_cache_cli::COMMANDS, kit: synod_cache_cli::kit::KIT;
     (any(feature = "zookeeper", feature = "trial")) ["zookeeper", "up zookeeper"], node: synod_zookeeper_server::DECLARATION, cli: synod_zookeeper_cli::COMMANDS, kit: synod_zookeeper_cli::kit::KIT;
-    (feature = "cast") ["chat", "cast"], cli: synod_cast_cli::COMMANDS, kit: synod_cast_cli::kit::KIT;
-    (feature = "gossip") ["gossip"], cli: synod_gossip_cli::COMMANDS;
+    (feature = "cast") ["chat", "cast"], cli: synod_cast_server::cli::COMMANDS, kit: synod_cast_server::cli::kit::KIT;
+    (feature = "gossip") ["gossip"], cli: synod_gossip_server::cli::COMMANDS;
     (feature = "vm-commands") ["vm"], cli: synod_vm_cli::COMMANDS, kit: synod_vm_cli::kit::KIT;
     (true) [], kit: synod_elect_server::kit::KIT;
 }

@@ -23,7 +23,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
 use serde_json::json;
-use synod_auth_core::BACKUP;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
@@ -35,6 +34,7 @@ use synod_http::rejoin::find_waiting;
 use synod_http::{Machine, Unreachable, founding};
 use synod_io::clock;
 use synod_lifecycle::NodeHealth;
+use synod_rights::BACKUP;
 
 use crate::args::NodesArgs;
 use crate::finding::Finding;

@@ -3,8 +3,8 @@
 use std::fmt::Display;
 
 use serde::Serialize;
-use synod_auth_core::CLUSTER;
 use synod_cli::outln;
+use synod_rights::CLUSTER;
 
 /// Something that an operator should know.
 #[derive(Clone, Debug, Serialize)]

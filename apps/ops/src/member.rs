@@ -2,11 +2,11 @@
 //!
 //! Each member is restored by a command of its own, so the result depends on the file alone.
 
-use synod_auth_core::{AUTH, KV, Rights};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_consensus::StateMachine;
 use synod_error::{Context, ErrorMessage, bail};
 use synod_kv_core::Store;
+use synod_rights::{AUTH, KV, Rights};
 
 use crate::RestoreArgs;
 use crate::saved::{self, Reader};

@@ -13,8 +13,8 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::target::Target;
 use synod_cli::{note, outln};
+use synod_client::Operator;
 use synod_http::backup::external::Source;
-use synod_kv_client::Operator;
 use synod_lifecycle::ClusterCommand;
 
 use crate::args::{RestoreArgs, node_timeout};

@@ -15,11 +15,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
-use synod_auth_core::BACKUP;
 use synod_cli::block_on;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::cannot_start;
 use synod_cli::target::Target;
+use synod_client::Options;
 use synod_cluster::config::{Cluster, Node, Profile, TableType};
 use synod_error::{Context, ErrorMessage, bail};
 use synod_http::HttpServer;
@@ -27,7 +27,7 @@ use synod_http::backup::Sources;
 use synod_http::backup::format::NodeSettings;
 use synod_io::sync::lock;
 use synod_io::{clock, duration};
-use synod_kv_client::Options;
+use synod_rights::BACKUP;
 use synod_runtime::DiskReserve;
 
 use crate::backup::{save, unwritten};

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use futures_util::future::join_all;
 use serde_json::json;
-use synod_auth_core::{AUTH, BACKUP};
 use synod_cli::target::Target;
 use synod_cluster::config::Node;
 use synod_cluster::layout::{node_dir, node_file, write_node_file};
@@ -14,6 +13,7 @@ use synod_error::{ErrorMessage, bail};
 use synod_host::Service;
 use synod_http::backup::format::NodeSettings;
 use synod_io::file::write_durably;
+use synod_rights::{AUTH, BACKUP};
 use synod_tls::Credential;
 use toml::{Table, Value};
 

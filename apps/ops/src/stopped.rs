@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use synod_auth_core::AUTH;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::config::Node;
 use synod_cluster::directory::{self, Layout};
@@ -15,6 +14,7 @@ use synod_http::backup::WITHOUT_TLS;
 use synod_http::backup::format::{Held, LeftOut, Manifest};
 use synod_io::clock;
 use synod_kv_core::Store;
+use synod_rights::AUTH;
 use synod_runtime::{Frozen, Lock};
 
 use crate::backup::unwritten;

@@ -13,7 +13,7 @@ pub mod lab_tests {
     use synod_engines::EngineName;
     pub use synod_kv_sim::lab_tests::*;
 
-    use crate::sim::Planted;
+    use crate::sim::Injected;
 
     /// A run of a scenario.
     #[derive(Clone, Copy, Debug)]
@@ -21,7 +21,7 @@ pub mod lab_tests {
         /// The replicated log.
         pub engine: EngineName,
         /// The injected bug, if any.
-        pub planted: Planted,
+        pub injected: Injected,
         /// Determines the run.
         pub seed: u64,
         /// Whether to record a trace.
@@ -29,8 +29,8 @@ pub mod lab_tests {
     }
 
     impl From<Setting> for synod_kv_sim::lab_tests::Setting {
-        fn from(Setting { engine, planted, seed, trace }: Setting) -> Self {
-            Self { engine, planted: planted.current(), seed, trace }
+        fn from(Setting { engine, injected, seed, trace }: Setting) -> Self {
+            Self { engine, injected: injected.current(), seed, trace }
         }
     }
 }

@@ -16,8 +16,8 @@ pub use synod_kv_sim::{Clients, Cluster, cluster};
 
 pub(crate) static SUBJECTS: LazyLock<Vec<current::Subject>> = LazyLock::new(|| {
     let kits = [
-        &synod_kv_kit::KIT,
-        &synod_queue_kit::KIT,
+        &synod_kv_cli::kit::KIT,
+        &synod_queue_cli::kit::KIT,
         &synod_store_cli::kit::KIT,
         &synod_cache_cli::kit::KIT,
         &synod_fs_cli::kit::KIT,
@@ -142,7 +142,7 @@ impl ValueEnum for Subject {
 
 /// The safety rule that a simulation disables, if any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Planted {
+pub enum Injected {
     /// No rule is disabled. Servers run this way.
     #[default]
     Nothing,
@@ -152,17 +152,17 @@ pub enum Planted {
     Service(usize),
 }
 
-impl Planted {
-    /// All faults that can be planted in this.
+impl Injected {
+    /// All faults that can be injected in this.
     pub fn all(of: impl Into<Subject>) -> impl Iterator<Item = Self> {
-        current::Planted::all(of.into().current()).map(Self::from_current)
+        current::Injected::all(of.into().current()).map(Self::from_current)
     }
 
     /// The fault of not keeping the rule called `name`, or none for `nothing`; `None` if there is no
     /// such rule.
     #[must_use]
     pub fn named(of: impl Into<Subject>, name: &str) -> Option<Self> {
-        current::Planted::named(of.into().current(), name).map(Self::from_current)
+        current::Injected::named(of.into().current(), name).map(Self::from_current)
     }
 
     /// The name of the disabled rule.
@@ -183,19 +183,19 @@ impl Planted {
         self.current().rules(of.into().current())
     }
 
-    pub(crate) fn current(self) -> current::Planted {
+    pub(crate) fn current(self) -> current::Injected {
         match self {
-            Self::Nothing => current::Planted::Nothing,
-            Self::Protocol(rule) => current::Planted::Protocol(rule),
-            Self::Service(rule) => current::Planted::Service(rule),
+            Self::Nothing => current::Injected::Nothing,
+            Self::Protocol(rule) => current::Injected::Protocol(rule),
+            Self::Service(rule) => current::Injected::Service(rule),
         }
     }
 
-    fn from_current(current: current::Planted) -> Self {
+    fn from_current(current: current::Injected) -> Self {
         match current {
-            current::Planted::Nothing => Self::Nothing,
-            current::Planted::Protocol(rule) => Self::Protocol(rule),
-            current::Planted::Service(rule) => Self::Service(rule),
+            current::Injected::Nothing => Self::Nothing,
+            current::Injected::Protocol(rule) => Self::Protocol(rule),
+            current::Injected::Service(rule) => Self::Service(rule),
         }
     }
 }
@@ -212,7 +212,7 @@ pub struct Runs {
     /// Length of each run.
     pub max_events: u64,
     /// The injected bug, if any.
-    pub planted: Planted,
+    pub injected: Injected,
 }
 
 impl Default for Runs {
@@ -284,18 +284,18 @@ impl Runs {
     }
 
     pub(crate) fn current(&self) -> current::Runs {
-        let Self { of, mix, transport, max_events, planted } = self.clone();
-        current::Runs { of: of.current(), mix, transport, max_events, planted: planted.current() }
+        let Self { of, mix, transport, max_events, injected } = self.clone();
+        current::Runs { of: of.current(), mix, transport, max_events, injected: injected.current() }
     }
 
     fn from_current(current: current::Runs) -> Self {
-        let current::Runs { of, mix, transport, max_events, planted } = current;
+        let current::Runs { of, mix, transport, max_events, injected } = current;
         Self {
             of: Subject::from_current(of),
             mix,
             transport,
             max_events,
-            planted: Planted::from_current(planted),
+            injected: Injected::from_current(injected),
         }
     }
 }
@@ -306,7 +306,7 @@ pub struct InjectedBug {
     /// The subject that contains the bug.
     pub of: Subject,
     /// The disabled rule.
-    pub planted: Planted,
+    pub injected: Injected,
 }
 
 /// The former name of [`InjectedBug`].
@@ -321,7 +321,7 @@ impl InjectedBug {
         let subjects = of.map_or_else(|| SUBJECTS.clone(), |of| vec![of.current()]);
         let convert = |bug: current::InjectedBug| Self {
             of: Subject::from_current(bug.of),
-            planted: Planted::from_current(bug.planted),
+            injected: Injected::from_current(bug.injected),
         };
         current::InjectedBug::all(&subjects).into_iter().map(convert).collect()
     }
@@ -329,13 +329,13 @@ impl InjectedBug {
     /// The name of the rule that is disabled.
     #[must_use]
     pub fn rule(&self) -> &'static str {
-        self.planted.name(self.of)
+        self.injected.name(self.of)
     }
 
     /// A description of the rule.
     #[must_use]
     pub fn meaning(&self) -> &'static str {
-        self.planted.meaning(self.of)
+        self.injected.meaning(self.of)
     }
 
     /// Finds the first failing run of `swarm`, and shrinks it for up to `shrinking`.
@@ -356,7 +356,7 @@ impl InjectedBug {
     }
 
     pub(crate) fn current(&self) -> current::InjectedBug {
-        current::InjectedBug { of: self.of.current(), planted: self.planted.current() }
+        current::InjectedBug { of: self.of.current(), injected: self.injected.current() }
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
+use crate::admin::{MembersArgs, RecoverArgs, RepairArgs};
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
-use synod_admin::{MembersArgs, RecoverArgs, RepairArgs};
 use synod_cli::LogFormat;
 use synod_kv_cli::status::StatusArgs;
 

@@ -6,6 +6,7 @@
 //! `help` and `reference` describe the commands. Shared helpers are in [`synod_cli`]. Services declare their own commands, and the table in
 //! [`synod_host`] registers them, each behind a feature of this crate.
 
+mod admin;
 mod aliases;
 mod arguments;
 mod cli;

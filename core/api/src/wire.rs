@@ -1,4 +1,4 @@
-//! The clerk's protocol between a client and a server, over one connection.
+//! The client's protocol between a client and a server, over one connection.
 //!
 //! Each message is a [frame]. The client sends [`Hello`]. The server answers with [`Welcome`], or
 //! sends [`Goodbye`] and closes. The client may then pipeline [`Request`]s. Each gets one [`Reply`]

@@ -18,8 +18,8 @@ use core::fmt;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
+use synod_engine::quorum::{Quorum, Voters};
 use synod_engine::{Incarnation, NodeId};
-use synod_quorum::{Quorum, Voters};
 
 pub use change::{BadChange, Change};
 

@@ -75,6 +75,7 @@ mod id;
 mod input;
 mod invariants;
 mod narrative;
+pub mod quorum;
 mod random;
 mod rules;
 mod time;

@@ -17,8 +17,8 @@ use alloc::collections::{BTreeMap, VecDeque};
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
+use synod_engine::quorum::Quorum;
 use synod_engine::{Instant, NodeId};
-use synod_quorum::Quorum;
 
 use crate::Timing;
 
@@ -170,7 +170,7 @@ impl Hash for Promises {
 
 #[cfg(test)]
 mod tests {
-    use synod_quorum::Voters;
+    use synod_engine::quorum::Voters;
 
     use super::*;
 

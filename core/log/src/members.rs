@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 
 use synod_consensus::{Batch, Change, Index, Member, MemberRole, Membership, Refusal};
 use synod_engine::NodeId;
-use synod_quorum::Quorum;
+use synod_engine::quorum::Quorum;
 
 use crate::{Standing, Successor};
 

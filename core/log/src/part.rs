@@ -1,8 +1,8 @@
 //! A node's identity within its group.
 
 use synod_consensus::{MAX_MEMBERS, Member};
+use synod_engine::quorum::Voters;
 use synod_engine::{ConfigError, Incarnation, NodeId};
-use synod_quorum::Voters;
 
 /// A node's id, its group's initial voters, and the incarnation of its data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]

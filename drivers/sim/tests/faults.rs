@@ -139,7 +139,7 @@ fn minute(sim: &mut Sim<Toy, (), Unchecked, ()>) -> Vec<Duration> {
 
 #[test]
 #[ignore = "ci: computes for several seconds"]
-fn each_clock_runs_at_its_own_pace_within_the_bound_and_far_beyond_only_where_planted() {
+fn each_clock_runs_at_its_own_pace_within_the_bound_and_far_beyond_only_where_injected() {
     let (mut fastest, mut slowest) = (Duration::ZERO, Duration::MAX);
     for seed in 0..20 {
         let only = Mix { drift_ppm: 100_000, ..Mix::CALM };

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-
 const NAME: &str = "synod";
 
 static PROGRAM: LazyLock<String> = LazyLock::new(|| {

@@ -6,7 +6,7 @@ use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use synod_client::{Clerk, Operator, Options};
+use synod_client::{KvClient, Operator, Options};
 use synod_cluster::config::{Cluster, is_host_and_port};
 use synod_cluster::discovery::{joined, local, runner_of, serves};
 use synod_cluster::lock::Holder;
@@ -56,9 +56,9 @@ pub struct Target {
 
 impl Target {
     /// Connects a client whose calls all end by the command's deadline.
-    pub async fn connect(&self) -> Result<Clerk> {
-        let clerk = Clerk::connect(self.addresses.clone(), self.options.clone()).await?;
-        Ok(clerk.with_deadline(self.deadline))
+    pub async fn connect(&self) -> Result<KvClient> {
+        let kv = KvClient::connect(self.addresses.clone(), self.options.clone()).await?;
+        Ok(kv.with_deadline(self.deadline))
     }
 
     /// Creates a client for operator requests.

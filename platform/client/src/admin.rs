@@ -41,7 +41,7 @@ pub async fn ask_admin(
                 Some(Message::Admin(reply)) => {
                     return Ok(serde_json::from_slice(&reply).map_err(std::io::Error::from)?);
                 }
-                Some(Message::Clerk(FromServer::Goodbye(goodbye))) => {
+                Some(Message::KvClient(FromServer::Goodbye(goodbye))) => {
                     return Err(OpenError::Goodbye(goodbye));
                 }
                 Some(_) => {}

@@ -1,4 +1,4 @@
-//! Tracks a clerk's queued and in-flight calls, and matches replies to them.
+//! Tracks a client's queued and in-flight calls, and matches replies to them.
 //!
 //! This module only appends to a connection's output; the [driver](crate::driver) does the I/O.
 
@@ -26,7 +26,7 @@ use replies::{Doubt, Low};
 /// Bytes of a command besides its keys and values, at most.
 const COMMAND_OVERHEAD_BYTES: u64 = 64;
 
-/// All calls of a clerk, and its session.
+/// All calls of a client, and its session.
 #[derive(Debug)]
 pub(crate) struct CallState {
     lease_ms: u64,
@@ -358,7 +358,7 @@ impl CallState {
         });
     }
 
-    /// Ends all calls: the clerk is closed.
+    /// Ends all calls: the client is closed.
     pub(crate) fn close_all(mut self, connection: Option<&Connection>) {
         if let Some(connection) = connection {
             self.on_lost(connection);

@@ -36,7 +36,7 @@ pub enum OpenError {
     /// The server belongs to another cluster.
     #[error("the server belongs to cluster {id:016x}", id = .0.0)]
     OtherCluster(ClusterId),
-    /// The server does not use the clerk's protocol.
+    /// The server does not use the client's protocol.
     #[error("not a server of this protocol: {0}")]
     Garbled(#[from] Garbled),
     /// The server sent an unexpected message, such as a second welcome.

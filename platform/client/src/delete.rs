@@ -5,8 +5,8 @@ use std::fmt;
 use bytes::Bytes;
 use synod_api::message::{Action, Done, Revision, Span, Txn, TxnDone};
 
-use crate::clerk::Clerk;
 use crate::error::{ReadError, WriteError};
+use crate::kv::KvClient;
 
 /// Keys per batch. Small enough that one write does not delay others for long.
 const PIECE: u64 = 1_000;
@@ -29,7 +29,7 @@ pub struct NotAllDeleted {
     pub why: WriteError,
 }
 
-impl Clerk {
+impl KvClient {
     /// Deletes all keys with `prefix` in ascending order, and calls `on_progress` with the running count
     /// after each batch. A batch deletes up to a thousand small keys at one revision, so other
     /// clients may see a partial deletion.

@@ -1,4 +1,4 @@
-//! The clerk's background task. Owns the connection, and handles I/O, timeouts and failover.
+//! The client's background task. Owns the connection, and handles I/O, timeouts and failover.
 
 use std::io;
 use std::pin::pin;
@@ -32,7 +32,7 @@ const ABANDONED: Duration = Duration::from_millis(500);
 /// Maximum sleep of the driver when no timer is due.
 const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 
-/// A request from a clerk handle to the driver.
+/// A request from a client handle to the driver.
 #[derive(Debug)]
 pub(crate) enum Ask {
     Call(Call),
@@ -57,7 +57,7 @@ pub(crate) struct Driver {
     calls: CallState,
     watching: Watching,
     target: SearchTarget,
-    /// The newest revision that the clerk has received.
+    /// The newest revision that the client has received.
     seen: Arc<Seen>,
     route: Route,
     breaks: Breaks,
@@ -117,7 +117,7 @@ impl Driver {
         self
     }
 
-    /// Runs until the clerk is closed or all its clones are dropped.
+    /// Runs until the client is closed or all its clones are dropped.
     pub(crate) async fn run(mut self) {
         let mut alarm = pin!(sleep_until(self.wake));
         let mut arrived = Vec::new();

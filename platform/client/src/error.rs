@@ -58,11 +58,11 @@ pub enum Reason {
     SessionLost,
     /// The server found the request malformed: client and server do not fit.
     BadRequest(String),
-    /// The clerk was closed.
+    /// The client was closed.
     Closed,
 }
 
-/// The cause of a timeout, as far as the clerk knows.
+/// The cause of a timeout, as far as the client knows.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub enum Trouble {
     /// The cluster did not answer in time.
@@ -129,7 +129,7 @@ impl fmt::Display for Reason {
             Self::Rejected(rejected) => rejected.fmt(f),
             Self::SessionLost => write!(f, "the session ended before an answer came"),
             Self::BadRequest(what) => write!(f, "the server refuses this: {what}"),
-            Self::Closed => write!(f, "the clerk was closed"),
+            Self::Closed => write!(f, "the client was closed"),
         }
     }
 }

@@ -9,8 +9,8 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::clerk::Clerk;
 use crate::error::{Reason, RequestError};
+use crate::kv::KvClient;
 use crate::options::bounded;
 
 /// Pause after a failed request that is worth repeating.
@@ -31,7 +31,7 @@ pub struct Granted {
 /// Dropping this value stops the renewals. The lease then expires, and its keys are deleted.
 #[derive(Debug)]
 pub struct Lease {
-    pub(crate) clerk: Clerk,
+    pub(crate) kv: KvClient,
     id: LeaseId,
     ttl: Duration,
     state: watch::Receiver<State>,
@@ -61,7 +61,7 @@ struct State {
     lost: Option<Lost>,
 }
 
-impl Clerk {
+impl KvClient {
     /// Creates a lease that expires after `ttl`, unless it is [renewed](Self::renew).
     ///
     /// # Errors
@@ -92,9 +92,9 @@ impl Clerk {
         let renewed_at = Instant::now();
         let ttl = self.renew(id).await?;
         let (sender, state) = watch::channel(State { renewed_at, lost: None });
-        let clerk = self.without_deadline();
-        let renewals = tokio::spawn(renew_until_lost(clerk.clone(), id, bounded(ttl), sender));
-        Ok(Lease { clerk, id, ttl, state, renewals: renewals.abort_handle() })
+        let kv = self.without_deadline();
+        let renewals = tokio::spawn(renew_until_lost(kv.clone(), id, bounded(ttl), sender));
+        Ok(Lease { kv, id, ttl, state, renewals: renewals.abort_handle() })
     }
 
     /// Renews a lease once, and returns its time to live.
@@ -189,7 +189,7 @@ impl Lease {
 
     pub(crate) async fn end(&self) -> Result<(), RequestError> {
         self.renewals.abort();
-        match self.clerk.revoke(self.id).await {
+        match self.kv.revoke(self.id).await {
             Ok(_) | Err(RequestError::Store(mvcc::Error::LeaseNotFound)) => Ok(()),
             Err(error) => Err(error),
         }
@@ -202,12 +202,12 @@ impl Drop for Lease {
     }
 }
 
-async fn renew_until_lost(clerk: Clerk, id: LeaseId, ttl: Duration, state: watch::Sender<State>) {
+async fn renew_until_lost(kv: KvClient, id: LeaseId, ttl: Duration, state: watch::Sender<State>) {
     let lost = loop {
         let renewed_at = state.borrow().renewed_at;
         sleep_until(renewed_at + ttl / 4).await;
         let mut cause = Lost::Unconfirmed;
-        let renewed = timeout_at(renewed_at + ttl * 4 / 5, renew(&clerk, id, &mut cause)).await;
+        let renewed = timeout_at(renewed_at + ttl * 4 / 5, renew(&kv, id, &mut cause)).await;
         match renewed {
             Ok(Ok(sent_at)) => state.send_modify(|state| state.renewed_at = sent_at),
             Ok(Err(lost)) => break lost,
@@ -219,10 +219,10 @@ async fn renew_until_lost(clerk: Clerk, id: LeaseId, ttl: Duration, state: watch
 
 /// Retries until a renewal is confirmed. Returns the time at which that renewal was sent. Sets
 /// `cause` to the reason for the retries.
-async fn renew(clerk: &Clerk, id: LeaseId, cause: &mut Lost) -> Result<Instant, Lost> {
+async fn renew(kv: &KvClient, id: LeaseId, cause: &mut Lost) -> Result<Instant, Lost> {
     loop {
         let sent_at = Instant::now();
-        match clerk.renew(id).await {
+        match kv.renew(id).await {
             Ok(_) => return Ok(sent_at),
             Err(RequestError::Store(mvcc::Error::LeaseNotFound)) => return Err(Lost::Ended),
             Err(RequestError::NotDone(Reason::Closed)) => return Err(Lost::Unconfirmed),

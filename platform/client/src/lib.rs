@@ -1,7 +1,7 @@
-//! The client of a node's client port: [`Operator`] for the list of members, and the clerk for keys.
-//! The platform needs both, for example to found a service. Programs use `synod-kv-client`.
+//! The client of a node's client port: [`Operator`] for the list of members, and [`KvClient`] for keys.
+//! The platform needs both, for example to found a service. Programs use `synod-sdk`.
 //!
-//! A [`Clerk`] finds the leader, resends each command under the same number until it is answered,
+//! A [`KvClient`] finds the leader, resends each command under the same number until it is answered,
 //! and pipelines calls over one connection. Despite crashes and leader changes, every write ends in
 //! one of three ways:
 //!
@@ -15,56 +15,56 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use synod_client::{Clerk, Options};
+//! use synod_client::{KvClient, Options};
 //!
-//! let clerk = Clerk::connect(["127.0.0.1:7101", "127.0.0.1:7102"], Options::default()).await?;
-//! let revision = clerk.put("colour", "green").await?;
-//! let entry = clerk.get("colour").await?.expect("it was just put");
+//! let kv = KvClient::connect(["127.0.0.1:7101", "127.0.0.1:7102"], Options::default()).await?;
+//! let revision = kv.put("colour", "green").await?;
+//! let entry = kv.get("colour").await?.expect("it was just put");
 //! assert_eq!((&entry.value[..], entry.mod_revision), (&b"green"[..], revision));
-//! clerk.close().await;
+//! kv.close().await;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! **Design.** All clones of a clerk share one driver task with one connection. Calls reach the
+//! **Design.** All clones of a client share one driver task with one connection. Calls reach the
 //! driver through a channel and are written in batches; each waits for its own reply.
-//! Dropping a call's future abandons the call. It may still take effect, and the clerk stays
+//! Dropping a call's future abandons the call. It may still take effect, and the client stays
 //! usable.
 //!
 //! A semaphore bounds the number of pending calls.
 //!
 //! **Exactly once.** Writes use a session, which is opened before the first write. The store caches
-//! the response to each number until the clerk acknowledges it, so a retry gets the original
-//! response. The clerk acknowledges a number only when its outcome is known or the call is
+//! the response to each number until the client acknowledges it, so a retry gets the original
+//! response. The client acknowledges a number only when its outcome is known or the call is
 //! abandoned. If the session has expired (the process was suspended beyond the lease), writes
 //! without an unanswered copy move to a new session. The others end as unknown.
 //!
 //! **Watches and stale reads** use a second driver, which connects to any node on first use. A
-//! [`Watcher`] receives every event once and in order. After a failure, the clerk resumes the watch
+//! [`Watcher`] receives every event once and in order. After a failure, the client resumes the watch
 //! at another server from the last delivered revision.
 //!
 //! **Leases, locks and old revisions.** A [`Lease`] is renewed in the background, and a [`Lock`] is
-//! built on one. [`Clerk::execute`] and [`Clerk::evaluate`] take any request of the [`mvcc`] model,
+//! built on one. [`KvClient::execute`] and [`KvClient::evaluate`] take any request of the [`mvcc`] model,
 //! such as a nested transaction. These calls fail with a [`RequestError`] until every node of the
 //! cluster is upgraded.
 //!
-//! **TLS and users.** A clerk always uses the [`Connector`](synod_tls::Connector) that was current
+//! **TLS and users.** A client always uses the [`Connector`](synod_tls::Connector) that was current
 //! at its creation. A call without permission fails with [`Reason::BadRequest`], which names the
 //! missing permission.
 //!
-//! Reading order: [`clerk`](Clerk), `call`, `session`, `route`, `search`, `connection`, `calls`,
+//! Reading order: [`kv`](KvClient), `call`, `session`, `route`, `search`, `connection`, `calls`,
 //! `driver`; [`watch`](Watcher), `watching`; for operators `operator`, [`survey`], [`Nodes`],
 //! [`Operator`].
 
 mod admin;
 mod call;
 mod calls;
-mod clerk;
 mod connection;
 mod crashes;
 mod delete;
 mod driver;
 mod error;
+mod kv;
 mod leaders;
 mod lease;
 mod lock;
@@ -83,10 +83,10 @@ mod watch;
 mod watching;
 
 pub use admin::ask_admin;
-pub use clerk::{Changes, Clerk, Range, Reads, Swap};
 pub use connection::OpenError;
 pub use delete::{Deleted, NotAllDeleted};
 pub use error::{ConnectError, ReadError, Reason, RequestError, Trouble, WriteError};
+pub use kv::{Changes, KvClient, Range, Reads, Swap};
 pub use lease::{Granted, Lease, Lost};
 pub use lock::{Lock, LockError};
 pub use members::{Joining, NotOperated, Operator};

@@ -16,8 +16,8 @@ use synod_api::wire::Filter;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use crate::clerk::{Clerk, Reads};
 use crate::error::{Reason, RequestError};
+use crate::kv::{KvClient, Reads};
 use crate::lease::{Lease, Lost, RETRY_PAUSE};
 use crate::watch::WatchOptions;
 
@@ -45,7 +45,7 @@ pub enum LockError {
     Lost(Lost),
 }
 
-impl Clerk {
+impl KvClient {
     /// Waits for the lock `name`, without a time limit. If this process dies, the lock is released
     /// after `ttl`. Safe to cancel.
     ///
@@ -115,7 +115,7 @@ impl Lock {
     pub async fn lost(&self) -> Lost {
         let deleted = async {
             loop {
-                match self.lease.clerk.page(Range::new(Span::One(self.key.clone()))).await {
+                match self.lease.kv.page(Range::new(Span::One(self.key.clone()))).await {
                     Ok((page, revision)) => match page.keys.first() {
                         Some(own) if own.create_revision() == self.revision => {
                             self.wait_for_deletion(self.key.clone(), revision).await;
@@ -158,7 +158,7 @@ impl Lock {
         };
         let mut give_up = pin!(give_up);
         loop {
-            let (page, revision) = match self.lease.clerk.page(own_and_previous.clone()).await {
+            let (page, revision) = match self.lease.kv.page(own_and_previous.clone()).await {
                 Ok(read) => read,
                 // The lease limits these retries: without a cluster, it is soon lost.
                 Err(RequestError::NotDone(Reason::Deadline(_))) => continue,
@@ -181,7 +181,7 @@ impl Lock {
     async fn wait_for_deletion(&self, key: Bytes, revision: Revision) {
         let options = WatchOptions { filter: Filter::Deletes, ..WatchOptions::key(key) };
         let deletion = async {
-            let (mut watcher, _) = self.lease.clerk.watch(options.from(revision + 1)).await?;
+            let (mut watcher, _) = self.lease.kv.watch(options.from(revision + 1)).await?;
             watcher.next().await
         };
         if deletion.await.is_err() {
@@ -195,9 +195,9 @@ impl Drop for Lock {
         if !self.is_released
             && let Ok(runtime) = Handle::try_current()
         {
-            let (clerk, lease) = (self.lease.clerk.clone(), self.lease.id());
+            let (kv, lease) = (self.lease.kv.clone(), self.lease.id());
             // If this fails, the lease expires.
-            runtime.spawn(async move { clerk.revoke(lease).await.ok() });
+            runtime.spawn(async move { kv.revoke(lease).await.ok() });
         }
     }
 }

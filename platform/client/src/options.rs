@@ -1,4 +1,4 @@
-//! The settings of a clerk.
+//! The settings of a client.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use synod_api::limits::MAX_UNANSWERED;
 use synod_engine::ClusterId;
 use tokio::sync::Semaphore;
 
-/// The settings of a clerk. The defaults suit a cluster on one continent.
+/// The settings of a client. The defaults suit a cluster on one continent.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The expected cluster; `None` accepts any.
@@ -17,13 +17,13 @@ pub struct Options {
     /// Timeout for opening a connection to any server, including the handshake. Several servers are
     /// tried concurrently. The default is 1 s: a slower attempt is better restarted.
     pub open_timeout_ms: u64,
-    /// Time for which a server with calls in flight may be silent before the clerk switches
+    /// Time for which a server with calls in flight may be silent before the client switches
     /// servers. The default of 2 s abandons a suspended leader before calls time out.
     pub stall_timeout_ms: u64,
-    /// Maximum calls in flight over all clones of the clerk, at least 1. Further calls wait. The
+    /// Maximum calls in flight over all clones of the client, at least 1. Further calls wait. The
     /// default of 2,048 is the store's window of unanswered writes per session.
     pub max_in_flight: usize,
-    /// Session lease after the clerk's last command, in replicated time. With the default of 60 s,
+    /// Session lease after the client's last command, in replicated time. With the default of 60 s,
     /// the session survives a process suspension of that length. A write in flight still ends after
     /// `timeout_ms`.
     pub lease_ms: u64,

@@ -1,5 +1,5 @@
 //! Chooses the next server to try, among the configured servers and the members learned since. A
-//! clerk therefore survives the replacement of all configured servers.
+//! client therefore survives the replacement of all configured servers.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,7 +13,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 /// that redirect to each other.
 const HINTS_IN_A_ROW: u32 = 2;
 
-/// The servers that a clerk knows. Its routes share them.
+/// The servers that a client knows. Its routes share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Servers {
     given: Arc<[String]>,

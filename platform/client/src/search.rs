@@ -24,7 +24,7 @@ const NEXT_AFTER: Duration = Duration::from_millis(100);
 /// Interval between further attempts once all servers have been tried. The kernel resends a lost
 /// first packet only after a second, and the leader may have changed.
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
-/// Time for which a new clerk keeps looking for the leader after the first welcome. Its reads may
+/// Time for which a new client keeps looking for the leader after the first welcome. Its reads may
 /// not need a leader.
 const SETTLED_AFTER: Duration = Duration::from_millis(300);
 /// Maximum concurrent connection attempts.
@@ -35,7 +35,7 @@ const MOST_AT_A_TIME: usize = 16;
 pub(crate) enum SearchTarget {
     /// The leader, once it is known.
     Leader,
-    /// Any server. The clerk stays with it for as long as it answers.
+    /// Any server. The client stays with it for as long as it answers.
     Anyone,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Search {
     began: Instant,
     next_at: Instant,
     until: Instant,
-    /// Whether this is the clerk's first search, which soon settles for any server.
+    /// Whether this is the client's first search, which soon settles for any server.
     is_first: bool,
     pending: Pending,
 }
@@ -106,7 +106,7 @@ impl Search {
         }
     }
 
-    /// Marks this as a clerk's first search. It is not retried, so it gets the full call timeout.
+    /// Marks this as a client's first search. It is not retried, so it gets the full call timeout.
     pub(crate) fn first(self) -> Self {
         Self { is_first: true, until: self.began + self.options.timeout(), ..self }
     }
@@ -167,7 +167,7 @@ impl Search {
         self.outcome == Outcome::Nobody && self.servers.iter().any(is_pending)
     }
 
-    /// The id of another cluster that a server reported, if no server of the clerk's cluster
+    /// The id of another cluster that a server reported, if no server of the client's cluster
     /// answered.
     pub(crate) fn other_cluster(&self) -> Option<ClusterId> {
         let of = |asked: &Asked| match asked.error.as_ref()? {

@@ -1,4 +1,4 @@
-//! The newest revision that a clerk has received on any of its connections.
+//! The newest revision that a client has received on any of its connections.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;

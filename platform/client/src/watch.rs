@@ -55,17 +55,17 @@ pub enum WatchError {
     /// No server took it in time.
     #[error("no server took the watch in time")]
     Deadline,
-    /// The clerk was closed.
-    #[error("the clerk was closed")]
+    /// The client was closed.
+    #[error("the client was closed")]
     Closed,
 }
 
 /// An active watch. Dropping it cancels the watch.
 ///
-/// After a connection or server fails, the clerk resumes at another server from the last delivered
+/// After a connection or server fails, the client resumes at another server from the last delivered
 /// revision. The program receives every event once and in order, or an error.
 ///
-/// A slow consumer blocks no other client. Beyond some megabytes of backlog, the clerk cancels the
+/// A slow consumer blocks no other client. Beyond some megabytes of backlog, the client cancels the
 /// watch at the server and resumes it once the backlog is drained.
 #[derive(Debug)]
 pub struct Watcher {

@@ -96,7 +96,7 @@ impl Watching {
         }
     }
 
-    /// Sends pending watch requests. `seen` is the newest revision that the clerk knows.
+    /// Sends pending watch requests. `seen` is the newest revision that the client knows.
     pub(crate) fn send(&mut self, connection: &mut Connection, seen: Revision) {
         for live in self.watches.values_mut().filter(|live| live.asked == Asked::No) {
             if !connection.has_room() {

@@ -20,9 +20,6 @@ use synod_error::{ErrorMessage, bail, message};
 use synod_log::Part;
 use synod_runtime::Resolver;
 
-#[allow(deprecated)]
-pub use crate::deprecated::services::{CACHE, CachePort, CacheSettings, ETCD};
-use crate::deprecated::services::{ReleasedTable, is_unset};
 use crate::error::{Error, Kind, Result};
 
 mod budget;
@@ -121,9 +118,6 @@ pub struct Node {
     /// The node's limits.
     #[serde(default, skip_serializing_if = "LimitSettings::is_default")]
     pub limits: LimitSettings,
-    /// Kept for released programs. Use [`settings`](Self::settings) and [`set`](Self::set).
-    #[serde(default, skip_serializing_if = "is_unset")]
-    pub cache: ReleasedTable,
     /// The TLS settings. With them the node also hosts the user service and checks permissions.
     pub tls: Option<TlsSettings>,
     /// The nodes and their addresses.

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use synod_client::{Clerk, Expect, Nodes, Operator, Options, ReadError, Reason, Swap};
+use synod_client::{Expect, KvClient, Nodes, Operator, Options, ReadError, Reason, Swap};
 use synod_consensus::{Member, Membership};
 use synod_engine::GroupId;
 use synod_runtime::AnyNode;
@@ -44,10 +44,10 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
             hosted.any(|service| service.name == *name && service.log.members.is_empty())
         };
         let waiting: Vec<_> = services.iter().filter(waits).collect();
-        if may_have_keys && let Ok(clerk) = Clerk::connect(addresses.clone(), options.clone()).await
+        if may_have_keys && let Ok(kv) = KvClient::connect(addresses.clone(), options.clone()).await
         {
-            may_have_keys = delete_used_keys(&clerk, &nodes, services).await.is_none();
-            clerk.close().await;
+            may_have_keys = delete_used_keys(&kv, &nodes, services).await.is_none();
+            kv.close().await;
         }
         match (waiting.is_empty(), may_have_keys) {
             (true, false) => return,
@@ -62,10 +62,10 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
         {
             continue;
         }
-        let Ok(clerk) = Clerk::connect(addresses.clone(), options.clone()).await else { continue };
+        let Ok(kv) = KvClient::connect(addresses.clone(), options.clone()).await else { continue };
         for (name, group) in waiting {
             let is_configured = config.services.hosted().any(|configured| configured == *name);
-            let founders = founders(&clerk, &nodes, name, is_configured).await;
+            let founders = founders(&kv, &nodes, name, is_configured).await;
             let incarnation = node.identity().incarnation;
             let is_me = |member: &Member| {
                 let contact = member.contact.as_ref();
@@ -79,7 +79,7 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
                 pause = FIRST_PAUSE;
             }
         }
-        clerk.close().await;
+        kv.close().await;
     }
 }
 
@@ -89,13 +89,13 @@ fn key(service: &str) -> String {
 
 /// Deletes the lists of founders that have all begun their service. Returns `None` if one may be left.
 async fn delete_used_keys(
-    clerk: &Clerk,
+    kv: &KvClient,
     nodes: &Nodes,
     services: &[(&str, GroupId)],
 ) -> Option<()> {
     let mut are_all_gone = true;
     for (name, _) in services {
-        let entry = match clerk.get(key(name)).await {
+        let entry = match kv.get(key(name)).await {
             // The etcd API has closed the keys. Asking again would only fill the audit log.
             Err(ReadError(Reason::BadRequest(_))) => return Some(()),
             entry => entry.ok()?,
@@ -113,7 +113,7 @@ async fn delete_used_keys(
         let mut remaining =
             founders.iter().map(|founder| founder.node).filter(|id| nodes.members.contains(*id));
         if nodes.members.iter().any(|member| has_begun(member.node)) && remaining.all(has_begun) {
-            clerk.delete(key(name)).await.ok()?;
+            kv.delete(key(name)).await.ok()?;
         } else {
             are_all_gone = false;
         }
@@ -124,13 +124,13 @@ async fn delete_used_keys(
 /// Reads the service's founding members, or stores them. A node stores them only if its file names
 /// the service (`is_configured`).
 async fn founders(
-    clerk: &Clerk,
+    kv: &KvClient,
     nodes: &Nodes,
     name: &str,
     is_configured: bool,
 ) -> Option<Membership> {
     let key = key(name);
-    let written = clerk.get(key.clone()).await.ok()?;
+    let written = kv.get(key.clone()).await.ok()?;
     let known =
         written.as_ref().and_then(|entry| serde_json::from_slice::<Membership>(&entry.value).ok());
     // A list whose nodes have all left is obsolete.
@@ -147,7 +147,7 @@ async fn founders(
     let founders = waiting_members(nodes, name).filter(|_| is_configured)?;
     let expect = written.map_or(Expect::Absent, |entry| Expect::Revision(entry.mod_revision));
     let value = serde_json::to_vec(&founders).ok()?;
-    match clerk.cas(key, expect, value).await {
+    match kv.cas(key, expect, value).await {
         Ok(Swap::Stored { .. }) => Some(founders),
         // Another node was first, or the outcome is unknown. The next round checks again.
         Ok(Swap::Differs { .. }) | Err(_) => None,

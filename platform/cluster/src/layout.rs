@@ -42,9 +42,6 @@ pub struct LocalOptions {
     pub port: Option<u16>,
     /// Whether killed nodes are restarted.
     pub restart: bool,
-    /// Whether to put the cache into safe mode.
-    #[deprecated(note = "pass a `Setting` to `prepare_with` or `Local::start_with`")]
-    pub safe_cache: bool,
 }
 
 /// Locks and reads the cluster in `dir`. Creates one if the directory is empty or missing.
@@ -65,7 +62,6 @@ pub fn prepare_with(
     options: &LocalOptions,
     settings: &[Setting],
 ) -> Result<(Cluster, DirLock)> {
-    let settings = &[settings, options.released_setting().as_slice()].concat();
     if dir.join(CLUSTER_FILE).exists() {
         let (cluster, lock) = (existing(dir, options)?, acquire(dir, options.restart)?);
         for member in &cluster.nodes {
@@ -171,7 +167,6 @@ fn new_nodes(cluster: &Cluster, options: &LocalOptions, settings: &[Setting]) ->
             log: Default::default(),
             services: Services::default().with(&options.services),
             limits: Default::default(),
-            cache: Default::default(),
             tls: None,
             nodes: cluster.nodes.clone(),
         };

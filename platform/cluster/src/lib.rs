@@ -31,7 +31,6 @@
 
 mod background;
 pub mod config;
-mod deprecated;
 pub mod directory;
 pub mod discovery;
 pub mod distance;

@@ -6,8 +6,6 @@ use synod_runtime::{OwnAddresses, Reserved, Resolver};
 use tokio::net::TcpListener;
 
 use crate::config::{Node, Profile};
-#[allow(deprecated)]
-pub use crate::deprecated::services::reserve_cache;
 use crate::error::{Error, Kind, Result};
 
 /// A node's reserved addresses. Connections are refused until the node serves.

@@ -48,7 +48,6 @@ macro_rules! apply_settings {
 }
 pub use apply_settings;
 
-
 impl LogSettings {
     /// The limits on what a node accepts, sends and keeps.
     pub(crate) fn bounds(&self) -> Bounds {

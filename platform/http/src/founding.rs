@@ -3,7 +3,7 @@
 //! | path | check |
 //! |---|---|
 //! | HTTP, and upgraded connections | the caller names its founding, and `guard` compares it |
-//! | the clerk's protocol | the server names its founding, and the caller compares it |
+//! | the client's protocol | the server names its founding, and the caller compares it |
 //! | a service's own links at the peer port | [`HttpServer::shares_founding_with`] |
 //!
 //! A caller takes its founding from its [`Connector`](synod_tls::Connector).

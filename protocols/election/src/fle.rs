@@ -66,7 +66,7 @@
 //!   fixed end and handles all messages.
 //! - ZooKeeper's observers follow the node that a quorum of voters names, even while those voters
 //!   still look. Here they wait until a leader confirms that it leads.
-//! - Weights and groups of voters are left to [`Quorum`](synod_quorum::Quorum).
+//! - Weights and groups of voters are left to [`Quorum`](synod_engine::quorum::Quorum).
 //!
 //! # Papers
 //!

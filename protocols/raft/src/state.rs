@@ -4,9 +4,9 @@ use alloc::format;
 use core::time::Duration;
 
 use synod_consensus::{Batch, Member};
+use synod_engine::quorum::Quorum;
 use synod_engine::{Corrupt, Instant, NodeId, Random};
 use synod_log::{Backoff, EntryId, Replica, StoredLog};
-use synod_quorum::Quorum;
 
 use crate::record::{Checkpoint, HardState, Record};
 use crate::{Config, Raft, Rules, Term};

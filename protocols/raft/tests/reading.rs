@@ -202,9 +202,9 @@ fn reads_by_lease_are_fresh_while_clocks_keep_their_bound() {
 }
 
 /// The first of these runs in which a stale read is found.
-fn found(planted: &Run, seeds: Range<u64>) -> Option<String> {
+fn found(injected: &Run, seeds: Range<u64>) -> Option<String> {
     seeds.into_iter().find_map(|seed| {
-        let report = run(seed, planted.clone());
+        let report = run(seed, injected.clone());
         (!report.verdict.is_sound()).then(|| report.to_string())
     })
 }

@@ -3,9 +3,9 @@
 use core::time::Duration;
 
 use synod_election::fle;
+use synod_engine::quorum::Quorum;
 use synod_engine::{ConfigError, NodeId, Sound};
 use synod_log::{Bounds, MAX_TIMEOUT_MS, Part};
-use synod_quorum::Quorum;
 
 /// Upper limit for `max_epoch_entries`. A zxid's counter has 32 bits, and one batch of proposals
 /// may exceed the setting a little.

@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use synod_consensus::{Batch, Epoch, Index, Membership};
+use synod_engine::quorum::{Quorum, Voters};
 use synod_engine::{Corrupt, Instant, NodeId};
 use synod_log::{Backoff, EntryId, Replica, StoredLog};
-use synod_quorum::{Quorum, Voters};
 
 use crate::message::{MAX_RUNS, Summary};
 use crate::record::{Checkpoint, Epochs, Record};

@@ -63,13 +63,13 @@
 use std::io;
 use std::time::Duration;
 
-pub use synod_consensus::{BadChange, Refusal};
-use synod_kv_client::{Clerk, ConnectError, OpenError, Options};
-pub use synod_kv_client::{
+use synod_client::{ConnectError, KvClient, OpenError, Options};
+pub use synod_client::{
     Entry, Event, Expect, Filter, Happened, Lease, Lock, LockError, Lost, ReadError, Reads, Reason,
     Relation, RequestError, Revision, Span, Swap, Trouble, WatchError, WatchOptions, Watcher,
     WriteError,
 };
+pub use synod_consensus::{BadChange, Refusal};
 pub use synod_kv_core::message::{Record, Rejected};
 use synod_kv_core::mvcc::Write;
 pub use synod_kv_core::mvcc::{
@@ -86,7 +86,7 @@ const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A client of the key-value store. Clones share a connection and a session.
 #[derive(Clone)]
-pub struct Client(Clerk);
+pub struct Client(KvClient);
 
 impl Client {
     /// Connects to any node, and discovers the others.
@@ -98,7 +98,7 @@ impl Client {
         let options =
             Options { timeout_ms: cluster.timeout.as_millis() as u64, ..Options::default() };
         let attempt = || {
-            let connecting = Clerk::connect(cluster.addresses.clone(), options.clone());
+            let connecting = KvClient::connect(cluster.addresses.clone(), options.clone());
             cluster.connector.clone().scope(connecting)
         };
 

@@ -7,10 +7,10 @@
 mod callers;
 mod core;
 mod draw;
+mod injected;
 mod injected_bugs;
 mod lab;
 mod operator;
-mod planted;
 mod recovery;
 mod rivals;
 mod runs;
@@ -19,20 +19,20 @@ mod services;
 mod shrink;
 mod subject;
 
+use synod_engine::quorum::Voters;
 use synod_engine::{Incarnation, NodeId};
 use synod_engines::Wired;
 use synod_log::Part;
-use synod_quorum::Voters;
 use synod_sim::replicated::Replicated;
 use synod_sim::{App, Plan, Run, Sim, Wipe, Workload};
 
 pub use callers::Simulated;
 pub use draw::ClientSettings;
 use draw::Drawn;
+pub use injected::Injected;
 pub use injected_bugs::{Found, InjectedBug};
 pub use lab::{lab_spec, open_in_lab};
 pub use operator::{OPERATOR, Operator};
-pub use planted::Planted;
 pub use rivals::{RIVALS, Rivals};
 pub use runs::{Runs, narrated};
 pub use served::{ClientSet, Served};

@@ -116,7 +116,6 @@ pub trait CheckedWorkload: Workload {
     }
 }
 
-
 /// The addresses of a node's services, as `host:port`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Server {

@@ -7,7 +7,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::table;
 use synod_cluster::config::Member;
 use synod_harness::report::Rows;
-use synod_harness::sim::{Planted, Subject};
+use synod_harness::sim::{Injected, Subject};
 use synod_harness::workload::Server;
 use synod_sim::Kind;
 
@@ -62,9 +62,9 @@ pub fn server(Member { client, http, .. }: &Member) -> Server {
 ///
 /// # Errors
 /// A usage error that lists the rules.
-pub fn planted(of: Subject, name: &str) -> Result<Planted> {
-    Planted::named(of, name).ok_or_else(|| {
-        let names: Vec<_> = Planted::all(of).map(|planted| planted.name(of)).collect();
+pub fn injected(of: Subject, name: &str) -> Result<Injected> {
+    Injected::named(of, name).ok_or_else(|| {
+        let names: Vec<_> = Injected::all(of).map(|injected| injected.name(of)).collect();
         let names = names.join(", ");
         Failure::usage(format!("{of} has no rule {name:?}; the rules are {names}; nothing was run"))
     })

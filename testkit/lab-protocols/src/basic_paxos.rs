@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
+use synod_engine::quorum::Voters;
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
 use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Goal, Setting, Setup, SimOf, Spec, System};
@@ -12,7 +13,6 @@ use synod_paxos::Ballot;
 use synod_paxos::basic::{
     Attempt, Config, Learning, MEANINGS, Message, Paxos, Proposal, RULES, Request, Safety, Value,
 };
-use synod_quorum::Voters;
 use synod_sim::{Entry, Sim, Transport};
 
 use crate::traffic::Traffic;

@@ -23,7 +23,6 @@
 //! Only connections between nodes of `synod_runtime` and between their caches are forwarded. Any
 //! other connection is closed. Datagrams are not supported.
 
-
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -34,14 +33,13 @@ use std::time::Duration;
 use bytes::BytesMut;
 use synod_codec::frame;
 use synod_engine::{ClusterId, NodeId};
-use synod_net::{Framed, Port};
+use synod_net::Framed;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
-
 
 /// The treatment of bytes sent from one node to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,5 +1,6 @@
 //! Reports what tests leave out: seeds, and tests that lack a program or a privilege.
 
+pub mod signals;
 use std::io::Write;
 use std::ops::Range;
 use std::sync::Once;

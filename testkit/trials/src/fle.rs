@@ -8,8 +8,8 @@ use std::time::Duration;
 use synod_election::fle::{
     Config, Event, Fle, MEANINGS, RULES, Request, Rules, Safety, State, Zxid,
 };
+use synod_engine::quorum::{Quorum, Voters};
 use synod_engine::{Input, NodeId, Random, TaskId, Token, Without};
-use synod_quorum::{Quorum, Voters};
 use synod_sim::{App, AppContext, Caller, Mix, Odds, Often, Plan, Run, Sim, Span, Transport};
 
 use crate::Trial;

@@ -20,7 +20,7 @@ export const SOURCES = new Map([
   ["quorums", "services/store/core/src/node.rs"],
   ["multicast", "protocols/multicast/src/node.rs"],
   ["gfs", "testkit/lab-protocols/src/gfs.rs"],
-  ["fs", "services/fs/chunks/src/primary.rs"],
+  ["fs", "services/fs/namespace/src/chunks/primary.rs"],
   ["mapreduce", "services/mapreduce/core/src/scheduler.rs"],
   ["tasks", "services/tasks/core/src/master.rs"],
   ["vm", "services/vm/core/src/node.rs"],

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_cli::target::Target;
+use synod_client::Options;
 use synod_http::Caller;
-use synod_kv_client::Options;
+use synod_rights::{CLUSTER, Kind, Names};
 
 use super::{Report, examine};
 

@@ -4,8 +4,8 @@ use clap::Subcommand;
 use synod_cli::LogFormat;
 use synod_cli::exit::{Exit, Result};
 use synod_demo::DemoArgs;
-use synod_elect_cli::{ElectArgs, WatchdogArgs};
-use synod_paxos_cli::PaxosArgs;
+use synod_elect_server::cli::{ElectArgs, WatchdogArgs};
+use synod_paxos_server::cli::PaxosArgs;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum DemoCommand {
@@ -24,9 +24,9 @@ impl DemoCommand {
     pub(super) fn run(self, log_format: LogFormat) -> Result<Exit> {
         match self {
             Self::Demo(args) => synod_demo::run(&args),
-            Self::Elect(args) => synod_elect_cli::run(&args, log_format),
-            Self::Watchdog(args) => synod_elect_cli::watch(&args),
-            Self::Paxos(args) => synod_paxos_cli::run(args, log_format),
+            Self::Elect(args) => synod_elect_server::cli::run(&args, log_format),
+            Self::Watchdog(args) => synod_elect_server::cli::watch(&args),
+            Self::Paxos(args) => synod_paxos_server::cli::run(args, log_format),
         }
     }
 }

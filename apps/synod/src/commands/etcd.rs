@@ -17,7 +17,7 @@ static PROGRAM: Program = Program {
     version: crate::VERSION,
     supervise_as_init: node::supervise_as_init,
     run_node,
-    refound: |dir| synod_admin::recover::refound(&[dir]).map(|(identity, _)| identity.cluster),
+    refound: |dir| crate::admin::recover::refound(&[dir]).map(|(identity, _)| identity.cluster),
     group_of: |name| Service::named(name).map(|service| service.group),
 };
 

@@ -11,7 +11,7 @@ pub(crate) mod node;
 pub(crate) mod ui;
 pub(crate) mod up;
 
-use synod_admin::{members, recover, repair};
+use crate::admin::{members, recover, repair};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::write_raw;
 use synod_cli::{block_on, outln};

@@ -3,7 +3,7 @@
 use clap::Args;
 use synod_cli::exit::{Failure, Result};
 use synod_harness::sim::{Runs, Subject};
-use synod_kit::command::planted;
+use synod_kit::command::injected;
 use synod_sim::{Mix, Transport};
 
 #[derive(Args, Debug)]
@@ -32,7 +32,7 @@ impl RunArgs {
             mix: self.mix.as_deref().map(|name| mix(subject, name)).transpose()?,
             transport: self.transport,
             max_events: self.events,
-            planted: planted(subject, &self.without)?,
+            injected: injected(subject, &self.without)?,
         })
     }
 }

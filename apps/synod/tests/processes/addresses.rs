@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
 
+use synod_client::{KvClient, Options};
 use synod_cluster::config;
-use synod_kv_client::{Clerk, Options};
 use tempfile::TempDir;
 
 use crate::cluster::{AMPLE, Cluster, Ran, run, synod};
@@ -108,8 +108,8 @@ async fn every_address_serves_every_command_and_library() {
     succeed(job.env("SYNOD_CLUSTER", "other.toml"));
     for address in [format!("http://{client}/"), up.console().to_owned(), peer] {
         let options = Options { timeout_ms: 60_000, ..Options::default() };
-        let clerk = Clerk::connect([address.clone()], options).await.unwrap();
-        assert!(clerk.get("a").await.unwrap().is_some(), "{address}");
+        let kv = KvClient::connect([address.clone()], options).await.unwrap();
+        assert!(kv.get("a").await.unwrap().is_some(), "{address}");
         let files = synod_fs_client::Client::new([address], synod_fs_client::Options::default());
         files.status(&"/words".parse().unwrap()).await.unwrap();
     }

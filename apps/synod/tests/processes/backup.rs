@@ -19,9 +19,9 @@ use bytes::{Bytes, BytesMut};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use synod::engines::EngineName;
+use synod_client::{Entry, KvClient, Options, WatchError, WatchOptions};
 use synod_cluster::{Local, LocalOptions, Program};
 use synod_engine::ClusterId;
-use synod_kv_client::{Clerk, Entry, Options, WatchError, WatchOptions};
 use synod_kv_core::message::{Command, Rejected, Response};
 use synod_kv_core::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command};
 
@@ -34,9 +34,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 struct Writes(RefCell<BTreeMap<u64, (Bytes, Bytes)>>);
 
 impl Writes {
-    async fn put(&self, clerk: &Clerk, key: String, value: impl Into<Bytes>) {
+    async fn put(&self, kv: &KvClient, key: String, value: impl Into<Bytes>) {
         let value = value.into();
-        let revision = clerk.put(key.clone(), value.clone()).await.unwrap();
+        let revision = kv.put(key.clone(), value.clone()).await.unwrap();
         self.0.borrow_mut().insert(revision, (key.into(), value));
     }
 
@@ -76,16 +76,17 @@ fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
 }
 
-async fn connect(addresses: &[String], cluster: Option<u64>) -> Clerk {
+async fn connect(addresses: &[String], cluster: Option<u64>) -> KvClient {
     let (cluster, timeout_ms) = (cluster.map(ClusterId), TIMEOUT.as_millis() as u64);
     let options = Options { cluster, timeout_ms, ..Options::default() };
-    until("a node welcomes", async || Clerk::connect(addresses, options.clone()).await.ok()).await
+    until("a node welcomes", async || KvClient::connect(addresses, options.clone()).await.ok())
+        .await
 }
 
-async fn all_keys(clerk: &Clerk) -> BTreeMap<Bytes, Entry> {
+async fn all_keys(kv: &KvClient) -> BTreeMap<Bytes, Entry> {
     let (mut keys, mut start) = (BTreeMap::new(), Vec::new());
     loop {
-        let range = clerk.range(start, None, u64::MAX).await.unwrap();
+        let range = kv.range(start, None, u64::MAX).await.unwrap();
         keys.extend(range.entries);
         if !range.more {
             return keys;
@@ -132,15 +133,15 @@ async fn lose_the_leader(cluster: &mut Cluster, writes: &Writes) -> [u64; 2] {
 #[ignore = "ci: starts real processes"]
 async fn a_backup_under_load_while_the_leader_dies_is_restored_on_any_nodes_and_engine() {
     let mut cluster = Cluster::start_with(3, "services = [\"kv\", \"queue\"]").await;
-    let (clerk, writes, is_over) =
+    let (kv, writes, is_over) =
         (connect(&cluster.clients, None).await, Writes::default(), Cell::new(false));
     for large in 0..5 {
-        writes.put(&clerk, format!("large/{large}"), vec![large; 1 << 20]).await;
+        writes.put(&kv, format!("large/{large}"), vec![large; 1 << 20]).await;
     }
     queue(&cluster.https[0], "push", 1, json!({ "work": "kept" })).await;
     let write = async |writer: u64| {
         for count in (0..).take_while(|_| !is_over.get()) {
-            writes.put(&clerk, format!("{writer}/{}", count % 70), count.to_string()).await;
+            writes.put(&kv, format!("{writer}/{}", count % 70), count.to_string()).await;
         }
     };
     let back_up = async {
@@ -166,12 +167,12 @@ async fn a_backup_under_load_while_the_leader_dies_is_restored_on_any_nodes_and_
         assert_eq!((described.nodes.len(), described.engine.name()), (nodes, engine));
         assert_ne!(described.cluster, 0xc1);
         let addresses: Vec<_> = described.nodes.iter().map(|node| node.client.clone()).collect();
-        let clerk = connect(&addresses, Some(described.cluster)).await;
-        assert!(all_keys(&clerk).await == writes.keys_at(revision), "other keys on {engine}");
-        assert!(clerk.put("new", "").await.unwrap() > writes.newest());
+        let kv = connect(&addresses, Some(described.cluster)).await;
+        assert!(all_keys(&kv).await == writes.keys_at(revision), "other keys on {engine}");
+        assert!(kv.put("new", "").await.unwrap() > writes.newest());
         let http = described.nodes[0].http.as_ref().unwrap();
         assert_eq!(take(http, 2, 60_000).await["work"], "kept");
-        clerk.close().await;
+        kv.close().await;
         new.nodes.stop().await;
     }
 }
@@ -198,7 +199,7 @@ async fn take(http: &str, number: u64, silence_ms: u64) -> Value {
     queue(http, "take", number, json!({ "silence_ms": silence_ms })).await["Offered"].take()
 }
 
-/// Sends a raw command to the cluster's only node. A clerk would silently open another session.
+/// Sends a raw command to the cluster's only node. A client would silently open another session.
 fn apply(cluster: &Cluster, command: &Command) -> Response {
     let mut stream = TcpStream::connect(&cluster.clients[0]).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();

@@ -127,12 +127,12 @@ async fn keys_and_values_beyond_the_bounds_are_not_done() {
     let long = "k".repeat(4 << 10 | 1);
     let ran = cluster.synod_with_long_timeout(&["kv", "append", &long, "v"]);
     assert_refused(&ran, 3, &["1 to 4096 bytes", "nothing was changed"]);
-    let clerk = cluster.clerk(std::time::Duration::from_secs(10)).await;
-    let refused = clerk.put("k", vec![0; (1 << 20) + 1]).await.unwrap_err();
+    let kv = cluster.kv(std::time::Duration::from_secs(10)).await;
+    let refused = kv.put("k", vec![0; (1 << 20) + 1]).await.unwrap_err();
     assert!(refused.to_string().contains("at most 1048576 bytes"), "{refused}");
-    let refused = clerk.put("k", vec![0; 64 << 20]).await.unwrap_err();
+    let refused = kv.put("k", vec![0; 64 << 20]).await.unwrap_err();
     assert!(refused.to_string().contains("nothing was changed"), "{refused}");
-    assert_eq!(clerk.get("k").await, Ok(None));
+    assert_eq!(kv.get("k").await, Ok(None));
 }
 
 /// The server's replies to `bytes` before it closes the connection.

@@ -246,6 +246,7 @@ async fn a_backup_leaves_the_cache_out_and_a_recovered_node_serves_it_empty() {
         run(synod(&site.cluster.path("."))
             .args("restore saved.backup --dir new --port 0".split(' ')));
     assert!(restored.err.contains("cache, which begins empty"), "{restored:?}");
+    synod_host::declare_services();
     assert!(
         synod_cluster::config::Node::read(&site.cluster.path("new/node1.toml"))
             .unwrap()

@@ -88,8 +88,8 @@ async fn shown_as_removed(cluster: &Cluster, node: usize) {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn a_leader_at_its_connection_limit_is_reported_as_full() {
-    let knobs = format!("{}\n[limits]\nmax_connections = 3", steady(EngineName::Raft));
-    let mut cluster = Cluster::start_with(3, &knobs).await;
+    let settings = format!("{}\n[limits]\nmax_connections = 3", steady(EngineName::Raft));
+    let mut cluster = Cluster::start_with(3, &settings).await;
     let leader = cluster.ready().await;
     let address = cluster.clients[leader - 1].clone();
     let _taken = take_places(&address, 3).await;

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
 use synod::engines::EngineName;
+use synod_client::{KvClient, NodeReport, Options, Reads, status_of};
 use synod_cluster::{config, ports};
 use synod_consensus::Role;
-use synod_kv_client::{Clerk, NodeReport, Options, Reads, status_of};
 use tempfile::TempDir;
 
 use crate::signals;
@@ -55,21 +55,21 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Creates the files of `nodes` nodes, each with the settings `knobs`, and starts none.
-    pub(crate) fn make(nodes: usize, knobs: &str) -> Self {
-        Self::make_on(EngineName::Raft, nodes, knobs)
+    /// Creates the files of `nodes` nodes, each with `settings`, and starts none.
+    pub(crate) fn make(nodes: usize, settings: &str) -> Self {
+        Self::make_on(EngineName::Raft, nodes, settings)
     }
 
     /// Like `make`, on this engine.
-    pub(crate) fn make_on(engine: EngineName, nodes: usize, knobs: &str) -> Self {
-        Self::make_in(None, engine, nodes, knobs)
+    pub(crate) fn make_on(engine: EngineName, nodes: usize, settings: &str) -> Self {
+        Self::make_in(None, engine, nodes, settings)
     }
 
     fn make_in(
         network: Option<Arc<Network>>,
         engine: EngineName,
         nodes: usize,
-        knobs: &str,
+        settings: &str,
     ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let (clients, https) = (Vec::new(), Vec::new());
@@ -79,7 +79,7 @@ impl Cluster {
         let listen: Vec<_> = (0..nodes).map(|_| cluster.enlist()).collect();
         cluster.describe();
         for (id, listen) in (1..).zip(listen) {
-            cluster.write_config(id, knobs, &listen);
+            cluster.write_config(id, settings, &listen);
         }
         cluster
     }
@@ -123,11 +123,11 @@ impl Cluster {
         std::fs::write(self.path("cluster.toml"), text).unwrap();
     }
 
-    fn write_config(&self, id: usize, knobs: &str, listen: &str) {
+    fn write_config(&self, id: usize, settings: &str, listen: &str) {
         let engine = self.engine.name();
         let head = format!("id = {id}\ndir = \"node{id}\"\nengine = \"{engine}\"\n");
         let text =
-            format!("{head}cluster = \"{:016x}\"\n{knobs}\n{listen}{}", self.id, self.members);
+            format!("{head}cluster = \"{:016x}\"\n{settings}\n{listen}{}", self.id, self.members);
         std::fs::write(self.config(id), text).unwrap();
     }
 
@@ -136,19 +136,19 @@ impl Cluster {
         self.join_with("")
     }
 
-    /// Like `join`, with the settings `knobs` in the node's file.
-    pub(crate) fn join_with(&mut self, knobs: &str) -> usize {
-        let id = self.prepare_join(knobs);
+    /// Like `join`, with `settings` in the node's file.
+    pub(crate) fn join_with(&mut self, settings: &str) -> usize {
+        let id = self.prepare_join(settings);
         self.run(id);
         id
     }
 
     /// Writes the file of one more node, which will wait to be added. Returns its id.
-    pub(crate) fn prepare_join(&mut self, knobs: &str) -> usize {
+    pub(crate) fn prepare_join(&mut self, settings: &str) -> usize {
         let listen = self.enlist();
         let id = self.clients.len();
         self.describe();
-        self.write_config(id, &format!("join = true\n{knobs}"), &listen);
+        self.write_config(id, &format!("join = true\n{settings}"), &listen);
         id
     }
 
@@ -157,23 +157,23 @@ impl Cluster {
         Self::start_with(nodes, "").await
     }
 
-    /// Like `start`, with the settings `knobs` in each node's file.
-    pub(crate) async fn start_with(nodes: usize, knobs: &str) -> Self {
-        Self::start_on(EngineName::Raft, nodes, knobs).await
+    /// Like `start`, with `settings` in each node's file.
+    pub(crate) async fn start_with(nodes: usize, settings: &str) -> Self {
+        Self::start_on(EngineName::Raft, nodes, settings).await
     }
 
     /// Like `start_with`, on this engine.
-    pub(crate) async fn start_on(engine: EngineName, nodes: usize, knobs: &str) -> Self {
-        let mut cluster = Self::make_on(engine, nodes, knobs);
+    pub(crate) async fn start_on(engine: EngineName, nodes: usize, settings: &str) -> Self {
+        let mut cluster = Self::make_on(engine, nodes, settings);
         cluster.run_all();
         cluster.ready().await;
         cluster
     }
 
     /// Like `start_on`, with a network that can be cut.
-    pub(crate) async fn start_in_network(engine: EngineName, nodes: usize, knobs: &str) -> Self {
+    pub(crate) async fn start_in_network(engine: EngineName, nodes: usize, settings: &str) -> Self {
         let network = Some(Arc::new(Network::start().unwrap()));
-        let mut cluster = Self::make_in(network, engine, nodes, knobs);
+        let mut cluster = Self::make_in(network, engine, nodes, settings);
         cluster.run_all();
         cluster.ready().await;
         cluster
@@ -337,18 +337,18 @@ impl Cluster {
         status_of(&self.clients[node - 1], &Options::default()).await.ok()
     }
 
-    /// A clerk with such a time limit for each call.
-    pub(crate) async fn clerk(&self, timeout: Duration) -> Clerk {
+    /// A client with such a time limit for each call.
+    pub(crate) async fn kv(&self, timeout: Duration) -> KvClient {
         let options = Options { timeout_ms: timeout.as_millis() as u64, ..Options::default() };
         connect(&self.clients, &options).await
     }
 
-    /// A clerk that is given only this node, and reads through it linearizably while the node
+    /// A client that is given only this node, and reads through it linearizably while the node
     /// allows that.
-    pub(crate) async fn reader(&self, node: usize, timeout: Duration) -> Clerk {
+    pub(crate) async fn reader(&self, node: usize, timeout: Duration) -> KvClient {
         let options = Options { timeout_ms: timeout.as_millis() as u64, ..Options::default() };
-        let clerk = connect(&self.clients[node - 1..node], &options).await;
-        clerk.with_reads(Reads::LinearizableAnywhere)
+        let kv = connect(&self.clients[node - 1..node], &options).await;
+        kv.with_reads(Reads::LinearizableAnywhere)
     }
 
     /// Runs a command against this cluster, blocking the test's other tasks.
@@ -388,10 +388,10 @@ impl Drop for Cluster {
     }
 }
 
-/// A clerk, once a node has the time and the room to welcome it.
-async fn connect(addresses: &[String], options: &Options) -> Clerk {
-    until("a node welcomes the clerk", async || {
-        Clerk::connect(addresses.to_vec(), options.clone()).await.ok()
+/// A client, once a node has the time and the room to welcome it.
+async fn connect(addresses: &[String], options: &Options) -> KvClient {
+    until("a node welcomes the client", async || {
+        KvClient::connect(addresses.to_vec(), options.clone()).await.ok()
     })
     .await
 }

@@ -38,13 +38,13 @@ async fn keys_are_read_and_written() {
 #[ignore = "ci: starts real processes"]
 async fn many_keys_are_deleted_in_pieces() {
     let cluster = Cluster::start(1).await;
-    let clerk = cluster.clerk(Duration::from_secs(20)).await;
+    let kv = cluster.kv(Duration::from_secs(20)).await;
     let mut puts = tokio::task::JoinSet::new();
     let longest = format!("old/{}", "z".repeat(4_092));
     let keys = (0..2_100).map(|key| format!("old/{key}")).chain([longest, "older".into()]);
     for key in keys {
-        let clerk = clerk.clone();
-        puts.spawn(async move { clerk.put(key, "x").await.unwrap() });
+        let kv = kv.clone();
+        puts.spawn(async move { kv.put(key, "x").await.unwrap() });
     }
     puts.join_all().await;
     let delete = |arguments: &[&str]| {

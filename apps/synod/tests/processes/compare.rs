@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use synod::engines::EngineName;
-use synod_kv_client::{WatchError, WatchOptions};
+use synod_client::{WatchError, WatchOptions};
 use synod_kv_etcd::client::Client as EtcdClient;
 use synod_kv_etcd::messages::{AlarmRequest, AlarmType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -211,7 +211,7 @@ async fn start_etcd(engine: EngineName, interval_ms: u64) -> (Cluster, usize) {
     let settings = format!("services = ['kv', 'etcd']\n{limits}\n{}", steady(engine));
     let mut cluster = Cluster::start_on(engine, 3, &settings).await;
     let leader = cluster.ready().await;
-    cluster.clerk(TIMEOUT).await.put("key", "Mark-kv-a").await.unwrap();
+    cluster.kv(TIMEOUT).await.put("key", "Mark-kv-a").await.unwrap();
     for node in 1..=3 {
         cluster.caught_up(node).await;
     }

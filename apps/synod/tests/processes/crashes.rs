@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use synod::engines::EngineName;
-use synod_kv_client::{Reads, WatchOptions};
+use synod_client::{Reads, WatchOptions};
 
 use crate::cluster::{Cluster, until};
 use crate::history::Load;
@@ -25,7 +25,7 @@ pub(crate) async fn kill_leaders_of(
     kills: usize,
     (lanes, keys): (u64, u64),
 ) -> Vec<Duration> {
-    let load = Load::start(&cluster.clerk(CALL).await, lanes, keys);
+    let load = Load::start(&cluster.kv(CALL).await, lanes, keys);
     let mut gaps = Vec::new();
     for _ in 0..kills {
         load.next_write().await;
@@ -69,9 +69,9 @@ async fn fifty_kills_in_a_row_under_a_thousand_requests() {
 /// committed, it shows nothing.
 pub(crate) async fn the_only_survivor_shows_what_was_committed(engine: EngineName) {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
-    let clerk = cluster.clerk(CALL).await;
-    clerk.put("k", "v").await.unwrap();
-    clerk.close().await;
+    let kv = cluster.kv(CALL).await;
+    kv.put("k", "v").await.unwrap();
+    kv.close().await;
     for stop in [Signal::TERM, Signal::KILL] {
         until("node 1 has it", async || {
             let seen = shown_by_first(&cluster, CALL).await.ok()?;
@@ -112,15 +112,15 @@ pub(crate) async fn the_only_survivor_shows_what_was_committed(engine: EngineNam
 async fn shown_by_first(
     cluster: &Cluster,
     timeout: Duration,
-) -> Result<Option<bytes::Bytes>, synod_kv_client::ReadError> {
-    let clerk = cluster.reader(1, timeout).await.with_reads(Reads::Stale);
-    let entry = clerk.get("k").await?;
+) -> Result<Option<bytes::Bytes>, synod_client::ReadError> {
+    let kv = cluster.reader(1, timeout).await.with_reads(Reads::Stale);
+    let entry = kv.get("k").await?;
     Ok(entry.map(|entry| entry.value))
 }
 
 pub(crate) async fn a_cluster_that_was_killed_whole_comes_back_with_everything(engine: EngineName) {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
-    let load = Load::start(&cluster.clerk(CALL).await, 50, 500);
+    let load = Load::start(&cluster.kv(CALL).await, 50, 500);
     for _ in 0..2 {
         load.next_write().await;
         let before = load.acknowledged();
@@ -138,7 +138,7 @@ pub(crate) async fn a_cluster_that_was_killed_whole_comes_back_with_everything(e
 
 pub(crate) async fn a_node_that_is_asked_to_stop_ends_well_and_comes_back(engine: EngineName) {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
-    let load = Load::start(&cluster.clerk(CALL).await, 20, 200);
+    let load = Load::start(&cluster.kv(CALL).await, 20, 200);
     for signal in [Signal::TERM, Signal::INT] {
         load.next_write().await;
         let leader = cluster.ready().await;
@@ -153,7 +153,7 @@ pub(crate) async fn a_node_that_is_asked_to_stop_ends_well_and_comes_back(engine
 
 pub(crate) async fn a_suspended_leader_is_replaced_and_answers_nothing_stale(engine: EngineName) {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
-    let load = Load::start(&cluster.clerk(CALL).await, 50, 20);
+    let load = Load::start(&cluster.kv(CALL).await, 50, 20);
     for _ in 0..2 {
         suspend_the_leader(&mut cluster, &load).await;
     }

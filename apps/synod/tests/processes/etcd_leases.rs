@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use synod_kv_client::mvcc::{NO_LEASE, Output, Write};
+use synod_client::mvcc::{NO_LEASE, Output, Write};
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest, RangeRequest,
@@ -55,10 +55,10 @@ async fn two_clusters_hand_out_different_ids_in_both_protocols() {
     for _ in 0..2 {
         let cluster = Cluster::start_with(1, SERVICES).await;
         let client = Client::connect(&cluster.clients[0]).await.unwrap();
-        let clerk = cluster.clerk(TIMEOUT).await;
+        let kv = cluster.kv(TIMEOUT).await;
         for _ in 0..20 {
             assert!(ids.insert(grant(&client, 600).await));
-            let done = clerk.execute(Write::Grant { lease: NO_LEASE, ttl_s: 600 }).await.unwrap();
+            let done = kv.execute(Write::Grant { lease: NO_LEASE, ttl_s: 600 }).await.unwrap();
             let Output::Granted { lease, .. } = done.output else { panic!("{done:?}") };
             assert!(lease > 0 && ids.insert(lease));
         }

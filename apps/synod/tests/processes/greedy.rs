@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use synod_kv_client::{Clerk, Reason, WriteError};
+use synod_client::{KvClient, Reason, WriteError};
 use synod_kv_core::limits::{MAX_COMPARED_KEYS, MAX_LEASE_MS, MAX_SESSIONS, MAX_TXN_ACTIONS};
 use synod_kv_core::message::{
     Action, Command, Compare, Op, Query, Rejected, Relation, Response, Span, Target, Txn,
@@ -63,9 +63,9 @@ async fn a_list_that_grows_without_maxmemory_stops_only_redis() {
     }
     redis.expect(&[(&push, "-OOM ...")]).await;
 
-    let clerk = cluster.clerk(CALL).await;
+    let kv = cluster.kv(CALL).await;
     for key in ["a", "b", "c"] {
-        clerk.put(key, vec![0; 100_000]).await.unwrap();
+        kv.put(key, vec![0; 100_000]).await.unwrap();
     }
 }
 
@@ -81,8 +81,8 @@ async fn sessions_that_were_left_behind_keep_nobody_from_writing() {
     let outcomes = answers(&cluster, &opens, MAX_SESSIONS + 1);
     let full = Rejected::TooManySessions { max_sessions: MAX_SESSIONS as u64 };
     assert!(outcomes.contains(&Outcome::Written(Response::Rejected(full))));
-    let clerk = cluster.clerk(CALL).await;
-    clerk.put("k", "v").await.unwrap();
+    let kv = cluster.kv(CALL).await;
+    kv.put("k", "v").await.unwrap();
     assert!(counter_of(&cluster, 1, "synod_client_sessions_closed_early_total") > Some(0));
     assert!(counter_of(&cluster, 1, "synod_client_sessions") > Some(0));
 }
@@ -92,8 +92,8 @@ async fn sessions_that_were_left_behind_keep_nobody_from_writing() {
 #[ignore = "ci: starts real processes"]
 async fn a_client_that_asks_for_much_at_once_and_reads_it_gets_all_of_it() {
     let cluster = Cluster::start(1).await;
-    let clerk = cluster.clerk(CALL).await;
-    clerk.put("large", vec![7; 1 << 20]).await.unwrap();
+    let kv = cluster.kv(CALL).await;
+    kv.put("large", vec![7; 1 << 20]).await.unwrap();
     let mut gets = Vec::new();
     for id in 0..128 {
         write_query(id, &Query::Get { key: "large".into() }, &mut gets);
@@ -106,7 +106,7 @@ async fn a_client_that_asks_for_much_at_once_and_reads_it_gets_all_of_it() {
 }
 
 /// Fills the store with this number of keys.
-async fn fill(clerk: &Clerk, keys: usize) {
+async fn fill(kv: &KvClient, keys: usize) {
     let keys: Vec<_> = (0..keys).collect();
     for keys in keys.chunks(MAX_TXN_ACTIONS) {
         let put = |key| Action::Put {
@@ -115,7 +115,7 @@ async fn fill(clerk: &Clerk, keys: usize) {
             prev: false,
         };
         let success = keys.iter().map(put).collect();
-        clerk.txn(Txn { success, ..Txn::default() }).await.unwrap();
+        kv.txn(Txn { success, ..Txn::default() }).await.unwrap();
     }
 }
 
@@ -123,32 +123,29 @@ async fn fill(clerk: &Clerk, keys: usize) {
 #[ignore = "ci: starts real processes"]
 async fn a_transaction_that_would_block_all_others_is_refused_with_the_reason() {
     let cluster = Cluster::start(1).await;
-    let clerk = cluster.clerk(CALL).await;
-    fill(&clerk, MAX_COMPARED_KEYS + 2).await;
+    let kv = cluster.kv(CALL).await;
+    fill(&kv, MAX_COMPARED_KEYS + 2).await;
     let txn = |target, relation| {
         let compare = Compare { keys: Span::prefix("key-"), relation, target };
         let put = Action::Put { key: "done".into(), value: Bytes::new(), prev: false };
         Txn { compares: vec![compare; MAX_TXN_ACTIONS], success: vec![put], failure: vec![] }
     };
-    let refused = clerk.txn(txn(Target::Value("v".into()), Relation::Equal)).await;
+    let refused = kv.txn(txn(Target::Value("v".into()), Relation::Equal)).await;
     let Err(WriteError::NotDone(Reason::BadRequest(why))) = &refused else { panic!("{refused:?}") };
     assert!(why.contains("more than 100000 keys"), "{why}");
-    assert_eq!(clerk.get("done").await.unwrap(), None);
-    let done = clerk.txn(txn(Target::Version(0), Relation::Greater)).await.unwrap();
+    assert_eq!(kv.get("done").await.unwrap(), None);
+    let done = kv.txn(txn(Target::Version(0), Relation::Greater)).await.unwrap();
     assert!(done.succeeded);
 
     let read = mvcc::Op::Range(mvcc::Range::new(Span::all()));
     let nested = mvcc::Op::Txn(mvcc::Txn { success: vec![read], ..mvcc::Txn::default() });
     let success = vec![mvcc::Op::Put(mvcc::Put::new("k", "v")), nested];
-    let refused = clerk.execute(mvcc::Write::Txn(mvcc::Txn { success, ..mvcc::Txn::default() }));
+    let refused = kv.execute(mvcc::Write::Txn(mvcc::Txn { success, ..mvcc::Txn::default() }));
     let why = refused.await.unwrap_err().to_string();
     assert!(why.contains("more than 100000 keys"), "{why}");
 
     // Deletions have a far higher limit.
-    clerk
-        .execute(mvcc::Write::Delete(mvcc::Delete { keys: Span::all(), prev: false }))
-        .await
-        .unwrap();
+    kv.execute(mvcc::Write::Delete(mvcc::Delete { keys: Span::all(), prev: false })).await.unwrap();
 }
 
 /// Each transaction needs more than half of the node's permits, so it commits in a batch of its own.
@@ -157,25 +154,25 @@ async fn a_transaction_that_would_block_all_others_is_refused_with_the_reason() 
 async fn long_writes_enter_the_log_one_at_a_time() {
     const WRITERS: u64 = 24;
     let cluster = Cluster::start(1).await;
-    fill(&cluster.clerk(CALL).await, 700).await;
+    fill(&cluster.kv(CALL).await, 700).await;
     let compare = Compare {
         keys: Span::prefix("key-"),
         relation: Relation::Equal,
         target: Target::Version(1),
     };
     let txn = Txn { compares: vec![compare; MAX_TXN_ACTIONS], ..Txn::default() };
-    let mut clerks = Vec::new();
+    let mut clients = Vec::new();
     for _ in 0..WRITERS {
-        let clerk = cluster.clerk(CALL).await;
-        clerk.put("opens the session", "").await.unwrap();
-        clerks.push(clerk);
+        let kv = cluster.kv(CALL).await;
+        kv.put("opens the session", "").await.unwrap();
+        clients.push(kv);
     }
 
     let batches = || counter_of(&cluster, 1, "synod_commit_batch_entries_count").unwrap();
     let before = batches();
-    let writes = clerks.iter().cloned().map(|clerk| {
+    let writes = clients.iter().cloned().map(|kv| {
         let txn = txn.clone();
-        async move { assert!(clerk.txn(txn).await.unwrap().succeeded) }
+        async move { assert!(kv.txn(txn).await.unwrap().succeeded) }
     });
     JoinSet::from_iter(writes).join_all().await;
     assert!(batches() - before >= WRITERS);
@@ -185,8 +182,8 @@ async fn long_writes_enter_the_log_one_at_a_time() {
 #[ignore = "ci: starts real processes"]
 async fn sessions_that_keep_too_many_responses_are_closed() {
     let cluster = Cluster::start_with(1, SMALL_QUOTA).await;
-    let clerk = cluster.clerk(CALL).await;
-    clerk.put("large", vec![7; 1 << 20]).await.unwrap();
+    let kv = cluster.kv(CALL).await;
+    kv.put("large", vec![7; 1 << 20]).await.unwrap();
     let send = |command: Command| {
         let mut request = Vec::new();
         write_command(0, &command, &mut request);
@@ -206,7 +203,7 @@ async fn sessions_that_keep_too_many_responses_are_closed() {
         (14 << 20..=16 << 20).contains(&kept_bytes).then_some(())
     })
     .await;
-    clerk.put("k", "v").await.unwrap();
+    kv.put("k", "v").await.unwrap();
 }
 
 /// Each client stays within its own limits, and the timeout for a stalled one never passes.
@@ -215,8 +212,8 @@ async fn sessions_that_keep_too_many_responses_are_closed() {
 async fn clients_that_never_read_share_one_bound() {
     let cluster =
         Cluster::start_with(1, &format!("{SMALL_QUOTA}\nstall_timeout_ms = 600000")).await;
-    let clerk = cluster.clerk(CALL).await;
-    clerk.put("large", vec![7; 1 << 20]).await.unwrap();
+    let kv = cluster.kv(CALL).await;
+    kv.put("large", vec![7; 1 << 20]).await.unwrap();
     let mut requests = Vec::new();
     Hello { protocol: PROTOCOL, cluster: None }.write(&mut requests);
     (0..16).for_each(|id| write_query(id, &Query::Get { key: "large".into() }, &mut requests));
@@ -227,11 +224,11 @@ async fn clients_that_never_read_share_one_bound() {
         stream.write_all(&requests).unwrap();
         deaf.push(stream);
         assert!(counter_of(&cluster, 1, "synod_client_unread_bytes").unwrap() < 36 << 20);
-        clerk.put("k", "v").await.unwrap();
+        kv.put("k", "v").await.unwrap();
         counter_of(&cluster, 1, "synod_client_stalled_total").filter(|count| *count > 0)
     })
     .await;
-    assert!(clerk.get("large").await.unwrap().is_some());
+    assert!(kv.get("large").await.unwrap().is_some());
 
     drop(deaf);
     until("the replies are freed", async || {
@@ -245,12 +242,12 @@ async fn clients_that_never_read_share_one_bound() {
 #[ignore = "ci: starts real processes"]
 async fn a_connection_at_rest_gives_way_to_who_comes() {
     let cluster = Cluster::start_with(1, "[limits]\nmax_connections = 2").await;
-    let idle = [cluster.clerk(CALL).await, cluster.clerk(CALL).await];
+    let idle = [cluster.kv(CALL).await, cluster.kv(CALL).await];
     until("somebody else is served", async || {
         (cluster.synod(&["kv", "put", "k", "v"]).code == Some(0)).then_some(())
     })
     .await;
-    for clerk in idle {
-        assert!(clerk.get("k").await.unwrap().is_some(), "it comes again");
+    for kv in idle {
+        assert!(kv.get("k").await.unwrap().is_some(), "it comes again");
     }
 }

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use synod_check::registers::{Input, Output, Registers};
 use synod_check::{DEFAULT_MAX_STEPS, Operation, Verdict, check};
+use synod_client::{Entry, Expect, KvClient, ReadError, Swap, WriteError};
 use synod_engine::Random;
-use synod_kv_client::{Clerk, Entry, Expect, ReadError, Swap, WriteError};
 use tokio::task::JoinSet;
 
 type Record = Operation<Input, Output>;
@@ -20,7 +20,7 @@ type Record = Operation<Input, Output>;
 pub(crate) struct Load {
     shared: Arc<Shared>,
     lanes: JoinSet<()>,
-    clerk: Clerk,
+    kv: KvClient,
 }
 
 struct Shared {
@@ -37,12 +37,12 @@ struct Shared {
 
 impl Load {
     /// Starts `lanes` lanes over `keys` keys.
-    pub(crate) fn start(clerk: &Clerk, lanes: u64, keys: u64) -> Self {
-        Self::start_on(std::slice::from_ref(clerk), lanes, keys)
+    pub(crate) fn start(kv: &KvClient, lanes: u64, keys: u64) -> Self {
+        Self::start_on(std::slice::from_ref(kv), lanes, keys)
     }
 
-    /// Like `start`, with the lanes spread over these clerks.
-    pub(crate) fn start_on(clerks: &[Clerk], lanes: u64, keys: u64) -> Self {
+    /// Like `start`, with the lanes spread over these clients.
+    pub(crate) fn start_on(clients: &[KvClient], lanes: u64, keys: u64) -> Self {
         let shared = Arc::new(Shared {
             start: Instant::now(),
             keys,
@@ -53,16 +53,16 @@ impl Load {
             records: Mutex::default(),
         });
         let mut set = JoinSet::new();
-        for (lane, clerk) in (0..lanes).zip(clerks.iter().cycle()) {
-            let (shared, clerk) = (shared.clone(), clerk.clone());
+        for (lane, kv) in (0..lanes).zip(clients.iter().cycle()) {
+            let (shared, kv) = (shared.clone(), kv.clone());
             set.spawn(async move {
                 let mut random = Random::new(lane);
                 while !shared.stop.load(Ordering::Relaxed) {
-                    shared.call(&clerk, lane, &mut random).await;
+                    shared.call(&kv, lane, &mut random).await;
                 }
             });
         }
-        Self { shared, lanes: set, clerk: clerks[0].clone() }
+        Self { shared, lanes: set, kv: clients[0].clone() }
     }
 
     /// Writes acknowledged so far.
@@ -91,7 +91,7 @@ impl Load {
         for key in 0..self.shared.keys {
             let key = name(key);
             let asked = self.shared.now();
-            let entry = self.clerk.get(key.clone()).await.expect("the cluster is up again");
+            let entry = self.kv.get(key.clone()).await.expect("the cluster is up again");
             self.shared.record(u64::MAX, asked, Input::Get { key }, Some(found(entry)));
         }
         let records = std::mem::take(&mut *self.shared.records.lock().unwrap());
@@ -108,13 +108,13 @@ impl Shared {
         self.start.elapsed().as_nanos() as u64
     }
 
-    async fn call(&self, clerk: &Clerk, lane: u64, random: &mut Random) {
+    async fn call(&self, kv: &KvClient, lane: u64, random: &mut Random) {
         let key = name(random.below(self.keys));
         let value = Bytes::from(format!("[{}]", self.values.fetch_add(1, Ordering::Relaxed)));
         let asked = self.now();
         let (input, answer) = match random.below(10) {
             0..3 => {
-                let answer = match clerk.get(key.clone()).await {
+                let answer = match kv.get(key.clone()).await {
                     Ok(entry) => Answer::Is(found(entry)),
                     // An unanswered read does not constrain the history.
                     Err(ReadError(_)) => Answer::NotDone,
@@ -122,19 +122,19 @@ impl Shared {
                 (Input::Get { key }, answer)
             }
             3..6 => {
-                let written = clerk.put(key.clone(), value.clone()).await;
+                let written = kv.put(key.clone(), value.clone()).await;
                 (Input::Put { key, value }, answer(written.map(written_at)))
             }
             6..8 => {
-                let written = clerk.append(key.clone(), value.clone()).await;
+                let written = kv.append(key.clone(), value.clone()).await;
                 (Input::Append { key, value }, answer(written.map(written_at)))
             }
             8 => {
-                let deleted = clerk.delete(key.clone()).await;
+                let deleted = kv.delete(key.clone()).await;
                 let deleted = deleted.map(|revision| revision.map_or(Output::Absent, written_at));
                 (Input::Delete { key }, answer(deleted))
             }
-            _ => self.cas(clerk, key, value).await,
+            _ => self.cas(kv, key, value).await,
         };
         let is_write = !matches!(input, Input::Get { .. });
         match answer {
@@ -151,13 +151,13 @@ impl Shared {
     }
 
     /// Swaps what a read finds, which may have changed by then.
-    async fn cas(&self, clerk: &Clerk, key: Bytes, value: Bytes) -> (Input, Answer) {
-        let expect = match clerk.get(key.clone()).await {
+    async fn cas(&self, kv: &KvClient, key: Bytes, value: Bytes) -> (Input, Answer) {
+        let expect = match kv.get(key.clone()).await {
             Ok(entry) => entry.map(|entry| entry.value),
             Err(ReadError(_)) => return (Input::Get { key }, Answer::NotDone),
         };
         let expected = expect.clone().map_or(Expect::Absent, Expect::Value);
-        let swapped = clerk.cas(key.clone(), expected, value.clone()).await;
+        let swapped = kv.cas(key.clone(), expected, value.clone()).await;
         let swapped = swapped.map(|swap| match swap {
             Swap::Stored { revision } => written_at(revision),
             Swap::Differs { .. } => Output::Differs,

@@ -85,7 +85,7 @@ async fn every_port_of_an_idle_node_reports_its_hung_disk() {
 
     eventually(async || all_report(false).await).await;
     timeout(TIMEOUT, subscriber.read_to_end(&mut messages)).await.unwrap().unwrap();
-    assert_eq!(reader.get("absent").await, Ok(None), "a clerk finds another node");
+    assert_eq!(reader.get("absent").await, Ok(None), "a client finds another node");
     await_output(&cluster, "doctor", "the disk of node 1 hangs", true).await;
     await_output(&cluster, "status", "disk hangs", true).await;
 

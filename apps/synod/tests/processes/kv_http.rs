@@ -134,7 +134,7 @@ async fn keys_are_written_read_swapped_and_deleted() {
     let cluster = Cluster::start(1).await;
     let node = Node::of(&cluster, 1);
     let revision = node.put("a/b+%20%ff", b"<script>\xff\0").await;
-    let entry = cluster.clerk(TIMEOUT).await.get(&b"a/b+ \xff"[..]).await.unwrap().unwrap();
+    let entry = cluster.kv(TIMEOUT).await.get(&b"a/b+ \xff"[..]).await.unwrap().unwrap();
     assert_eq!((&entry.value[..], entry.mod_revision), (&b"<script>\xff\0"[..], revision));
     let reply = node.get("/kv?key=a/b%2B+%ff").await;
     assert_eq!(reply.header("etag"), format!("\"{revision}\""));
@@ -269,7 +269,7 @@ async fn keys_are_listed_as_folders_and_searched_page_by_page() {
 async fn a_lock_is_listed_with_its_lease_and_ends_when_that_is_revoked() {
     let cluster = Cluster::start(1).await;
     let node = Node::of(&cluster, 1);
-    let lock = cluster.clerk(TIMEOUT).await.lock("jobs/night", TIMEOUT).await.unwrap();
+    let lock = cluster.kv(TIMEOUT).await.lock("jobs/night", TIMEOUT).await.unwrap();
     expect(&cluster, "kv put jobs/other v --ttl 1h", 0);
     let lease = format!("{:016x}", lock.lease().id());
     let key = str::from_utf8(lock.key()).unwrap();

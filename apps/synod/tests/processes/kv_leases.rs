@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
-use synod_kv_client::mvcc::{Op, Output, Put, Txn, Write};
-use synod_kv_client::{Lost, Span};
+use synod_client::mvcc::{Op, Output, Put, Txn, Write};
+use synod_client::{Lost, Span};
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{LeaseGrantRequest, LockRequest, UnlockRequest};
 use tokio::time::timeout;
@@ -180,25 +180,25 @@ async fn a_command_does_not_outlive_its_lock() {
 #[tokio::test]
 async fn a_lock_survives_its_leader_and_fences_a_former_holder() {
     let mut cluster = Cluster::start(3).await;
-    let clerk = cluster.clerk(MINUTE).await;
-    let first = clerk.lock("job", MINUTE).await.unwrap();
+    let kv = cluster.kv(MINUTE).await;
+    let first = kv.lock("job", MINUTE).await.unwrap();
     let leader = cluster.ready().await;
     cluster.kill(leader);
-    assert!(clerk.lock_until("job", MINUTE, async {}).await.unwrap().is_none());
+    assert!(kv.lock_until("job", MINUTE, async {}).await.unwrap().is_none());
     let is_applied = async |compare| {
         let success = vec![Op::Put(Put::new("result", "1"))];
         let txn = Txn { compares: vec![compare], success, failure: vec![] };
-        let done = clerk.execute(Write::Txn(txn)).await.unwrap();
+        let done = kv.execute(Write::Txn(txn)).await.unwrap();
         matches!(done.output, Output::Txn { succeeded: true, .. })
     };
     assert!(is_applied(first.is_held()).await);
-    clerk.revoke(first.lease().id()).await.unwrap();
+    kv.revoke(first.lease().id()).await.unwrap();
     assert_eq!(first.lost().await, Lost::Ended);
-    let second = clerk.lock("job", MINUTE).await.unwrap();
+    let second = kv.lock("job", MINUTE).await.unwrap();
     assert!(second.revision() > first.revision() && !is_applied(first.is_held()).await);
     drop(second);
-    let queue = synod_kv_client::mvcc::Range::new(Span::prefix("job/"));
-    let is_free = async || (clerk.page(queue.clone()).await.unwrap().0.count == 0).then_some(());
+    let queue = synod_client::mvcc::Range::new(Span::prefix("job/"));
+    let is_free = async || (kv.page(queue.clone()).await.unwrap().0.count == 0).then_some(());
     until("the dropped lock is released", is_free).await;
 }
 
@@ -206,20 +206,20 @@ async fn a_lock_survives_its_leader_and_fences_a_former_holder() {
 #[ignore = "ci: starts real processes"]
 async fn holders_of_the_native_lock_and_of_the_etcd_lock_exclude_each_other() {
     let cluster = Cluster::start_with(1, "services = [\"kv\", \"etcd\"]").await;
-    let (clerk, etcd) =
-        (cluster.clerk(MINUTE).await, Client::connect(&cluster.clients[0]).await.unwrap());
+    let (kv, etcd) =
+        (cluster.kv(MINUTE).await, Client::connect(&cluster.clients[0]).await.unwrap());
     let lease = etcd.call(&LeaseGrantRequest { ttl: 600, id: 0 }).await.unwrap().id;
     let request = LockRequest { name: "job".into(), lease };
     let key = etcd.call(&request).await.unwrap().key;
-    assert!(clerk.lock_until("job", MINUTE, async {}).await.unwrap().is_none());
+    assert!(kv.lock_until("job", MINUTE, async {}).await.unwrap().is_none());
     etcd.call(&UnlockRequest { key }).await.unwrap();
 
-    let native = clerk.lock("job", MINUTE).await.unwrap();
+    let native = kv.lock("job", MINUTE).await.unwrap();
     let waiter = tokio::spawn(async move { etcd.call(&request).await.unwrap() });
-    let queue = synod_kv_client::mvcc::Range::new(Span::prefix("job/"));
-    let is_queued = async || (clerk.page(queue.clone()).await.unwrap().0.count == 2).then_some(());
+    let queue = synod_client::mvcc::Range::new(Span::prefix("job/"));
+    let is_queued = async || (kv.page(queue.clone()).await.unwrap().0.count == 2).then_some(());
     until("the etcd client waits", is_queued).await;
-    clerk.put("meanwhile", "").await.unwrap();
+    kv.put("meanwhile", "").await.unwrap();
     assert!(!waiter.is_finished());
     native.unlock().await.unwrap();
     timeout(TIMEOUT, waiter).await.unwrap().unwrap();

@@ -19,12 +19,12 @@ async fn survives_with(level: &str, log: Stdio) {
     let mut cluster = Cluster::make(1, "");
     cluster.run_logging(1, Path::new(PROGRAM), level, log);
     cluster.ready().await;
-    let clerk = cluster.clerk(Duration::from_secs(20)).await;
+    let kv = cluster.kv(Duration::from_secs(20)).await;
     until("lines are lost, and nothing else", async || {
         let mut puts = JoinSet::new();
         for _ in 0..1_000 {
-            let clerk = clerk.clone();
-            puts.spawn(async move { clerk.put("k", "v").await.unwrap() });
+            let kv = kv.clone();
+            puts.spawn(async move { kv.put("k", "v").await.unwrap() });
         }
         puts.join_all().await;
         (counter_of(&cluster, 1, "synod_log_lines_lost_total")? > 0).then_some(())

@@ -85,4 +85,4 @@ mod watches;
 mod workers;
 mod zookeeper;
 
-use synod_signals as signals;
+use synod_skip::signals;

@@ -60,7 +60,7 @@ const SOURCES: &[&str] = &[
     "platform/service/tests/guide/inbox.rs",
     "services/cache/cli/src/declaration.rs",
     "services/cache/server/src/service.rs",
-    "services/queue/kit/src/lib.rs",
+    "services/queue/cli/src/kit.rs",
 ];
 
 pub(crate) fn root() -> PathBuf {

@@ -7,9 +7,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use synod::engines::EngineName;
 use synod::network::LinkState;
+use synod_client::{Operator, Options, Reads};
 use synod_consensus::Role;
 use synod_engine::NodeId;
-use synod_kv_client::{Operator, Options, Reads};
 
 use crate::cluster::{Cluster, steady, until};
 use crate::history::Load;
@@ -41,7 +41,7 @@ pub(crate) async fn up(cluster: &Cluster, node: usize) {
 
 pub(crate) async fn a_founder_is_replaced_under_load_and_nothing_is_lost(engine: EngineName) {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
-    let load = Load::start(&cluster.clerk(CALL).await, 50, 500);
+    let load = Load::start(&cluster.kv(CALL).await, 50, 500);
     load.next_write().await;
     let new = cluster.join();
     up(&cluster, new).await;
@@ -82,9 +82,9 @@ pub(crate) async fn all_founders_are_replaced_one_after_another_under_load_and_n
     engine: EngineName,
 ) {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
-    let clerk = cluster.clerk(CALL).await;
-    let anywhere = clerk.with_reads(Reads::LinearizableAnywhere);
-    let load = Load::start_on(&[clerk, anywhere], 20, 200);
+    let kv = cluster.kv(CALL).await;
+    let anywhere = kv.with_reads(Reads::LinearizableAnywhere);
+    let load = Load::start_on(&[kv, anywhere], 20, 200);
     for old in 1..=3 {
         load.next_write().await;
         let new = cluster.join();
@@ -275,16 +275,16 @@ pub(crate) async fn a_service_that_comes_later_begins_with_the_members_of_that_t
     queue_has(&cluster, &[3, 4, 5]).await;
     let pushed = queue(&cluster.https[4], "push", json!({ "work": "one" })).await;
     assert_eq!(pushed, json!({ "Pushed": 1 }));
-    let clerk = cluster.clerk(CALL).await;
+    let kv = cluster.kv(CALL).await;
     until("the list of founders is gone from the keys", async || {
-        clerk.get("synod/services/queue").await.ok()?.is_none().then_some(())
+        kv.get("synod/services/queue").await.ok()?.is_none().then_some(())
     })
     .await;
 }
 
 pub(crate) async fn leadership_moves_under_load_and_nothing_is_lost(engine: EngineName) {
     let mut cluster = Cluster::start_on(engine, 3, steady(engine)).await;
-    let load = Load::start(&cluster.clerk(CALL).await, 50, 500);
+    let load = Load::start(&cluster.kv(CALL).await, 50, 500);
     for round in 0..6 {
         load.next_write().await;
         let leader = cluster.ready().await;

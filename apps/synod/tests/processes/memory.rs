@@ -227,11 +227,11 @@ async fn a_node_with_512_mib_is_filled_through_each_service() {
 async fn a_cluster_above_its_quota_opens_and_keeps_leases_members_and_other_services_working() {
     let services = "services = ['kv', 'queue']";
     let mut cluster = Cluster::start_with(1, &format!("{services}\n# limits")).await;
-    let clerk = cluster.clerk(TIMEOUT).await;
+    let kv = cluster.kv(TIMEOUT).await;
     let ttl = Duration::from_secs(600);
-    let lease = until("leases work", async || clerk.grant(ttl).await.ok()).await.id;
+    let lease = until("leases work", async || kv.grant(ttl).await.ok()).await.id;
     for key in 0..12 {
-        clerk.put(key.to_string(), vec![0; 1 << 20]).await.unwrap();
+        kv.put(key.to_string(), vec![0; 1 << 20]).await.unwrap();
     }
     cluster.kill(1);
     let settings = fs::read_to_string(cluster.config(1)).unwrap();
@@ -243,11 +243,11 @@ async fn a_cluster_above_its_quota_opens_and_keeps_leases_members_and_other_serv
     cluster.run(1);
     cluster.ready().await;
 
-    assert!(clerk.put("k", "v").await.unwrap_err().to_string().contains("memory quota"));
-    assert!(clerk.grant(ttl).await.is_err());
-    assert!(clerk.get("0").await.unwrap().is_some());
-    clerk.renew(lease).await.unwrap();
-    clerk.revoke(lease).await.unwrap();
+    assert!(kv.put("k", "v").await.unwrap_err().to_string().contains("memory quota"));
+    assert!(kv.grant(ttl).await.is_err());
+    assert!(kv.get("0").await.unwrap().is_some());
+    kv.renew(lease).await.unwrap();
+    kv.revoke(lease).await.unwrap();
     assert_eq!(queue(&cluster.https[0], "push", json!({ "work": "w" })).await["Pushed"], 1);
     assert!(get(&cluster.https[0], "/metrics").contains("memory_quota_full"));
 
@@ -255,8 +255,8 @@ async fn a_cluster_above_its_quota_opens_and_keeps_leases_members_and_other_serv
     crate::members::up(&cluster, 2).await;
     let added = cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[1]]);
     assert_eq!(added.code, Some(0), "{added:?}");
-    clerk.delete_prefix("", |_| {}).await.unwrap();
-    clerk.put("k", "v").await.unwrap();
+    kv.delete_prefix("", |_| {}).await.unwrap();
+    kv.put("k", "v").await.unwrap();
 }
 
 #[tokio::test]
@@ -299,11 +299,11 @@ async fn a_full_store_shows_an_alarm_limits_roles_and_lets_a_service_be_added() 
 #[ignore = "ci: starts real processes"]
 async fn a_burst_stops_at_the_quota_and_overwrites_never_reach_it() {
     let cluster = Cluster::start_with(1, SMALL_QUOTA).await;
-    let clerk = cluster.clerk(TIMEOUT).await;
+    let kv = cluster.kv(TIMEOUT).await;
     let burst = async |keys: usize| {
         let puts = (0..200).map(|put| {
-            let clerk = clerk.clone();
-            async move { clerk.put((put % keys).to_string(), vec![0; 100_000]).await }
+            let kv = kv.clone();
+            async move { kv.put((put % keys).to_string(), vec![0; 100_000]).await }
         });
         JoinSet::from_iter(puts).join_all().await.iter().flatten().count()
     };

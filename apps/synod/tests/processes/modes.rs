@@ -24,7 +24,7 @@ const SILENCE_BYTES: u64 = 1_000;
 
 async fn leases_let_nothing_stale_be_read(engine: EngineName) {
     let mut cluster = Cluster::start_on(engine, 3, "[log]\nlease_max_drift_percent = 10").await;
-    let load = Load::start(&cluster.clerk(CALL).await, 30, 20);
+    let load = Load::start(&cluster.kv(CALL).await, 30, 20);
     for _ in 0..2 {
         suspend_the_leader(&mut cluster, &load).await;
         let leader = cluster.ready().await;

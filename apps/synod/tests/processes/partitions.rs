@@ -20,11 +20,11 @@ const BOUND: Duration = Duration::from_secs(15);
 
 /// A load by clients of the whole cluster, and by clients who read at one node each.
 pub(crate) async fn load(cluster: &Cluster) -> Load {
-    let mut clerks = vec![cluster.clerk(CALL).await];
+    let mut clients = vec![cluster.kv(CALL).await];
     for node in 1..=cluster.clients.len() {
-        clerks.push(cluster.reader(node, CALL).await);
+        clients.push(cluster.reader(node, CALL).await);
     }
-    Load::start_on(&clerks, 24, 12)
+    Load::start_on(&clients, 24, 12)
 }
 
 fn others(cluster: &Cluster, node: usize) -> Vec<usize> {

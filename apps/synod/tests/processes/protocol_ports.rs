@@ -132,7 +132,7 @@ async fn another_user_gets_each_protocols_refusal() {
         let refusal = put(&Etcd::connect(&node).await.unwrap()).await.unwrap_err();
         assert!(refusal.code == Code::PermissionDenied && refusal.message.contains(WAYS_ON));
         assert_eq!(http_status(&node, "/health").await, Some(200));
-        let native = synod_kv_client::status_of(&node, &synod_kv_client::Options::default()).await;
+        let native = synod_client::status_of(&node, &synod_client::Options::default()).await;
         assert!(
             native.is_err_and(|why| why.is_lasting_denial() && why.to_string().contains(WAYS_ON))
         );

@@ -26,8 +26,8 @@ fn every_setting_is_in_the_reference() {
     for folder in ["services/cache/server/src", "platform/cluster/src", "platform/engines/src"] {
         read_sources(&root().join(folder), &mut sources);
     }
-    for knobs in ["struct CacheSettings {", "struct LimitSettings {", "struct LogSettings {"] {
-        let (_, fields) = sources.split_once(knobs).expect("it is there");
+    for settings in ["struct CacheSettings {", "struct LimitSettings {", "struct LogSettings {"] {
+        let (_, fields) = sources.split_once(settings).expect("it is there");
         let fields = fields.lines().take_while(|line| *line != "}");
         let fields = fields.filter_map(|line| line.trim().split_once(": "));
         let names = fields.filter(|(name, _)| !name.starts_with("//"));

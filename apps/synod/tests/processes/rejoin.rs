@@ -71,10 +71,10 @@ fn data(cluster: &Cluster, node: usize) -> BTreeMap<PathBuf, u64> {
 /// Starts a cluster in which every node has the marker and knows the members.
 async fn start(engine: EngineName, nodes: usize, settings: &str) -> Cluster {
     let cluster = Cluster::start_on(engine, nodes, settings).await;
-    let clerk = cluster.clerk(TIMEOUT).await;
-    clerk.put("marked", MARKER).await.unwrap();
+    let kv = cluster.kv(TIMEOUT).await;
+    kv.put("marked", MARKER).await.unwrap();
     for number in 0..30 {
-        clerk.put("other", number.to_string()).await.unwrap();
+        kv.put("other", number.to_string()).await.unwrap();
     }
     for node in 1..=nodes {
         cluster.caught_up(node).await;
@@ -319,7 +319,7 @@ async fn a_node_keeps_the_only_copies_of_its_chunks_and_rows() {
 async fn a_single_node_survives_a_flipped_bit_in_its_last_batch_and_in_each_small_file() {
     let mut cluster = Cluster::start_with(1, "services = ['kv', 'queue']").await;
     let dir = dir(&cluster, 1);
-    cluster.clerk(TIMEOUT).await.put("marked", MARKER).await.unwrap();
+    cluster.kv(TIMEOUT).await.put("marked", MARKER).await.unwrap();
     cluster.kill(1);
 
     // On a slow machine, more batches follow before the kill. A power cut could have come first.

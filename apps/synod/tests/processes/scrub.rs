@@ -52,10 +52,10 @@ async fn a_follower_needs(folder: &str, engine: EngineName, settings: &str) {
     let leader = cluster.ready().await;
     let follower = leader % 3 + 1;
     cluster.kill(follower);
-    let clerk = cluster.clerk(TIMEOUT).await;
-    clerk.put("marked", MARKER).await.unwrap();
+    let kv = cluster.kv(TIMEOUT).await;
+    kv.put("marked", MARKER).await.unwrap();
     for _ in 0..120 {
-        clerk.put("other", vec![7; 2_000]).await.unwrap();
+        kv.put("other", vec![7; 2_000]).await.unwrap();
     }
     if folder == "blobs" {
         let has_snapshot =
@@ -85,7 +85,7 @@ async fn an_idle_node_finds_damage_by_itself() {
     let engines = [EngineName::Raft, EngineName::Paxos, EngineName::Zab];
     futures_util::future::join_all(engines.map(async |engine| {
         let mut cluster = Cluster::start_on(engine, 1, "services = ['kv', 'queue', 'store']").await;
-        cluster.clerk(TIMEOUT).await.put("marked", MARKER).await.unwrap();
+        cluster.kv(TIMEOUT).await.put("marked", MARKER).await.unwrap();
         for folder in ["log", "blobs"] {
             let damaged = damage(&cluster, 1, folder).await;
             assert_repair(&cluster, 1, damaged).await;

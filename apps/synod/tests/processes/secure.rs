@@ -26,7 +26,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_kv_client::{Clerk, Options};
+use synod_client::{KvClient, Options};
 use synod_tls::{Connector, Files, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -41,8 +41,8 @@ pub(crate) struct Secure(pub(crate) Cluster);
 
 impl Secure {
     /// Makes the files and the certificates, and starts nothing.
-    fn make(nodes: usize, knobs: &str) -> Self {
-        let secure = Self(Cluster::make(nodes, knobs));
+    fn make(nodes: usize, settings: &str) -> Self {
+        let secure = Self(Cluster::make(nodes, settings));
         for words in ["init", "node any 127.0.0.1", "client root", "client ann", "client bo"] {
             secure.done(&format!("certs {words}"));
         }
@@ -57,14 +57,14 @@ impl Secure {
         Self::start_with(nodes, &format!("services = [{services}]\n{cache}\n{log}")).await
     }
 
-    /// Like `start`, with the settings `knobs` in each node's file.
-    pub(crate) async fn start_with(nodes: usize, knobs: &str) -> Self {
-        Self::start_by(nodes, knobs, Cluster::run_all).await
+    /// Like `start`, with `settings` in each node's file.
+    pub(crate) async fn start_with(nodes: usize, settings: &str) -> Self {
+        Self::start_by(nodes, settings, Cluster::run_all).await
     }
 
     /// Like `start_with`. `run` starts the nodes.
-    pub(crate) async fn start_by(nodes: usize, knobs: &str, run: fn(&mut Cluster)) -> Self {
-        let mut secure = Self::make(nodes, &format!("{knobs}\n{TLS}"));
+    pub(crate) async fn start_by(nodes: usize, settings: &str, run: fn(&mut Cluster)) -> Self {
+        let mut secure = Self::make(nodes, &format!("{settings}\n{TLS}"));
         secure.configure_clients();
         run(&mut secure.0);
         secure.ready().await;
@@ -97,11 +97,11 @@ impl Secure {
         Connector::new(Tls::client(files).unwrap())
     }
 
-    async fn clerk(&self, connector: &Connector) -> Clerk {
+    async fn kv(&self, connector: &Connector) -> KvClient {
         let options = Options { timeout_ms: 60_000, open_timeout_ms: 20_000, ..Options::default() };
         let connect =
-            || connector.clone().scope(Clerk::connect(self.0.clients.clone(), options.clone()));
-        until("the clerk is let in", async || connect().await.ok()).await
+            || connector.clone().scope(KvClient::connect(self.0.clients.clone(), options.clone()));
+        until("the client is let in", async || connect().await.ok()).await
     }
 
     fn synod(&self, words: &str) -> Ran {

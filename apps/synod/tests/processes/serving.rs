@@ -120,8 +120,8 @@ pub(crate) async fn reports_ready(http: &str) {
 async fn a_client_that_never_reads_its_answers_is_disconnected() {
     let limits = "[limits]\nstall_timeout_ms = 500\nmax_output_bytes = 4194304";
     let cluster = Cluster::start_with(1, limits).await;
-    let clerk = cluster.clerk(Duration::from_secs(20)).await;
-    clerk.put("large", vec![7; 1 << 20]).await.unwrap();
+    let kv = cluster.kv(Duration::from_secs(20)).await;
+    kv.put("large", vec![7; 1 << 20]).await.unwrap();
     let mut greedy = TcpStream::connect(&cluster.clients[0]).unwrap();
     greedy.set_nonblocking(true).unwrap();
     let mut requests = Vec::new();
@@ -141,7 +141,7 @@ async fn a_client_that_never_reads_its_answers_is_disconnected() {
         (counter(&cluster, "synod_client_stalled_total") == Some(1)).then_some(())
     })
     .await;
-    assert!(clerk.get("large").await.unwrap().is_some(), "others are served");
+    assert!(kv.get("large").await.unwrap().is_some(), "others are served");
 }
 
 #[tokio::test]
@@ -165,8 +165,8 @@ async fn a_client_that_asked_nothing_for_long_has_not_stalled() {
 #[ignore = "ci: starts real processes"]
 async fn connections_beyond_the_limit_are_refused_with_the_reason() {
     let cluster = Cluster::start_with(1, "[limits]\nmax_connections = 2").await;
-    let first = cluster.clerk(Duration::from_secs(20)).await;
-    let second = cluster.clerk(Duration::from_secs(20)).await;
+    let first = cluster.kv(Duration::from_secs(20)).await;
+    let second = cluster.kv(Duration::from_secs(20)).await;
     first.put("k", "v").await.unwrap();
     let refused = cluster.synod(&["kv", "get", "k"]);
     assert_eq!(refused.code, Some(5), "{refused:?}");
@@ -182,13 +182,13 @@ async fn connections_beyond_the_limit_are_refused_with_the_reason() {
 #[ignore = "ci: starts real processes"]
 async fn metrics_health_and_status_are_served() {
     let cluster = Cluster::start(1).await;
-    let clerk = cluster.clerk(Duration::from_secs(20)).await;
-    clerk.put("k", "v").await.unwrap();
+    let kv = cluster.kv(Duration::from_secs(20)).await;
+    kv.put("k", "v").await.unwrap();
     let http = &cluster.https[0];
     assert!(get(http, "/healthz").starts_with("HTTP/1.1 200"));
     reports_ready(http).await;
     assert!(get(http, "/status").contains("\"role\":\"leader\""));
-    until("only the clerk is connected", async || {
+    until("only the client is connected", async || {
         (counter(&cluster, "synod_client_connections") == Some(1)).then_some(())
     })
     .await;
@@ -200,8 +200,8 @@ async fn metrics_health_and_status_are_served() {
 #[ignore = "ci: starts real processes"]
 async fn the_leader_advances_the_replicated_clock_while_idle() {
     let cluster = Cluster::start(1).await;
-    let clerk = cluster.clerk(Duration::from_secs(20)).await;
-    clerk.put("k", "v, and a session stays open").await.unwrap();
+    let kv = cluster.kv(Duration::from_secs(20)).await;
+    kv.put("k", "v, and a session stays open").await.unwrap();
     let commit = async || cluster.status(1).await.map(|report| report.log.commit);
     let begin = until("it tells what is committed", async || commit().await).await;
     until("two ticks are committed", async || (commit().await?.0 >= begin.0 + 2).then_some(()))

@@ -131,12 +131,12 @@ async fn writes_of_keys_have_the_expected_syncs() {
     let ports = "redis.listen = '127.0.0.1:0'\nzookeeper.listen = '127.0.0.1:0'";
     let services = "services = ['kv', 'redis', 'zookeeper', 'queue', 'store']";
     let cluster = start(&format!("{services}\n{ports}")).await;
-    let clerk = cluster.clerk(TIMEOUT).await;
+    let kv = cluster.kv(TIMEOUT).await;
     let mut redis = RedisClient::open(&redis::locate(&cluster, 1).await.0).await;
     let zookeeper = zookeeper::client(&[zookeeper::address(&cluster.https[0]).await]);
     zookeeper::create(&zookeeper, "/node", b"", 0).await;
 
-    let put = async |name: &str| _ = clerk.put(name.to_owned(), "value").await.unwrap();
+    let put = async |name: &str| _ = kv.put(name.to_owned(), "value").await.unwrap();
     let set = async |name: &str| assert_eq!(redis.send(&format!("SET {name} value")).await, "+OK");
     let set_data = async |name: &str| {
         let request = Request::SetData { path: "/node", data: Some(name.as_bytes()), version: -1 };

@@ -26,14 +26,15 @@ async fn start(nodes: usize, settings: &str) -> Cluster {
     start_with(nodes, settings, "").await
 }
 
-/// Like [`start`], with the settings `knobs` in each node's file.
-async fn start_with(nodes: usize, settings: &str, knobs: &str) -> Cluster {
-    start_each(nodes, || settings.to_owned(), knobs).await
+/// Like [`start`], with `node_settings` in each node's file.
+async fn start_with(nodes: usize, settings: &str, node_settings: &str) -> Cluster {
+    start_each(nodes, || settings.to_owned(), node_settings).await
 }
 
 /// Like [`start_with`], with new settings for each agent.
-async fn start_each(nodes: usize, settings: impl Fn() -> String, knobs: &str) -> Cluster {
-    let mut cluster = Cluster::make(nodes, &format!("services = [\"kv\", \"tasks\"]\n{knobs}"));
+async fn start_each(nodes: usize, settings: impl Fn() -> String, node_settings: &str) -> Cluster {
+    let mut cluster =
+        Cluster::make(nodes, &format!("services = [\"kv\", \"tasks\"]\n{node_settings}"));
     for node in 1..=nodes {
         let settings = settings();
         let usual = "[master]\nunreachable_ms = 120000\noffer_ms = 120000\n[agent]\ncgroups = []\nresources = { cpus = 4, mem = 4096 }";

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::Value;
 use synod::engines::EngineName;
+use synod_client::{Options, status_of};
 use synod_harness::workload::http::health;
-use synod_kv_client::{Options, status_of};
 
 use crate::cluster::{Cluster, Ran, TIMEOUT, run, synod, until};
 
@@ -201,14 +201,14 @@ async fn a_majority_that_loses_its_tasks_is_found() {
 #[ignore = "ci: starts real processes"]
 async fn a_lease_that_ends_early_is_found_through_both_protocols() {
     let cluster = Cluster::start_with(1, "services = [\"kv\", \"etcd\"]").await;
-    let (clerk, file) = (cluster.clerk(TIMEOUT).await, cluster.path("cluster.toml"));
+    let (kv, file) = (cluster.kv(TIMEOUT).await, cluster.path("cluster.toml"));
     for service in ["kv", "etcd"] {
         let mut command = cluster.command(&["torture", service, "--json", "--dir", service]);
         command.args(["--duration", "2s", "--rate", "30", "--attach"]).arg(&file);
         let torture = tokio::task::spawn_blocking(move || run(&mut command));
         while !torture.is_finished() {
-            for lease in clerk.leases().await.unwrap() {
-                clerk.revoke(lease).await.ok();
+            for lease in kv.leases().await.unwrap() {
+                kv.revoke(lease).await.ok();
             }
             tokio::time::sleep(std::time::Duration::from_millis(300)).await;
         }

@@ -111,7 +111,7 @@ async fn empty_nodes_beside_an_intact_one_serve_nothing_and_say_why() {
     assert!(readiness.starts_with("HTTP/1.1 503") && readiness.contains("volume"), "{readiness}");
     assert_eq!(send(&cluster, 1, "GET /kv/old?stale", "").await.code, 503);
     let query = synod_kv_core::message::Query::Get { key: "old".into() };
-    let read = synod_kv_client::look(&cluster.clients[0], &query, 0, &Default::default()).await;
+    let read = synod_client::look(&cluster.clients[0], &query, 0, &Default::default()).await;
     assert!(read.is_err(), "{read:?}");
 
     swap_volumes(&mut cluster, &[1, 2]);

@@ -25,7 +25,7 @@ fn spoken(cluster: &Cluster, node: usize) -> Option<BTreeSet<u64>> {
 }
 
 async fn load(cluster: &Cluster) -> Load {
-    let load = Load::start(&cluster.clerk(CALL).await, 50, 500);
+    let load = Load::start(&cluster.kv(CALL).await, 50, 500);
     load.next_write().await;
     load
 }

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use synod_kv_client::{Action, Txn};
+use synod_client::{Action, Txn};
 
 use crate::cache_cluster::FREE_PORTS;
 use crate::cluster::{AMPLE, Cluster, Ran, TIMEOUT, run, synod, until};
@@ -94,14 +94,14 @@ async fn both_stores_take_the_same_verbs_and_flags() {
     );
     assert_eq!(objects(&cluster, "store keyspace ls", 0)[0]["name"], "default");
 
-    let clerk = cluster.clerk(TIMEOUT).await;
+    let kv = cluster.kv(TIMEOUT).await;
     for batch in 0..21 {
         let put = |number| Action::Put {
             key: format!("many/{batch}/{number}").into(),
             value: "v".into(),
             prev: false,
         };
-        clerk.txn(Txn { success: (0..100).map(put).collect(), ..Txn::default() }).await.unwrap();
+        kv.txn(Txn { success: (0..100).map(put).collect(), ..Txn::default() }).await.unwrap();
     }
     for (limit, lines, has_more) in
         [(1_000_000, 2_100, false), (2_100, 2_100, false), (1_001, 1_001, true)]

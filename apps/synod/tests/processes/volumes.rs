@@ -60,13 +60,13 @@ async fn until_logged(cluster: &Cluster, node: usize, words: &str) {
 /// Writes until `node` has a snapshot.
 async fn fill(cluster: &mut Cluster, node: usize) {
     cluster.ready().await;
-    let clerk = cluster.clerk(TIMEOUT).await;
+    let kv = cluster.kv(TIMEOUT).await;
     until("there is a snapshot", async || {
-        clerk.put("key", "value").await.unwrap();
+        kv.put("key", "value").await.unwrap();
         cluster.status(node).await.filter(|report| report.log.snapshot.0 > 0)
     })
     .await;
-    clerk.put("key", "value").await.unwrap();
+    kv.put("key", "value").await.unwrap();
     cluster.caught_up(node).await;
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod::engines::EngineName;
 use synod_check::watch::{self as check, Batch, Watched, Write, check_history, check_watch};
-use synod_kv_client::{Changes, Clerk, Event, Span, WatchOptions, Watcher};
+use synod_client::{Changes, Event, KvClient, Span, WatchOptions, Watcher};
 
 use crate::cluster::{Cluster, until};
 
@@ -21,10 +21,10 @@ fn judged(event: &Event) -> check::Event {
 }
 
 /// Reads all events, linearizably.
-async fn history(clerk: &Clerk) -> Vec<check::Event> {
+async fn history(kv: &KvClient) -> Vec<check::Event> {
     let (mut events, mut after) = (Vec::new(), 0);
     loop {
-        match clerk.changes(Span::all(), after, 1_000).await.unwrap() {
+        match kv.changes(Span::all(), after, 1_000).await.unwrap() {
             Changes::Compacted { compacted } => panic!("so little is not forgotten: {compacted}"),
             Changes::Happened(happened) if happened.events.is_empty() => return events,
             Changes::Happened(happened) => {
@@ -48,28 +48,28 @@ async fn receive_until(mut watcher: Watcher, until: u64) -> Vec<Batch> {
 
 pub(crate) async fn watchers_receive_every_event_once_while_nodes_are_killed(engine: EngineName) {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
-    let clerk = cluster.clerk(Duration::from_secs(20)).await;
+    let kv = cluster.kv(Duration::from_secs(20)).await;
     let watched = [Span::all(), Span::prefix("k1"), Span::One("k3".into())];
     let mut watchers = Vec::new();
-    // Each with a clerk, and so a connection, of its own: they are at different nodes.
+    // Each with a client, and so a connection, of its own: they are at different nodes.
     for keys in &watched {
         let options = WatchOptions::new(keys.clone()).from(1).with_prev();
-        let other = cluster.clerk(Duration::from_secs(20)).await;
+        let other = cluster.kv(Duration::from_secs(20)).await;
         watchers.push(other.watch(options).await.unwrap().0);
     }
     let writer = tokio::spawn({
-        let clerk = clerk.clone();
+        let kv = kv.clone();
         async move {
             let mut writes = Vec::new();
             for number in 0..600u64 {
                 let key = Bytes::from(format!("k{}", number % 5));
                 let value = Bytes::from(number.to_string());
                 if number % 7 == 6 {
-                    if let Some(revision) = clerk.delete(key.clone()).await.unwrap() {
+                    if let Some(revision) = kv.delete(key.clone()).await.unwrap() {
                         writes.push(Write { revision, key, value: None });
                     }
                 } else {
-                    let revision = clerk.put(key.clone(), value.clone()).await.unwrap();
+                    let revision = kv.put(key.clone(), value.clone()).await.unwrap();
                     writes.push(Write { revision, key, value: Some(value) });
                 }
             }
@@ -83,12 +83,12 @@ pub(crate) async fn watchers_receive_every_event_once_while_nodes_are_killed(eng
         cluster.ready().await;
     }
     let writes = writer.await.unwrap();
-    let happened = history(&clerk).await;
+    let happened = history(&kv).await;
     check_history(0, &happened, &writes).unwrap();
-    let last = clerk.put("k1", "the end").await.unwrap();
-    clerk.put("k3", "the end").await.unwrap();
+    let last = kv.put("k1", "the end").await.unwrap();
+    kv.put("k3", "the end").await.unwrap();
     let happened = until("the end has happened", async || {
-        let happened = history(&clerk).await;
+        let happened = history(&kv).await;
         (happened.last()?.revision > last).then_some(happened)
     })
     .await;

@@ -1,4 +1,4 @@
-//! Admin messages: requests of operator commands and their replies, beside the clerk's messages.
+//! Admin messages: requests of operator commands and their replies, beside the client's messages.
 //!
 //! The payload is an `AdminRequest` or an `AdminReply` of `synod-lifecycle`, as JSON. Messages have
 //! no ids, so a client waits for each reply before it sends the next request.
@@ -20,7 +20,7 @@ pub enum Message<T> {
     /// The payload of an admin message.
     Admin(Bytes),
     /// Any other message.
-    Clerk(T),
+    KvClient(T),
 }
 
 /// Appends an admin message to `out`.
@@ -54,7 +54,7 @@ fn read<T>(
 ) -> Result<Option<Message<T>>, Garbled> {
     let message = frame::read(buffer, max_bytes)?.map(|frame| match frame.kind {
         kind::ADMIN => Ok(Message::Admin(frame.payload)),
-        _ => parse(frame).map(Message::Clerk),
+        _ => parse(frame).map(Message::KvClient),
     });
     message.transpose()
 }

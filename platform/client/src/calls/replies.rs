@@ -2,7 +2,7 @@
 //!
 //! A refusal by one node is not final. A node that is overloaded or low on disk may have
 //! transferred leadership without reporting it, and may refuse what the new leader would accept.
-//! After a refusal, the clerk asks for the current leader and switches to it.
+//! After a refusal, the client asks for the current leader and switches to it.
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 /// Bounds on what clients may do to a node.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientLimits {
-    /// Maximum clerk connections. A further one evicts the longest-idle connection, or is refused
+    /// Maximum client connections. A further one evicts the longest-idle connection, or is refused
     /// and closed.
     pub max_connections: u32,
     /// Maximum unanswered requests per connection. Beyond this, the server stops reading from it.
@@ -13,7 +13,7 @@ pub struct ClientLimits {
     pub max_unread_bytes: usize,
     /// Bytes of unread replies at which a client is disconnected. Far above `max_unread_bytes`,
     /// because replies to accepted writes still arrive. Also above the store's cache per session,
-    /// so a clerk never reaches it.
+    /// so a client never reaches it.
     pub max_output_bytes: usize,
     /// Maximum bytes of watches per connection, each counted as its keys plus 128. A further watch
     /// ends immediately.

@@ -1,16 +1,14 @@
 //! The part of a service's declaration that configuration files and local clusters need.
 
-use std::sync::{LazyLock, Mutex};
+use std::sync::Mutex;
 
 use synod_io::sync::lock;
 
 use super::{OwnPort, TableType};
-use crate::deprecated::services::RELEASED;
 
 /// The services of this program. The list is global because it depends on the build alone, not on
 /// a node or a cluster.
-static DECLARED: LazyLock<Mutex<Vec<&'static Profile>>> =
-    LazyLock::new(|| Mutex::new(Vec::from_iter(&RELEASED)));
+static DECLARED: Mutex<Vec<&'static Profile>> = Mutex::new(Vec::new());
 
 /// A service's name, settings, ports and requirements. Fields may be added, so end a literal with
 /// `..Profile::new(name)`.
@@ -77,5 +75,98 @@ impl Profile {
     #[must_use]
     pub fn declared() -> Vec<&'static Self> {
         lock(&DECLARED).clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use serde::Deserialize;
+
+    use super::*;
+    use crate::LocalOptions;
+    use crate::config::{Node, Setting};
+    use crate::layout::{node_file, prepare_with};
+
+    #[derive(PartialEq, Debug, Default, Deserialize)]
+    #[serde(deny_unknown_fields, default)]
+    struct CacheSettings {
+        address: Option<String>,
+        plain_address: Option<String>,
+        listen: Option<String>,
+        plain_listen: Option<String>,
+        safe: Option<bool>,
+    }
+
+    static CACHE: Profile = Profile {
+        table: Some(TableType::of::<CacheSettings>()),
+        ports: &[
+            OwnPort { name: "cluster", address_key: "address", listen_key: "listen", offset: 300 },
+            OwnPort {
+                name: "plain",
+                address_key: "plain_address",
+                listen_key: "plain_listen",
+                offset: 400,
+            },
+        ],
+        ..Profile::new("cache")
+    };
+
+    fn read(settings: &str) -> crate::Result<Node> {
+        CACHE.declare();
+        let member = r#"node = [{ id = 1, client = "db:7101", peer = "db:7201" }]"#;
+        let text = format!("id = 1\ndir = 'd'\ncluster = '1'\n{member}\n{settings}");
+        Node::of(Path::new("node.toml"), &text)
+    }
+
+    #[test]
+    fn ports_follow_the_client_port_unless_they_are_set() {
+        for (settings, listen, announced) in [
+            ("", "db:7401", "db:7401"),
+            ("listen.client = '[::]:8101'", "[::]:8401", "db:8401"),
+            ("cache.address = 'other:6379'", "other:6379", "other:6379"),
+            ("cache.listen = '0.0.0.0:0'", "0.0.0.0:0", "db:0"),
+            ("cache = { address = 'nat:1', listen = 'db:2' }", "db:2", "nat:1"),
+        ] {
+            let node = read(&format!("services = ['kv', 'cache']\n{settings}")).unwrap();
+            let cluster = CACHE.addresses(&node).unwrap().remove(0);
+            assert_eq!((&*cluster.listen, &*cluster.announced), (listen, announced), "{settings}");
+        }
+    }
+
+    #[test]
+    fn errors_name_the_invalid_setting() {
+        for (settings, words) in [
+            ("cache.address = 'db:0'", "[cache] address = \"db:0\" is not host:port"),
+            ("cache.plain_listen = '6379'", "[cache] plain_listen"),
+            ("cache.address = 'db:7501'", "db:7501 is used twice"),
+            ("cache.address = 'db:7201'", "db:7201 is used twice"),
+            ("listen.client = 'db:65500'", "too high"),
+        ] {
+            let what = read(&format!("services = ['kv', 'cache']\n{settings}")).unwrap_err().what;
+            assert!(what.contains(words), "{what}");
+        }
+        assert!(read("cache.safe = true").unwrap_err().what.contains("does not name \"cache\""));
+        assert!(read("join = true\ncache.safe = true").is_ok());
+    }
+
+    #[test]
+    fn a_cluster_on_free_ports_gets_free_ports_for_its_cache_once() {
+        CACHE.declare();
+        let dir = tempfile::tempdir().unwrap();
+        let mut options = LocalOptions { nodes: Some(1), port: Some(0), ..LocalOptions::default() };
+        let settings_after = |options: &LocalOptions, settings: &[Setting]| -> CacheSettings {
+            prepare_with(dir.path(), options, settings).unwrap();
+            Node::read(&node_file(dir.path(), 1)).unwrap().settings("cache").unwrap()
+        };
+        assert_eq!(settings_after(&options, &[]), CacheSettings::default());
+
+        options.services.push("cache".into());
+        let first = settings_after(&options, &[]);
+        assert!(first.address.is_some() && first.address != first.plain_address);
+
+        let second = settings_after(&options, &[Setting::new("cache", "safe", true)]);
+        assert_eq!(second, CacheSettings { safe: Some(true), ..first });
     }
 }

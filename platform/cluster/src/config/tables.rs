@@ -67,16 +67,12 @@ impl Node {
 
     /// Changes a setting of a service. The value is checked when the file is read.
     pub fn set(&mut self, setting: &Setting) {
-        if !self.set_released_field(setting) {
-            let Setting { service, key, value } = setting.clone();
-            self.services.tables.entry(service).or_default().insert(key, value);
-        }
+        let Setting { service, key, value } = setting.clone();
+        self.services.tables.entry(service).or_default().insert(key, value);
     }
 
     pub(crate) fn table(&self, service: &str) -> Table {
-        let mut table = self.released_fields(service);
-        table.extend(self.services.tables.get(service).cloned().unwrap_or_default());
-        table
+        self.services.tables.get(service).cloned().unwrap_or_default()
     }
 
     /// Parses a file. An error has a position, but does not quote the text.

@@ -22,7 +22,6 @@ fn node() -> Node {
         engine: EngineName::default(),
         log: LogSettings::default(),
         limits: LimitSettings::default(),
-        cache: Default::default(),
         tls: None,
         nodes: vec![member(1), member(2)],
     }

@@ -1,6 +1,6 @@
 //! Connections move between the ports of a node according to their first bytes.
 
-use synod_net::{Claim, Arrival, Port, SharedPorts};
+use synod_net::{Arrival, Claim, Port, SharedPorts};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -91,7 +91,8 @@ async fn a_claim_takes_its_routes_except_those_that_a_port_keeps() {
         except: &[(Port::Http, "GET /readyz ")],
     };
     let (ports, any) = (SharedPorts::default(), [0, 0, 0, 0].into());
-    let (mut http, mut etcd) = (ports.register(Port::Http, any), ports.register(Port::Claimed(&ETCD), any));
+    let (mut http, mut etcd) =
+        (ports.register(Port::Http, any), ports.register(Port::Claimed(&ETCD), any));
     for (port, start, is_for_etcd) in [
         (Port::Client, "PRI * HTTP/2.0", true),
         (Port::Http, "POST /v3beta/kv/put HTTP/1.1", true),

@@ -3,8 +3,8 @@
 use alloc::collections::BTreeSet;
 use core::time::Duration;
 
+use synod_engine::quorum::Voters;
 use synod_engine::{NodeId, Random};
-use synod_quorum::Voters;
 
 use super::{Cause, Rules};
 

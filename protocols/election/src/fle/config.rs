@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
+use synod_engine::quorum::Quorum;
 use synod_engine::{ConfigError, NodeId, Sound};
-use synod_quorum::Quorum;
 
 /// One day: far beyond any sensible time, and far from where nanoseconds overflow.
 const MAX_MS: u64 = 24 * 60 * 60 * 1000;
@@ -82,7 +82,7 @@ impl<R> Config<R> {
 mod tests {
     use alloc::string::ToString;
 
-    use synod_quorum::Voters;
+    use synod_engine::quorum::Voters;
 
     use super::*;
 

@@ -9,8 +9,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 
+use synod_engine::quorum::Quorum;
 use synod_engine::{Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
-use synod_quorum::Quorum;
 
 use super::node::Fle;
 use super::role::Role;

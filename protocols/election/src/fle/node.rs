@@ -4,10 +4,10 @@ use alloc::sync::Arc;
 use core::convert::Infallible;
 use core::hash::{Hash, Hasher};
 
+use synod_engine::quorum::Quorum;
 use synod_engine::{
     Context, Corrupt, Engine, Input, Instant, LinkState, Narrative, NodeId, Scene, Sound,
 };
-use synod_quorum::Quorum;
 
 use super::role::Role;
 use super::role::looking::Looking;

@@ -3,7 +3,7 @@
 use core::fmt;
 
 use synod_engine::NodeId;
-use synod_quorum::Quorum;
+use synod_engine::quorum::Quorum;
 
 use super::{Round, State, Vote, Zxid};
 

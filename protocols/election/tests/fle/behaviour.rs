@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use synod_election::fle::{State, Timer, Vote, Zxid};
+use synod_engine::quorum::{Quorum, Voters};
 use synod_engine::{Input, Message, NodeId};
-use synod_quorum::{Quorum, Voters};
 
 use crate::fle::harness::{Harness, answer, following, leading, looking, vote};
 

@@ -4,8 +4,8 @@
 use std::hash::{DefaultHasher, Hasher};
 
 use synod_election::fle::{Config, Event, Round, Rules, Safety, State, Timer};
+use synod_engine::quorum::Voters;
 use synod_engine::{Engine, Instant, Invariants, NodeId, Sometimes, Stepped, Violation};
-use synod_quorum::Voters;
 
 use crate::fle::harness::{Harness, answer, following, leading, looking, vote};
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 use synod_election::fle::{
     Config, Event, Fle, Notification, RULES, Request, Round, Rules, State, Timer, View, Vote, Zxid,
 };
+use synod_engine::quorum::{Quorum, Voters};
 use synod_engine::{
     Context, Effect, Engine, Input, Instant, LinkState, NodeId, Random, Sound, To, Token, When,
     Without,
 };
-use synod_quorum::{Quorum, Voters};
 
 pub(crate) struct Harness<R: Rules = Sound> {
     engine: Fle<R>,

@@ -15,11 +15,11 @@ use synod_consensus::{
     Request, Role, Scripted, Status, Task,
 };
 use synod_election::fle::{self, Fle, Notification, Safety, State, Timer, View, Zxid};
+use synod_engine::quorum::Voters;
 use synod_engine::{
     Context, Corrupt, Embeds, Engine, Input, Instant, Invariants, LinkState, Narrate, Narrative,
     NodeId, Scene, Sometimes, Sound, Stepped, Token, Violation,
 };
-use synod_quorum::Voters;
 
 /// A node of a script.
 #[derive(Clone)]

@@ -3,8 +3,8 @@
 use alloc::collections::BTreeSet;
 use core::time::Duration;
 
+use synod_engine::quorum::Voters;
 use synod_engine::{ConfigError, NodeId, Sound};
-use synod_quorum::Voters;
 
 /// The assignment of roles, the timeouts and the limits. The roles must be the same on all nodes.
 #[derive(Clone, Debug)]

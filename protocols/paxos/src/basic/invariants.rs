@@ -8,8 +8,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 
+use synod_engine::quorum::Voters;
 use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
-use synod_quorum::Voters;
 
 use crate::basic::node::Paxos;
 use crate::basic::role::proposer::Phase;

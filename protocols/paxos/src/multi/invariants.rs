@@ -8,9 +8,9 @@ use alloc::vec::Vec;
 
 use synod_codec::hash_chained;
 use synod_consensus::{Batch, Event, Index, Payload};
+use synod_engine::quorum::Quorum;
 use synod_engine::{Effect, NodeId, Sometimes, Stepped, To, Violation};
 use synod_log::ForwardedIndexes;
-use synod_quorum::Quorum;
 
 use crate::Ballot;
 use crate::multi::role::Role;

@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use synod_consensus::{Batch, Index, Snapshot};
+use synod_engine::quorum::Quorum;
 use synod_engine::{Corrupt, Instant, NodeId, Random, Token};
 use synod_log::{Backoff, Replica};
-use synod_quorum::Quorum;
 
 use crate::Ballot;
 use crate::multi::record::{Checkpoint, Record};

@@ -2,7 +2,7 @@
 //! in a new term (§5.2). The target of a transfer asks for votes at once (thesis §3.10).
 
 use synod_engine::NodeId;
-use synod_quorum::{Outcome, Tally};
+use synod_engine::quorum::{Outcome, Tally};
 
 use crate::record::HardState;
 use crate::role::Becomes;

@@ -9,7 +9,6 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use humantime::parse_duration;
 use serde_json::json;
-use synod_auth_core::trust::{Holder, Role};
 use synod_auth_server::describe;
 use synod_auth_server::secrets::digest_of;
 use synod_auth_server::wire::{Access, Directory, Listing, key_id};
@@ -19,6 +18,7 @@ use synod_cli::{note, outln};
 use synod_cluster::directory::Layout;
 use synod_cluster::secured::Mark;
 use synod_io::clock;
+use synod_rights::trust::{Holder, Role};
 use synod_tls::issuing;
 use tokio::time::{Instant, sleep};
 

@@ -4,12 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use synod_auth_core::{AUTH, ROOT};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::LocalOptions;
 use synod_cluster::config::{Cluster, Node};
 use synod_cluster::layout::{CLUSTER_FILE, node_file, prepare, write_node_file};
 use synod_io::file::write_durably;
+use synod_rights::{AUTH, ROOT};
 use synod_tls::address::host;
 use synod_tls::authority::{Authority, CA, REVOKED, Subject};
 

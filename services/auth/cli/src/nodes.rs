@@ -9,7 +9,6 @@ use futures_util::future::join_all;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use synod_auth_core::{Command, Response};
 use synod_auth_server::wire::Access;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
@@ -18,6 +17,7 @@ use synod_cli::{note, outln};
 use synod_cluster::config::Node;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_net::{Error, Failover, Outcome, Retry};
+use synod_rights::{Command, Response};
 use synod_tls::Connector;
 use tokio::time::Instant;
 

@@ -4,10 +4,10 @@
 use std::io::{self, BufRead, IsTerminal, Read};
 
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
-use synod_auth_core::Password;
 use synod_auth_server::secrets::{keep, objection_to};
 use synod_cli::exit::{Failure, Result};
 use synod_cli::note;
+use synod_rights::Password;
 use synod_tls::Credential;
 
 /// Maximum input that is read. It is longer than any acceptable password.

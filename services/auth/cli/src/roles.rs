@@ -2,10 +2,10 @@
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use synod_auth_core::{Command, Kind, Listing, Permission};
 use synod_cli::exit::Result;
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
+use synod_rights::{Command, Kind, Listing, Permission};
 
 use crate::nodes::AccessArgs;
 

@@ -7,11 +7,11 @@ use std::fmt;
 use std::path::PathBuf;
 
 use clap::Args;
-use synod_auth_core::Digest;
 use synod_auth_server::secrets::{digest_of, random};
 use synod_cli::exit::{Failure, Result};
 use synod_cli::input::read_file_or_stdin;
 use synod_io::hex;
+use synod_rights::Digest;
 
 /// The variable that may hold the token.
 pub(crate) const VARIABLE: &str = "SYNOD_JOIN_TOKEN";

@@ -6,12 +6,12 @@ use clap::{Args, Subcommand};
 use humantime::{format_rfc3339_seconds, parse_duration};
 use serde::Deserialize;
 use serde_json::json;
-use synod_auth_core::{AccessKey, Command, Digest, ListedToken, Listing, Permission, Token};
 use synod_auth_server::secrets::{digest_of, random, token};
 use synod_cli::exit::Result;
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
 use synod_io::clock;
+use synod_rights::{AccessKey, Command, Digest, ListedToken, Listing, Permission, Token};
 
 use crate::nodes::{AccessArgs, Nodes};
 use crate::password;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
-use synod_auth_core::trust::{Holder, Invitation, Role, Roster, TrustCommand};
-use synod_auth_core::{Digest, Rights};
 use synod_http::Caller;
 use synod_io::clock;
+use synod_rights::trust::{Holder, Invitation, Role, Roster, TrustCommand};
+use synod_rights::{Digest, Rights};
 use synod_tls::issuing;
 
 use crate::keeper::{Keeper, OPENING_S};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_auth_core::{Batch, Change, Command, Digest, Password, Response};
 use synod_consensus::Refusal;
 use synod_http::{Accounts, Pending};
 use synod_io::task::spawn_blocking;
+use synod_rights::{Batch, Change, Command, Digest, Password, Response};
 use synod_runtime::Outcome;
 use tokio::sync::{Semaphore, watch};
 

@@ -17,10 +17,10 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use synod_auth_core::trust::{Authority, Holder, Roster};
 use synod_cluster::config::{Cluster, Node, TlsSettings};
 use synod_cluster::layout::CLUSTER_FILE;
 use synod_io::file::{PRIVATE_MODE, Replacement};
+use synod_rights::trust::{Authority, Holder, Roster};
 use synod_tls::issuing::{self, Key, Order, Signer};
 
 use crate::wire::{Directory, key_id};

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ring::hmac::{self, HMAC_SHA256, Key, Tag};
-use synod_auth_core::{Digest, Password, Proof, Rights};
 use synod_http::{Accounts, Gate, Verified};
 use synod_io::sync::lock;
+use synod_rights::{Digest, Password, Proof, Rights};
 use synod_tls::Credential;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
@@ -150,8 +150,8 @@ impl Gate for Guard {
 mod tests {
     use std::task::{Context, Poll, Waker};
 
-    use synod_auth_core::{Command, ROOT};
     use synod_consensus::{Index, StateMachine};
+    use synod_rights::{Command, ROOT};
 
     use super::*;
     use crate::secrets::keep;

@@ -3,8 +3,8 @@
 //! The node that is asked checks them, not the state machine: logs of earlier releases may hold such grants, and every
 //! node must apply those alike.
 
-use synod_auth_core::{AUTH, BACKUP, CLUSTER, Kind, Permission};
 use synod_error::{ErrorMessage, bail};
+use synod_rights::{AUTH, BACKUP, CLUSTER, Kind, Permission};
 
 /// Built-in services whose requests name no key or path, and so always need a right to the whole service.
 const WITHOUT_NAMES: [&str; 3] = [BACKUP, CLUSTER, AUTH];

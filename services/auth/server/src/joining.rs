@@ -14,12 +14,12 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
-use synod_auth_core::trust::{Admission, Holder, Invitation, Role, Roster, TrustCommand};
-use synod_auth_core::{Digest, NODE, Rights};
 use synod_cluster::config::is_host_and_port;
 use synod_engine::NodeId;
 use synod_http::Caller;
 use synod_io::clock;
+use synod_rights::trust::{Admission, Holder, Invitation, Role, Roster, TrustCommand};
+use synod_rights::{Digest, NODE, Rights};
 use synod_tls::{address, issuing};
 
 use crate::folder::Folder;

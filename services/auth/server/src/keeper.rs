@@ -18,8 +18,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use synod_auth_core::Rights;
-use synod_auth_core::trust::TrustCommand;
 use synod_cluster::config::Node;
 use synod_engine::NodeId;
 use synod_error::ErrorMessage;
@@ -29,6 +27,8 @@ use synod_io::clock;
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, FeatureLevel, Health, Problem};
+use synod_rights::Rights;
+use synod_rights::trust::TrustCommand;
 use synod_runtime::Outcome;
 use synod_tls::Tls;
 use tokio::sync::watch;
@@ -54,7 +54,7 @@ pub(crate) struct Keeper {
     http: OnceLock<HttpServer>,
     /// Locked while the node's files are written.
     files: Mutex<Files>,
-    roster: Mutex<Option<Arc<synod_auth_core::trust::Roster>>>,
+    roster: Mutex<Option<Arc<synod_rights::trust::Roster>>>,
     /// The failures of the last round, by kind.
     problems: Mutex<BTreeMap<&'static str, Problem>>,
 }

@@ -2,8 +2,8 @@
 //! requests.
 
 use bytes::Bytes;
-use synod_auth_core::{Listing, Response, Rights};
 use synod_consensus::{Index, RestoreError, StateMachine};
+use synod_rights::{Listing, Response, Rights};
 use tokio::sync::watch;
 
 /// [`Rights`] that are published after each change.

@@ -12,9 +12,9 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use serde_json::json;
-use synod_auth_core::{AUTH, Command, Kind, Names, Password, Rights};
 use synod_error::ErrorMessage;
 use synod_http::{Caller, Calls, Hosted, JsonService, Needs, refuse};
+use synod_rights::{AUTH, Command, Kind, Names, Password, Rights};
 use synod_runtime::{Handle, Oneshot, Outcome};
 use synod_tls::Credential;
 use tokio::sync::watch;
@@ -213,7 +213,7 @@ async fn change(
     let change = tokio::spawn(async move {
         let (head, body) = next.run(request).await.into_parts();
         let body = to_bytes(body, MAX_BYTES).await.unwrap_or_default();
-        let outcome = match serde_json::from_slice::<synod_auth_core::Response>(&body) {
+        let outcome = match serde_json::from_slice::<synod_rights::Response>(&body) {
             Ok(Ok(())) => "changed",
             Err(_) if head.status == StatusCode::INSUFFICIENT_STORAGE => "not changed",
             Err(_) if head.status != StatusCode::SERVICE_UNAVAILABLE => "may have changed",

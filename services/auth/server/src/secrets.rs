@@ -2,7 +2,7 @@
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use ring::digest::{SHA256, digest};
-use synod_auth_core::{Digest, Password};
+use synod_rights::{Digest, Password};
 use synod_tls::authority::hexadecimal;
 
 const MIN_PASSWORD_CHARS: usize = 8;

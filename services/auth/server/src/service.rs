@@ -1,10 +1,10 @@
 //! Users and roles in a node. Every node that has TLS hosts them.
 
-use synod_auth_core::{AUTH, Listing, Rights};
 use synod_cluster::config::TableType;
 use synod_cluster::secured;
 use synod_consensus::StateMachine;
 use synod_error::ErrorMessage;
+use synod_rights::{AUTH, Listing, Rights};
 use synod_runtime::{AnySeed, Frozen, Oneshot};
 use synod_service::backup::{Facts, StateBackup};
 use synod_service::{Attachment, Base, Front, Profile, Service};

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use serde::Deserialize;
-use synod_auth_core::AUTH;
 use synod_cluster::config::Node;
 use synod_cluster::directory::Layout;
 use synod_error::{ErrorMessage, bail};
+use synod_rights::AUTH;
 use synod_tls::address::host;
 use synod_tls::{Connector, Policy, issuing};
 

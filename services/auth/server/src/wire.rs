@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 
 use ring::hmac;
 use serde::{Deserialize, Serialize};
-use synod_auth_core::Digest;
-use synod_auth_core::trust::{Holder, Invitation, Role, Roster};
 use synod_cluster::config::Member;
 use synod_engines::EngineName;
 use synod_io::hex;
+use synod_rights::Digest;
+use synod_rights::trust::{Holder, Invitation, Role, Roster};
 
 use crate::secrets::digest_of;
 

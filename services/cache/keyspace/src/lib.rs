@@ -41,6 +41,7 @@ mod entry;
 mod events;
 mod eviction;
 mod expiry;
+pub mod formats;
 mod garbage;
 mod glob;
 mod journal;

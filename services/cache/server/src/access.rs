@@ -1,9 +1,9 @@
 //! The permissions that commands need, and their check against a connection's user.
 
-use synod_auth_core::{CLUSTER, Kind, Names, Need, Permission};
 use synod_cache_keyspace::command::{Command, Id};
 use synod_error::{ErrorMessage, bail, message};
 use synod_http::Caller;
+use synod_rights::{CLUSTER, Kind, Names, Need, Permission};
 
 /// The clients to whom the port for Sentinel shows the nodes' addresses and its events.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

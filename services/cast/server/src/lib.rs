@@ -24,6 +24,8 @@
 //! ```
 
 pub mod chat;
+#[cfg(feature = "cli")]
+pub mod cli;
 pub mod files;
 mod gate;
 pub mod group;

@@ -45,6 +45,8 @@ mod address;
 mod backoff;
 mod campaign;
 mod check;
+#[cfg(feature = "cli")]
+pub mod cli;
 mod command;
 mod config;
 pub mod control;

@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_engine::{Instant, NodeId};
-use synod_fs_chunks::{BLOCK_BYTES, Fault, RequestId};
 use synod_fs_core::client::Sessions;
+use synod_fs_namespace::chunks::{BLOCK_BYTES, Fault, RequestId};
 use synod_fs_namespace::{Answer, Command, Done, InodeId, PAGE, Query, Response};
 use synod_io::random;
 use synod_io::sync::lock;

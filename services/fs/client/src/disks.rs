@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synod_engine::NodeId;
-use synod_fs_chunks::{Chunk, Fault};
+use synod_fs_namespace::chunks::{Chunk, Fault};
 pub use synod_fs_namespace::disks::{
     Check, DamagedFile, DiskState, Kept, Profile, ServerSpace, Space, Totals, is_disk,
 };

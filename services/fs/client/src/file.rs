@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
-use synod_fs_chunks::{BLOCK_BYTES, Chunk, MAX_PIECE_BYTES, Position, record};
 use synod_fs_core::client::write::LeaseCache;
+use synod_fs_namespace::chunks::{BLOCK_BYTES, Chunk, MAX_PIECE_BYTES, Position, record};
 use synod_fs_namespace::{Answer, InodeId, Path, Query, Target};
 
 use crate::pins::Pin;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use synod_engine::NodeId;
-use synod_fs_chunks::{Fault, Handle, Stamp};
+use synod_fs_namespace::chunks::{Fault, Handle, Stamp};
 use synod_io::sync::lock;
 
 /// The ids of a cluster and of one of its nodes.

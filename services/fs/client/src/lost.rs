@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Mutex;
 
 use synod_engine::NodeId;
-use synod_fs_chunks::{Chunk, Fault};
 use synod_fs_core::Sizes;
+use synod_fs_namespace::chunks::{Chunk, Fault};
 use synod_io::sync::lock;
 
 use crate::{Client, Error, File, Links, Path, Refusal};

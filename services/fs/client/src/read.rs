@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use synod_fs_chunks::{Chunk, record};
 use synod_fs_core::client::read::{Input, PieceRead, Step};
+use synod_fs_namespace::chunks::{Chunk, record};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 

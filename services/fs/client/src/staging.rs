@@ -11,8 +11,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_engine::{Instant, NodeId};
-use synod_fs_chunks::{BLOCK_BYTES, Commit, Fault, MAX_PIECE_BYTES, Payload, WriteError};
 use synod_fs_core::client::staging::{Spares, round};
+use synod_fs_namespace::chunks::{
+    BLOCK_BYTES, Commit, Fault, MAX_PIECE_BYTES, Payload, WriteError,
+};
 use synod_fs_namespace::inode::{InodeError, InodeQuery, Op, Outcome, ReservationId};
 use synod_fs_namespace::objects::ObjectOp;
 use synod_fs_namespace::staging::{Spare, StageRequest, Staged};

@@ -14,14 +14,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::{check_density, decode, encode, hash};
 use synod_engine::{FoundingId, NodeId};
-use synod_fs_chunks::{Fault, Handle, Lease, Mutation, Stamp, Write};
+use synod_fs_namespace::chunks::{Fault, Handle, Lease, Mutation, Stamp, Write};
 use synod_fs_namespace::{Command, Path, Query};
 use synod_net::http::{self, StatusCode, Timeouts};
 use synod_net::{Framed, Outcome};
 use synod_tls::{Connector, Relation, Source, Stream};
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
-
 
 /// The HTTP path at which a node accepts connections.
 pub const ROUTE: &str = "/fs/connect";

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use synod_engine::{Instant, NodeId};
-use synod_fs_chunks::{Lease, MAX_PIECE_BYTES, Position, RequestId, Write, WriteError};
 use synod_fs_core::Sizes;
 use synod_fs_core::client::write::{Input, Piece, PieceWrite, Step};
+use synod_fs_namespace::chunks::{Lease, MAX_PIECE_BYTES, Position, RequestId, Write, WriteError};
 use synod_fs_namespace::inode::InodeError;
 use synod_fs_namespace::{Command, Target};
 use synod_io::random;

@@ -48,8 +48,8 @@ pub struct Sizes {
 impl Sizes {
     /// The sizes of real clients and servers.
     pub const REAL: Self = Self {
-        block_bytes: synod_fs_chunks::BLOCK_BYTES,
-        inline_bytes: synod_fs_chunks::MAX_INLINE_BYTES,
+        block_bytes: synod_fs_namespace::chunks::BLOCK_BYTES,
+        inline_bytes: synod_fs_namespace::chunks::MAX_INLINE_BYTES,
         transfer_bytes: 1 << 20,
     };
 }

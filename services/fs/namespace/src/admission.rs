@@ -1,7 +1,7 @@
 //! The facts by which a server accepts or refuses a command before the log. No result of applying a
 //! command depends on them, so old logs replay to the same state.
 
-use synod_fs_chunks::Rules;
+use crate::chunks::Rules;
 
 use crate::inode::Op;
 use crate::objects::{Body, ObjectOp};

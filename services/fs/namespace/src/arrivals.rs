@@ -4,7 +4,7 @@
 //! inode *arrives* whenever it gets a name or new contents. A directory's arrival counts for all
 //! that is below it, so moving a tree takes one row.
 
-use synod_fs_chunks::Rules;
+use crate::chunks::Rules;
 
 use crate::objects::ETAG;
 use crate::{InodeId, Namespace};

@@ -6,12 +6,12 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::iter::{from_fn, once};
 
+use crate::chunks::{Handle, Rules};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode};
 use synod_consensus::RestoreError;
 use synod_engine::NodeId;
-use synod_fs_chunks::{Handle, Rules};
 
 use crate::composites::Extent;
 use crate::disks::DiskRow;

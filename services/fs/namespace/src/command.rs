@@ -5,11 +5,11 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Stamp, Version};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
-use synod_fs_chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Stamp, Version};
 
 use crate::disks::{DiskCommand, DiskDuty};
 use crate::inode::{InodeError, Op, Outcome, ReservationId};

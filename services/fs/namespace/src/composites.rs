@@ -9,9 +9,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use crate::chunks::{Chunk, Handle, Rules, Stamp};
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
-use synod_fs_chunks::{Chunk, Handle, Rules, Stamp};
 
 use crate::inode::MAX_CONTENTS_BYTES;
 use crate::{InodeId, Namespace};

@@ -10,10 +10,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
+use crate::chunks::{Lease, Rules};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Lease, Rules};
 
 use crate::quotas::Room;
 use crate::{Done, Drain, Error, Heartbeat, Load, Namespace, Path, Response, Server};

@@ -8,8 +8,8 @@
 
 use alloc::vec::Vec;
 
+use crate::chunks::{Chunk, Handle, Rules, Stamp, Version};
 use serde::{Deserialize, Serialize};
-use synod_fs_chunks::{Chunk, Handle, Rules, Stamp, Version};
 
 use crate::Namespace;
 

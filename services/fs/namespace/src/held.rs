@@ -4,10 +4,10 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
+use crate::chunks::{Handle, Rules};
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Handle, Rules};
 
 use crate::Namespace;
 use crate::leases::Stored;

@@ -11,9 +11,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::chunks::Chunk;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_fs_chunks::Chunk;
 
 use crate::objects::{ObjectAnswer, ObjectOp, ObjectQuery};
 use crate::packs::PackOp;

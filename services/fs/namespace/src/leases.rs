@@ -11,9 +11,9 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
+use crate::chunks::{Chunk, Commit, Handle, Lease, Rules, Stamp, Version};
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Chunk, Commit, Handle, Lease, Rules, Stamp, Version};
 
 use crate::inode::Kind;
 use crate::{Done, Error, InodeId, Layout, LeaseRequest, Namespace, Response, Target, placement};

@@ -37,6 +37,7 @@ extern crate alloc;
 mod admission;
 mod arrivals;
 mod checkpoint;
+pub mod chunks;
 mod command;
 mod composites;
 pub mod disks;

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use synod_fs_chunks::Rules;
+use crate::chunks::Rules;
 
 use crate::inode::{InodeError, Lock, LockFamily, LockMode, SessionId};
 use crate::{Error, InodeId, Namespace};

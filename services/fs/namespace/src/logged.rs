@@ -8,11 +8,11 @@
 
 use alloc::vec::Vec;
 
+use crate::chunks::{Handle, Rules, Stamp, Version};
 use bytes::Bytes;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Handle, Rules, Stamp, Version};
 
 use crate::inode::{InodeError, MAX_CONTENTS_BYTES};
 use crate::leases::Stored;

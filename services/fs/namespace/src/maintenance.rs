@@ -7,10 +7,10 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::chunks::{Lease, Rules};
 use bytes::Bytes;
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
-use synod_fs_chunks::{Lease, Rules};
 use synod_replica::{Duties, Orders};
 
 use crate::disks::{DiskAnswer, DiskQuery};

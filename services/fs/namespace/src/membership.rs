@@ -3,9 +3,9 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use crate::chunks::{Chunk, Handle, Rules, Stamp};
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Chunk, Handle, Rules, Stamp};
 
 use crate::{Done, Error, Namespace, Response};
 

@@ -4,7 +4,7 @@
 //! attributes and locks are counted in `heap_bytes` as they change. No result of a command depends
 //! on these figures.
 
-use synod_fs_chunks::Rules;
+use crate::chunks::Rules;
 
 use crate::inode::{LockMode, Op, Renewal};
 use crate::objects::{Attributes, ObjectOp};

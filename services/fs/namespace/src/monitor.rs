@@ -4,8 +4,8 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::chunks::Rules;
 use synod_engine::NodeId;
-use synod_fs_chunks::Rules;
 
 use crate::disks::{DiskAnswer, DiskDuty, DiskState, Receipt, Report, ServerSpace, Space};
 use crate::{Duty, Error, Heartbeat, Namespace, PAGE, Reports, Roster, Server};

@@ -5,9 +5,9 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::chunks::Rules;
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
-use synod_fs_chunks::Rules;
 
 use crate::inode::{
     InodeError, MAX_OPEN_FILES, MAX_RESERVED_DIRECTORIES, RESERVATION_MS, Renewal, ReservationId,

@@ -8,7 +8,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::iter::successors;
 
-use synod_fs_chunks::Rules;
+use crate::chunks::Rules;
 
 use crate::inode::{InodeError, Kind, Make, Name, Subject};
 use crate::quotas::Amount;

@@ -31,10 +31,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::chunks::Rules;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::hash_chained;
-use synod_fs_chunks::Rules;
 
 use crate::inode::{InodeError, Opened};
 use crate::{InodeId, Layout, Namespace, Path};

@@ -6,7 +6,7 @@ use alloc::boxed::Box;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use synod_fs_chunks::Rules;
+use crate::chunks::Rules;
 
 use crate::inode::{
     InodeAnswer, InodeError, InodeQuery, Kind, Lock, LockMode, Name, Op, Opened, Outcome,

@@ -9,9 +9,9 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use crate::chunks::{Chunk, Handle, Rules, Stamp};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_fs_chunks::{Chunk, Handle, Rules, Stamp};
 
 use crate::composites::{Extent, packed};
 use crate::inode::InodeError;

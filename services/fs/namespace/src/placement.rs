@@ -7,9 +7,9 @@
 
 use alloc::vec::Vec;
 
+use crate::chunks::Rules;
 use synod_codec::hash_chained;
 use synod_engine::NodeId;
-use synod_fs_chunks::Rules;
 
 use crate::leases::Stored;
 use crate::{Error, Namespace, Server};

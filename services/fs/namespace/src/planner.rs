@@ -10,8 +10,8 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
+use crate::chunks::{Handle, Rules};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Handle, Rules};
 
 use crate::leases::Stored;
 use crate::placement::{Candidate, Draw, candidates, fill};

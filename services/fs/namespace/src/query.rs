@@ -7,9 +7,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use crate::chunks::{Chunk, Handle, Lease, Version};
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Chunk, Handle, Lease, Version};
 
 use crate::disks::{DiskAnswer, DiskQuery};
 use crate::inode::{InodeAnswer, InodeError, InodeQuery};

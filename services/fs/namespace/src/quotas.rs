@@ -6,9 +6,9 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::chunks::Rules;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_fs_chunks::Rules;
 
 use crate::inode::InodeError;
 use crate::tree::EntryName;

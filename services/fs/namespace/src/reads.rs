@@ -6,8 +6,8 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use core::ops::Bound::{Excluded, Included, Unbounded};
 
+use crate::chunks::{Chunk, Handle, Rules, Version};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Chunk, Handle, Rules, Version};
 
 use crate::disks::{DiskAnswer, DiskQuery};
 use crate::tree::Inode;

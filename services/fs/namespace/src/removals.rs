@@ -6,9 +6,9 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::chunks::Rules;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
-use synod_fs_chunks::Rules;
 
 use crate::objects::keys::plain_name;
 use crate::tree::EntryName;

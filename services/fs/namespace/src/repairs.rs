@@ -8,9 +8,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem::take;
 
+use crate::chunks::{Handle, Rules};
 use synod_codec::hash_chained;
 use synod_engine::NodeId;
-use synod_fs_chunks::{Handle, Rules};
 
 use crate::planner::{Planner, Urgency};
 use crate::{Namespace, Reports};

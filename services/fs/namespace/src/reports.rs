@@ -4,9 +4,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::ops::Range;
 
+use crate::chunks::{Handle, Rules};
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Handle, Rules};
 
 use crate::leases::Stored;
 use crate::packs::{Losses, is_lost};

@@ -2,8 +2,8 @@
 
 use core::cmp::Ordering;
 
+use crate::chunks::RequestId;
 use imbl::OrdMap;
-use synod_fs_chunks::RequestId;
 
 use crate::{Error, Response};
 

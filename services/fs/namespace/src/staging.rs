@@ -10,9 +10,9 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use crate::chunks::{Commit, Handle, Lease, Rules};
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Commit, Handle, Lease, Rules};
 
 use crate::inode::{InodeError, Make, Op, Outcome, ReservationId, Subject, Update};
 use crate::leases::LEASE_MS;

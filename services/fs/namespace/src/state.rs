@@ -7,12 +7,12 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::chunks::{Handle, RequestId, Rules, Version};
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use synod_engine::{NodeId, Sound};
-use synod_fs_chunks::{Handle, RequestId, Rules, Version};
 
 use crate::composites::Composites;
 use crate::disks::Disks;

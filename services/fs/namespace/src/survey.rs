@@ -8,9 +8,9 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 
+use crate::chunks::{Chunk, Handle, Rules};
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Chunk, Handle, Rules};
 
 use crate::disks::{Check, DamagedFile, DiskState};
 use crate::leases::{Grant, Slot};

@@ -7,9 +7,9 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::iter::{from_fn, once};
 
+use crate::chunks::Rules;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_fs_chunks::Rules;
 
 use crate::removals::{Removal, TEMPORARY_MS};
 use crate::tree::EntryName;

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use core::iter::from_fn;
 use core::ops::Bound::{Excluded, Unbounded};
 
+use crate::chunks::Rules;
 use serde::{Deserialize, Serialize};
-use synod_fs_chunks::Rules;
 
 use crate::command::DEFAULT_GROUP;
 use crate::objects::keys::label;

@@ -7,7 +7,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use synod_fs_chunks::Rules;
+use crate::chunks::Rules;
 
 use crate::inode::{Kind, MAX_BLOCKED, NEWEST_DELETION};
 use crate::objects::keys::displaced_name;

@@ -5,9 +5,9 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 
+use crate::chunks::Rules;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_fs_chunks::Rules;
 
 use crate::inode::{InodeError, Kind, MAX_ATTRIBUTES_BYTES, Stat, Time, Update};
 use crate::objects::{CHECKSUMS, ETAG};

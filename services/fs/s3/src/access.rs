@@ -11,12 +11,12 @@ use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{S3Auth, SecretKey};
 use s3s::path::S3Path;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
-use synod_auth_core::{Kind, Names, Proof};
 use synod_fs_client::objects::Key;
 use synod_fs_client::objects::public::{Action, Grants};
 use synod_fs_client::{Path, sharing};
 use synod_http::callers::Login;
 use synod_http::{Caller, Origin, Security, Unidentified};
+use synod_rights::{Kind, Names, Proof};
 
 use crate::api::{Gateway, OPERATIONS};
 use crate::meter::Meter;

@@ -2,9 +2,9 @@
 
 use s3s::dto::{self, AccessControlPolicy, Grant, Grantee, Permission, Type};
 use s3s::{S3Result, s3_error};
-use synod_auth_core::Kind;
 use synod_fs_client::objects::public::{Acl, Action, Grants, Ground};
 use synod_fs_client::objects::{ACL, Attributes, Key, ObjectAnswer, ObjectOp, ObjectQuery};
+use synod_rights::Kind;
 
 use crate::api::{Call, Gateway, owner};
 use crate::error::{no_key, translate, unexpected};

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use s3s::dto::{self, Bucket};
 use s3s::{S3ErrorCode, S3Result, s3_error, xml};
-use synod_auth_core::Kind;
 use synod_fs_client::inode::Op;
 use synod_fs_client::objects::public::{Acl, Action};
 use synod_fs_client::objects::{
     Attributes, ObjectAnswer, ObjectOp, ObjectQuery, check_bucket_name,
 };
 use synod_fs_client::{Error, Path, Refusal, Status};
+use synod_rights::Kind;
 use tokio::time::{sleep, timeout};
 
 use crate::access::Requester;

@@ -4,8 +4,8 @@ mod document;
 
 use hyper::StatusCode;
 use s3s::{S3Result, dto, s3_error};
-use synod_auth_core::Kind;
 use synod_fs_client::objects::public::{Action, BucketPolicy, Grants, POLICY, Patterns};
+use synod_rights::Kind;
 
 use crate::api::{Call, Gateway};
 use crate::error::{custom, translate};

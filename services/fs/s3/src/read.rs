@@ -15,11 +15,11 @@ use hyper::HeaderMap;
 use hyper::header::{CACHE_CONTROL, CONTENT_RANGE, ETAG, EXPIRES, IF_RANGE, LAST_MODIFIED};
 use s3s::dto::{self, ETag, ETagCondition, StreamingBlob, Timestamp, TimestampFormat};
 use s3s::{S3ErrorCode, S3Result, s3_error};
-use synod_auth_core::Kind;
 use synod_fs_client::objects::public::{Acl, Action, Grants};
 use synod_fs_client::objects::{Key, Object, ObjectAnswer, ObjectQuery, Summary};
 use synod_fs_client::{Chunk, File, Path, Reader};
 use synod_http::{BufferCharge, Buffers};
+use synod_rights::Kind;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::access::Requester;

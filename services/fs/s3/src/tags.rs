@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use s3s::dto::{self, Tag, Tagging};
 use s3s::{S3Result, s3_error};
-use synod_auth_core::Kind;
 use synod_fs_client::objects::{Attributes, ObjectOp, TAGS};
+use synod_rights::Kind;
 
 use crate::api::{Call, Gateway};
 use crate::buckets::from_xml;

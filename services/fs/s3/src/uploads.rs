@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use s3s::dto::{self, ChecksumAlgorithm, CompletedPart, ETag, Initiator};
 use s3s::{S3ErrorCode, S3Result, s3_error};
-use synod_auth_core::Kind;
 use synod_fs_client::inode::InodeError;
 use synod_fs_client::objects::{
     ACL, Attributes, Body, ETAG, Key, ObjectAnswer, ObjectOp, ObjectQuery, Part, Upload,
 };
+use synod_rights::Kind;
 
 use crate::api::{Call, Gateway, owner, timestamp};
 use crate::checksums::{Sum, Sums, claimed, joined_etag, with_sum};

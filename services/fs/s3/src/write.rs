@@ -12,12 +12,12 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::header::{IF_MATCH, IF_NONE_MATCH};
 use s3s::dto::{self, CopySource, ETag, ETagCondition, Timestamp};
 use s3s::{S3Result, s3_error};
-use synod_auth_core::Kind;
 use synod_fs_client::inode::{Op, Stat};
 use synod_fs_client::objects::public::Acl;
 use synod_fs_client::objects::{
     Attributes, Body, Condition, ETAG, Key, MAX_KEY_BYTES, MAX_PAGE, Object, ObjectOp, Put, TAGS,
 };
+use synod_rights::Kind;
 
 use crate::access::Requester;
 use crate::api::{Call, Gateway, seconds, timestamp};

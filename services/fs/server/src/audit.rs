@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_fs_chunks::{Chunk, Fault, Handle};
 use synod_fs_client::wire::{Request, TIMEOUT};
 use synod_fs_core::Sizes;
 use synod_fs_core::server::audit::{Audit, Input, Locations, Step};
+use synod_fs_namespace::chunks::{Chunk, Fault, Handle};
 use synod_fs_namespace::{Answer, Query, Response};
 use tokio::time::{sleep, timeout};
 

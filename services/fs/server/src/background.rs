@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use synod_fs_chunks::Handle;
 use synod_fs_client::wire::fault;
 use synod_fs_core::Sizes;
 use synod_fs_core::server::scrub::{Input, Pace, Scrub, Step};
+use synod_fs_namespace::chunks::Handle;
 use synod_fs_namespace::{Answer, Holdings, Query};
 use synod_io::random;
 use tokio::time::sleep;

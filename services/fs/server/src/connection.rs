@@ -15,10 +15,10 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use hyper::upgrade::Upgraded;
-use synod_fs_chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
 use synod_fs_client::wire::{
     Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, Verdict, within,
 };
+use synod_fs_namespace::chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
 use synod_fs_namespace::disks::DiskQuery;
 use synod_fs_namespace::inode::{InodeAnswer, InodeQuery};
 use synod_fs_namespace::objects::ObjectQuery;

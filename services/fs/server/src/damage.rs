@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use synod_fs_chunks::Handle;
 use synod_fs_client::wire::fault;
+use synod_fs_namespace::chunks::Handle;
 use synod_io::fault::FaultKind;
 use synod_io::file::write_durably;
 use synod_io::sync::lock;

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use rustix::fs::{fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, pwritev};
 use synod_engine::Sound;
-use synod_fs_chunks::{Chunk, Fault, Handle, MAX_PIECE_BYTES, Medium, Replica, Stamp};
 use synod_fs_client::wire::fault;
 use synod_fs_core::server::Inventory;
 use synod_fs_core::server::replicas::{Directory, Mode};
+use synod_fs_namespace::chunks::{Chunk, Fault, Handle, MAX_PIECE_BYTES, Medium, Replica, Stamp};
 use synod_io::fault::FaultKind;
 use synod_io::page_cache;
 use synod_io::sync::lock;
@@ -279,7 +279,7 @@ impl<F: Borrow<File>> Medium for ChunkFile<F> {
 #[cfg(test)]
 mod tests {
     use synod_engine::Random;
-    use synod_fs_chunks::{BLOCK_BYTES, Mutation, Stamp, Version};
+    use synod_fs_namespace::chunks::{BLOCK_BYTES, Mutation, Stamp, Version};
 
     use super::*;
     use crate::buffer::BufferPool;

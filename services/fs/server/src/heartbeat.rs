@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use synod_fs_chunks::{Fault, Lease};
 use synod_fs_client::wire::{DiskSpace, Request, TIMEOUT};
 use synod_fs_core::server::primaries;
+use synod_fs_namespace::chunks::{Fault, Lease};
 use synod_fs_namespace::disks::{DiskAnswer, DiskQuery, Profile, Receipt, Report};
 use synod_fs_namespace::{Answer, Error, Heartbeat, Query, Server};
 use synod_io::random;

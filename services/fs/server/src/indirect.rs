@@ -4,8 +4,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use synod_fs_chunks::{Chunk, Fault, Handle, Stamp};
 use synod_fs_namespace::Namespace;
+use synod_fs_namespace::chunks::{Chunk, Fault, Handle, Stamp};
 
 use crate::master::Master;
 use crate::server::Node;

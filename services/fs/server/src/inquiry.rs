@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_engine::NodeId;
 use synod_fs_client::wire::{Action, Declined, Inquiry, Presented, Verdict};
 use synod_http::{Caller, Origin, Unidentified};
 use synod_io::socket::own_uid;
 use synod_io::sync::lock;
+use synod_rights::{CLUSTER, Kind, Names};
 use synod_tls::{Source, Tls};
 
 use crate::master::Master;

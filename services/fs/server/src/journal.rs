@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use synod_engine::Sound;
-use synod_fs_chunks::{Fault, Handle, Medium, Stamp};
 use synod_fs_client::wire::fault;
 use synod_fs_core::server::journal::{self, Journal, Record, Shape};
 use synod_fs_core::server::replicas::{Directory, Mode};
+use synod_fs_namespace::chunks::{Fault, Handle, Medium, Stamp};
 use synod_io::random;
 use synod_io::sync::lock;
 use tokio::sync::Notify;

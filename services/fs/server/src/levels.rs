@@ -3,8 +3,8 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
-use synod_fs_chunks::RequestId;
 use synod_fs_client::wire::Declined;
+use synod_fs_namespace::chunks::RequestId;
 use synod_fs_namespace::disks::DiskCommand;
 use synod_fs_namespace::inode::Op;
 use synod_fs_namespace::{Command, Entry, Namespace};

@@ -60,6 +60,7 @@ mod stalls;
 mod storage;
 mod store;
 mod unaccounted;
+mod webhdfs;
 mod yielding;
 
 pub use config::Config;

@@ -8,12 +8,12 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_fs_client::wire::{Request, Verdict};
 use synod_fs_namespace::disks::DiskQuery;
 use synod_fs_namespace::inode::{InodeQuery, Name, Op, ReservationId, Right};
 use synod_fs_namespace::{Change, Command, InodeId, Namespace, Path, Query};
 use synod_http::{Caller, Denial};
+use synod_rights::{CLUSTER, Kind, Names};
 
 use crate::master::Master;
 

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::{Duration, Instant};
 
 use synod_consensus::Refusal;
-use synod_fs_chunks::Handle;
 use synod_fs_client::wire::Declined;
+use synod_fs_namespace::chunks::Handle;
 use synod_fs_namespace::disks::{DiskQuery, is_disk};
 use synod_fs_namespace::inode::Op;
 use synod_fs_namespace::{Command, Error, InodeId, Namespace, Query, Response};

@@ -1,11 +1,11 @@
 //! Writes to the audit log the commands of the native port that can make objects public.
 
-use synod_auth_core::NODE;
 use synod_fs_namespace::Command;
 use synod_fs_namespace::inode::{Op, Subject};
 use synod_fs_namespace::objects::public::{POLICY, is_granting};
 use synod_fs_namespace::objects::{ACL, Attributes, Key, ObjectOp};
 use synod_http::Caller;
+use synod_rights::NODE;
 
 /// Call this after the command is authorized, and before it is proposed.
 pub(crate) fn audit(caller: &Caller, command: &Command) {

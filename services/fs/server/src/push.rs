@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use synod_codec::Hash;
 use synod_engine::NodeId;
-use synod_fs_chunks::{Fault, WriteError};
 use synod_fs_client::wire::{Connection, Push, Request, TIMEOUT, fault, within};
 use synod_fs_core::Sizes;
 use synod_fs_core::server::Buffers;
+use synod_fs_namespace::chunks::{Fault, WriteError};
 use synod_io::sync::lock;
 
 use crate::buffer::Buffer;

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use synod_consensus::{Refusal, StateMachine};
-use synod_fs_chunks::RequestId;
 use synod_fs_client::wire::Declined;
+use synod_fs_namespace::chunks::RequestId;
 use synod_fs_namespace::inode::{InodeError, Op};
 use synod_fs_namespace::objects::ObjectOp;
 use synod_fs_namespace::{Change, Command, Done, Entry, Error, Namespace, Response};

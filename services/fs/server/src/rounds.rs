@@ -9,12 +9,12 @@
 use std::sync::Arc;
 
 use synod_engine::NodeId;
-use synod_fs_chunks::{Fault, Lease, Mutation, Write, WriteError};
 use synod_fs_client::wire::{Request, TIMEOUT};
 use synod_fs_core::Sizes;
 use synod_fs_core::server::prepare::{self, Preparation};
 use synod_fs_core::server::primaries::{Input, Output, Step};
 use synod_fs_namespace::Command;
+use synod_fs_namespace::chunks::{Fault, Lease, Mutation, Write, WriteError};
 use synod_io::sync::lock;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;

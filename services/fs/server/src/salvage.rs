@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
-use synod_fs_chunks::{Chunk, Handle};
 use synod_fs_client::wire::Declined;
+use synod_fs_namespace::chunks::{Chunk, Handle};
 use synod_fs_namespace::disks::{Check, DiskQuery};
 use synod_fs_namespace::packs::Losses;
 use synod_fs_namespace::{Error, Namespace, Path, Query, Reports};

@@ -8,13 +8,13 @@ use axum::routing::get;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use synod_engine::{ClusterId, NodeId};
-use synod_fs_chunks::Fault;
 use synod_fs_client::threads::Threads;
 use synod_fs_client::wire::{ROUTE, Request, TIMEOUT};
 use synod_fs_client::{Client, Error, LocalReplicas, Options};
 use synod_fs_core::Sizes;
 use synod_fs_core::server::Buffers;
 use synod_fs_core::server::primaries::Primaries;
+use synod_fs_namespace::chunks::Fault;
 use synod_fs_namespace::{Answer, Namespace, Query};
 use synod_http::{JsonService, Needs};
 use synod_io::random;
@@ -284,6 +284,6 @@ impl Node {
 
 /// Lowers a bound to a sixteenth of a small memory. Four of the largest pieces always fit.
 fn fit_memory(max_bytes: usize) -> usize {
-    let min_bytes = 4 * synod_fs_chunks::MAX_PIECE_BYTES as usize;
+    let min_bytes = 4 * synod_fs_namespace::chunks::MAX_PIECE_BYTES as usize;
     (synod_io::capacity::own_memory_bytes() / 16).clamp(min_bytes, max_bytes)
 }

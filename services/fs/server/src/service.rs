@@ -60,8 +60,8 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
         }
         let store = store.in_founding(move || founding.id()).closed_while(is_outsider);
         let server = FileServer::start((cluster, id), address, config, store, master);
-        let shown = server.shown().streaming(synod_fs_webhdfs::routes(server.client(), id));
-        let shown = shown.needs(synod_fs_webhdfs::PREFIX, Needs::User);
+        let shown = server.shown().streaming(crate::webhdfs::routes(server.client(), id));
+        let shown = shown.needs(crate::webhdfs::PREFIX, Needs::User);
         let routes = server.console(file.settings("s3")?);
         let shown = shown.streaming(routes).needs(console::PREFIX, Needs::User);
         let hosted = Hosted::new(shown).with_lifecycle(server.lifecycle());

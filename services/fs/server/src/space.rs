@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use synod_fs_chunks::Fault;
 use synod_fs_client::wire::{DiskSpace, fault};
+use synod_fs_namespace::chunks::Fault;
 use synod_runtime::DiskReserve;
 
 /// The size of a chunk file beside its contents.

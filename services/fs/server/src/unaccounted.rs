@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use synod_engine::NodeId;
-use synod_fs_chunks::{Handle, Version};
 use synod_fs_client::wire::TIMEOUT;
+use synod_fs_namespace::chunks::{Handle, Version};
 use synod_fs_namespace::disks::{DiskAnswer, DiskQuery, Kept};
 use synod_fs_namespace::{Answer, PAGE, Query, UNACCOUNTED};
 use synod_io::sync::lock;

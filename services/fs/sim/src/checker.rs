@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_consensus::StateMachine;
 use synod_engine::Violation;
 use synod_error::{ErrorMessage, bail};
-use synod_fs_chunks::{Handle, Lease};
+use synod_fs_namespace::chunks::{Handle, Lease};
 use synod_fs_namespace::{Answer, InodeId, Query};
 
 use crate::disk::CHUNK_BYTES;

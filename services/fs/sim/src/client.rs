@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::{Outcome, Refusal};
 use synod_engine::{Instant, NodeId};
-use synod_fs_chunks::{Chunk, Fault, Handle, Stamp, WriteError};
 use synod_fs_core::client::Peers;
 use synod_fs_core::client::holders::{self, HolderRead};
 use synod_fs_core::client::master::{Failure, MasterCall, Masters};
@@ -16,6 +15,7 @@ use synod_fs_core::client::read::{self, PieceRead};
 use synod_fs_core::client::write::{self, LeaseCache, Piece, PieceWrite};
 use synod_fs_core::server::audit::Locations;
 use synod_fs_core::{Error, Sizes};
+use synod_fs_namespace::chunks::{Chunk, Fault, Handle, Stamp, WriteError};
 use synod_fs_namespace::{Answer, Command, Entry, InodeId, Query, Response};
 
 use crate::disk::{CHUNK_BYTES, SIZES};

@@ -7,10 +7,10 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use synod_engine::Without;
-use synod_fs_chunks::{Chunk, Fault, Handle, Medium, Replica, Stamp};
 use synod_fs_core::Sizes;
 use synod_fs_core::server::Inventory;
 use synod_fs_core::server::replicas::{Directory, Mode};
+use synod_fs_namespace::chunks::{Chunk, Fault, Handle, Medium, Replica, Stamp};
 use synod_sim::Rng;
 
 use crate::checker::CELL_BYTES;

@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_fs_chunks::{Position, RequestId};
 use synod_fs_core::Error;
 use synod_fs_core::client::Sessions;
 use synod_fs_core::client::staging::Spares;
 use synod_fs_core::client::write::{LeaseCache, Piece};
+use synod_fs_namespace::chunks::{Position, RequestId};
 use synod_fs_namespace::disks::DiskCommand;
 use synod_fs_namespace::inode::{Op, Outcome, Update};
 use synod_fs_namespace::{

@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use synod_fs_chunks::{Fault, Handle, Medium, Stamp};
 use synod_fs_core::server::journal::Shape;
 use synod_fs_core::server::replicas::{Directory, Mode};
+use synod_fs_namespace::chunks::{Fault, Handle, Medium, Stamp};
 
 use crate::server::ChunkServer;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use synod_engine::{Narrative, NodeId, Unchecked, Violation, Without};
 use synod_error::{ErrorMessage, bail};
-use synod_fs_chunks::{Chunk, Fault, Handle};
+use synod_fs_namespace::chunks::{Chunk, Fault, Handle};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, Textbook, running};
 use synod_sim::{Rng, Sim, Transport};
 
@@ -43,8 +43,8 @@ pub static LAB: Spec = Spec {
         Setting::choice("data", "Data travels", &["inline", "along-chain"]),
     ],
     // The later rules concern truncation, packs and objects, which the lab does not have.
-    rules: synod_fs_chunks::RULES.split_at(4).0,
-    meanings: synod_fs_chunks::MEANINGS.split_at(4).0,
+    rules: synod_fs_namespace::chunks::RULES.split_at(4).0,
+    meanings: synod_fs_namespace::chunks::MEANINGS.split_at(4).0,
     invariants: &[
         (NOTHING_LOST, "Some holder of each chunk has an intact copy of its committed version."),
         (
@@ -139,7 +139,7 @@ fn describe_copy(disk: &Disk, node: NodeId, chunk: &Chunk) -> Option<Value> {
         let bytes = disk.inspect(&Chunk { stamp, ..chunk.clone() }, Without::default());
         bytes.map(|bytes| word(value_of(&bytes)))
     };
-    let is_prepared = |stamp: &&synod_fs_chunks::Stamp| chunk.stamp.precedes(**stamp);
+    let is_prepared = |stamp: &&synod_fs_namespace::chunks::Stamp| chunk.stamp.precedes(**stamp);
     let base = stamps.iter().rfind(|stamp| !is_prepared(stamp)).unwrap_or(&stamps[0]);
     let own = value(if stamps.contains(&chunk.stamp) { chunk.stamp } else { *base });
     let state = match own {

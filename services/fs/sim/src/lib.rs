@@ -40,5 +40,5 @@ mod world;
 
 pub use lab::LAB;
 pub use scale::{RepairTime, repair_lost_disk};
-pub use synod_fs_chunks::{MEANINGS, RULES};
+pub use synod_fs_namespace::chunks::{MEANINGS, RULES};
 pub use trial::{MIXES, POINTS, TRANSPORTS, run};

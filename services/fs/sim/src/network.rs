@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use synod_engine::NodeId;
-use synod_fs_chunks::{Fault, Handle};
 use synod_fs_namespace::Response;
+use synod_fs_namespace::chunks::{Fault, Handle};
 use synod_sim::replicated::{Answer, Call};
 use synod_sim::{ClientId, Odds, Span};
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Outcome, Payload};
 use synod_engine::{Instant, NodeId};
-use synod_fs_chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Stamp};
+use synod_fs_namespace::chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Stamp};
 use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery, Profile, Report};
 use synod_fs_namespace::{
     Access, Answer, Change, Command, Done, Entry, Heartbeat, Layout, LeaseRequest, Maintenance,

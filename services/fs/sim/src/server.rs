@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_engine::NodeId;
-use synod_fs_chunks::{Fault, Handle, Lease, Mutation, Stamp, Write, WriteError};
 use synod_fs_core::Error;
 use synod_fs_core::server::audit::{self, Audit};
 use synod_fs_core::server::journal::Journal;
@@ -16,6 +15,7 @@ use synod_fs_core::server::prepare::{self, Preparation};
 use synod_fs_core::server::primaries::{self, Primaries};
 use synod_fs_core::server::scrub::{self, Pace, Scrub};
 use synod_fs_core::server::{Buffers, Inventory, replicas};
+use synod_fs_namespace::chunks::{Fault, Handle, Lease, Mutation, Stamp, Write, WriteError};
 use synod_fs_namespace::disks::{DiskAnswer, DiskQuery, Profile, Report};
 use synod_fs_namespace::{Answer, Command, Done, Heartbeat, Holdings, Query, Server};
 

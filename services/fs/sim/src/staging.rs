@@ -1,8 +1,8 @@
 //! The editor stages the contents of its file, as a mount or the S3 server does.
 
 use bytes::Bytes;
-use synod_fs_chunks::Payload;
 use synod_fs_core::client::staging::round;
+use synod_fs_namespace::chunks::Payload;
 use synod_fs_namespace::inode::{InodeError, Op, Outcome};
 use synod_fs_namespace::staging::{Spare, StageRequest, Staged};
 use synod_fs_namespace::{Command, Done, InodeId};

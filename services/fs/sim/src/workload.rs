@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_engine::NodeId;
-use synod_fs_chunks::Position;
 use synod_fs_core::client::Sessions;
 use synod_fs_core::client::write::{LeaseCache, Piece};
 use synod_fs_core::{Error, Sizes};
+use synod_fs_namespace::chunks::Position;
 use synod_fs_namespace::{
     Access, Answer, Change, Command, Done, InodeId, Layout, Path, Query, Target,
 };

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use synod_engine::{Instant, NodeId, Without};
-use synod_fs_chunks::Handle;
 use synod_fs_namespace::Roster;
+use synod_fs_namespace::chunks::Handle;
 use synod_raft::Raft;
 use synod_sim::{ClientId, Mix, Outside, Plan, Rng, Workload};
 

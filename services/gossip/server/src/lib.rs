@@ -26,6 +26,8 @@
 //!
 //! Read on: [`Config`], [`Mesh`], then `task.rs` (the socket), `node.rs` (the two engines) and `wire.rs`.
 
+#[cfg(feature = "cli")]
+pub mod cli;
 mod complete;
 mod config;
 mod error;

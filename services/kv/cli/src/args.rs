@@ -4,14 +4,14 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::script::parse_lease;
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use synod_cli::absent::AbsentArgs;
 use synod_cli::listing::EscapeArgs;
 use synod_cli::target::ClusterArgs;
-use synod_kv_client::mvcc::LeaseId;
-use synod_kv_client::script::parse_lease;
-use synod_kv_client::{Reads, Span};
+use synod_client::mvcc::LeaseId;
+use synod_client::{Reads, Span};
 
 use super::lease::{LeaseCommand, parse_ttl};
 use super::lock::LockArgs;

@@ -4,10 +4,10 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
+use synod_client::KvClient;
+use synod_client::mvcc::{Configure, Output, Read, Write};
 use synod_error::{ErrorMessage, message};
 use synod_io::size;
-use synod_kv_client::Clerk;
-use synod_kv_client::mvcc::{Configure, Output, Read, Write};
 use synod_kv_core::limits::{HISTORY_LIMIT_RANGE, MAX_HISTORY_BYTES};
 
 pub(super) fn parse_limit(text: &str) -> std::result::Result<u64, ErrorMessage> {
@@ -18,11 +18,11 @@ pub(super) fn parse_limit(text: &str) -> std::result::Result<u64, ErrorMessage> 
     }
 }
 
-pub(super) async fn run(clerk: &Clerk, limit: Option<u64>, json: bool) -> Result<Exit> {
+pub(super) async fn run(kv: &KvClient, limit: Option<u64>, json: bool) -> Result<Exit> {
     if let Some(limit) = limit {
-        clerk.execute(Write::Configure(Configure::MaxHistoryBytes(limit))).await?;
+        kv.execute(Write::Configure(Configure::MaxHistoryBytes(limit))).await?;
     }
-    let (settings, stats) = (clerk.evaluate(Read::Settings), clerk.evaluate(Read::Stats));
+    let (settings, stats) = (kv.evaluate(Read::Settings), kv.evaluate(Read::Stats));
     let (Output::Settings(settings), Output::Stats(stats)) =
         (settings.await?.output, stats.await?.output)
     else {

@@ -13,10 +13,10 @@ use clap::{ArgGroup, Args};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::moving::{MoveArgs, Progress};
 use synod_cli::target::ClusterArgs;
-use synod_kv_client::mvcc::{
+use synod_client::mvcc::{
     Configure, Delete, Error, Import, KeyValue, LeaseId, NO_LEASE, Output, Range, Read, Write,
 };
-use synod_kv_client::{Clerk, RequestError, Span};
+use synod_client::{KvClient, RequestError, Span};
 use synod_kv_etcd::AWAITS_AUTHENTICATION;
 use synod_tls::Connector;
 
@@ -86,32 +86,32 @@ pub(super) async fn run(args: &ImportArgs, cluster: &ClusterArgs) -> Result<Exit
         return follow::force(&connect(cluster).await?, cluster).await;
     }
     let mut source = Source::open(args).await?;
-    let clerk = connect(cluster).await?;
-    let outcome = import(&mut source, &clerk, cluster).await;
-    clerk.close().await;
+    let kv = connect(cluster).await?;
+    let outcome = import(&mut source, &kv, cluster).await;
+    kv.close().await;
     outcome.map_err(|failure| source.with_effects(failure))
 }
 
-async fn connect(cluster: &ClusterArgs) -> Result<Clerk> {
+async fn connect(cluster: &ClusterArgs) -> Result<KvClient> {
     Ok(cluster.target()?.connect().await?.without_deadline())
 }
 
 /// Checks, and then copies in the way that the arguments ask for.
-async fn import(source: &mut Source<'_>, clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
+async fn import(source: &mut Source<'_>, kv: &KvClient, cluster: &ClusterArgs) -> Result<Exit> {
     let args = source.args;
-    check_access(clerk).await?;
+    check_access(kv).await?;
     source.store_id = check::store_id(cluster).await?;
     if args.switch_over {
-        return follow::switch_over(source, clerk, cluster).await;
+        return follow::switch_over(source, kv, cluster).await;
     } else if args.moving.compare {
-        return only_compare(source, clerk, cluster).await;
+        return only_compare(source, kv, cluster).await;
     }
 
     // A copy that is resumed has passed its check, and must not wait for another scan.
-    let is_resumed = args.follow && follow::has_copy(clerk).await?;
-    let mut users = Users::open(source, clerk).await?;
+    let is_resumed = args.follow && follow::has_copy(kv).await?;
+    let mut users = Users::open(source, kv).await?;
     if !is_resumed {
-        if let Some(exit) = check::run(source, clerk, users.as_ref(), cluster).await? {
+        if let Some(exit) = check::run(source, kv, users.as_ref(), cluster).await? {
             return Ok(exit);
         }
         // The users come first, so that a snapshot that cannot be used costs no keys.
@@ -119,19 +119,19 @@ async fn import(source: &mut Source<'_>, clerk: &Clerk, cluster: &ClusterArgs) -
             users.copy().await?;
         }
         if args.moving.replaces() {
-            clear(source, clerk).await?;
+            clear(source, kv).await?;
         }
     }
     if !args.follow {
-        return once::run(source, clerk, users, cluster).await;
+        return once::run(source, kv, users, cluster).await;
     }
     drop(users);
-    follow::run(source, clerk, cluster).await
+    follow::run(source, kv, cluster).await
 }
 
 /// Names the remedy if the store is closed to this command, which cannot log in without TLS.
-async fn check_access(clerk: &Clerk) -> Result<()> {
-    match clerk.evaluate(Read::Stats).await {
+async fn check_access(kv: &KvClient) -> Result<()> {
+    match kv.evaluate(Read::Stats).await {
         Err(error) if error.is_denial() && Connector::current().tls().is_none() => {
             let what = format!(
                 "{error}; run this command on the leader's machine, as its user or root; \
@@ -144,26 +144,26 @@ async fn check_access(clerk: &Clerk) -> Result<()> {
     }
 }
 
-async fn only_compare(source: &Source<'_>, clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
+async fn only_compare(source: &Source<'_>, kv: &KvClient, cluster: &ClusterArgs) -> Result<Exit> {
     let header = source.header().await.map_err(|status| source.failed(status.message))?;
     if source.store_id == Some(header.cluster_id) {
         return Err(source.failed("it has synod's cluster id; check --etcd and --cluster"));
     }
-    let are_users_equal = match Users::open(source, clerk).await? {
+    let are_users_equal = match Users::open(source, kv).await? {
         Some(users) => users.compare().await?,
         None => true,
     };
 
     let original = Scan::of_etcd(source, header.revision as u64);
-    let copied = record::copied_revision(clerk).await?;
-    let comparison = compare::run(source, original, Scan::of_store(clerk, 0), copied).await?;
+    let copied = record::copied_revision(kv).await?;
+    let comparison = compare::run(source, original, Scan::of_store(kv, 0), copied).await?;
     let exit = comparison.conclude(&source.args.moving, cluster.json);
     Ok(if are_users_equal || source.args.moving.live { exit } else { Exit::No })
 }
 
 /// Deletes the keys and leases of a rehearsal.
-async fn clear(source: &Source<'_>, clerk: &Clerk) -> Result<()> {
-    let leases = match clerk.evaluate(Read::Leases).await {
+async fn clear(source: &Source<'_>, kv: &KvClient) -> Result<()> {
+    let leases = match kv.evaluate(Read::Leases).await {
         // A store that follows has no keys of its own.
         Err(RequestError::Store(Error::Following)) => return Ok(()),
         leases => leases?.output,
@@ -171,12 +171,12 @@ async fn clear(source: &Source<'_>, clerk: &Clerk) -> Result<()> {
     let mut progress = Progress::new("copy", "old keys deleted");
     loop {
         // Deleting all keys at once could exceed the limit of a write.
-        let (page, _) = clerk.page(Range { keys_only: true, ..Range::new(Span::all()) }).await?;
+        let (page, _) = kv.page(Range { keys_only: true, ..Range::new(Span::all()) }).await?;
         let Some(last) = page.keys.last() else { break };
         let end = Some([&last.key()[..], &[0]].concat().into());
         let keys = Span::Range { start: page.keys[0].key().clone(), end };
         source.record_effect(CLEARED);
-        clerk.execute(Write::Delete(Delete { keys, prev: false })).await?;
+        kv.execute(Write::Delete(Delete { keys, prev: false })).await?;
         progress.advance(page.keys.len());
     }
     let Output::Leases(leases) = leases else {
@@ -184,7 +184,7 @@ async fn clear(source: &Source<'_>, clerk: &Clerk) -> Result<()> {
     };
     for lease in leases {
         source.record_effect(CLEARED);
-        match clerk.execute(Write::Revoke { lease }).await {
+        match kv.execute(Write::Revoke { lease }).await {
             Ok(_) | Err(RequestError::Store(Error::LeaseNotFound)) => {}
             Err(error) => return Err(error.into()),
         }
@@ -194,42 +194,41 @@ async fn clear(source: &Source<'_>, clerk: &Clerk) -> Result<()> {
 
 /// Keeps anonymous callers out from the switch on, even if this command is killed before it enables
 /// authentication. `false` withdraws that request of an earlier attempt.
-async fn close_keys(clerk: &Clerk, is_closed: bool) -> Result<()> {
+async fn close_keys(kv: &KvClient, is_closed: bool) -> Result<()> {
     let mark = Configure::Metadata(AWAITS_AUTHENTICATION.into(), is_closed.then(Bytes::new));
-    Ok(clerk.execute(Write::Configure(mark)).await.map(drop)?)
+    Ok(kv.execute(Write::Configure(mark)).await.map(drop)?)
 }
 
-async fn step(clerk: &Clerk, step: Import) -> Result<Output> {
-    Ok(clerk.execute(Write::Import(step)).await?.output)
+async fn step(kv: &KvClient, step: Import) -> Result<Output> {
+    Ok(kv.execute(Write::Import(step)).await?.output)
 }
 
 /// An import that has begun.
 struct Loader<'a> {
     source: &'a Source<'a>,
-    clerk: &'a Clerk,
+    kv: &'a KvClient,
     import: u64,
     /// The leases that have been loaded.
     leases: BTreeSet<LeaseId>,
 }
 
 impl<'a> Loader<'a> {
-    async fn begin(source: &'a Source<'a>, clerk: &'a Clerk, revision: u64) -> Result<Self> {
+    async fn begin(source: &'a Source<'a>, kv: &'a KvClient, revision: u64) -> Result<Self> {
         // Clients of a rehearsal must see the revision rise. A new store is at 1, and has had none.
-        let used = clerk.evaluate(Read::Settings).await?.revision;
+        let used = kv.evaluate(Read::Settings).await?.revision;
         let is_reused = source.args.moving.replaces() && used > 1;
         let revision = if is_reused { revision.max(used + 1) } else { revision };
-        let Output::Importing { import } = step(clerk, Import::Begin { revision }).await? else {
+        let Output::Importing { import } = step(kv, Import::Begin { revision }).await? else {
             return Err(source.failed("no import began"));
         };
-        Ok(Self { source, clerk, import, leases: BTreeSet::new() })
+        Ok(Self { source, kv, import, leases: BTreeSet::new() })
     }
 
     /// Loads all of etcd's current leases, also those without keys.
     async fn load_leases(&mut self) -> Result<()> {
         for ids in self.source.leases().await?.chunks(STEP_LEASES) {
             let leases = self.new_leases(ids.iter().copied()).await?;
-            step(self.clerk, Import::Load { import: self.import, leases, keys: Vec::new() })
-                .await?;
+            step(self.kv, Import::Load { import: self.import, leases, keys: Vec::new() }).await?;
         }
         Ok(())
     }
@@ -246,7 +245,7 @@ impl<'a> Loader<'a> {
                 (keys, rest) = rest.split_at(step_length(rest.iter().map(KeyValue::size_bytes)));
                 let leases = self.new_leases(keys.iter().map(KeyValue::lease)).await?;
                 let load = Import::Load { import: self.import, leases, keys: keys.to_vec() };
-                step(self.clerk, load).await?;
+                step(self.kv, load).await?;
                 progress.advance(keys.len());
             }
         }

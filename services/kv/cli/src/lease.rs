@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::script::parse_lease;
 use clap::Subcommand;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
@@ -9,11 +10,10 @@ use synod_cli::interrupt::Stop;
 use synod_cli::listing::EscapeArgs;
 use synod_cli::output::{bytes_as_json, print_json};
 use synod_cli::{note, outln};
+use synod_client::mvcc::LeaseId;
+use synod_client::{KvClient, RequestError};
 use synod_error::ErrorMessage;
 use synod_io::duration;
-use synod_kv_client::mvcc::LeaseId;
-use synod_kv_client::script::parse_lease;
-use synod_kv_client::{Clerk, RequestError};
 use tokio::time::sleep;
 
 /// Pause after a failed renewal.
@@ -66,10 +66,10 @@ pub(super) fn format_id(id: LeaseId) -> String {
     format!("{id:016x}")
 }
 
-pub(super) async fn run(clerk: &Clerk, command: LeaseCommand, json: bool) -> Result<Exit> {
+pub(super) async fn run(kv: &KvClient, command: LeaseCommand, json: bool) -> Result<Exit> {
     match command {
         LeaseCommand::Grant { ttl } => {
-            let granted = clerk.grant(ttl).await?;
+            let granted = kv.grant(ttl).await?;
             let lease = format_id(granted.id);
             if json {
                 print_json(&json!({ "lease": lease, "ttl_s": granted.ttl.as_secs() }));
@@ -80,17 +80,17 @@ pub(super) async fn run(clerk: &Clerk, command: LeaseCommand, json: bool) -> Res
         LeaseCommand::KeepAlive { id, once } => {
             let mut stop = Stop::listen()?;
             tokio::select! {
-                renewed = keep_alive(clerk, id, once, json) => renewed?,
+                renewed = keep_alive(kv, id, once, json) => renewed?,
                 () = stop.requested() => if once {
                     return Err(Failure::new(Exit::Unknown, "interrupted before the renewal was confirmed"));
                 },
             }
         }
         LeaseCommand::Revoke { id } => {
-            return Ok(super::show_revision(clerk.revoke(id).await?, json));
+            return Ok(super::show_revision(kv.revoke(id).await?, json));
         }
         LeaseCommand::Show { id, no_keys, escape } => {
-            let (lease, info) = (format_id(id), clerk.lease_info(id, !no_keys).await?);
+            let (lease, info) = (format_id(id), kv.lease_info(id, !no_keys).await?);
             let (ttl_s, remaining_s) = (info.ttl_s, info.remaining_s);
             if json {
                 let keys: Vec<_> = info.keys.iter().map(|key| bytes_as_json(key)).collect();
@@ -104,7 +104,7 @@ pub(super) async fn run(clerk: &Clerk, command: LeaseCommand, json: bool) -> Res
             }
         }
         LeaseCommand::List => {
-            for lease in clerk.leases().await?.into_iter().map(format_id) {
+            for lease in kv.leases().await?.into_iter().map(format_id) {
                 if json {
                     print_json(&json!({ "lease": lease }));
                 } else {
@@ -118,8 +118,8 @@ pub(super) async fn run(clerk: &Clerk, command: LeaseCommand, json: bool) -> Res
 
 /// Renews the lease until it ends. An outage does not end this loop, because a new leader restarts
 /// the time to live.
-async fn keep_alive(clerk: &Clerk, id: LeaseId, once: bool, json: bool) -> Result<()> {
-    let (lease, ttl) = (format_id(id), clerk.renew(id).await?);
+async fn keep_alive(kv: &KvClient, id: LeaseId, once: bool, json: bool) -> Result<()> {
+    let (lease, ttl) = (format_id(id), kv.renew(id).await?);
     if json {
         print_json(&json!({ "lease": lease, "ttl_s": ttl.as_secs() }));
     } else {
@@ -128,10 +128,10 @@ async fn keep_alive(clerk: &Clerk, id: LeaseId, once: bool, json: bool) -> Resul
     if once {
         return Ok(());
     }
-    let clerk = clerk.without_deadline();
+    let kv = kv.without_deadline();
     loop {
         sleep(ttl / 4).await;
-        while let Err(error) = clerk.renew(id).await {
+        while let Err(error) = kv.renew(id).await {
             if matches!(error, RequestError::Store(_)) || error.is_denial() {
                 return Err(error.into());
             }

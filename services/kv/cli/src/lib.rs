@@ -1,4 +1,4 @@
-//! `synod kv`: operations on keys, transactions (in the syntax of [`synod_kv_client::script`]),
+//! `synod kv`: operations on keys, transactions (in the syntax of `script`),
 //! watches, leases and locks.
 //!
 //! A command uses the requests of [`mvcc`] only if it needs them, so that the other commands also
@@ -14,9 +14,9 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
 use synod_cli::{input, note, outln};
-use synod_kv_client::mvcc::{self, KeyValue, LeaseId, NO_LEASE, Output, Put, Write};
-use synod_kv_client::{
-    Clerk, Deleted, Entry, Expect, Reason, RequestError, Span, Swap, WriteError,
+use synod_client::mvcc::{self, KeyValue, LeaseId, NO_LEASE, Output, Put, Write};
+use synod_client::{
+    Deleted, Entry, Expect, KvClient, Reason, RequestError, Span, Swap, WriteError,
 };
 use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_PAIR_BYTES, MAX_VALUE_BYTES};
 use synod_kv_core::message::Rejected;
@@ -33,10 +33,13 @@ pub mod etcd;
 mod history;
 #[cfg(feature = "etcd")]
 mod import;
+#[cfg(feature = "kit")]
+pub mod kit;
 mod lease;
 mod listing;
 mod lock;
-pub mod status;
+pub mod script;
+mod status;
 mod survival;
 mod txn;
 mod watch;
@@ -55,10 +58,10 @@ async fn run(args: KvArgs) -> Result<Exit> {
         // Input is read first, so that bad input fails before connecting and slow input does not
         // count against the timeout.
         operation.read_input()?;
-        let clerk = cluster.target()?.connect().await?;
-        let exit = operate(&clerk, operation, json).await;
+        let kv = cluster.target()?.connect().await?;
+        let exit = operate(&kv, operation, json).await;
         if exit.is_ok() {
-            clerk.close().await;
+            kv.close().await;
         }
         exit
     };
@@ -116,27 +119,26 @@ fn read_value(value: &mut Bytes, max_bytes: usize, too_large: impl Into<Failure>
     }
 }
 
-async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit> {
+async fn operate(kv: &KvClient, operation: Operation, json: bool) -> Result<Exit> {
     match operation {
         Operation::Get { keys, raw, limit, keys_only, reads, escape } => {
-            let clerk = clerk.with_reads(reads.into());
+            let kv = kv.with_reads(reads.into());
             let key = match keys.keys() {
                 Keys::One(key) => key,
                 Keys::Prefix(prefix) => {
                     let format = Format { keys_only, escape, json };
-                    let count =
-                        listing::prefix(&clerk, prefix, reads.revision, limit, format).await?;
+                    let count = listing::prefix(&kv, prefix, reads.revision, limit, format).await?;
                     return Ok(if count > 0 { Exit::Done } else { Exit::No });
                 }
             };
             // Only JSON shows the lease.
             let needs_mvcc = reads.revision.is_some()
                 || key.len() > MAX_KEY_BYTES
-                || json && !key.is_empty() && clerk.supports_leases().await?;
+                || json && !key.is_empty() && kv.supports_leases().await?;
             let found = if needs_mvcc {
-                clerk.get_at(key.clone(), reads.revision.unwrap_or(0)).await?
+                kv.get_at(key.clone(), reads.revision.unwrap_or(0)).await?
             } else {
-                let entry = clerk.get(key.clone()).await?;
+                let entry = kv.get(key.clone()).await?;
                 entry.map(|entry| KeyValue::new(key.clone().into(), entry, NO_LEASE))
             };
             match &found {
@@ -146,46 +148,40 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
             }
             Ok(Exit::Done)
         }
-        Operation::Put { key, value, ttl, lease } => put(clerk, key, value, ttl, lease, json).await,
-        Operation::Append { key, value } => {
-            Ok(show_revision(clerk.append(key, value).await?, json))
-        }
+        Operation::Put { key, value, ttl, lease } => put(kv, key, value, ttl, lease, json).await,
+        Operation::Append { key, value } => Ok(show_revision(kv.append(key, value).await?, json)),
         Operation::Delete { keys, absent } => match keys.keys() {
-            Keys::Prefix(prefix) => delete_all(clerk, prefix, absent.if_exists, json).await,
-            Keys::One(key) => match delete(clerk, key.clone()).await? {
+            Keys::Prefix(prefix) => delete_all(kv, prefix, absent.if_exists, json).await,
+            Keys::One(key) => match delete(kv, key.clone()).await? {
                 Some(revision) => Ok(show_revision(revision, json)),
                 None if absent.if_exists => absent.apply(Err(not_found(&key)), json),
                 None => Ok(show_entry(&key, None, json)),
             },
         },
-        Operation::Cas { key, value, expect } => {
-            cas(clerk, key, expected(expect), value, json).await
-        }
-        Operation::Txn { txn, escape, .. } => txn::run(clerk, txn, escape, json).await,
-        Operation::Watch(args) => watch::run(clerk, args, json).await,
-        Operation::Lease(command) => lease::run(clerk, command, json).await,
-        Operation::Lock(args) => lock::run(clerk, args, json).await,
-        Operation::Compact { revision } => compact(clerk, revision, json).await,
-        Operation::History { limit } => history::run(clerk, limit, json).await,
+        Operation::Cas { key, value, expect } => cas(kv, key, expected(expect), value, json).await,
+        Operation::Txn { txn, escape, .. } => txn::run(kv, txn, escape, json).await,
+        Operation::Watch(args) => watch::run(kv, args, json).await,
+        Operation::Lease(command) => lease::run(kv, command, json).await,
+        Operation::Lock(args) => lock::run(kv, args, json).await,
+        Operation::Compact { revision } => compact(kv, revision, json).await,
+        Operation::History { limit } => history::run(kv, limit, json).await,
         Operation::Range { start, end, prefix, limit, keys_only, reads, escape } => {
-            let (clerk, format) =
-                (clerk.with_reads(reads.into()), Format { keys_only, escape, json });
-            listing::range(&clerk, prefix.keys(start), end, reads.revision, limit, format).await
+            let (kv, format) = (kv.with_reads(reads.into()), Format { keys_only, escape, json });
+            listing::range(&kv, prefix.keys(start), end, reads.revision, limit, format).await
         }
         Operation::Keys { start, prefix, limit, reads, escape } => {
             let (Keys::One(prefix) | Keys::Prefix(prefix)) = prefix.keys(start);
             let format = Format { keys_only: true, escape, json };
-            listing::keys(&clerk.with_reads(reads.into()), prefix, reads.revision, limit, format)
-                .await
+            listing::keys(&kv.with_reads(reads.into()), prefix, reads.revision, limit, format).await
         }
         #[cfg(feature = "etcd")]
-        Operation::Import(_) => unreachable!("`run` imports with a clerk of its own"),
-        Operation::Status => unreachable!("`run` shows the status without a clerk"),
+        Operation::Import(_) => unreachable!("`run` imports with a client of its own"),
+        Operation::Status => unreachable!("`run` shows the status without a client"),
     }
 }
 
 async fn put(
-    clerk: &Clerk,
+    kv: &KvClient,
     key: String,
     value: Bytes,
     ttl: Option<Duration>,
@@ -195,20 +191,20 @@ async fn put(
     let is_small = key.len() <= MAX_KEY_BYTES && value.len() <= MAX_VALUE_BYTES;
     let Some(ttl) = ttl else {
         let revision = match lease {
-            None if is_small => clerk.put(key, value).await?,
+            None if is_small => kv.put(key, value).await?,
             _ => {
                 let put = Put::new(key, value).with_lease(lease.unwrap_or(NO_LEASE));
-                clerk.execute(Write::Put(put)).await?.revision
+                kv.execute(Write::Put(put)).await?.revision
             }
         };
         return Ok(show_revision(revision, json));
     };
-    let granted = clerk.grant(ttl).await?;
-    let revision = match clerk.put_with_lease(key, value, granted.id).await {
+    let granted = kv.grant(ttl).await?;
+    let revision = match kv.put_with_lease(key, value, granted.id).await {
         Ok(revision) => revision,
         Err(refused @ RequestError::Store(_)) => {
             // If this fails too, the empty lease expires.
-            clerk.revoke(granted.id).await.ok();
+            kv.revoke(granted.id).await.ok();
             return Err(refused.into());
         }
         Err(error) => return Err(error.into()),
@@ -222,10 +218,10 @@ async fn put(
     Ok(Exit::Done)
 }
 
-async fn cas(clerk: &Clerk, key: String, expect: Expect, value: Bytes, json: bool) -> Result<Exit> {
-    let swap = match clerk.supports_leases().await? {
-        true => clerk.cas_keeping_lease(key.clone().into(), expect, value).await?,
-        false => clerk.cas(key.clone(), expect, value).await?,
+async fn cas(kv: &KvClient, key: String, expect: Expect, value: Bytes, json: bool) -> Result<Exit> {
+    let swap = match kv.supports_leases().await? {
+        true => kv.cas_keeping_lease(key.clone().into(), expect, value).await?,
+        false => kv.cas(key.clone(), expect, value).await?,
     };
     Ok(match swap {
         Swap::Stored { revision } => show_revision(revision, json),
@@ -234,17 +230,17 @@ async fn cas(clerk: &Clerk, key: String, expect: Expect, value: Bytes, json: boo
 }
 
 /// Deletes one key. Returns the revision, or `None` if the key did not exist.
-async fn delete(clerk: &Clerk, key: String) -> Result<Option<u64>> {
+async fn delete(kv: &KvClient, key: String) -> Result<Option<u64>> {
     if key.len() <= MAX_KEY_BYTES {
-        return Ok(clerk.delete(key).await?);
+        return Ok(kv.delete(key).await?);
     }
     let delete = mvcc::Delete { keys: Span::One(key.into()), prev: false };
-    let done = clerk.execute(Write::Delete(delete)).await?;
+    let done = kv.execute(Write::Delete(delete)).await?;
     Ok(matches!(done.output, Output::Delete { deleted: 1, .. }).then_some(done.revision))
 }
 
-async fn compact(clerk: &Clerk, revision: u64, json: bool) -> Result<Exit> {
-    clerk.compact(revision).await?;
+async fn compact(kv: &KvClient, revision: u64, json: bool) -> Result<Exit> {
+    kv.compact(revision).await?;
     if json {
         print_json(&json!({ "compacted": revision }));
     } else {
@@ -254,13 +250,13 @@ async fn compact(clerk: &Clerk, revision: u64, json: bool) -> Result<Exit> {
 }
 
 /// Deletes all keys with this prefix.
-async fn delete_all(clerk: &Clerk, prefix: String, if_exists: bool, json: bool) -> Result<Exit> {
+async fn delete_all(kv: &KvClient, prefix: String, if_exists: bool, json: bool) -> Result<Exit> {
     if prefix.is_empty() {
         return Err(Failure::usage(
             "an empty prefix would delete all keys; name a prefix; nothing was changed",
         ));
     }
-    let Deleted { count, revision } = clerk.delete_prefix(prefix.clone(), |_| {}).await?;
+    let Deleted { count, revision } = kv.delete_prefix(prefix.clone(), |_| {}).await?;
     match revision {
         _ if json => print_json(&json!({ "deleted": count, "revision": revision })),
         Some(revision) => outln!("{count} deleted, revision {revision}"),

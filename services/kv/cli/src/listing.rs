@@ -6,8 +6,8 @@ use synod_cli::exit::{Exit, Result};
 use synod_cli::listing::EscapeArgs;
 use synod_cli::note;
 use synod_cli::output::{bytes_as_json, print_json};
-use synod_kv_client::mvcc::{self, KeyValue};
-use synod_kv_client::{Clerk, Entry, Span};
+use synod_client::mvcc::{self, KeyValue};
+use synod_client::{Entry, KvClient, Span};
 use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_RANGE_ENTRIES};
 
 use super::args::Keys;
@@ -15,7 +15,7 @@ use super::entry_as_json;
 
 /// Runs `kv range`.
 pub(super) async fn range(
-    clerk: &Clerk,
+    kv: &KvClient,
     first: Keys,
     end: Option<String>,
     revision: Option<u64>,
@@ -25,12 +25,12 @@ pub(super) async fn range(
     let start = match first {
         Keys::One(start) => start,
         Keys::Prefix(text) => {
-            return prefix(clerk, text, revision, Some(limit), format).await.map(|_| Exit::Done);
+            return prefix(kv, text, revision, Some(limit), format).await.map(|_| Exit::Done);
         }
     };
     let is_open = end.is_none();
     let bounds = (start.clone().into(), end.map(Bytes::from));
-    let (_, last) = show_range(clerk, bounds, revision, limit, format).await?;
+    let (_, last) = show_range(kv, bounds, revision, limit, format).await?;
 
     // `kv ls config` looks like the listing of a folder, but does not stop where the prefix ends.
     if is_open && !format.json && last.is_some_and(|last| !last.starts_with(start.as_bytes())) {
@@ -41,14 +41,14 @@ pub(super) async fn range(
 
 /// Runs `kv keys`.
 pub(super) async fn keys(
-    clerk: &Clerk,
+    kv: &KvClient,
     text: String,
     revision: Option<u64>,
     limit: Option<u64>,
     format: Format,
 ) -> Result<Exit> {
     let is_pattern = text.ends_with('*');
-    if prefix(clerk, text, revision, limit, format).await? == 0 && is_pattern {
+    if prefix(kv, text, revision, limit, format).await? == 0 && is_pattern {
         note!("the argument is a prefix, not a pattern: leave out the *");
     }
     Ok(Exit::Done)
@@ -56,14 +56,14 @@ pub(super) async fn keys(
 
 /// Prints the keys with a prefix. Returns their number.
 pub(super) async fn prefix(
-    clerk: &Clerk,
+    kv: &KvClient,
     prefix: String,
     revision: Option<u64>,
     limit: Option<u64>,
     format: Format,
 ) -> Result<u64> {
     let limit = limit.unwrap_or(u64::MAX);
-    let (count, _) = show_range(clerk, bounds(prefix.into()), revision, limit, format).await?;
+    let (count, _) = show_range(kv, bounds(prefix.into()), revision, limit, format).await?;
     Ok(count)
 }
 
@@ -96,7 +96,7 @@ impl Format {
 
 /// Prints up to `limit` keys within `bounds`, page by page. Returns their number, and the last one.
 async fn show_range(
-    clerk: &Clerk,
+    kv: &KvClient,
     bounds: (Bytes, Option<Bytes>),
     revision: Option<u64>,
     limit: u64,
@@ -108,7 +108,7 @@ async fn show_range(
         let page_limit = (limit - count).min(MAX_RANGE_ENTRIES as u64);
         let page = match revision {
             None if start.len() <= MAX_KEY_BYTES => {
-                clerk.range(start, end.clone(), page_limit).await?
+                kv.range(start, end.clone(), page_limit).await?
             }
             _ => {
                 let range = mvcc::Range {
@@ -117,8 +117,8 @@ async fn show_range(
                     keys_only: format.keys_only,
                     ..mvcc::Range::new(Span::Range { start, end: end.clone() })
                 };
-                let (page, revision) = clerk.page(range).await?;
-                synod_kv_client::Range { revision, entries: entries(&page.keys), more: page.more }
+                let (page, revision) = kv.page(range).await?;
+                synod_client::Range { revision, entries: entries(&page.keys), more: page.more }
             }
         };
         page.entries.iter().for_each(|(key, entry)| format.print(key, entry));

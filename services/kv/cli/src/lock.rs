@@ -13,9 +13,9 @@ use synod_cli::guarded::{Running, cannot_start};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{self, print_json};
 use synod_cli::{note, outln};
+use synod_client::{KvClient, Lock, LockError, Lost};
 use synod_io::duration;
 use synod_io::process::Signal;
-use synod_kv_client::{Clerk, Lock, LockError, Lost};
 use tokio::time::{sleep, timeout};
 
 use super::lease::{format_id, parse_ttl};
@@ -46,9 +46,9 @@ pub(crate) struct LockArgs {
     command: Vec<OsString>,
 }
 
-pub(super) async fn run(clerk: &Clerk, args: LockArgs, json: bool) -> Result<Exit> {
+pub(super) async fn run(kv: &KvClient, args: LockArgs, json: bool) -> Result<Exit> {
     let mut stop = Stop::listen()?;
-    let lock = acquire(clerk, &args, &mut stop).await?;
+    let lock = acquire(kv, &args, &mut stop).await?;
     let (key, lease) = (String::from_utf8_lossy(lock.key()), format_id(lock.lease().id()));
     let revision = lock.revision();
     if json {
@@ -81,7 +81,7 @@ pub(super) async fn run(clerk: &Clerk, args: LockArgs, json: bool) -> Result<Exi
     }
     match held {
         Ok(status) => {
-            clerk.without_deadline().close().await;
+            kv.without_deadline().close().await;
             if status.success() {
                 return Ok(Exit::Done);
             }
@@ -104,7 +104,7 @@ enum Interrupted {
     Failed(Failure),
 }
 
-async fn acquire(clerk: &Clerk, args: &LockArgs, stop: &mut Stop) -> Result<Lock> {
+async fn acquire(kv: &KvClient, args: &LockArgs, stop: &mut Stop) -> Result<Lock> {
     let wait = async {
         match args.wait {
             Some(wait) => sleep(wait).await,
@@ -117,7 +117,7 @@ async fn acquire(clerk: &Clerk, args: &LockArgs, stop: &mut Stop) -> Result<Lock
             () = stop.requested() => {}
         }
     };
-    match clerk.lock_until(&args.name, args.ttl, give_up).await {
+    match kv.lock_until(&args.name, args.ttl, give_up).await {
         Ok(Some(lock)) => Ok(lock),
         Ok(None) => {
             Err(Failure::new(Exit::No, format!("another client holds the lock {:?}", args.name)))

@@ -12,14 +12,12 @@ use synod_cli::output::{counted, print_json, table};
 use synod_cli::program::{program, shell_quote};
 use synod_cli::target::{ClusterArgs, Target};
 use synod_cli::{note, outln, usage};
+use synod_client::{Node, NodeReport, Nodes, OpenError, Service, ServiceReport, State, ask_admin};
 use synod_cluster::discovery;
 use synod_consensus::Role;
 use synod_engine::NodeId;
 use synod_http::founding;
 use synod_http::rejoin::{find_damaged, find_waiting};
-use synod_kv_client::{
-    Node, NodeReport, Nodes, OpenError, Service, ServiceReport, State, ask_admin,
-};
 use synod_lifecycle::{AdminReply, AdminRequest, NodeHealth, Problem, Severity};
 use synod_tls::{Connector, Tls};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
+use synod_client::Nodes;
 use synod_consensus::Role;
 use synod_engine::NodeId;
-use synod_kv_client::Nodes;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
 

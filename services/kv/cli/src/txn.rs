@@ -9,8 +9,10 @@ use synod_cli::input::read_text;
 use synod_cli::listing::EscapeArgs;
 use synod_cli::output::{bytes_as_json, print_json};
 use synod_cli::{note, outln};
-use synod_kv_client::mvcc::{self, KeyValue, NO_LEASE, Op, Output, Read, Write};
-use synod_kv_client::{Clerk, Done, Entry, Txn, script};
+use synod_client::mvcc::{self, KeyValue, NO_LEASE, Op, Output, Read, Write};
+use synod_client::{Done, Entry, KvClient, Txn};
+
+use crate::script;
 
 use super::entry_as_json;
 use super::lease::format_id;
@@ -39,22 +41,22 @@ pub(super) fn read(file: &Path) -> Result<Script> {
 }
 
 pub(super) async fn run(
-    clerk: &Clerk,
+    kv: &KvClient,
     txn: Script,
     escape: EscapeArgs,
     json: bool,
 ) -> Result<Exit> {
     let (revision, branch) = match txn {
         Script::Flat(txn) => {
-            let done = clerk.txn(txn.clone()).await?;
+            let done = kv.txn(txn.clone()).await?;
             let actions = if done.succeeded { &txn.success } else { &txn.failure };
             let results = actions.iter().zip(&done.results).map(Step::of_flat).collect();
             (done.revision, Branch { succeeded: done.succeeded, results })
         }
         Script::Nested(txn) => {
             let done = match txn.is_read_only() {
-                true => clerk.evaluate(Read::Txn(txn.clone())).await?,
-                false => clerk.execute(Write::Txn(txn.clone())).await?,
+                true => kv.evaluate(Read::Txn(txn.clone())).await?,
+                false => kv.execute(Write::Txn(txn.clone())).await?,
             };
             let branch = Branch::of_nested(&txn, done.output);
             let mismatch = || Failure::new(Exit::Unknown, "the reply does not match the request");
@@ -111,7 +113,7 @@ impl Branch {
 }
 
 impl Step {
-    fn of_flat((action, done): (&synod_kv_client::Action, &Done)) -> Self {
+    fn of_flat((action, done): (&synod_client::Action, &Done)) -> Self {
         let keys = |entries: &[(Bytes, Entry)]| {
             entries
                 .iter()
@@ -122,7 +124,7 @@ impl Step {
         match done {
             Done::Put { prev } => {
                 let key = match action {
-                    synod_kv_client::Action::Put { key, .. } => key.clone(),
+                    synod_client::Action::Put { key, .. } => key.clone(),
                     _ => Bytes::new(),
                 };
                 Self::Put { key, prev: prev.clone() }

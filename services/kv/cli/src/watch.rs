@@ -7,12 +7,12 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::listing::EscapeArgs;
 use synod_cli::note;
 use synod_cli::output::{as_text, bytes_as_json, print_json};
-use synod_kv_client::{Clerk, Event, Filter, WatchOptions, Watcher};
+use synod_client::{Event, Filter, KvClient, WatchOptions, Watcher};
 
 use super::args::{Only, WatchArgs};
 use super::entry_as_json;
 
-pub(super) async fn run(clerk: &Clerk, args: WatchArgs, json: bool) -> Result<Exit> {
+pub(super) async fn run(kv: &KvClient, args: WatchArgs, json: bool) -> Result<Exit> {
     let WatchArgs { keys, rev, prev, only, count, escape } = args;
     let keys = keys.keys().into();
     let filter = match only {
@@ -20,7 +20,7 @@ pub(super) async fn run(clerk: &Clerk, args: WatchArgs, json: bool) -> Result<Ex
         Some(Only::Put) => Filter::Puts,
         Some(Only::Delete) => Filter::Deletes,
     };
-    let (mut watcher, from) = clerk.watch(WatchOptions { keys, from: rev, filter, prev }).await?;
+    let (mut watcher, from) = kv.watch(WatchOptions { keys, from: rev, filter, prev }).await?;
     if json {
         print_json(&json!({ "watching": from }));
     } else {

@@ -15,13 +15,13 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
-use synod_auth_core::{Batch, Change};
 use synod_cluster::directory::{ADOPTION_FILE, is_adopting};
 use synod_consensus::{Outcome, Refusal};
 use synod_engine::NodeId;
 use synod_http::HttpServer;
 use synod_kv_core::mvcc::{Configure, Error, Import, Output, Read, Settings, Write};
 use synod_kv_server::{CallError, Consistency};
+use synod_rights::{Batch, Change};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 

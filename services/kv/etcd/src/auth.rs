@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_auth_core::{AUTH, KV, Kind, Names, Need, Proof, Rights};
 use synod_http::{Accounts, Caller, Gate, Unidentified};
 use synod_kv_core::mvcc::{Configure, Write};
+use synod_rights::{AUTH, KV, Kind, Names, Need, Proof, Rights};
 use synod_tls::{Credential, Mode, Relation};
 use tokio::time::timeout;
 

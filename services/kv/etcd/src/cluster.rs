@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use synod_auth_core::{AUTH, CLUSTER, KV};
+use synod_client::{NotOperated, Operator};
 use synod_cluster::config::is_host_and_port;
 use synod_consensus::{Change, MemberRole};
 use synod_engine::NodeId;
-use synod_kv_client::{NotOperated, Operator};
 use synod_kv_core::mvcc::{Configure, Read, Write};
 use synod_kv_server::Consistency;
+use synod_rights::{AUTH, CLUSTER, KV};
 use tokio::time::sleep;
 
 use crate::call::{Api, Call};
@@ -201,7 +201,7 @@ fn check_removal(api: &Api, node: NodeId) -> Result<(), Status> {
 /// Asks the leader for a change, as `synod members` does. Clients match etcd's errors, so they get
 /// `refusal`, and the log gets the reason.
 async fn change(api: &Api, change: Change, refusal: Status) -> Result<(), Status> {
-    let mut operator = Operator::new(client_addresses(api), clerk_options(api));
+    let mut operator = Operator::new(client_addresses(api), client_options(api));
     operator.change(vec![change.clone()]).await.map_err(|error| {
         tracing::warn!("cannot {change}: {error}");
         if matches!(error, NotOperated::NotDone(_)) { refusal } else { Status::TIMEOUT }
@@ -223,9 +223,9 @@ fn client_addresses(api: &Api) -> Vec<String> {
     api.store.status().log.members.iter().filter_map(address).collect()
 }
 
-fn clerk_options(api: &Api) -> synod_kv_client::Options {
+fn client_options(api: &Api) -> synod_client::Options {
     let cluster = Some(api.http.ids().0);
-    synod_kv_client::Options { cluster, timeout_ms: CHANGE_TIMEOUT_MS, ..Default::default() }
+    synod_client::Options { cluster, timeout_ms: CHANGE_TIMEOUT_MS, ..Default::default() }
 }
 
 pub(crate) fn role_of(api: &Api, id: u64) -> Result<MemberRole, Status> {

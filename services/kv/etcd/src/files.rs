@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use serde::{Deserialize, Serialize};
-use synod_auth_core::{Change, Rights};
 use synod_cluster::directory::ETCD_DIR;
 use synod_kv_core::Store;
+use synod_rights::{Change, Rights};
 
 use bolt::Bolt;
 use database::Database;

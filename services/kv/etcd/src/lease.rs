@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
-use synod_auth_core::Kind;
 use synod_kv_core::mvcc::{Done, LeaseId, Output, Read, Write};
 use synod_kv_server::Consistency::Linearizable;
+use synod_rights::Kind;
 
 use crate::call::Call;
 use crate::kv::access::{check_lease, keys_of};

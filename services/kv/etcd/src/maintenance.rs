@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use synod_auth_core::{AUTH, CLUSTER, KV};
 use synod_consensus::MemberRole;
 use synod_engine::NodeId;
 use synod_kv_core::mvcc::{Alarm, Configure, Output, Read, Settings, Stats, Write};
 use synod_kv_server::Consistency;
+use synod_rights::{AUTH, CLUSTER, KV};
 use synod_runtime::{Operation, Standing, Unfit};
 
 use crate::call::{Api, Call};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_consensus::Role;
 use synod_http::{Caller, HttpServer};
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand, FeatureLevel};
+use synod_rights::{CLUSTER, Kind, Names};
 use synod_runtime::{Handle, Outcome, PeerVersion};
 
 use crate::cluster::{not_upgraded, propose, undrained_voters};

@@ -122,7 +122,7 @@ impl StoreHandle {
 }
 
 impl NotAdmitted {
-    /// The reply in the native protocol. It is never an error of the store: a clerk takes those for
+    /// The reply in the native protocol. It is never an error of the store: a client takes those for
     /// the outcome of all copies of its command, but an earlier copy may have been applied.
     pub(crate) fn outcome(self) -> Outcome {
         match self {

@@ -77,7 +77,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, arrival: Arrival, place: &Connecti
     };
     let (Ok(end) | Err(end)) = tokio::select! {
         end = serve => end,
-        // A reply may be half sent, so no goodbye can follow. A clerk repeats its requests.
+        // A reply may be half sent, so no goodbye can follow. A client repeats its requests.
         () = buffers.evicted() => Ok(End::Stalled),
     };
     match end {

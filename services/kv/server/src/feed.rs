@@ -50,8 +50,6 @@ pub struct Feed {
     pub(crate) evicted_sessions: Counter,
     /// The number of events that the size limit has removed from the history.
     pub(crate) dropped_events: Counter,
-    /// Whether the leader duties have run on this node.
-    has_session_clock: AtomicBool,
     /// The store's revision after the last command, which may not be published yet.
     applied_revision: AtomicU64,
     is_upgraded: AtomicBool,
@@ -138,7 +136,6 @@ impl Default for Feed {
             sessions: AtomicUsize::new(0),
             evicted_sessions: Counter::default(),
             dropped_events: Counter::default(),
-            has_session_clock: AtomicBool::new(false),
             applied_revision: AtomicU64::new(0),
             is_upgraded: AtomicBool::new(false),
             is_etcd_enabled: AtomicBool::new(false),
@@ -153,14 +150,6 @@ impl Feed {
     /// The number of open sessions at the last `publish`.
     pub(crate) fn sessions(&self) -> usize {
         self.sessions.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn note_session_clock(&self) {
-        self.has_session_clock.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn has_session_clock(&self) -> bool {
-        self.has_session_clock.load(Ordering::Relaxed)
     }
 
     pub(crate) fn note_applied(&self, revision: Revision) {

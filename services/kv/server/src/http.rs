@@ -1,7 +1,7 @@
 //! The store over HTTP, at any node: `docs/use/kv-http.md`.
 //!
-//! The node checks the caller's [`Permit`], then passes the request to a [`Clerk`] of its own. The
-//! clerk finds the leader and retries within its session, so a request is applied at most once,
+//! The node checks the caller's [`Permit`], then passes the request to a [`KvClient`] of its own. The
+//! client finds the leader and retries within its session, so a request is applied at most once,
 //! even across a leader change. Watches, counts and listings by folder or lease are served
 //! from this node's copy of the store.
 
@@ -26,9 +26,9 @@ use axum::routing::{MethodRouter, any};
 use axum::{Extension, Router};
 use bytes::Bytes;
 use serde_json::json;
+use synod_client::{Deleted, KvClient, Options, Reads};
 use synod_engine::ClusterId;
 use synod_http::{Caller, RequestContext, reads_in_turn};
-use synod_kv_client::{Clerk, Deleted, Options, Reads};
 use synod_kv_core::limits::MAX_VALUE_BYTES;
 use synod_kv_core::message::{Action, Done, Op, Query, Rejected, Revision, Span, Txn};
 use synod_kv_core::wire::Ask;
@@ -58,7 +58,7 @@ pub(crate) struct Gateway {
     addresses: Arc<Addresses>,
     limits: Limits,
     /// Connected at the first request, so that a node without HTTP clients holds no session.
-    clerk: OnceCell<Clerk>,
+    kv: OnceCell<KvClient>,
     /// Allows one scan of the local store at a time.
     scans: Arc<Semaphore>,
     /// Limits watches to a quarter of the HTTP connections, so that other requests find room.
@@ -75,8 +75,8 @@ impl Gateway {
     ) -> Arc<Self> {
         let scans = Arc::new(Semaphore::new(1));
         let watches = Arc::new(Semaphore::new(limits.max_http_connections.div_ceil(4)));
-        let clerk = OnceCell::new();
-        Arc::new(Self { cluster, handle, feed, addresses, limits, clerk, scans, watches })
+        let kv = OnceCell::new();
+        Arc::new(Self { cluster, handle, feed, addresses, limits, kv, scans, watches })
     }
 
     /// The routes `/kv` and `/kv/KEY`, without the service's prefix.
@@ -158,7 +158,7 @@ impl Gateway {
 
     /// Applies a [`conditional`] write. Returns the new revision.
     async fn write(&self, txn: Txn) -> Result<Revision, Refusal> {
-        let done = self.clerk().await?.txn(txn).await?;
+        let done = self.kv().await?.txn(txn).await?;
         match done.results.first() {
             _ if !done.succeeded => Err(Refusal::differs()),
             Some(Done::Delete { deleted: 0, .. }) => Err(Refusal::no_such_key()),
@@ -167,14 +167,14 @@ impl Gateway {
     }
 
     async fn delete_prefix(&self, permit: &Permit, prefix: Bytes) -> Result<Response, Refusal> {
-        // The clerk reads the keys to delete them in batches, as `synod kv delete --prefix` does.
+        // The client reads the keys to delete them in batches, as `synod kv delete --prefix` does.
         let keys = Span::prefix(prefix.clone());
         let success = vec![
             Action::Delete { keys: keys.clone(), prev: false },
             Action::Get { keys, limit: 0 },
         ];
         permit.operation(&Op::Txn(Txn { success, ..Txn::default() }))?;
-        match self.clerk().await?.delete_prefix(prefix, |_| {}).await {
+        match self.kv().await?.delete_prefix(prefix, |_| {}).await {
             Ok(Deleted { count, revision }) => {
                 Ok(json_response(&json!({ "deleted": count, "revision": revision })))
             }
@@ -184,7 +184,7 @@ impl Gateway {
         }
     }
 
-    async fn clerk(&self) -> Result<&Clerk, Refusal> {
+    async fn kv(&self) -> Result<&KvClient, Refusal> {
         // A request waits for the founding of a new cluster, as it does for an election.
         let founding = self.handle.node().founding();
         let founded =
@@ -194,10 +194,10 @@ impl Gateway {
         }
 
         // A node of another cluster may have taken a dead member's address. The node's connector
-        // keeps the clerk from other foundings.
+        // keeps the client from other foundings.
         let options = Options { cluster: Some(self.cluster), ..Options::default() };
-        let connect = || Clerk::connect(self.addresses.all(), options);
-        match timeout(TIMEOUT, self.clerk.get_or_try_init(connect)).await {
+        let connect = || KvClient::connect(self.addresses.all(), options);
+        match timeout(TIMEOUT, self.kv.get_or_try_init(connect)).await {
             Ok(connected) => connected.map_err(Refusal::unavailable),
             Err(_) => Err(Refusal::unavailable("no server could be reached in time")),
         }
@@ -205,8 +205,8 @@ impl Gateway {
 
     /// The store's current revision.
     async fn revision(&self, reads: Reads) -> Result<Revision, Refusal> {
-        let clerk = self.clerk().await?.with_reads(reads);
-        Ok(clerk.range(Bytes::new(), Some(Bytes::new()), 0).await?.revision)
+        let kv = self.kv().await?.with_reads(reads);
+        Ok(kv.range(Bytes::new(), Some(Bytes::new()), 0).await?.revision)
     }
 }
 

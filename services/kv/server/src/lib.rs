@@ -1,4 +1,4 @@
-//! The server of the key-value store: the clerk's protocol over TCP, on top of the node's common
+//! The server of the key-value store: the client's protocol over TCP, on top of the node's common
 //! interface ([`synod_http`]).
 //!
 //! ```text

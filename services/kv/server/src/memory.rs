@@ -132,7 +132,7 @@ async fn close_largest_sessions(store: &StoreHandle) {
         return;
     }
 
-    // A clerk whose session was closed opens another, and repeats what the store rejected.
+    // A client whose session was closed opens another, and repeats what the store rejected.
     let sessions = store.look(move |state| state.largest_sessions(max_bytes)).await;
     let mut last_answer = None;
     for session in sessions.unwrap_or_default() {

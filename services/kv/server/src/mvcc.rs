@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_auth_core::Kind;
 use synod_consensus::Refusal;
 use synod_http::{Caller, Denial};
 use synod_kv_core::Demand;
@@ -16,6 +15,7 @@ use synod_kv_core::message::{Command, Revision};
 use synod_kv_core::mvcc::{
     Configure, Done, Error, LeaseId, NO_LEASE, Op, Output, Read, Reply, Write,
 };
+use synod_rights::Kind;
 use synod_runtime::{MemoryQuota, Outcome, Reply as _};
 
 use crate::admission::{Admitted, demand_of};

@@ -334,7 +334,7 @@ impl ReplyTo {
                             return outbox.postpone(Asked { id, ask }).then_some(outbox);
                         }
                     },
-                    // The read has panicked. A clerk would repeat it after a refusal.
+                    // The read has panicked. A client would repeat it after a refusal.
                     Answer::Read(Outcome::Refused(Refusal::Cancelled)) => {
                         wire::Outcome::BadRequest(
                             "the read has met a bug; see the node's log".into(),

@@ -20,11 +20,11 @@
 //! duplicate. Users therefore see session ids only through a [`Veil`].
 
 use bytes::Bytes;
-use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_http::{Caller, Denial, IdPermutation};
 use synod_kv_core::message::{Action, Command, Op, Query, Span, Txn};
 use synod_kv_core::mvcc::{self, Read, Write};
 use synod_kv_core::wire::Ask;
+use synod_rights::{CLUSTER, Kind, Names};
 
 pub(crate) const KV: &str = "kv";
 
@@ -53,7 +53,7 @@ impl Permit {
             _ if !self.caller.is_restricted() => Ok(()),
             Ask::Write(command) => self.command(command),
             Ask::Read(query) | Ask::Stale { query, .. } => match query {
-                // There is no such key. Clerks ask for it to learn the revision.
+                // There is no such key. Clients ask for it to learn the revision.
                 Query::Get { key } if key.is_empty() && self.caller.is_valid() => Ok(()),
                 Query::Get { key } => self.may(Kind::Read, Names::One(key)),
                 Query::Range { start, end, .. } => {

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_client::{Operator, Options};
 use synod_consensus::{Change, MemberRole, Refusal, Role, Status};
 use synod_engine::NodeId;
 use synod_http::{Caller, HttpServer};
-use synod_kv_client::{Operator, Options};
 use synod_kv_core::wire;
 use synod_lifecycle::{AdminReply, AdminRequest, Departure, FeatureLevel};
 use synod_runtime::{Call, Operation, Outcome, Reply};

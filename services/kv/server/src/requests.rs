@@ -64,12 +64,14 @@ pub(crate) fn submit(
     };
     let garbled = loop {
         let Request { id, ask } = match read_from_client(&mut input.bytes, MAX_REQUEST_BYTES) {
-            Ok(Some(Message::Clerk(FromClient::Request(request)))) => request,
+            Ok(Some(Message::KvClient(FromClient::Request(request)))) => request,
             Ok(Some(Message::Admin(request))) if outbox.expect_admin() => {
                 admin::spawn(shared, outbox, &permit.caller, &request);
                 continue;
             }
-            Ok(Some(Message::Clerk(_))) => break Some(Goodbye::Malformed("a second hello".into())),
+            Ok(Some(Message::KvClient(_))) => {
+                break Some(Goodbye::Malformed("a second hello".into()));
+            }
             Ok(Some(_)) => break Some(Goodbye::Malformed("two admin requests at once".into())),
             Ok(None) => break None,
             Err(garbled) => break Some(Goodbye::Malformed(garbled.to_string())),
@@ -79,7 +81,7 @@ pub(crate) fn submit(
             continue;
         }
         match ask {
-            // No reply makes a clerk move its watch, but the end of the connection does.
+            // No reply makes a client move its watch, but the end of the connection does.
             wire::Ask::Watch(_) if has_fault => break Some(Goodbye::ShuttingDown),
             _ if has_fault && uses_keys(&ask) => others.push((id, send_elsewhere(shared, outbox))),
             wire::Ask::Write(command) => match route_write(shared, permit, &command) {
@@ -132,7 +134,7 @@ fn uses_keys(ask: &wire::Ask) -> bool {
     matches!(ask, Write(_) | Read(_) | Stale { .. } | Evaluate { .. })
 }
 
-/// The refusal of a node with a fault. Clerks of every release then turn to another node.
+/// The refusal of a node with a fault. Clients of every release then turn to another node.
 fn send_elsewhere(shared: &Shared, outbox: &Outbox) -> Outcome {
     let leader = shared.handle.status().log.leader.filter(|leader| *leader != shared.node);
     outbox.refused(Refusal::NotLeader { leader })

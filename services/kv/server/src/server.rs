@@ -152,19 +152,19 @@ impl Server {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Serves clerks until the server is stopped. Each connection is a task.
+    /// Serves clients until the server is stopped. Each connection is a task.
     pub async fn serve_clients(&self, listener: TcpListener) {
         let Shared { http, places, .. } = &*self.shared;
-        let clerks = Clerks(self.shared.clone());
-        self.serve_with(accept_shared(listener, http.security().ports(), places, clerks)).await;
+        let clients = Clients(self.shared.clone());
+        self.serve_with(accept_shared(listener, http.security().ports(), places, clients)).await;
     }
 
-    /// Like [`serve_clients`](Self::serve_clients) without a listener: serves the clerks that the
+    /// Like [`serve_clients`](Self::serve_clients) without a listener: serves the clients that the
     /// node's other ports pass on.
     pub async fn serve_passed_clients(&self) {
         let Shared { http, places, .. } = &*self.shared;
-        let (any, clerks) = (Ipv4Addr::UNSPECIFIED.into(), Clerks(self.shared.clone()));
-        self.serve_with(accept_passed(http.security().ports(), any, places, clerks)).await;
+        let (any, clients) = (Ipv4Addr::UNSPECIFIED.into(), Clients(self.shared.clone()));
+        self.serve_with(accept_passed(http.security().ports(), any, places, clients)).await;
     }
 
     async fn serve_with(&self, accepting: impl Future<Output = ()>) {
@@ -240,11 +240,11 @@ impl Server {
     }
 }
 
-/// The clerk's protocol, for [`accept_shared`].
+/// The client's protocol, for [`accept_shared`].
 #[derive(Clone)]
-struct Clerks(Arc<Shared>);
+struct Clients(Arc<Shared>);
 
-impl Protocol for Clerks {
+impl Protocol for Clients {
     async fn serve(self, stream: TcpStream, place: ConnectionSlot) {
         self.0.metrics.connections.inc();
         if let Some(arrival) = connection::accept(&self.0, stream).await {
@@ -258,7 +258,7 @@ impl Protocol for Clerks {
     }
 }
 
-impl SharedProtocol for Clerks {
+impl SharedProtocol for Clients {
     const PORT: Port = Port::Client;
 
     async fn serve_arrival(self, arrival: Arrival, place: ConnectionSlot) {

@@ -96,7 +96,6 @@ impl Duties<Watched> for SessionClock {
     }
 
     fn start(state: &Watched, orders: &mut Orders<ClockTimer>) -> Self {
-        state.feed().note_session_clock();
         let leases = LeaseTimers::new(orders.epoch());
         let mut clock = Self { ticked_until: None, ticks_in_flight: 0, leases };
         clock.run_from_now(orders);

@@ -1,4 +1,4 @@
-//! Simulated clients of the store. They write and read a few keys, retry like a clerk, and record
+//! Simulated clients of the store. They write and read a few keys, retry like a client, and record
 //! their history.
 //!
 //! A session has several *lanes*, each with one call at a time, so that commands of one session

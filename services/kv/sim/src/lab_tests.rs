@@ -33,7 +33,7 @@ pub mod told {
 
 use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
-use synod_harness::sim::Planted;
+use synod_harness::sim::Injected;
 use synod_sim::{Plan, Report, Transport, Verdict};
 
 use network::Network;
@@ -166,7 +166,7 @@ pub struct Setting {
     /// The replicated log.
     pub engine: EngineName,
     /// The injected bug, if any.
-    pub planted: Planted,
+    pub injected: Injected,
     /// Determines the run.
     pub seed: u64,
     /// Whether to record a trace.

@@ -22,10 +22,10 @@ use axum::http::header::CONTENT_LENGTH;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
-use synod_auth_core::{Kind, Names};
 use synod_http::{Caller, Denial, refuse};
 use synod_mapreduce_client::About;
 use synod_mapreduce_core::cluster::{Grant, JobId, JobView, Query, Trust};
+use synod_rights::{Kind, Names};
 
 use crate::SERVICE;
 use crate::front::Front;

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use synod_auth_core::{NODE, ROOT};
 use synod_io::clock;
 use synod_mapreduce_core::cluster::{Command, Grant, JobId, Response};
+use synod_rights::{NODE, ROOT};
 use synod_runtime::Outcome;
 
 use crate::front::Front;

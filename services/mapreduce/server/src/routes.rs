@@ -23,7 +23,6 @@ use axum::{Extension, Router};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use synod_auth_core::{Kind, Names};
 use synod_fs_client::Path;
 use synod_http::{Caller, Calls, JsonService, Needs, RequestContext, refuse};
 use synod_io::clock;
@@ -32,6 +31,7 @@ use synod_mapreduce_client::{About, Resume, link};
 use synod_mapreduce_core::cluster::{
     Answer, Command, Grant, JobId, Jobs, Paths, Query, Stage, Submission, Trust,
 };
+use synod_rights::{Kind, Names};
 use synod_runtime::Outcome;
 
 use crate::SERVICE;

@@ -31,6 +31,7 @@
 //! Read on: `node`, [`console`] (the protocol for CLI commands), [`seen`] (the events that a node
 //! reports), `observer`.
 
+pub mod cli;
 mod config;
 pub mod console;
 mod node;

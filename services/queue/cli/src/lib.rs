@@ -17,6 +17,8 @@ pub use declaration::COMMANDS;
 mod args;
 mod client;
 mod declaration;
+#[cfg(feature = "kit")]
+pub mod kit;
 mod listing;
 mod work;
 

@@ -5,9 +5,9 @@
 
 use serde::Deserialize;
 use serde_json::Value;
-use synod_auth_core::Kind;
 use synod_http::{Awaited, Calls, Hosted, JsonService, Needs, Page};
 use synod_queue_core::{Command, Done, Name, Query, Queues, Response, State, Take, Watch};
+use synod_rights::Kind;
 use synod_runtime::{Handle, Oneshot};
 use synod_service::backup::{Facts, StateBackup, load};
 use synod_service::{Profile, Service};

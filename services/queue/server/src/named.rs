@@ -14,7 +14,6 @@ use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::routing::post;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use synod_auth_core::{Kind, Names, Need};
 use synod_consensus::Refusal;
 use synod_error::{Context, ErrorMessage, bail};
 use synod_http::{Caller, Calls, JsonRequest, JsonService, Needs, RequestContext};
@@ -23,6 +22,7 @@ use synod_io::sync::lock;
 use synod_lifecycle::FeatureLevel;
 use synod_queue_core::{Action, Answer, Command, Failed, MAX_REASON_BYTES, Name, Query};
 use synod_queue_core::{Question, Queues, Request, Response};
+use synod_rights::{Kind, Names, Need};
 use synod_runtime::{Handle, Oneshot, Outcome};
 
 use super::WAIT_MS;

@@ -9,9 +9,9 @@ use synod_cli::exit::{self, Exit, Failure};
 use synod_cli::output::{print_json, print_json_list, table};
 use synod_cli::target::{ClusterArgs, Target};
 use synod_cli::{note, outln};
+use synod_client::{Joining, Operator, status_of};
 use synod_consensus::{Change, MemberRole};
 use synod_engine::NodeId;
-use synod_kv_client::{Joining, Operator, status_of};
 use synod_store_client::Client;
 use synod_store_core::{Conflicts, Error, Keyspace, Layout, NodeView, View};
 

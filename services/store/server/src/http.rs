@@ -11,12 +11,12 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use synod_auth_core::{Kind, Names};
 use synod_http::{
     BufferCharge, Buffers, Caller, Calls, Denial, Hosted, JsonService, Needs, RequestContext,
     refuse,
 };
 use synod_lifecycle::FeatureLevel;
+use synod_rights::{Kind, Names};
 use synod_store_core::{
     Answer, Call, Command, Conflicts, Deadline, Entry, Error, Keyspace, MAX_VALUE_BYTES, Operation,
     RingChange, TimedAnswer, TimedCall,

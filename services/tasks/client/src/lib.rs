@@ -31,7 +31,6 @@ pub mod write;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-
 /// Milliseconds since 1970, on a clock that does not step while this process runs. The master
 /// and the agent use it for timeouts as well as for timestamps.
 #[must_use]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use synod_auth_core::Kind;
+use synod_rights::Kind;
 use synod_tasks_client::write::{self, units};
 use synod_tasks_core::{
     AgentId, AgentView, App, Cluster, ContainerId, Report, Standing, Task, Text,

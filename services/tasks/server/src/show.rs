@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use axum::http::{StatusCode, Uri};
 use futures_util::future::join_all;
 use serde_json::{Map, Value, json};
-use synod_auth_core::Kind;
 use synod_http::refuse;
+use synod_rights::Kind;
 use synod_tasks_core::{App, Cluster, Link};
 
 use crate::access::Access;

@@ -20,7 +20,7 @@ use synod_tls::Connector;
 use synod_zookeeper_client::Client as Session;
 use synod_zookeeper_core::jute::Writer;
 use synod_zookeeper_core::{Error as CallError, Request as Call, State, Tree};
-use synod_zookeeper_files::{Directory, write_snapshot};
+use synod_zookeeper_server::files::{Directory, write_snapshot};
 use tokio::time::{Instant, sleep};
 
 use crate::target::{TargetArgs, http_failure};

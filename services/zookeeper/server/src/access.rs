@@ -6,8 +6,8 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use synod_auth_core::{CLUSTER, Kind, Names, Permission, Proof};
 use synod_http::{Caller, Origin, Unidentified};
+use synod_rights::{CLUSTER, Kind, Names, Permission, Proof};
 use synod_tls::{Credential, Mode, Relation, Stranger, Stream};
 use synod_zookeeper_core::jute::Writer;
 use synod_zookeeper_core::{Acl, CONFIG, Create, Error, Identity, Request, Tree, parent};

@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
+use crate::files::Directory;
 use synod_consensus::{Outcome, Refusal};
 use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_lifecycle::Problem;
 use synod_zookeeper_core::{Applied, Command, Error, Import, Origin, State};
-use synod_zookeeper_files::Directory;
 use tokio::time::{Instant, sleep};
 
 use crate::host::{Facts, Host};

@@ -11,7 +11,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use serde_json::{Map, Value, json};
-use synod_auth_core::Kind;
 use synod_engine::NodeId;
 use synod_http::backup::external::ExternalData;
 use synod_http::{
@@ -20,6 +19,7 @@ use synod_http::{
 };
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
+use synod_rights::Kind;
 use synod_runtime::{MemoryQuota, NodeControl, NodeStatus};
 use synod_zookeeper_core::ensemble::{Ensemble, node_id};
 use synod_zookeeper_core::jute::Reader;

@@ -17,6 +17,7 @@ mod access;
 mod admin;
 mod adoption;
 mod connection;
+pub mod files;
 mod host;
 mod hosts;
 mod http;

@@ -8,9 +8,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use synod_client::{Operator, Options, status_of};
 use synod_consensus::{Change, Contact, MemberRole, Status};
 use synod_engine::{NodeId, Sound};
-use synod_kv_client::{Operator, Options, status_of};
 use synod_runtime::NodeStatus;
 use synod_zookeeper_core::Mode;
 use synod_zookeeper_core::ensemble::{Ensemble, Member, node_id};

@@ -13,12 +13,12 @@ pub(crate) mod record;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use synod_client::status_of;
 use synod_cluster::lifecycle::hand_over_services;
 use synod_consensus::{Change, Contact};
 use synod_error::{Context, ErrorMessage, message};
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
-use synod_kv_client::status_of;
 use synod_runtime::{Reserved, Resolver};
 use synod_zookeeper_core::ensemble::{Ensemble, Member, node_id};
 use tokio::time::sleep;

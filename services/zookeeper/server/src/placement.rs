@@ -16,11 +16,11 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use futures_util::future::join_all;
+use synod_client::{Options, status_of};
 use synod_engine::{ClusterId, NodeId, Sound};
 use synod_error::ErrorMessage;
 use synod_http::rejoin::held_up;
 use synod_io::sync::lock;
-use synod_kv_client::{Options, status_of};
 use synod_lifecycle::Problem;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_runtime::{Lock, repair};

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use rustix::process::{Resource, getrlimit};
 use serde_json::{Value, json};
-use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_consensus::Role;
+use synod_rights::{CLUSTER, Kind, Names};
 use synod_zookeeper_core::ensemble::Ensemble;
 use synod_zookeeper_core::{Counters, Mode};
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 use synod_consensus::{Epoch, Index, Request, Role, Status};
+use synod_engine::quorum::Voters;
 use synod_engine::{NodeId, Token, Without};
 use synod_engines::Wired;
 use synod_engines::settings::LogSettings;
 use synod_log::Part;
-use synod_quorum::Voters;
 use synod_sim::{Chance, Decisions, Mix, Plan, Sim, Span, Transport};
 
 use super::probe::{Done, Probe};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synod_sim::{Chance, Kind, Plan, Report, Swarm, Verdict};
 
-use super::{Budget, Planted, Runs, Shrunk, Subject, shrink_while};
+use super::{Budget, Injected, Runs, Shrunk, Subject, shrink_while};
 
 /// An injected bug.
 #[derive(Clone, Copy, Debug)]
@@ -16,7 +16,7 @@ pub struct InjectedBug {
     /// The subject that contains the bug.
     pub of: Subject,
     /// The disabled rule.
-    pub planted: Planted,
+    pub injected: Injected,
 }
 
 /// An injected bug that was found.
@@ -35,23 +35,23 @@ impl InjectedBug {
     pub fn all(subjects: &[Subject]) -> Vec<Self> {
         let first_log = subjects.iter().find(|subject| matches!(subject, Subject::Log(..)));
         let is_new = |bug: &Self| {
-            matches!(bug.planted, Planted::Protocol(_))
+            matches!(bug.injected, Injected::Protocol(_))
                 || first_log.is_some_and(|log| log.name() == bug.of.name())
         };
-        let bugs_of = |of: Subject| Planted::all(of).map(move |planted| Self { of, planted });
+        let bugs_of = |of: Subject| Injected::all(of).map(move |injected| Self { of, injected });
         subjects.iter().copied().flat_map(bugs_of).filter(is_new).collect()
     }
 
     /// The name of the rule that is disabled.
     #[must_use]
     pub fn rule(&self) -> &'static str {
-        self.planted.name(self.of)
+        self.injected.name(self.of)
     }
 
     /// A description of the rule.
     #[must_use]
     pub fn meaning(&self) -> &'static str {
-        self.planted.meaning(self.of)
+        self.injected.meaning(self.of)
     }
 
     /// Finds the first failing run of `swarm`, and shrinks it for up to `shrinking`.
@@ -68,7 +68,7 @@ impl InjectedBug {
         shrinking: Duration,
         should_continue: &(dyn Fn() -> bool + Sync),
     ) -> Option<Found> {
-        let runs = Runs { planted: self.planted, ..Runs::of(self.of) };
+        let runs = Runs { injected: self.injected, ..Runs::of(self.of) };
         let swarm = Swarm { max_failures: 1, ..swarm.clone() };
         let summary = swarm.run_while(should_continue, |seed| {
             let report = runs.run(seed);

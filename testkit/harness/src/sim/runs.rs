@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_engine::Sometimes;
 use synod_sim::{Counts, Mix, Plan, Report, Run, Transport, Verdict};
 
-use super::{Planted, Subject};
+use super::{Injected, Subject};
 
 /// The settings shared by the runs of a batch.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub struct Runs {
     /// Length of each run.
     pub max_events: u64,
     /// The injected bug, if any.
-    pub planted: Planted,
+    pub injected: Injected,
 }
 
 impl Runs {
@@ -27,7 +27,7 @@ impl Runs {
     #[must_use]
     pub fn of(subject: Subject) -> Self {
         let max_events = Plan::default().max_events;
-        Self { of: subject, mix: None, transport: None, max_events, planted: Planted::Nothing }
+        Self { of: subject, mix: None, transport: None, max_events, injected: Injected::Nothing }
     }
 
     /// The plan of one seed.
@@ -48,7 +48,7 @@ impl Runs {
     #[must_use]
     pub fn make(&self, plan: Plan) -> Run {
         let seed = plan.seed;
-        let mut run = self.planted.run(self.of, plan);
+        let mut run = self.injected.run(self.of, plan);
         if let Some(decisions) = &mut run.decisions {
             decisions.config = self.words(seed);
         }
@@ -97,8 +97,8 @@ impl Runs {
         let mut command = format!(
             "synod sim run {of} --seed {seed} --mix {mix} --transport {transport} --events {max_events}"
         );
-        if self.planted != Planted::Nothing {
-            command += &format!(" --without {}", self.planted.name(of));
+        if self.injected != Injected::Nothing {
+            command += &format!(" --without {}", self.injected.name(of));
         }
         command
     }
@@ -108,7 +108,7 @@ impl Runs {
     pub fn link(&self, seed: u64) -> String {
         let Plan { mix, transport, max_events, .. } = self.plan(seed);
         let (of, mix, transport, bug) =
-            (self.of, mix.name, name_of(transport), self.planted.name(self.of));
+            (self.of, mix.name, name_of(transport), self.injected.name(self.of));
         format!(
             "open {of} from=swarm seed={seed} mix={mix} transport={transport} events={max_events} bug={bug}"
         )
@@ -118,8 +118,8 @@ impl Runs {
     #[must_use]
     pub fn words(&self, seed: u64) -> String {
         let Plan { mix, transport, max_events, .. } = self.plan(seed);
-        let (of, transport, planted) = (self.of, name_of(transport), self.planted.name(self.of));
-        format!("{of} {seed} {} {transport} {max_events} {planted}", mix.name)
+        let (of, transport, injected) = (self.of, name_of(transport), self.injected.name(self.of));
+        format!("{of} {seed} {} {transport} {max_events} {injected}", mix.name)
     }
 
     /// The run, and its seed, that were put into [`words`](Self::words). `None` unless it is a run
@@ -127,7 +127,7 @@ impl Runs {
     #[must_use]
     pub fn from_words(words: &str, subjects: &[Subject]) -> Option<(Self, u64)> {
         let words: Vec<_> = words.split(' ').collect();
-        let [of, seed, mix, transport, max_events, planted] = words[..] else { return None };
+        let [of, seed, mix, transport, max_events, injected] = words[..] else { return None };
         let of = *subjects.iter().find(|subject| subject.name() == of)?;
         let transports = [Transport::Sessions, Transport::Datagrams];
         let runs = Self {
@@ -135,7 +135,7 @@ impl Runs {
             mix: Some(of.mix(mix)?),
             transport: Some(transports.into_iter().find(|known| name_of(*known) == transport)?),
             max_events: max_events.parse().ok()?,
-            planted: Planted::named(of, planted)?,
+            injected: Injected::named(of, injected)?,
         };
         Some((runs, seed.parse().ok()?))
     }

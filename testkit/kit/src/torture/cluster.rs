@@ -95,7 +95,6 @@ impl Cluster {
                 log: Default::default(),
                 services: Services::default().with(&[service.name.to_owned()]),
                 limits: Default::default(),
-                cache: Default::default(),
                 nodes: known.cloned().collect(),
             };
             tune(&mut node, plan);

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use synod_check::{DEFAULT_MAX_STEPS, Operation, check, draw, file};
-use synod_harness::workload::{Calls, History, CheckedWorkload};
+use synod_harness::workload::{Calls, CheckedWorkload, History};
 
 /// The verdict of a round, or of a whole run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -111,7 +111,11 @@ pub fn check_calls<S: CheckedWorkload>(service: &S, calls: Calls<S>, kept: &Path
 
 /// Checks the history. Unless it passes, saves it to `kept`, with a drawing if it is not
 /// linearizable.
-pub fn check_history<S: CheckedWorkload>(service: &S, history: &History<S>, kept: &Path) -> Verdict {
+pub fn check_history<S: CheckedWorkload>(
+    service: &S,
+    history: &History<S>,
+    kept: &Path,
+) -> Verdict {
     let examined = || service.examine(history).map_err(Verdict::Violation);
     let (verdict, drawing) = match check(&S::Model::default(), history, DEFAULT_MAX_STEPS) {
         synod_check::Verdict::Ok => match examined() {

@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use synod_election::fle::{
     Config, Fle, MEANINGS, Notification, RULES, Request, Safety, State, Zxid,
 };
+use synod_engine::quorum::{Quorum, Voters};
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
 use synod_error::ErrorMessage;
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System};
-use synod_quorum::{Quorum, Voters};
 use synod_sim::{Entry, Sim, Transport};
 
 use crate::traffic::{RECOUNT, Traffic};

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use synod_election::fle::{Config, Fle, Request, Safety, Zxid};
+use synod_engine::quorum::{Quorum, Voters};
 use synod_engine::{NodeId, Token, Without};
-use synod_quorum::{Quorum, Voters};
 use synod_sim::{Mix, Plan, Sim, Span, Transport};
 
 use super::ring::{falling, rising};

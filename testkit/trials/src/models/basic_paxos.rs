@@ -1,10 +1,10 @@
 //! Basic Paxos: users at different nodes ask for different values; all must be answered in the end.
 
 use bytes::Bytes;
+use synod_engine::quorum::Voters;
 use synod_engine::{Engine, NodeId, Without};
 use synod_explore::{Ask, Budget, Goal, Scope};
 use synod_paxos::basic::{Config, Paxos, RULES, Request, Safety, Value};
-use synod_quorum::Voters;
 
 use super::lab::Built;
 use super::{Model, Size};

@@ -1,9 +1,9 @@
 //! The model of ZooKeeper's election alone, without the layer above it.
 
 use synod_election::fle::{Config, Fle, RULES, Request, Safety, Zxid};
+use synod_engine::quorum::{Quorum, Voters};
 use synod_engine::{NodeId, Without};
 use synod_explore::{Ask, Budget, Scope};
-use synod_quorum::{Quorum, Voters};
 
 use super::lab::Built;
 use super::{Model, Size};

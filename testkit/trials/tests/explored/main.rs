@@ -13,7 +13,7 @@ use synod_lab::Lab;
 use synod_trials::models::{MODELS, Model, Size};
 
 /// A rule, where it is missed soon, and what breaks without it.
-struct Planted {
+struct Injected {
     protocol: &'static str,
     rule: &'static str,
     invariant: &'static str,
@@ -21,25 +21,25 @@ struct Planted {
     size: usize,
 }
 
-const fn planted(
+const fn injected(
     protocol: &'static str,
     rule: &'static str,
     invariant: &'static str,
     size: usize,
-) -> Planted {
-    Planted { protocol, rule, invariant, size }
+) -> Injected {
+    Injected { protocol, rule, invariant, size }
 }
 
-const PLANTED: [Planted; 9] = [
-    planted("basic-paxos", "promises_are_kept", "Promises are kept", 0),
-    planted("bully", "own_epochs", "One leader per epoch", 0),
-    planted("failover", "one_vote_per_epoch", "One vote per epoch", 0),
-    planted("fle", "quorum_of_votes", "A quorum elects", 1),
-    planted("maximum", "own_epochs", "One leader per epoch", 0),
-    planted("paxos", "accept_is_durable", "Only what is chosen is told", 1),
-    planted("raft", "one_vote_per_term", "One Vote Per Term", 1),
-    planted("ring", "highest_wins", "The highest wins", 0),
-    planted("zab", "proposals_are_durable", "Acknowledged Entries Stay", 2),
+const INJECTED: [Injected; 9] = [
+    injected("basic-paxos", "promises_are_kept", "Promises are kept", 0),
+    injected("bully", "own_epochs", "One leader per epoch", 0),
+    injected("failover", "one_vote_per_epoch", "One vote per epoch", 0),
+    injected("fle", "quorum_of_votes", "A quorum elects", 1),
+    injected("maximum", "own_epochs", "One leader per epoch", 0),
+    injected("paxos", "accept_is_durable", "Only what is chosen is told", 1),
+    injected("raft", "one_vote_per_term", "One Vote Per Term", 1),
+    injected("ring", "highest_wins", "The highest wins", 0),
+    injected("zab", "proposals_are_durable", "Acknowledged Entries Stay", 2),
 ];
 
 fn explore(model: &Model, size: Size, missing: &[&str]) -> Findings {
@@ -62,8 +62,8 @@ fn each(look: impl Fn(Model) + Sync) {
 #[ignore = "ci: computes for several seconds"]
 fn a_disabled_rule_is_detected_only_where_expected() {
     each(|model| {
-        let planted = PLANTED.iter().find(|planted| planted.protocol == model.name);
-        let Planted { rule, invariant, size, .. } = planted.expect("every protocol has one");
+        let injected = INJECTED.iter().find(|injected| injected.protocol == model.name);
+        let Injected { rule, invariant, size, .. } = injected.expect("every protocol has one");
         let size = model.sizes[*size];
         let sound = explore(&model, size, &[]);
         assert!(sound.broken.is_none(), "{}: {:?}", model.name, sound.broken);

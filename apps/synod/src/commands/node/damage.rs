@@ -6,7 +6,7 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use synod_admin::repair::find_damage;
+use crate::admin::repair::find_damage;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
 use synod_cli::output::cannot_start;

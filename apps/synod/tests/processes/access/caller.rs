@@ -390,8 +390,8 @@ async fn native(connection: &mut Connection, request: &str) -> io::Result<Answer
         let is_ok = !["BadRequest", "Refused", "Goodbye"].iter().any(|word| text.contains(word));
         let mut answer = Answer::new(is_ok, &text, false);
         match message {
-            Message::Clerk(FromServer::Welcome(_) | FromServer::Members(_)) => continue,
-            Message::Clerk(FromServer::Reply(reply)) => {
+            Message::KvClient(FromServer::Welcome(_) | FromServer::Members(_)) => continue,
+            Message::KvClient(FromServer::Reply(reply)) => {
                 if let Outcome::Refused { leader: Some(leader), .. } = reply.outcome {
                     answer.redirect = leader.address.filter(|_| text.contains("NotLeader"));
                 }

@@ -154,9 +154,9 @@ async fn a_cluster_at_its_memory_quota_is_restored_with_that_quota() {
         };
         both.files.perform(set).await.unwrap();
     }
-    let clerk = both.cluster.clerk(TIMEOUT).await;
+    let kv = both.cluster.kv(TIMEOUT).await;
     for key in 0..4 {
-        clerk.put(key.to_string(), vec![0; 1 << 20]).await.unwrap();
+        kv.put(key.to_string(), vec![0; 1 << 20]).await.unwrap();
     }
     let tree = both.tree().await;
     json_output(&both.synod("backup saved --json").await);

@@ -57,11 +57,11 @@ fn carried_bytes() -> u64 {
 
 /// Writes far more than the link can carry, and checks that the writes did not wait for it.
 async fn overload(site: &Site) {
-    let clerk = site.cluster.clerk(TIMEOUT).await;
+    let kv = site.cluster.kv(TIMEOUT).await;
     let before = carried_bytes();
     for seed in 0..BULK_WRITES {
         let value = noise(seed, BULK_BYTES);
-        let put = async || clerk.put("bulk", value.clone()).await;
+        let put = async || kv.put("bulk", value.clone()).await;
         eventually(async || put().await.map_err(|error| error.to_string())).await;
     }
     let carried = carried_bytes() - before;

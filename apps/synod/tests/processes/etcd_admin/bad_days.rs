@@ -1,7 +1,7 @@
 //! A member under the `etcd` command line with a low disk, a reused URL, or an interrupted move.
 
-use synod_kv_client::mvcc::{Configure, Write};
-use synod_kv_client::{Clerk, Options};
+use synod_client::mvcc::{Configure, Write};
+use synod_client::{KvClient, Options};
 use synod_kv_etcd::messages::{
     AuthDisableRequest, LeaseGrantRequest, LeaseLeasesRequest, MemberAddRequest, MemberListRequest,
     MemberUpdateRequest, StatusRequest,
@@ -116,9 +116,9 @@ async fn imported_keys_stay_closed_until_authentication_is_enabled() {
     // This is the state that a command leaves if it is killed right after its switch.
     let address = format!("127.0.0.1:{}", members.ports[0] + 1);
     let options = Options { timeout_ms: TIMEOUT.as_millis() as u64, ..Options::default() };
-    let clerk = Clerk::connect(vec![address], options).await.unwrap();
+    let kv = KvClient::connect(vec![address], options).await.unwrap();
     let mark = Configure::Metadata(AWAITS_AUTHENTICATION.into(), Some("".into()));
-    clerk.execute(Write::Configure(mark)).await.unwrap();
+    kv.execute(Write::Configure(mark)).await.unwrap();
     let refusal = client.call(&range("a", "")).await.unwrap_err();
     assert!(refusal.message.contains("etcdctl auth enable"), "{refusal:?}");
 

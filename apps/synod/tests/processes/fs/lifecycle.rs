@@ -4,9 +4,9 @@ use std::fs;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 
 use rustix::process::Signal;
+use synod_client::ask_admin;
 use synod_engine::NodeId;
 use synod_fs_client::{Change, Client, Layout, Options};
-use synod_kv_client::ask_admin;
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand, Departure, Problem};
 
 use super::faults::{HEADER_BYTES, chunk_files, leader, remove_journal};

@@ -24,8 +24,8 @@ pub(super) async fn start_steady(nodes: usize, settings: &str) -> (Cluster, Site
     start_with(nodes, settings, &format!("{SERVICES}\n{STEADY}")).await
 }
 
-async fn start_with(nodes: usize, settings: &str, knobs: &str) -> (Cluster, Site) {
-    let mut cluster = Cluster::make(nodes, knobs);
+async fn start_with(nodes: usize, settings: &str, node_settings: &str) -> (Cluster, Site) {
+    let mut cluster = Cluster::make(nodes, node_settings);
     for node in 1..=nodes {
         fs::create_dir_all(cluster.path(&format!("node{node}"))).unwrap();
         fs::write(cluster.path(&format!("node{node}/jobs.toml")), settings).unwrap();

@@ -1,9 +1,9 @@
 //! Changes of members that would do harm, or that meet a failure.
 
 use rustix::process::Signal;
+use synod_client::{NotOperated, Operator, Options};
 use synod_consensus::Change;
 use synod_engine::NodeId;
-use synod_kv_client::{NotOperated, Operator, Options};
 use synod_kv_etcd::messages::MemberRemoveRequest;
 use synod_store_client::{Client, Conflicts, Keyspace, View};
 use tokio::io::copy_bidirectional;

@@ -137,7 +137,7 @@ async fn incomplete_requests_of_every_protocol_share_one_bound() {
             (evictions(&cluster) > before).then_some(())
         })
         .await;
-        cluster.clerk(TIMEOUT).await.put("k", vec![7; 1 << 20]).await.unwrap();
+        cluster.kv(TIMEOUT).await.put("k", vec![7; 1 << 20]).await.unwrap();
 
         drop(stalled);
         buffers_fall_below(&cluster, 1 << 20).await;
@@ -258,7 +258,7 @@ async fn a_service_without_descriptors_refuses_its_clients_and_others_get_in() {
     };
     assert!(refusal.message.contains("all connections are taken"), "{refusal}");
 
-    cluster.clerk(TIMEOUT).await.put("k", "v").await.unwrap();
+    cluster.kv(TIMEOUT).await.put("k", "v").await.unwrap();
     let servers = [zookeeper::address(&cluster.https[0]).await];
     zookeeper::create(&zookeeper::client(&servers), "/a", b"", 0).await;
     assert!(fetch(&cluster, "GET /healthz", b"").await.is_some());

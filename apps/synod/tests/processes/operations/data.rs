@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use synod_client::KvClient;
 use synod_fs_client::Layout;
-use synod_kv_client::Clerk;
 use synod_store_client::{Conflicts, Keyspace};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -52,7 +52,7 @@ pub(crate) struct Losses {
 
 /// A client of each service.
 pub(crate) struct Clients {
-    clerk: Clerk,
+    kv: KvClient,
     store: synod_store_client::Client,
     fs: synod_fs_client::Client,
     https: Vec<String>,
@@ -63,7 +63,7 @@ impl Clients {
         let https = site.https();
         let store = synod_store_client::Client::new(&https);
         let fs = synod_fs_client::Client::new(&https, synod_fs_client::Options::default());
-        Self { clerk: site.cluster.clerk(TIMEOUT).await, store, fs, https }
+        Self { kv: site.cluster.kv(TIMEOUT).await, store, fs, https }
     }
 
     /// Posts to one node after the other until one answers 200. Returns the answer's body.
@@ -142,8 +142,7 @@ impl Data {
     pub(crate) async fn write_replicated(&mut self, clients: &Clients) {
         let serial = self.next_serial();
         let (key, value) = (format!("data/{serial}"), format!("value {serial}"));
-        eventually(async || clients.clerk.put(key.clone(), value.clone()).await.map_err(text))
-            .await;
+        eventually(async || clients.kv.put(key.clone(), value.clone()).await.map_err(text)).await;
         self.keys.insert(key.into(), value.into());
 
         for work in [format!("first {serial}"), format!("second {serial}")] {
@@ -196,7 +195,7 @@ impl Data {
     /// Checks that every service holds exactly the acknowledged data. Empties the queue to read it.
     pub(crate) async fn check(&mut self, clients: &Clients) {
         let end = Some(Bytes::from("data0"));
-        let keys = clients.clerk.range("data/", end, u64::MAX).await.unwrap().entries;
+        let keys = clients.kv.range("data/", end, u64::MAX).await.unwrap().entries;
         let keys = BTreeMap::from_iter(keys.into_iter().map(|(key, entry)| (key, entry.value)));
         assert_eq!(keys, self.keys);
 

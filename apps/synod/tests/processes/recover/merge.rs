@@ -23,9 +23,9 @@ fn value(key: &str) -> String {
 }
 
 async fn put_keys(cluster: &Cluster) {
-    let clerk = cluster.clerk(TIMEOUT).await;
+    let kv = cluster.kv(TIMEOUT).await;
     for key in KEYS {
-        clerk.put(key, value(key)).await.unwrap();
+        kv.put(key, value(key)).await.unwrap();
     }
 }
 
@@ -144,11 +144,11 @@ async fn the_only_undamaged_node_is_stale(engine: EngineName) {
 async fn all_nodes_are_damaged(engine: EngineName) {
     let settings = "[log]\nsnapshot_every = 100\nkeep_log_bytes = 0";
     let mut cluster = Cluster::start_on(engine, 3, settings).await;
-    let clerk = cluster.clerk(TIMEOUT).await;
-    clerk.put("early", value("early")).await.unwrap();
+    let kv = cluster.kv(TIMEOUT).await;
+    kv.put("early", value("early")).await.unwrap();
     for node in 1..=3 {
         until("the node has a snapshot", async || {
-            clerk.put("other", "x".repeat(2_000)).await.unwrap();
+            kv.put("other", "x".repeat(2_000)).await.unwrap();
             (cluster.status(node).await?.log.snapshot.0 > 0).then_some(())
         })
         .await;

@@ -72,13 +72,13 @@ async fn each_service_continues_with_its_newest_log(engine: EngineName) {
     cluster.kill(1);
     edit(&cluster, "node2.toml", SERVICES, r#"services = ["kv"]"#);
     cluster.run(2);
-    let clerk = cluster.clerk(TIMEOUT).await;
+    let kv = cluster.kv(TIMEOUT).await;
     until("node 2 has a snapshot", async || {
-        clerk.put("early", "x".repeat(2_000)).await.unwrap();
+        kv.put("early", "x".repeat(2_000)).await.unwrap();
         (cluster.status(2).await?.log.snapshot.0 > 0).then_some(())
     })
     .await;
-    clerk.put("late", "kept").await.unwrap();
+    kv.put("late", "kept").await.unwrap();
     cluster.kill_all();
     edit(&cluster, "node2.toml", r#"services = ["kv"]"#, SERVICES);
 

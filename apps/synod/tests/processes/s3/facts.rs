@@ -148,7 +148,7 @@ enum Way {
     Shell(&'static str),
 }
 
-/// The place of the row's [planted](Site::plant) file.
+/// The place of the row's [injected](Site::plant) file.
 #[derive(Clone, Copy)]
 enum Earlier {
     Absent,
@@ -156,7 +156,7 @@ enum Earlier {
     There,
 }
 
-/// The ACLs of the planted file that the result has too.
+/// The ACLs of the injected file that the result has too.
 #[derive(Clone, Copy, PartialEq)]
 enum Keeps {
     Neither,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use synod_kv_client::Clerk;
+use synod_client::KvClient;
 use synod_tls::Connector;
 use tokio::task::JoinHandle;
 
@@ -13,12 +13,12 @@ use crate::manual::Terminal;
 
 /// Appends one byte repeatedly until `stop` is set. Returns the number of appends. No write may
 /// fail.
-fn keep_writing(clerk: Clerk, stop: &Arc<AtomicBool>) -> JoinHandle<usize> {
+fn keep_writing(kv: KvClient, stop: &Arc<AtomicBool>) -> JoinHandle<usize> {
     let stop = stop.clone();
     tokio::spawn(async move {
         let mut count = 0;
         while count == 0 || !stop.load(Ordering::Relaxed) {
-            clerk.append("count", "x").await.unwrap();
+            kv.append("count", "x").await.unwrap();
             count += 1;
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
@@ -45,7 +45,7 @@ async fn a_plain_cluster_becomes_secure_while_it_serves() {
     // A node that is killed before its first record would start empty, and found the users alone.
     secure.0.ready().await;
     let stop = Arc::new(AtomicBool::new(false));
-    let before = keep_writing(secure.clerk(&plain).await, &stop);
+    let before = keep_writing(secure.kv(&plain).await, &stop);
     roll(&mut secure, &plain, |text| format!("{text}{TLS}accept_plain = true\n")).await;
 
     secure.configure_clients();
@@ -59,7 +59,7 @@ async fn a_plain_cluster_becomes_secure_while_it_serves() {
     .await;
     assert_eq!(code, 403, "who is let in for now must not let himself in for good");
     let stop_later = Arc::new(AtomicBool::new(false));
-    let after = keep_writing(secure.clerk(&secure.user("ann")).await, &stop_later);
+    let after = keep_writing(secure.kv(&secure.user("ann")).await, &stop_later);
     stop.store(true, Ordering::Relaxed);
     let before = before.await.unwrap();
 
@@ -81,12 +81,12 @@ async fn snapshots_chunks_and_forwarded_requests_travel_over_tls() {
     secure.0.run_all();
     secure.ready().await;
     let root = secure.user("root");
-    let clerk = secure.clerk(&root).await;
+    let kv = secure.kv(&root).await;
     // The node with the lowest id dials, and so fetches; that with the highest is called.
     for late in [1, 3] {
         secure.0.kill(late);
         for number in 0..40 {
-            clerk.put(format!("k{}", number % 4), vec![late as u8; 10_000]).await.unwrap();
+            kv.put(format!("k{}", number % 4), vec![late as u8; 10_000]).await.unwrap();
         }
         secure.0.run(late);
         secure.logs(late, "received").await;

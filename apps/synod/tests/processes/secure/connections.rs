@@ -176,9 +176,9 @@ async fn passwords_and_tokens_count_until_they_are_taken_away_and_leave_lines() 
     let token = secure.done("users token ann ci").trim().to_owned();
     let by_password = secure.anonymous().with(Credential::password("ann", "first secret"));
     let by_token = secure.anonymous().with(Credential::Token(token.clone()));
-    let clerks = [secure.clerk(&by_password).await, secure.clerk(&by_token).await];
-    let write = async |clerk: usize| {
-        clerks[clerk].put("app/k", "v").await.map(drop).map_err(|it| it.to_string())
+    let clients = [secure.kv(&by_password).await, secure.kv(&by_token).await];
+    let write = async |kv: usize| {
+        clients[kv].put("app/k", "v").await.map(drop).map_err(|it| it.to_string())
     };
     assert_eq!([write(0).await, write(1).await], [Ok(()), Ok(())]);
     let wrong = secure.anonymous().with(Credential::password("ann", "first secreT"));

@@ -5,11 +5,11 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use synod_client::{
+    Action, Compare, Expect, KvClient, Reads, Relation, Span, Target, Txn, WatchOptions,
+};
 use synod_error::{ErrorMessage, message};
 use synod_fs_client::{Attribute, Change, Client, Layout, Path};
-use synod_kv_client::{
-    Action, Clerk, Compare, Expect, Reads, Relation, Span, Target, Txn, WatchOptions,
-};
 use synod_tls::Connector;
 use tokio::time::timeout;
 
@@ -227,7 +227,7 @@ fn outcome_of<T>(result: Result<T, impl Display>) -> Outcome {
 /// Ann's clients. They stay connected while her rights change.
 struct Ann {
     connector: Connector,
-    clerk: Clerk,
+    kv: KvClient,
     files: Client,
     store: synod_store_client::Client,
 }
@@ -239,12 +239,7 @@ impl Ann {
             (Client::new(https, Default::default()), synod_store_client::Client::new(https))
         };
         let (files, store) = connector.clone().scope(clients).await;
-        Self {
-            clerk: secure.clerk(&connector).await,
-            connector,
-            files,
-            store: store.within(MINUTE),
-        }
+        Self { kv: secure.kv(&connector).await, connector, files, store: store.within(MINUTE) }
     }
 
     async fn ask(&self, secure: &Secure, request: &str) -> Outcome {
@@ -281,17 +276,17 @@ impl Ann {
     }
 
     async fn kv(&self, what: &str) -> Outcome {
-        let (clerk, key, keys) = (&self.clerk, || Bytes::from("a/k"), || Span::prefix("a/"));
+        let (kv, key, keys) = (&self.kv, || Bytes::from("a/k"), || Span::prefix("a/"));
         let only = |action| Txn { success: vec![action], ..Txn::default() };
         match what {
-            "put" => outcome_of(clerk.put(key(), "v").await),
-            "append" => outcome_of(clerk.append(key(), "v").await),
-            "get" => outcome_of(clerk.get(key()).await),
-            "stale" => outcome_of(clerk.with_reads(Reads::Stale).get(key()).await),
-            "range" => outcome_of(clerk.range("a/", Some("a0".into()), 9).await),
-            "range-to-the-end" => outcome_of(clerk.range("a/", None, 9).await),
-            "cas" => outcome_of(clerk.cas(key(), Expect::Absent, "v").await),
-            "delete" => outcome_of(clerk.delete(key()).await),
+            "put" => outcome_of(kv.put(key(), "v").await),
+            "append" => outcome_of(kv.append(key(), "v").await),
+            "get" => outcome_of(kv.get(key()).await),
+            "stale" => outcome_of(kv.with_reads(Reads::Stale).get(key()).await),
+            "range" => outcome_of(kv.range("a/", Some("a0".into()), 9).await),
+            "range-to-the-end" => outcome_of(kv.range("a/", None, 9).await),
+            "cas" => outcome_of(kv.cas(key(), Expect::Absent, "v").await),
+            "delete" => outcome_of(kv.delete(key()).await),
             "txn" => {
                 let compare = Compare {
                     keys: Span::prefix("compared/"),
@@ -305,17 +300,17 @@ impl Ann {
                     Action::Get { keys: Span::prefix("got/"), limit: 9 },
                     Action::Delete { keys: Span::prefix("deleted/"), prev: false },
                 ];
-                outcome_of(clerk.txn(Txn { compares: vec![compare], success, failure }).await)
+                outcome_of(kv.txn(Txn { compares: vec![compare], success, failure }).await)
             }
             "txn-put-prev" => outcome_of(
-                clerk.txn(only(Action::Put { key: key(), value: "v".into(), prev: true })).await,
+                kv.txn(only(Action::Put { key: key(), value: "v".into(), prev: true })).await,
             ),
             "txn-delete-prev" => {
-                outcome_of(clerk.txn(only(Action::Delete { keys: keys(), prev: true })).await)
+                outcome_of(kv.txn(only(Action::Delete { keys: keys(), prev: true })).await)
             }
-            "changes" => outcome_of(clerk.changes(keys(), 0, 9).await),
-            "watch" => outcome_of(clerk.watch(WatchOptions::prefix("a/")).await),
-            _ => outcome_of(clerk.status().await),
+            "changes" => outcome_of(kv.changes(keys(), 0, 9).await),
+            "watch" => outcome_of(kv.watch(WatchOptions::prefix("a/")).await),
+            _ => outcome_of(kv.status().await),
         }
     }
 
@@ -440,7 +435,7 @@ async fn a_watch_ends_when_its_right_is_taken_away_and_others_go_on() {
     ] {
         secure.done(words);
     }
-    let ann = secure.clerk(&secure.user("ann")).await;
+    let ann = secure.kv(&secure.user("ann")).await;
     let watch = async |prefix| {
         until("it watches", async || ann.watch(WatchOptions::prefix(prefix)).await.ok()).await.0
     };

@@ -1,6 +1,6 @@
 //! Permissions for leases, nested transactions, compaction and settings in the native protocol.
 
-use synod_kv_client::RequestError;
+use synod_client::RequestError;
 use synod_kv_core::message::Span;
 use synod_kv_core::mvcc::{Configure, Delete, Import, Op, Put, Range, Read, Txn, Write};
 
@@ -20,8 +20,7 @@ async fn a_user_reaches_no_foreign_key_through_a_lease_or_a_nested_operation() {
         secure.done(&format!("roles grant {user} read,write kv {user}/"));
         secure.done(&format!("users add {user} --role {user}"));
     }
-    let (ann, bo) =
-        (secure.clerk(&secure.user("ann")).await, secure.clerk(&secure.user("bo")).await);
+    let (ann, bo) = (secure.kv(&secure.user("ann")).await, secure.kv(&secure.user("bo")).await);
     let lease = 7;
     ann.execute(Write::Grant { lease, ttl_s: 600 }).await.unwrap();
     ann.execute(Write::Put(Put::new("ann/secret", "v").with_lease(lease))).await.unwrap();

@@ -3,8 +3,8 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use synod_engine::quorum::Voters;
 use synod_engine::{Instant, NodeId, Random};
-use synod_quorum::Voters;
 
 use super::message::Holding;
 use super::primary::Primary;

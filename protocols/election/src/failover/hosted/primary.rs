@@ -3,8 +3,8 @@
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
+use synod_engine::quorum::Voters;
 use synod_engine::{Instant, NodeId};
-use synod_quorum::Voters;
 
 use super::shard::{Shard, Shared};
 use super::{Grant, Rules, Term};

@@ -6,7 +6,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_quorum::Voters;
+use synod_engine::quorum::Voters;
 
 use super::{Layout, Loss, Placement};
 

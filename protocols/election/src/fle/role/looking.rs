@@ -7,8 +7,8 @@
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
+use synod_engine::quorum::Quorum;
 use synod_engine::{Context, NodeId};
-use synod_quorum::Quorum;
 
 use super::settled::{Found, Settled};
 use crate::fle::{Config, Fle, Notification, Round, Rules, State, Timer, Vote};

@@ -10,8 +10,8 @@
 use alloc::collections::BTreeSet;
 use core::time::Duration;
 
+use synod_engine::quorum::{Outcome, Tally};
 use synod_engine::{Context, NodeId};
-use synod_quorum::{Outcome, Tally};
 
 use crate::basic::node::Paxos;
 use crate::basic::{Ballot, Config, Message, Proposal, Record, Rules, Timer, Value};

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 use synod_consensus::{Batch, Index};
 use synod_engine::NodeId;
-use synod_quorum::{Outcome, Tally};
+use synod_engine::quorum::{Outcome, Tally};
 
 use crate::Ballot;
 use crate::multi::role::Becomes;

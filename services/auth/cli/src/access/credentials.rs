@@ -10,7 +10,6 @@ use clap::Args;
 use humantime::parse_duration;
 use serde::Deserialize;
 use serde_json::json;
-use synod_auth_core::{AccessKey, Command, Token};
 use synod_auth_server::folder::{CA, Folder};
 use synod_auth_server::secrets::random;
 use synod_auth_server::wire::{Access, Directory, key_id};
@@ -18,6 +17,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::{note, outln};
 use synod_io::clock;
+use synod_rights::{AccessKey, Command, Token};
 use synod_tls::address;
 use synod_tls::issuing::Key;
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use serde_json::json;
-use synod_auth_core::NODE;
 use synod_auth_server::wire::{Hello, Introduction, Join, Welcome, token_id};
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_rights::NODE;
 use synod_tls::{Connector, Tls, issuing};
 
 use super::failed;

@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use clap::Args;
 use humantime::parse_duration;
-use synod_auth_core::AUTH;
-use synod_auth_core::trust::{Holder, Role, Roster};
 use synod_auth_server::folder::Folder;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
@@ -15,6 +13,8 @@ use synod_cli::program::{program, shell_quote};
 use synod_cluster::config::{Member, Node, Profile, STORE};
 use synod_cluster::discovery::TLS_FOLDER;
 use synod_io::random;
+use synod_rights::AUTH;
+use synod_rights::trust::{Holder, Role, Roster};
 use synod_tls::{address::host, issuing};
 use tokio::time::{Instant, sleep};
 use toml::{Table, Value};

@@ -4,12 +4,12 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use synod_auth_core::trust::Holder;
 use synod_auth_server::folder::Folder;
 use synod_auth_server::wire::Welcome;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
 use synod_cluster::config::Node;
+use synod_rights::trust::Holder;
 
 use super::admission::{Verified, rejected};
 use super::home::{Home, MachineArgs, REPLACES_FILE, check_data};

@@ -4,7 +4,6 @@ use std::fs;
 use std::time::Duration;
 
 use serde_json::json;
-use synod_auth_core::trust::Holder;
 use synod_auth_server::wire::Access;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
@@ -13,6 +12,7 @@ use synod_client::{Joining, Operator, Options};
 use synod_cluster::config::Node;
 use synod_consensus::{Change, MemberRole};
 use synod_engine::NodeId;
+use synod_rights::trust::Holder;
 use tokio::time::{Instant, sleep};
 
 use super::home::{Home, REPLACES_FILE};

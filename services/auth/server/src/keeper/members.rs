@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use synod_auth_core::trust::{Holder, Roster, TrustCommand};
 use synod_client::{Operator, Options};
 use synod_consensus::{Change, MemberRole, Membership};
 use synod_engine::NodeId;
 use synod_io::clock;
 use synod_lifecycle::Problem;
+use synod_rights::trust::{Holder, Roster, TrustCommand};
 use tokio::time::sleep;
 
 use super::{INTERVAL, Keeper};

@@ -2,12 +2,12 @@
 
 use std::io;
 
-use synod_auth_core::Rights;
-use synod_auth_core::trust::TrustCommand;
 use synod_cluster::secured::{self, Mark};
 use synod_consensus::MemberRole;
 use synod_io::clock;
 use synod_lifecycle::Problem;
+use synod_rights::Rights;
+use synod_rights::trust::TrustCommand;
 
 use super::Keeper;
 

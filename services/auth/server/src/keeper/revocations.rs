@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::{fs, io};
 
-use synod_auth_core::trust::TrustCommand;
-use synod_auth_core::{Digest, ROOT, Rights};
 use synod_error::{ErrorMessage, message};
 use synod_http::callers::Login;
 use synod_io::file::write_durably;
+use synod_rights::trust::TrustCommand;
+use synod_rights::{Digest, ROOT, Rights};
 
 use super::Keeper;
 

@@ -10,14 +10,14 @@ use std::time::{Duration, Instant, SystemTime};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use synod_auth_core::Rights;
-use synod_auth_core::trust::{Holder, Roster, TrustCommand};
 use synod_cluster::config::Member;
 use synod_consensus::MemberRole;
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_lifecycle::Problem;
 use synod_net::http::{Client, Request, Timeouts};
+use synod_rights::Rights;
+use synod_rights::trust::{Holder, Roster, TrustCommand};
 use synod_tls::{Connector, Mode};
 use tokio::time::sleep;
 

@@ -3,7 +3,7 @@
 use std::iter::repeat;
 
 use synod_cache_client::reply;
-use synod_cache_formats::dump::{self, Value};
+use synod_cache_keyspace::formats::dump::{self, Value};
 
 use super::lifetime::Lifetime;
 use super::link::{Error, Link, MAX_REPLY_BYTES, Pipeline, REPLY_BYTES, Replies, Result};

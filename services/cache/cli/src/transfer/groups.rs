@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_cache_client::reply;
-use synod_cache_formats::dump::{Consumer, Group, Pending, Stream};
+use synod_cache_keyspace::formats::dump::{Consumer, Group, Pending, Stream};
 
 use super::link::{Error, Link, Result};
 use super::server::{Server, now_ms};

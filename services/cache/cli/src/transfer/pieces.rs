@@ -3,7 +3,7 @@
 //! This is the way of large keys, of unknown encodings, and of servers that refuse `DUMP`.
 
 use synod_cache_client::reply;
-use synod_cache_formats::dump::{self, Stream, Value};
+use synod_cache_keyspace::formats::dump::{self, Stream, Value};
 use synod_cli::moving::Progress;
 
 use super::groups::{self, id_text, parse_id};

@@ -1,6 +1,6 @@
 //! `DUMP` and `RESTORE`, in the format of Redis.
 
-use synod_cache_formats::dump::{self, Value as Dumped};
+use crate::formats::dump::{self, Value as Dumped};
 
 use super::lifetimes::Unit;
 use super::sorted_sets::{fields_of, ranked};

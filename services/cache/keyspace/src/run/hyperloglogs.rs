@@ -1,6 +1,6 @@
 //! Commands on strings that estimate the number of distinct elements.
 
-use synod_cache_formats::hyperloglog::{Added, Registers, add};
+use crate::formats::hyperloglog::{Added, Registers, add};
 
 use super::{Outcome, Run};
 use crate::effect::Op;

@@ -1,7 +1,7 @@
 //! `RESTORE` with extreme payloads, and the commands that can build the same streams.
 
-use synod_cache_formats::dump::{Consumer, Group, Pending, Stream, Value, encode};
 use synod_cache_keyspace::command::Command;
+use synod_cache_keyspace::formats::dump::{Consumer, Group, Pending, Stream, Value, encode};
 use synod_cache_keyspace::{Config, Reply};
 
 use crate::Node;

@@ -5,6 +5,7 @@ mod commands;
 mod copies;
 mod costs;
 mod dumps;
+mod formats;
 mod memory;
 mod models;
 mod released;

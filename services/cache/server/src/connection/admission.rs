@@ -1,7 +1,7 @@
 //! Decides whether a new connection is served, and as which caller.
 
-use synod_auth_core::{Kind, Names};
 use synod_http::{Caller, Origin, Unidentified};
+use synod_rights::{Kind, Names};
 use synod_tls::{Mode, Refused, Stream, send_and_close};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -74,17 +74,6 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Checks the settings of a node's file, and fills in the defaults.
-    ///
-    /// # Errors
-    /// A message that names the invalid key.
-    #[deprecated(note = "`DECLARATION` reads the settings from the node's file")]
-    #[allow(deprecated)]
-    pub fn new(file: &synod_cluster::config::CacheSettings) -> Result<Self, String> {
-        let table = serde_json::to_value(file).and_then(serde_json::from_value);
-        Self::checked(&table.expect("every released key is still accepted")).map_err(String::from)
-    }
-
     /// Reads the password, if there is one. An error names the invalid key.
     pub(crate) fn passwords(&self, file: &Node) -> Result<Passwords, ErrorMessage> {
         Passwords::new(

@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use synod_check::{DEFAULT_MAX_STEPS, check};
+use synod_engine::quorum::Voters;
 use synod_engine::{NodeId, Unchecked, Violation, Without};
 use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
 use synod_log::Part;
-use synod_quorum::Voters;
 use synod_sim::{Chance, Mix, Plan, Rng, Run, Sim, Transport, Verdict};
 
 use super::history::{Queues, Step, check_locks, drop_spare_calls};

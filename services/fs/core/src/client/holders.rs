@@ -6,7 +6,7 @@ use core::ops::Range;
 
 use bytes::Bytes;
 use synod_engine::{Instant, NodeId};
-use synod_fs_chunks::Fault;
+use synod_fs_namespace::chunks::Fault;
 
 use super::Peers;
 use crate::Sizes;

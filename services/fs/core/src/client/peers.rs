@@ -139,7 +139,7 @@ impl Peers {
 
 #[cfg(test)]
 mod tests {
-    use synod_fs_chunks::Fault;
+    use synod_fs_namespace::chunks::Fault;
 
     use super::*;
     use crate::Sizes;

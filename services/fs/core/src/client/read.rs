@@ -7,8 +7,8 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use synod_engine::Instant;
-use synod_fs_chunks::{Chunk, Fault};
 use synod_fs_namespace::Error as Refusal;
+use synod_fs_namespace::chunks::{Chunk, Fault};
 
 use super::backoff::Backoff;
 use crate::Error;

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use synod_fs_chunks::RequestId;
+use synod_fs_namespace::chunks::RequestId;
 
 /// The last request of each session that has none in flight.
 #[derive(Default)]

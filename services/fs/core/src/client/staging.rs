@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use synod_engine::{Instant, NodeId};
-use synod_fs_chunks::{Commit, Mutation, Payload, Stamp};
 use synod_fs_namespace::Layout;
+use synod_fs_namespace::chunks::{Commit, Mutation, Payload, Stamp};
 use synod_fs_namespace::staging::Spare;
 
 /// Time for which a spare is used. Its lease lasts three times as long.

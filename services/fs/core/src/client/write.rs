@@ -10,7 +10,9 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use synod_engine::{Instant, NodeId};
-use synod_fs_chunks::{Handle, Lease, Payload, Position, RequestId, Version, Write, WriteError};
+use synod_fs_namespace::chunks::{
+    Handle, Lease, Payload, Position, RequestId, Version, Write, WriteError,
+};
 use synod_fs_namespace::{Done, Error as Refusal, InodeId, LeaseRequest, Response, Target};
 
 use super::Peers;

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use core::mem::take;
 
 use synod_engine::NodeId;
-use synod_fs_chunks::{Chunk, Fault, Handle, Rules, Version};
+use synod_fs_namespace::chunks::{Chunk, Fault, Handle, Rules, Version};
 use synod_fs_namespace::{Command, Holdings, Namespace, PAGE, UNACCOUNTED};
 
 use super::Inventory;

@@ -6,8 +6,8 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use synod_engine::{Instant, NodeId};
-use synod_fs_chunks::{Fault, MAX_PIECE_BYTES, Mutation, Payload};
 use synod_fs_namespace::MAX_COPIES;
+use synod_fs_namespace::chunks::{Fault, MAX_PIECE_BYTES, Mutation, Payload};
 
 use crate::Sizes;
 

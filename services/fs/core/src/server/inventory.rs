@@ -3,7 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use synod_fs_chunks::Handle;
+use synod_fs_namespace::chunks::Handle;
 use synod_fs_namespace::{Heartbeat, Holdings, PAGE, Server};
 
 /// The in-memory index of a chunk directory.

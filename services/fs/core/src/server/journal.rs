@@ -24,7 +24,7 @@ use core::mem::swap;
 
 use bytes::Bytes;
 use synod_codec::{decode, encode, hash_chained};
-use synod_fs_chunks::{Fault, Handle, Medium, Rules, Stamp};
+use synod_fs_namespace::chunks::{Fault, Handle, Medium, Rules, Stamp};
 
 use super::replicas::{self, Directory};
 

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
-use synod_fs_chunks::{CHUNK_BYTES, Fault, Mutation};
+use synod_fs_namespace::chunks::{CHUNK_BYTES, Fault, Mutation};
 
 use crate::Sizes;
 

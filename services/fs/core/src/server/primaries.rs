@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use synod_engine::{Instant, NodeId, Random};
-use synod_fs_chunks::{
+use synod_fs_namespace::chunks::{
     Commit, Fault, Handle, Lease, Mutation, Payload, Primary, Round, Version, Write, WriteError,
 };
 use synod_fs_namespace::{Done, MAX_COPIES, Response};

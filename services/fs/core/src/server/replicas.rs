@@ -6,7 +6,9 @@
 use core::ops::{DerefMut, Range};
 
 use bytes::Bytes;
-use synod_fs_chunks::{Chunk, Fault, Handle, Medium, Mutation, Replica, Rules, Stamp, Version};
+use synod_fs_namespace::chunks::{
+    Chunk, Fault, Handle, Medium, Mutation, Replica, Rules, Stamp, Version,
+};
 
 use super::Inventory;
 

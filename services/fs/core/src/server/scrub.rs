@@ -4,8 +4,8 @@ use alloc::collections::VecDeque;
 use core::ops::Range;
 use core::time::Duration;
 
-use synod_fs_chunks::{Chunk, Handle, Stamp};
 use synod_fs_namespace::Holdings;
+use synod_fs_namespace::chunks::{Chunk, Handle, Stamp};
 
 use super::Inventory;
 use crate::Sizes;

@@ -6,7 +6,7 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use synod_fs_chunks::Rules;
+use crate::chunks::Rules;
 
 use super::keys::{escape, is_plain, split};
 use super::{Attributes, Body, Condition, Key, MAX_KEY_BYTES, ObjectOp, Put};

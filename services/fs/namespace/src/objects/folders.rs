@@ -3,7 +3,7 @@
 
 use alloc::string::String;
 
-use synod_fs_chunks::Rules;
+use crate::chunks::Rules;
 
 use super::keys::{displaced_name, escape, is_plain};
 use crate::removals::Remover;

@@ -4,8 +4,8 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::chunks::Rules;
 use bytes::Bytes;
-use synod_fs_chunks::Rules;
 
 use super::{ACL, PREFIX, TAGS};
 use crate::{InodeId, Namespace};

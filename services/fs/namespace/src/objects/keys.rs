@@ -12,7 +12,7 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use synod_fs_chunks::Rules;
+use crate::chunks::Rules;
 
 use crate::inode::Kind;
 use crate::{InodeId, Namespace, Path, SNAPSHOTS};

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::ops::Bound::{Excluded, Included, Unbounded};
 
-use synod_fs_chunks::Rules;
+use crate::chunks::Rules;
 
 use super::keys::{AFTER_MARK, MARK, MIN_PIECE_BYTES};
 use super::{MAX_KEY_BYTES, MAX_PAGE, ObjectAnswer, Page};

@@ -8,9 +8,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::chunks::Rules;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_fs_chunks::Rules;
 
 use super::{ACL, Attributes};
 use crate::{InodeId, Namespace, Path, SNAPSHOTS};

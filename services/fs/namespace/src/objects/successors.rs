@@ -8,8 +8,8 @@
 
 use alloc::sync::Arc;
 
+use crate::chunks::Rules;
 use imbl::{OrdMap, OrdSet};
-use synod_fs_chunks::Rules;
 
 use super::ACL;
 use super::inheritance::{PRIVATE, WITHHELD};

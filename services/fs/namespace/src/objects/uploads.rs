@@ -3,8 +3,8 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::chunks::{CHUNK_BYTES, Rules};
 use imbl::OrdMap;
-use synod_fs_chunks::{CHUNK_BYTES, Rules};
 
 use super::keys::label;
 use super::{Attributes, Key, ObjectAnswer, Page, Part, Upload};

@@ -3,7 +3,7 @@
 
 use synod_engine::NodeId;
 use synod_extremes::{Extremes, Leader};
-use synod_fs_chunks::{Commit, RequestId, Stamp};
+use synod_fs_namespace::chunks::{Commit, RequestId, Stamp};
 use synod_fs_namespace::inode::{InodeQuery, Kind, Make, Name, Op, Update};
 use synod_fs_namespace::objects::{Body, Key, ObjectOp, Put};
 use synod_fs_namespace::quotas::{Amount, QUOTA};

@@ -7,7 +7,7 @@ mod random;
 use bytes::Bytes;
 use synod_consensus::{Epoch, Index, StateMachine};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Chunk, Commit, Lease, RequestId, Stamp};
+use synod_fs_namespace::chunks::{Chunk, Commit, Lease, RequestId, Stamp};
 use synod_fs_namespace::inode::{
     InodeAnswer, InodeError, InodeQuery, Kind, Lock, LockFamily, LockMode, Make, Name, Op, Outcome,
     Renewal, ReservationId, SessionId, Stat, Subject, Update,

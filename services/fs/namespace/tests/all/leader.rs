@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Outcome, Payload};
 use synod_engine::{Instant, NodeId};
-use synod_fs_chunks::{Chunk, Commit, Handle, Lease, RequestId, Stamp};
+use synod_fs_namespace::chunks::{Chunk, Commit, Handle, Lease, RequestId, Stamp};
 use synod_fs_namespace::disks::{
     DiskAnswer, DiskCommand, DiskQuery, DiskState, Profile, Report, Space,
 };

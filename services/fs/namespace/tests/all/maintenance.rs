@@ -2,7 +2,7 @@
 
 use synod_consensus::StateMachine;
 use synod_engine::NodeId;
-use synod_fs_chunks::Handle;
+use synod_fs_namespace::chunks::Handle;
 use synod_fs_namespace::{Answer, Change, Command, Error, Heartbeat, Namespace, Query};
 
 use crate::leader::{CHUNK_BYTES, Leader, nodes};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use synod_consensus::{Epoch, Index, StateMachine};
 use synod_engine::NodeId;
-use synod_fs_chunks::{CHUNK_BYTES, Commit, Lease, RequestId, Stamp};
+use synod_fs_namespace::chunks::{CHUNK_BYTES, Commit, Lease, RequestId, Stamp};
 use synod_fs_namespace::{
     Access, Answer, Attribute, Change, Command, Done, Duty, Entry, Error, InodeId, Layout,
     LeaseRequest, Namespace, Path, Query, Response, Server, Target,

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use synod_fs_chunks::{Fault, Handle, Stamp};
 use synod_fs_core::server::journal::Record;
+use synod_fs_namespace::chunks::{Fault, Handle, Stamp};
 
 use crate::Store;
 

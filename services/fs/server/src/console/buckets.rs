@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use synod_auth_core::Kind;
 use synod_consensus::StateMachine;
 use synod_fs_client::{Error, Refusal};
 use synod_fs_namespace::inode::{InodeAnswer, InodeQuery};
@@ -12,6 +11,7 @@ use synod_fs_namespace::objects::{Attributes, ObjectAnswer, ObjectQuery, check_b
 use synod_fs_namespace::{Answer, Namespace, Path, Query, Status};
 use synod_http::Caller;
 use synod_io::task::spawn_read_only;
+use synod_rights::Kind;
 
 use super::Console;
 

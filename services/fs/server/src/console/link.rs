@@ -6,12 +6,12 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::{digest, hmac};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use synod_auth_core::{NODE, Proof};
 use synod_fs_client::sharing::{self, hexadecimal};
 use synod_fs_namespace::Path;
 use synod_fs_namespace::objects::{Key, ObjectAnswer, ObjectQuery};
 use synod_http::{Caller, Security};
 use synod_io::clock;
+use synod_rights::{NODE, Proof};
 
 use super::buckets::split;
 use super::{Console, Failure};

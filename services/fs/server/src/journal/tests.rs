@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::time::UNIX_EPOCH;
 
 use synod_engine::{ClusterId, NodeId};
-use synod_fs_chunks::{Chunk, Mutation, Version};
+use synod_fs_namespace::chunks::{Chunk, Mutation, Version};
 
 use super::*;
 use crate::space::Allowance;

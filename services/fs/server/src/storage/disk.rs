@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use synod_engine::FoundingId;
 use synod_error::ErrorMessage;
-use synod_fs_chunks::RequestId;
 use synod_fs_client::wire::Request;
+use synod_fs_namespace::chunks::RequestId;
 use synod_fs_namespace::disks::{DiskCommand, DiskState};
 use synod_fs_namespace::{Command, Response};
 use synod_http::StandaloneServer;

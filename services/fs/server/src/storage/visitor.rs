@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
-use synod_auth_core::{NODE, ROOT};
 use synod_fs_client::wire::{Action, Inquiry, Presented, Request, Verdict};
 use synod_fs_client::{Error, Links};
 use synod_fs_namespace::Path;
 use synod_http::{Origin, Unidentified};
 use synod_io::sync::lock;
+use synod_rights::{NODE, ROOT};
 use synod_tls::{Relation, Tls};
 
 use super::disk::Disk;

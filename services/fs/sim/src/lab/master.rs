@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Outcome, Payload, StateMachine};
 use synod_engine::{Instant, NodeId, Without};
-use synod_fs_chunks::{Chunk, Handle};
+use synod_fs_namespace::chunks::{Chunk, Handle};
 use synod_fs_namespace::{
     Answer, Command, Done, Duty, Entry, InodeId, Maintenance, Namespace, Policy, Query, Response,
     Roster,

@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use synod_consensus::{Epoch, Index, StateMachine};
 use synod_engine::NodeId;
-use synod_fs_chunks::{Chunk, Commit, Fault, Handle, Lease, RequestId, Stamp, Version};
 use synod_fs_core::server::Inventory;
 use synod_fs_core::server::audit::{Audit, Input, Locations, Step};
+use synod_fs_namespace::chunks::{Chunk, Commit, Fault, Handle, Lease, RequestId, Stamp, Version};
 use synod_fs_namespace::disks::DiskCommand;
 use synod_fs_namespace::inode::Op;
 use synod_fs_namespace::objects::{Attributes, Body, Key, ObjectOp, Put};

@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use synod_cli::block_on;
+use synod_client::{OpenError, Options, status_of};
 use synod_cluster::directory::{Layout, MEMBER_NODE_DIR, MEMBERS_FILE};
 use synod_codec::Hash;
 use synod_engine::{ClusterId, NodeId};
 use synod_engines::EngineName;
 use synod_error::{ErrorMessage, bail, message};
-use synod_kv_client::{OpenError, Options, status_of};
 use synod_kv_etcd::unused_member_id;
 use synod_runtime::{IdentityError, Lock, Resolver};
 use synod_tls::Connector;

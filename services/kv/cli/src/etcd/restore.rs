@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use serde_json::json;
-use synod_auth_core::Rights;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
 use synod_kv_core::Store;
 use synod_lifecycle::{ClusterState, FeatureLevel};
+use synod_rights::Rights;
 
 use super::Program;
 use super::members::{Founders, Members, Seed};

@@ -6,8 +6,8 @@ use serde_json::Value;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::moving::{Findings, Progress, Verdict, metric};
 use synod_cli::target::ClusterArgs;
-use synod_kv_client::mvcc::{Error, Output, Read};
-use synod_kv_client::{Clerk, RequestError};
+use synod_client::mvcc::{Error, Output, Read};
+use synod_client::{KvClient, RequestError};
 use synod_kv_core::limits::{MAX_PAIR_BYTES, MAX_TXN_ACTIONS};
 use synod_kv_etcd::messages::{AlarmRequest, AlarmType, AuthStatusRequest, AuthenticateRequest};
 use synod_kv_etcd::{Code, MemberInfo};
@@ -33,7 +33,7 @@ const MAX_PAGE_BYTES: usize = 16 << 20;
 /// Returns the exit code of `--check`, or `None` if the copy may begin.
 pub(super) async fn run(
     source: &Source<'_>,
-    clerk: &Clerk,
+    kv: &KvClient,
     users: Option<&Users<'_>>,
     cluster: &ClusterArgs,
 ) -> Result<Option<Exit>> {
@@ -49,13 +49,13 @@ pub(super) async fn run(
         let what = format!("the keys exceed synod's quota of {quota} bytes, so it refuses writes");
         findings.gap("quota", what, "Raise --quota-backend-bytes");
     }
-    tls(source, clerk, &mut findings).await?;
+    tls(source, kv, &mut findings).await?;
     logins(source, &mut findings).await;
     if let Some(users) = users {
         users.check(&mut findings).await?;
     }
     usage(source, &mut findings).await?;
-    target(source, clerk, revision, &mut findings).await?;
+    target(source, kv, revision, &mut findings).await?;
     findings.conclude()
 }
 
@@ -122,13 +122,13 @@ async fn sizes(
     Ok((count, total_bytes))
 }
 
-async fn tls(source: &Source<'_>, clerk: &Clerk, findings: &mut Findings<'_>) -> Result<()> {
+async fn tls(source: &Source<'_>, kv: &KvClient, findings: &mut Findings<'_>) -> Result<()> {
     if source.args.cacert.is_none() {
         return Ok(());
     }
     // Under etcd's command line, clients and peers have separate settings, and the members publish
     // their URLs. Other nodes serve clients on the port that this command uses.
-    let metadata = record::metadata(clerk).await?;
+    let metadata = record::metadata(kv).await?;
     let prefix = format!("member/{:016x}/", source.store_id.unwrap_or_default());
     let published = metadata.iter().filter(|(name, _)| name.starts_with(&prefix));
     let members = published.filter_map(|(_, json)| serde_json::from_slice::<MemberInfo>(json).ok());
@@ -239,11 +239,11 @@ async fn usage(source: &Source<'_>, findings: &mut Findings<'_>) -> Result<()> {
 /// Checks that the store is empty, or may be replaced.
 async fn target(
     source: &Source<'_>,
-    clerk: &Clerk,
+    kv: &KvClient,
     revision: u64,
     findings: &mut Findings<'_>,
 ) -> Result<()> {
-    let done = match clerk.evaluate(Read::Stats).await {
+    let done = match kv.evaluate(Read::Stats).await {
         // A store that follows has no keys of its own.
         Err(RequestError::Store(Error::Following)) => return Ok(()),
         done => done?,
@@ -271,9 +271,9 @@ async fn target(
         let what = "synod has the cluster id of the source, or its /status cannot be read";
         findings.obstacle("same-cluster", what, "Check --etcd and --cluster");
     } else if has_data {
-        let copied = record::copied_revision(clerk).await?;
+        let copied = record::copied_revision(kv).await?;
         let comparison =
-            compare::run(source, Scan::of_etcd(source, revision), Scan::of_store(clerk, 0), copied)
+            compare::run(source, Scan::of_etcd(source, revision), Scan::of_store(kv, 0), copied)
                 .await?;
         let count = comparison.count(Verdict::Extra);
         let what = format!("only synod has {count} keys: {}", comparison.names(Verdict::Extra));

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use synod_cli::exit::Result;
 use synod_cli::moving::{Comparison, Progress, Verdict};
-use synod_kv_client::mvcc::{KeyValue, LeaseId, NO_LEASE, Range};
-use synod_kv_client::{Clerk, Span};
+use synod_client::mvcc::{KeyValue, LeaseId, NO_LEASE, Range};
+use synod_client::{KvClient, Span};
 
 use super::source::{Pages, Source};
 
@@ -19,7 +19,7 @@ pub(super) struct Scan<'a> {
 enum Reader<'a> {
     Etcd(Pages<'a>),
     /// The range is `None` after the last page.
-    Store(&'a Clerk, Option<Range>),
+    Store(&'a KvClient, Option<Range>),
 }
 
 impl<'a> Scan<'a> {
@@ -28,9 +28,9 @@ impl<'a> Scan<'a> {
     }
 
     /// Revision 0 is the current one.
-    pub(super) fn of_store(clerk: &'a Clerk, revision: u64) -> Self {
+    pub(super) fn of_store(kv: &'a KvClient, revision: u64) -> Self {
         let all = Range { revision, ..Range::new(Span::all()) };
-        Self { reader: Reader::Store(clerk, Some(all)), page: VecDeque::new() }
+        Self { reader: Reader::Store(kv, Some(all)), page: VecDeque::new() }
     }
 
     async fn next(&mut self) -> Result<Option<KeyValue>> {
@@ -46,9 +46,9 @@ impl Reader<'_> {
     async fn next_page(&mut self) -> Result<Vec<KeyValue>> {
         match self {
             Self::Etcd(pages) => Ok(pages.next().await?.unwrap_or_default()),
-            Self::Store(clerk, next) => {
+            Self::Store(kv, next) => {
                 let Some(range) = next.take() else { return Ok(Vec::new()) };
-                let (page, current) = clerk.page(range.clone()).await?;
+                let (page, current) = kv.page(range.clone()).await?;
                 if let Some(last) = page.keys.last().filter(|_| page.more) {
                     let start = [&last.key()[..], &[0]].concat().into();
                     let revision = if range.revision == 0 { current } else { range.revision };

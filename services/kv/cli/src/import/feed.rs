@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_cli::exit::Failure;
-use synod_kv_client::mvcc::{Change, Error, Import, LeaseId, NO_LEASE, Write};
-use synod_kv_client::{Clerk, RequestError};
+use synod_client::mvcc::{Change, Error, Import, LeaseId, NO_LEASE, Write};
+use synod_client::{KvClient, RequestError};
 use synod_kv_etcd::client::{Receiver, Sender};
 use synod_kv_etcd::messages::{
     Event, EventType, WatchAction, WatchCreateRequest, WatchRequest, WatchResponse,
@@ -63,7 +63,7 @@ impl Break {
 /// A watch of all keys.
 pub(super) struct Feed<'a> {
     source: &'a Source<'a>,
-    clerk: &'a Clerk,
+    kv: &'a KvClient,
     import: u64,
     /// The last revision that was passed on.
     pub(super) revision: u64,
@@ -83,7 +83,7 @@ pub(super) enum Previous {
 impl<'a> Feed<'a> {
     /// Watches the changes after `revision`.
     pub(super) async fn open(
-        (source, clerk): (&'a Source<'a>, &'a Clerk),
+        (source, kv): (&'a Source<'a>, &'a KvClient),
         import: u64,
         revision: u64,
         previous: Previous,
@@ -100,7 +100,7 @@ impl<'a> Feed<'a> {
         };
         requests.send(&WatchRequest { request_union: Some(WatchAction::Create(create)) })?;
         let ttls_s = BTreeMap::new();
-        Ok(Self { source, clerk, import, revision, _requests: requests, responses, ttls_s })
+        Ok(Self { source, kv, import, revision, _requests: requests, responses, ttls_s })
     }
 
     /// Waits up to `limit` for events, and passes them on. They form whole revisions.
@@ -165,7 +165,7 @@ impl<'a> Feed<'a> {
                 leases: leases.into_iter().collect(),
                 changes: changes.to_vec(),
             };
-            self.clerk.execute(Write::Import(step)).await.map_err(Break::Store)?;
+            self.kv.execute(Write::Import(step)).await.map_err(Break::Store)?;
             self.revision = through;
         }
         Ok(())

@@ -12,8 +12,8 @@ use synod_cli::moving::Progress;
 use synod_cli::output::print_json;
 use synod_cli::target::ClusterArgs;
 use synod_cli::{note, outln};
-use synod_kv_client::mvcc::{Checksum, Error, Following, Import, Output, Read, Write};
-use synod_kv_client::{Clerk, RequestError};
+use synod_client::mvcc::{Checksum, Error, Following, Import, Output, Read, Write};
+use synod_client::{KvClient, RequestError};
 use synod_kv_etcd::messages::{AuthUserListRequest, Event, EventType};
 use synod_kv_etcd::{Code, Status};
 use synod_lifecycle::FeatureLevel;
@@ -37,18 +37,18 @@ const MAX_ATTEMPTS: u32 = 10;
 
 pub(super) async fn run(
     source: &mut Source<'_>,
-    clerk: &Clerk,
+    kv: &KvClient,
     cluster: &ClusterArgs,
 ) -> Result<Exit> {
     let mut is_copy_usable = true;
     let mut following = None;
     loop {
         if following.is_none() {
-            following = Some(attach(source, clerk, is_copy_usable).await?);
+            following = Some(attach(source, kv, is_copy_usable).await?);
         }
         let import = following.expect("it was just set");
-        match follow(source, clerk, import, cluster).await {
-            ended if ended.is_end() => return report_end(clerk, cluster).await,
+        match follow(source, kv, import, cluster).await {
+            ended if ended.is_end() => return report_end(kv, cluster).await,
             Break::Compacted => {
                 note!("etcd has compacted changes that the store lacks; copying all keys again");
                 (following, is_copy_usable) = (None, false);
@@ -68,10 +68,10 @@ pub(super) async fn run(
 }
 
 /// Continues the store's import, or starts one. Returns its id.
-async fn attach(source: &Source<'_>, clerk: &Clerk, is_copy_usable: bool) -> Result<u64> {
+async fn attach(source: &Source<'_>, kv: &KvClient, is_copy_usable: bool) -> Result<u64> {
     let header = source.header().await.map_err(|status| source.failed(status.message))?;
     let revision = header.revision as u64;
-    if let Some(following) = progress(clerk).await?
+    if let Some(following) = progress(kv).await?
         && following.revision > 0
     {
         // That copy may be the last one of its etcd, so a mistyped URL must not replace it.
@@ -81,20 +81,20 @@ async fn attach(source: &Source<'_>, clerk: &Clerk, is_copy_usable: bool) -> Res
         }
     }
 
-    let mut loader = Loader::begin(source, clerk, revision).await?;
+    let mut loader = Loader::begin(source, kv, revision).await?;
     let import = loader.import;
-    begin_following(clerk, import, header.cluster_id).await?;
+    begin_following(kv, import, header.cluster_id).await?;
     source.record_effect("synod has a copy, or a part of it, and serves no keys");
     loader.load_keys(revision).await?;
     let (leases, changes) = (Vec::new(), Vec::new());
-    step(clerk, Import::Advance { import, after: 0, through: revision, leases, changes }).await?;
+    step(kv, Import::Advance { import, after: 0, through: revision, leases, changes }).await?;
     Ok(import)
 }
 
-async fn begin_following(clerk: &Clerk, import: u64, source: u64) -> Result<()> {
+async fn begin_following(kv: &KvClient, import: u64, source: u64) -> Result<()> {
     // A new cluster raises its level a moment after all its members have started.
     for _ in 0..MAX_ATTEMPTS {
-        match clerk.execute(Write::Import(Import::Follow { import, source })).await {
+        match kv.execute(Write::Import(Import::Follow { import, source })).await {
             Err(RequestError::Store(Error::NotUpgraded) | RequestError::OldServer) => {
                 sleep(CHECK_INTERVAL).await;
             }
@@ -119,18 +119,18 @@ fn check_source(
 }
 
 /// Whether the store has a complete copy that follows an etcd.
-pub(super) async fn has_copy(clerk: &Clerk) -> Result<bool> {
-    Ok(progress(clerk).await?.is_some_and(|following| following.revision > 0))
+pub(super) async fn has_copy(kv: &KvClient) -> Result<bool> {
+    Ok(progress(kv).await?.is_some_and(|following| following.revision > 0))
 }
 
 /// The import that the store follows now.
-async fn progress(clerk: &Clerk) -> std::result::Result<Option<Following>, RequestError> {
-    let Output::Settings(settings) = clerk.evaluate(Read::Settings).await?.output else {
+async fn progress(kv: &KvClient) -> std::result::Result<Option<Following>, RequestError> {
+    let Output::Settings(settings) = kv.evaluate(Read::Settings).await?.output else {
         return Ok(None);
     };
     // The settings outlast an import that was discarded. Only a live one makes the store refuse reads.
     let Some(following) = settings.following() else { return Ok(None) };
-    match clerk.evaluate(Read::Lease { lease: 0, keys: false }).await {
+    match kv.evaluate(Read::Lease { lease: 0, keys: false }).await {
         Err(RequestError::Store(Error::Following)) => Ok(Some(following)),
         Ok(_) | Err(RequestError::Store(_)) => Ok(None),
         Err(error) => Err(error),
@@ -138,8 +138,8 @@ async fn progress(clerk: &Clerk) -> std::result::Result<Option<Following>, Reque
 }
 
 /// Passes on etcd's changes until something fails.
-async fn follow(source: &Source<'_>, clerk: &Clerk, import: u64, cluster: &ClusterArgs) -> Break {
-    let current = async || match progress(clerk).await {
+async fn follow(source: &Source<'_>, kv: &KvClient, import: u64, cluster: &ClusterArgs) -> Break {
+    let current = async || match progress(kv).await {
         Ok(Some(following)) if following.import == import => Ok(following),
         Ok(_) => Err(Break::Store(RequestError::Store(Error::NoImport))),
         Err(error) => Err(Break::Store(error)),
@@ -150,7 +150,7 @@ async fn follow(source: &Source<'_>, clerk: &Clerk, import: u64, cluster: &Clust
         let state = (header.cluster_id, header.revision as u64);
         check_source(source, following, state).map_err(Break::Final)?;
         let mut feed =
-            Feed::open((source, clerk), import, following.revision, Previous::Omitted).await?;
+            Feed::open((source, kv), import, following.revision, Previous::Omitted).await?;
         let mut reported: Option<(Instant, u64)> = None;
         loop {
             let is_due =
@@ -175,10 +175,10 @@ async fn follow(source: &Source<'_>, clerk: &Clerk, import: u64, cluster: &Clust
     ended
 }
 
-async fn report_end(clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
+async fn report_end(kv: &KvClient, cluster: &ClusterArgs) -> Result<Exit> {
     // Only a switch removes the progress from the settings.
     if let Ok(Output::Settings(settings)) =
-        clerk.evaluate(Read::Settings).await.map(|done| done.output)
+        kv.evaluate(Read::Settings).await.map(|done| done.output)
         && settings.following().is_some()
     {
         return Err(RequestError::Store(Error::NoImport).into());
@@ -190,8 +190,8 @@ async fn report_end(clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
 }
 
 /// The import to switch to.
-async fn copied(clerk: &Clerk) -> Result<Following> {
-    let following = progress(clerk).await?.filter(|following| following.revision > 0);
+async fn copied(kv: &KvClient) -> Result<Following> {
+    let following = progress(kv).await?.filter(|following| following.revision > 0);
     following.ok_or_else(|| {
         not_done("the store has no complete copy that follows etcd; run --follow first")
     })
@@ -203,10 +203,10 @@ fn not_done(why: &str) -> Failure {
 
 pub(super) async fn switch_over(
     source: &Source<'_>,
-    clerk: &Clerk,
+    kv: &KvClient,
     cluster: &ClusterArgs,
 ) -> Result<Exit> {
-    let following = copied(clerk).await?;
+    let following = copied(kv).await?;
     let import = following.import;
     let header = source.header().await.map_err(|status| source.failed(status.message))?;
     let started = Instant::now();
@@ -220,7 +220,7 @@ pub(super) async fn switch_over(
         );
     }
 
-    let mut users = Users::open(source, clerk).await?;
+    let mut users = Users::open(source, kv).await?;
 
     // The checksum comes from a new read of etcd, so it shows any event that the import has missed.
     let mut proof = Proof { scanned: header.revision as u64, checksum: Checksum::default() };
@@ -234,17 +234,17 @@ pub(super) async fn switch_over(
         users.copy().await?;
         users.verify().await?;
     }
-    close_keys(clerk, users.as_ref().is_some_and(|users| users.are_required)).await?;
-    let feed = Feed::open((source, clerk), import, following.revision, Previous::Included).await;
+    close_keys(kv, users.as_ref().is_some_and(|users| users.are_required)).await?;
+    let feed = Feed::open((source, kv), import, following.revision, Previous::Included).await;
     let mut feed = feed.map_err(|status| source.failed(status.message))?;
     proof.catch_up(source, &mut feed).await?;
     // The import drops a lease with its last key, so the leases come after the events.
-    Loader { source, clerk, import, leases: BTreeSet::new() }.load_leases().await?;
+    Loader { source, kv, import, leases: BTreeSet::new() }.load_leases().await?;
     sleep(QUIET_TIME.saturating_sub(started.elapsed())).await;
 
-    let revision = proof.switch(source, clerk, import, &mut feed).await?;
+    let revision = proof.switch(source, kv, import, &mut feed).await?;
     source.record_effect("synod serves the copy");
-    record::set_copied_revision(clerk, feed.revision).await;
+    record::set_copied_revision(kv, feed.revision).await;
     let (keys, etcd_revision) = (proof.checksum.keys(), feed.revision);
     match cluster.json {
         true => print_json(
@@ -279,7 +279,7 @@ impl Proof {
     async fn switch(
         &mut self,
         source: &Source<'_>,
-        clerk: &Clerk,
+        kv: &KvClient,
         import: u64,
         feed: &mut Feed<'_>,
     ) -> Result<u64> {
@@ -287,7 +287,7 @@ impl Proof {
             self.catch_up(source, feed).await?;
             let step =
                 Import::Switch { import, revision: feed.revision, expected: Some(self.checksum) };
-            match clerk.execute(Write::Import(step)).await {
+            match kv.execute(Write::Import(step)).await {
                 // The command that follows has passed on a later revision.
                 Err(RequestError::Store(Error::FutureRevision)) => {}
                 Err(RequestError::Store(Error::BadImport)) => {
@@ -332,11 +332,11 @@ impl Proof {
 }
 
 /// Switches without asking etcd.
-pub(super) async fn force(clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
-    let Following { import, revision: etcd_revision, .. } = copied(clerk).await?;
+pub(super) async fn force(kv: &KvClient, cluster: &ClusterArgs) -> Result<Exit> {
+    let Following { import, revision: etcd_revision, .. } = copied(kv).await?;
     let switch = Import::Switch { import, revision: etcd_revision, expected: None };
-    let revision = clerk.execute(Write::Import(switch)).await?.revision;
-    record::set_copied_revision(clerk, etcd_revision).await;
+    let revision = kv.execute(Write::Import(switch)).await?.revision;
+    record::set_copied_revision(kv, etcd_revision).await;
     match cluster.json {
         true => print_json(&json!({ "revision": revision, "etcd_revision": etcd_revision })),
         false => {

@@ -6,8 +6,8 @@ use synod_cli::moving::{Comparison, report};
 use synod_cli::output::print_json;
 use synod_cli::target::ClusterArgs;
 use synod_cli::{note, outln};
-use synod_kv_client::Clerk;
-use synod_kv_client::mvcc::{Import, Write};
+use synod_client::KvClient;
+use synod_client::mvcc::{Import, Write};
 
 use super::compare::{self, Scan};
 use super::source::Source;
@@ -16,13 +16,13 @@ use super::{Loader, close_keys, record, step};
 
 pub(super) async fn run(
     source: &Source<'_>,
-    clerk: &Clerk,
+    kv: &KvClient,
     users: Option<Users<'_>>,
     cluster: &ClusterArgs,
 ) -> Result<Exit> {
     let is_live = source.args.moving.live;
     let (revision, count) = source.count().await?;
-    let mut loader = Loader::begin(source, clerk, revision).await?;
+    let mut loader = Loader::begin(source, kv, revision).await?;
     let import = loader.import;
     let loaded = async {
         loader.load_leases().await?;
@@ -36,22 +36,22 @@ pub(super) async fn run(
             return Err(Failure::new(Exit::No, source.failed(why).what));
         }
         // The comparison takes time, and authentication is enabled only after it.
-        close_keys(clerk, users.as_ref().is_some_and(|users| users.are_required)).await
+        close_keys(kv, users.as_ref().is_some_and(|users| users.are_required)).await
     };
     if let Err(failure) = loaded.await {
         // If this fails too, the next write or import discards what was loaded.
-        step(clerk, Import::Abort { import }).await.ok();
+        step(kv, Import::Abort { import }).await.ok();
         return Err(failure);
     }
-    let finished = clerk.execute(Write::Import(Import::Finish { import, keys: count })).await?;
+    let finished = kv.execute(Write::Import(Import::Finish { import, keys: count })).await?;
     source.record_effect("synod serves the copy; --compare shows whether it is equal");
-    record::set_copied_revision(clerk, revision).await;
+    record::set_copied_revision(kv, revision).await;
     let leases = loader.leases.len();
     report(cluster.json, format_args!("copy: {count} keys and {leases} leases"));
 
     let compared = async {
         // Both sides are read at the revision of the copy, so neither expiry nor new clients interfere.
-        let copy = Scan::of_store(clerk, finished.revision);
+        let copy = Scan::of_store(kv, finished.revision);
         let comparison =
             compare::run(source, Scan::of_etcd(source, revision), copy, revision).await?;
         Ok::<_, Failure>((comparison, writes_since(source, revision).await?))

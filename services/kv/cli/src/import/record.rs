@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
-use synod_kv_client::Clerk;
-use synod_kv_client::mvcc::{Configure, Output, Read, Write};
+use synod_client::KvClient;
+use synod_client::mvcc::{Configure, Output, Read, Write};
 use synod_kv_core::limits::MAX_METADATA_BYTES;
 
 use super::rights::Right;
@@ -18,38 +18,38 @@ const RIGHTS: &str = "import/rights/";
 /// The rest of an entry is for its name.
 const PIECE_BYTES: usize = MAX_METADATA_BYTES - 64;
 
-pub(super) async fn metadata(clerk: &Clerk) -> Result<BTreeMap<String, Bytes>> {
-    match clerk.evaluate(Read::Settings).await?.output {
+pub(super) async fn metadata(kv: &KvClient) -> Result<BTreeMap<String, Bytes>> {
+    match kv.evaluate(Read::Settings).await?.output {
         Output::Settings(settings) => Ok(settings.metadata.clone()),
         _ => Err(Failure::new(Exit::NotDone, "synod gave no settings")),
     }
 }
 
-async fn set(clerk: &Clerk, name: String, value: Bytes) -> Result<()> {
-    Ok(clerk.execute(Write::Configure(Configure::Metadata(name, Some(value)))).await.map(drop)?)
+async fn set(kv: &KvClient, name: String, value: Bytes) -> Result<()> {
+    Ok(kv.execute(Write::Configure(Configure::Metadata(name, Some(value)))).await.map(drop)?)
 }
 
 /// The revision after which all keys were written at synod. It is 0 without an import.
-pub(super) async fn copied_revision(clerk: &Clerk) -> Result<u64> {
-    let metadata = metadata(clerk).await?;
+pub(super) async fn copied_revision(kv: &KvClient) -> Result<u64> {
+    let metadata = metadata(kv).await?;
     Ok(metadata.get(REVISION).and_then(|text| str::from_utf8(text).ok()?.parse().ok()).unwrap_or(0))
 }
 
 /// Records the revision of a copy that is visible. A failure only makes later comparisons stricter.
-pub(super) async fn set_copied_revision(clerk: &Clerk, revision: u64) {
-    if set(clerk, REVISION.into(), revision.to_string().into()).await.is_err() {
+pub(super) async fn set_copied_revision(kv: &KvClient, revision: u64) {
+    if set(kv, REVISION.into(), revision.to_string().into()).await.is_err() {
         note!("warning: the copy's revision is not recorded, so expired keys will count as extra");
     }
 }
 
-async fn pieces(clerk: &Clerk) -> Result<Vec<Bytes>> {
-    let entries = metadata(clerk).await?.into_iter();
+async fn pieces(kv: &KvClient) -> Result<Vec<Bytes>> {
+    let entries = metadata(kv).await?.into_iter();
     Ok(entries.filter_map(|(name, piece)| name.starts_with(RIGHTS).then_some(piece)).collect())
 }
 
-pub(super) async fn imported_rights(clerk: &Clerk) -> Result<BTreeSet<String>> {
+pub(super) async fn imported_rights(kv: &KvClient) -> Result<BTreeSet<String>> {
     let mut rights = BTreeSet::new();
-    for line in String::from_utf8_lossy(&pieces(clerk).await?.concat()).lines() {
+    for line in String::from_utf8_lossy(&pieces(kv).await?.concat()).lines() {
         if let Some(right) = line.strip_prefix('+') {
             rights.insert(right.to_owned());
         } else if let Some(right) = line.strip_prefix('-') {
@@ -60,24 +60,22 @@ pub(super) async fn imported_rights(clerk: &Clerk) -> Result<BTreeSet<String>> {
 }
 
 /// Records sorted rights as imported.
-pub(super) async fn add_rights(clerk: &Clerk, rights: &[Right]) -> Result<()> {
+pub(super) async fn add_rights(kv: &KvClient, rights: &[Right]) -> Result<()> {
     // A new user or role stands for all that belongs to it.
     let needs_line =
         |right: &&Right| right.owner() == **right || rights.binary_search(&right.owner()).is_err();
-    append(clerk, rights.iter().filter(needs_line).map(|right| format!("\n+{right}")).collect())
-        .await
+    append(kv, rights.iter().filter(needs_line).map(|right| format!("\n+{right}")).collect()).await
 }
 
 /// Frees the names of deleted rights for synod's own use.
-pub(super) async fn remove_rights(clerk: &Clerk, rights: &[Right]) -> Result<()> {
-    append(clerk, rights.iter().map(|right| format!("\n-{right}")).collect()).await
+pub(super) async fn remove_rights(kv: &KvClient, rights: &[Right]) -> Result<()> {
+    append(kv, rights.iter().map(|right| format!("\n-{right}")).collect()).await
 }
 
 /// Each line begins with its line break, so a line that an interruption has cut off harms no other.
-async fn append(clerk: &Clerk, lines: String) -> Result<()> {
-    for (number, piece) in (pieces(clerk).await?.len()..).zip(lines.as_bytes().chunks(PIECE_BYTES))
-    {
-        set(clerk, format!("{RIGHTS}{number:04}"), Bytes::copy_from_slice(piece)).await?;
+async fn append(kv: &KvClient, lines: String) -> Result<()> {
+    for (number, piece) in (pieces(kv).await?.len()..).zip(lines.as_bytes().chunks(PIECE_BYTES)) {
+        set(kv, format!("{RIGHTS}{number:04}"), Bytes::copy_from_slice(piece)).await?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_kv_client::mvcc::{KeyValue, LeaseId};
+use synod_client::mvcc::{KeyValue, LeaseId};
 use synod_kv_core::limits::{MAX_PAIR_BYTES, MIN_TTL_S};
 use synod_kv_etcd::Status;
 use synod_kv_etcd::client::Client;

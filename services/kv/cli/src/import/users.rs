@@ -3,7 +3,7 @@
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::moving::{Findings, report};
 use synod_cli::note;
-use synod_kv_client::Clerk;
+use synod_client::KvClient;
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::files::copy_users;
 use synod_kv_etcd::messages::{AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest};
@@ -19,7 +19,7 @@ const MAX_NAMED: usize = 10;
 /// The server to which the users go.
 pub(super) struct Users<'a> {
     source: &'a Source<'a>,
-    clerk: &'a Clerk,
+    kv: &'a KvClient,
     target: Client,
     /// The number of users that were copied.
     count: usize,
@@ -38,7 +38,7 @@ fn refused(source: &Source<'_>, why: &str) -> Failure {
 
 impl<'a> Users<'a> {
     /// Connects, if the arguments ask for users. Changes nothing.
-    pub(super) async fn open(source: &'a Source<'a>, clerk: &'a Clerk) -> Result<Option<Self>> {
+    pub(super) async fn open(source: &'a Source<'a>, kv: &'a KvClient) -> Result<Option<Self>> {
         let Some(endpoint) = &source.args.users_to else { return Ok(None) };
         let target = source::connect(source.args, endpoint).await?;
         let failed = |status: Status| refused(source, &status.message);
@@ -51,9 +51,7 @@ impl<'a> Users<'a> {
         // synod checks the caller's permission before it refuses the empty name.
         match call(&target, &AuthRoleAddRequest { name: String::new() }).await {
             Err(status) if status.code != Code::InvalidArgument => Err(failed(status)),
-            Ok(_) | Err(_) => {
-                Ok(Some(Self { source, clerk, target, count: 0, are_required: false }))
-            }
+            Ok(_) | Err(_) => Ok(Some(Self { source, kv, target, count: 0, are_required: false })),
         }
     }
 
@@ -63,7 +61,7 @@ impl<'a> Users<'a> {
             self.source.failed(format!("cannot read its users, which needs the role root: {why}"))
         })?;
         let synod = rights::list(&self.target).await.map_err(|status| self.failed(&status))?;
-        Ok(Differences::of(&etcd, &synod, &record::imported_rights(self.clerk).await?))
+        Ok(Differences::of(&etcd, &synod, &record::imported_rights(self.kv).await?))
     }
 
     fn failed(&self, status: &Status) -> Failure {
@@ -89,13 +87,13 @@ impl<'a> Users<'a> {
         }
 
         // The record comes first, so that it also covers a copy that is interrupted.
-        record::add_rights(self.clerk, &missing).await?;
+        record::add_rights(self.kv, &missing).await?;
         self.source.record_effect("synod's users may have changed");
         // Revoking takes all access to a range. The copy then restores what etcd still grants.
         for right in &extra {
             right.delete(&self.target).await.map_err(|status| self.failed(&status))?;
         }
-        record::remove_rights(self.clerk, &extra).await?;
+        record::remove_rights(self.kv, &extra).await?;
         let copied = copy_users(&self.source.client, &self.target).await;
         (self.count, self.are_required) = copied.map_err(|status| self.failed(&status))?;
         Ok(())

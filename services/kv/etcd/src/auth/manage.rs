@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use synod_auth_core::{
-    AUTH, Batch, Change, Command, KeyGrant, KeyRange, Kind, Names, Password, Proof, ROOT, Rights,
-};
 use synod_consensus::Outcome;
 use synod_lifecycle::FeatureLevel;
+use synod_rights::{
+    AUTH, Batch, Change, Command, KeyGrant, KeyRange, Kind, Names, Password, Proof, ROOT, Rights,
+};
 use synod_tls::Credential;
 use tokio::time::{sleep, timeout};
 
@@ -290,10 +290,7 @@ pub(crate) fn permission(KeyGrant { range, reads, writes }: KeyGrant) -> Permiss
 }
 
 pub(crate) fn add_root_role() -> Change {
-    Change::Command(Command::Grant(
-        ROOT_ROLE.into(),
-        vec![synod_auth_core::Permission::everything()],
-    ))
+    Change::Command(Command::Grant(ROOT_ROLE.into(), vec![synod_rights::Permission::everything()]))
 }
 
 fn roles_of<'a>(rights: &'a Rights, user: &str) -> Result<&'a BTreeSet<String>, Status> {

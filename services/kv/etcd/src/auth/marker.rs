@@ -6,8 +6,8 @@
 
 use std::path::Path;
 
-use synod_auth_core::Rights;
 use synod_http::HttpServer;
+use synod_rights::Rights;
 
 const NAME: &str = "auth-enabled";
 

@@ -23,12 +23,12 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
-use synod_auth_core::{Digest, Password, Proof, Rights};
 use synod_engine::NodeId;
 use synod_io::clock;
 use synod_io::sync::lock;
 use synod_kv_core::mvcc::{Configure, Read, Write};
 use synod_kv_server::Consistency;
+use synod_rights::{Digest, Password, Proof, Rights};
 use tokio::time::timeout;
 
 use crate::call::Api;

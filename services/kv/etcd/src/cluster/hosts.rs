@@ -11,13 +11,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use synod_client::status_of;
 use synod_io::sync::lock;
 use synod_io::task::next_tick;
-use synod_kv_client::status_of;
 use synod_tls::address::host;
 use tokio::time::timeout;
 
-use super::{clerk_options, members};
+use super::{client_options, members};
 use crate::call::Api;
 
 /// Interval between the questions of a node that knows no leader, and their timeout.
@@ -59,7 +59,7 @@ fn peer_addresses(api: &Api) -> Vec<String> {
 
 /// The peer addresses that the known members have in their logs.
 async fn ask_members(api: &Api) -> Vec<String> {
-    let options = clerk_options(api);
+    let options = client_options(api);
     let questions = peer_addresses(api)
         .into_iter()
         .map(async |address| timeout(ASK_INTERVAL, status_of(&address, &options)).await.ok()?.ok());

@@ -7,15 +7,15 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use synod_client::{Joining, Operator, status_of};
 use synod_codec::Hash;
 use synod_consensus::Status as Log;
 use synod_engine::NodeId;
 use synod_io::task::next_tick;
-use synod_kv_client::{Joining, Operator, status_of};
 use synod_kv_core::mvcc::{Configure, Write};
 use tokio::time::timeout;
 
-use super::{clerk_options, client_addresses};
+use super::{client_addresses, client_options};
 use crate::Status;
 use crate::call::Api;
 use crate::messages::Member;
@@ -97,7 +97,7 @@ pub(crate) async fn admit(api: &Api) {
             continue;
         }
         for newcomer in newcomers(api) {
-            let (address, options) = (newcomer.peer_url.split_once("://"), clerk_options(api));
+            let (address, options) = (newcomer.peer_url.split_once("://"), client_options(api));
             let address = address.map_or("", |(_, address)| address);
 
             // A removed member that starts with its old directory has the same id. It exits, and

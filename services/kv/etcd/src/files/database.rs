@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use bytes::{Buf, Bytes};
-use synod_auth_core::{Batch, Rights};
 use synod_consensus::{Index, StateMachine};
 use synod_error::{bail, message};
 use synod_kv_core::Store;
@@ -21,6 +20,7 @@ use synod_kv_core::message::{Entry, Response};
 use synod_kv_core::mvcc::{self, Configure, Import, LeaseId, NO_LEASE, Output, Write};
 use synod_kv_core::wire::encode_write;
 use synod_lifecycle::FeatureLevel;
+use synod_rights::{Batch, Rights};
 
 use super::bolt::Bolt;
 use super::keys::Listing;

@@ -2,8 +2,8 @@
 
 use base64::Engine;
 use bcrypt::BASE_64;
-use synod_auth_core::Password;
 use synod_error::{ErrorMessage, message};
+use synod_rights::Password;
 
 /// The cost that etcd uses by default.
 const DEFAULT_COST: u32 = 10;

@@ -4,10 +4,10 @@
 //! denied or failed, and these must change nothing here either.
 
 use bytes::Bytes;
-use synod_auth_core::Kind;
 use synod_error::ErrorMessage;
 use synod_kv_core::limits::MAX_FLAT_TXN_ACTIONS;
 use synod_kv_core::mvcc::{Error, LeaseId, Output, Read, Write};
+use synod_rights::Kind;
 
 use super::database::Database;
 use super::records::{Action, Entry, Request, Sender, decode};

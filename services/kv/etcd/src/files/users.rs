@@ -7,8 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Buf;
 use prost::Message;
 use ring::digest::{Context, SHA256};
-use synod_auth_core::{Change, Command, KeyGrant, KeyRange, KeySet, Kind, ROOT};
 use synod_error::ErrorMessage;
+use synod_rights::{Change, Command, KeyGrant, KeyRange, KeySet, Kind, ROOT};
 
 use super::bolt::Bolt;
 use super::records::{Action, Role, Sender, User, decode};

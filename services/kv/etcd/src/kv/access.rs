@@ -1,9 +1,9 @@
 //! The permissions that each request needs.
 
 use bytes::Bytes;
-use synod_auth_core::Kind;
 use synod_kv_core::mvcc::{Done, LeaseId, NO_LEASE, Output, Read};
 use synod_kv_server::Consistency;
+use synod_rights::Kind;
 
 use crate::Status;
 use crate::auth::Permissions;

@@ -5,9 +5,9 @@
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use synod_auth_core::KV;
 use synod_kv_core::mvcc::{Output, Read, Write};
 use synod_kv_server::Consistency;
+use synod_rights::KV;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 

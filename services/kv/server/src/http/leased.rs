@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use synod_kv_client::{Clerk, Reads, Reason, RequestError, WriteError};
+use synod_client::{KvClient, Reads, Reason, RequestError, WriteError};
 use synod_kv_core::message::{Action, Entry, Revision, Span};
 use synod_kv_core::mvcc::{Compare, LeaseId, NO_LEASE, Op, Output, Put, Target, Txn, Write};
 
@@ -13,10 +13,10 @@ use super::{Gateway, conditional};
 impl Gateway {
     /// Reads a key and its lease.
     pub(super) async fn read(&self, key: Bytes, reads: Reads) -> Result<(Entry, LeaseId), Refusal> {
-        let clerk = self.clerk().await?.with_reads(reads);
-        let found = match self.supports_leases(&clerk).await? {
-            true => clerk.get_at(key, 0).await?.map(|found| (found.entry(), found.lease())),
-            false => clerk.get(key).await?.map(|entry| (entry, NO_LEASE)),
+        let kv = self.kv().await?.with_reads(reads);
+        let found = match self.supports_leases(&kv).await? {
+            true => kv.get_at(key, 0).await?.map(|found| (found.entry(), found.lease())),
+            false => kv.get(key).await?.map(|entry| (entry, NO_LEASE)),
         };
         found.ok_or_else(Refusal::no_such_key)
     }
@@ -28,10 +28,10 @@ impl Gateway {
         value: Bytes,
         conditions: &Conditions,
     ) -> Result<Revision, Refusal> {
-        let clerk = self.clerk().await?;
-        if conditions.if_match.is_none() || !self.supports_leases(clerk).await? {
+        let kv = self.kv().await?;
+        if conditions.if_match.is_none() || !self.supports_leases(kv).await? {
             let put = Action::Put { key: key.clone(), value, prev: false };
-            return match clerk.txn(conditional(&key, put, conditions)).await {
+            return match kv.txn(conditional(&key, put, conditions)).await {
                 Ok(done) if done.succeeded => Ok(done.revision),
                 Ok(_) => Err(Refusal::differs()),
                 Err(WriteError::NotDone(reason)) => Err(refused_put(reason)),
@@ -47,7 +47,7 @@ impl Gateway {
         });
         let compares = compares.collect();
         let success = vec![Op::Put(Put { lease: None, ..Put::new(key, value) })];
-        let done = clerk.execute(Write::Txn(Txn { compares, success, failure: vec![] })).await;
+        let done = kv.execute(Write::Txn(Txn { compares, success, failure: vec![] })).await;
         let done = done.map_err(|error| match error {
             RequestError::NotDone(reason) => refused_put(reason),
             error => error.into(),
@@ -58,9 +58,9 @@ impl Gateway {
         }
     }
 
-    async fn supports_leases(&self, clerk: &Clerk) -> Result<bool, Refusal> {
+    async fn supports_leases(&self, kv: &KvClient) -> Result<bool, Refusal> {
         // A node that is catching up may not have applied the upgrade yet.
-        Ok(self.feed.is_upgraded() || clerk.supports_leases().await?)
+        Ok(self.feed.is_upgraded() || kv.supports_leases().await?)
     }
 }
 

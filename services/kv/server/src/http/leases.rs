@@ -6,15 +6,15 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use serde_json::{Value, json};
-use synod_auth_core::Kind;
+use synod_client::{Reads, RequestError};
 use synod_http::Caller;
-use synod_kv_client::{Reads, RequestError};
 use synod_kv_core::Store;
 use synod_kv_core::message::Span;
 use synod_kv_core::mvcc::{
     Error, KeyValue, LeaseId, LeaseInfo, NO_LEASE, Output, Page, Range, Read, SortOrder,
     SortTarget, Write,
 };
+use synod_rights::Kind;
 
 use super::Gateway;
 use super::range::with_snapshot;
@@ -57,14 +57,14 @@ pub(super) async fn revoke(
     lease: LeaseId,
 ) -> Result<Response, Refusal> {
     permit.mvcc_write(&Write::Revoke { lease })?;
-    let clerk = gateway.clerk().await?;
+    let kv = gateway.kv().await?;
 
-    // The clerk has the node's rights, so the caller's right to the keys is checked here.
+    // The client has the node's rights, so the caller's right to the keys is checked here.
     if permit.caller.is_restricted() {
-        let info = clerk.lease_info(lease, true).await.map_err(refusal)?;
+        let info = kv.lease_info(lease, true).await.map_err(refusal)?;
         check_lease(&permit.caller, Kind::Write, &info.keys)?;
     }
-    let revision = clerk.revoke(lease).await.map_err(refusal)?;
+    let revision = kv.revoke(lease).await.map_err(refusal)?;
     Ok(json_response(&json!({ "revision": revision })))
 }
 

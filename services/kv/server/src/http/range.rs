@@ -3,9 +3,9 @@
 use axum::response::Response;
 use bytes::Bytes;
 use serde_json::{Value, json};
+use synod_client::Reads;
 use synod_consensus::StateMachine;
 use synod_io::task::spawn_read_only;
-use synod_kv_client::Reads;
 use synod_kv_core::Store;
 use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_RANGE_ENTRIES};
 use synod_kv_core::message::{Answer, Entry, Query, Span};
@@ -48,8 +48,8 @@ pub(super) async fn serve(
     permit.check(&Ask::Read(Query::Range { start: start.clone(), end: end.clone(), limit: 0 }))?;
     let body = match shape {
         Shape::Entries(limit) => {
-            let clerk = gateway.clerk().await?.with_reads(reads);
-            let range = clerk.range(start, end, limit as u64).await?;
+            let kv = gateway.kv().await?.with_reads(reads);
+            let range = kv.range(start, end, limit as u64).await?;
             page(range.revision, &range.entries, range.more, entry_json)
         }
         // The native protocol would transfer every value, so the others scan the local store.

@@ -8,7 +8,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode};
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
-use synod_kv_client::Reads;
+use synod_client::Reads;
 use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_RANGE_ENTRIES};
 use synod_kv_core::message::{Compare, Rejected, Relation, Revision, Span, Target};
 use synod_kv_core::mvcc::LeaseId;

@@ -10,8 +10,8 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde_json::{Value, json};
+use synod_client::{ReadError, Reason, WriteError};
 use synod_http::{Denial, refuse};
-use synod_kv_client::{ReadError, Reason, WriteError};
 use synod_kv_core::message::{Entry, Revision};
 use synod_kv_core::mvcc::{LeaseId, NO_LEASE};
 

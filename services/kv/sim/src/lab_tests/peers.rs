@@ -55,10 +55,10 @@ struct Proposal {
 impl Peers {
     /// Creates `count` nodes of a log that record their applied commands in a ledger.
     pub(super) fn new(setting: Setting, plan: Plan, count: u64, options: &LogSettings) -> Self {
-        let Setting { engine, planted, .. } = setting;
+        let Setting { engine, injected, .. } = setting;
         let ledger = Rc::default();
         let empty = Witness::of(&ledger);
-        let rules = planted.rules(crate::subject(engine)).0;
+        let rules = injected.rules(crate::subject(engine)).0;
         let nodes: Box<dyn Nodes> = with_engine!(engine, without Log => {
             Box::new(nodes::<Log, _, _>(plan, count, options, rules, empty, ()))
         });

@@ -35,8 +35,8 @@ impl Service {
         options: &LogSettings,
         clerks: usize,
     ) -> Self {
-        let Setting { engine, planted, .. } = setting;
-        let (of_log, of_store) = planted.rules(crate::subject(engine));
+        let Setting { engine, injected, .. } = setting;
+        let (of_log, of_store) = injected.rules(crate::subject(engine));
         let (clerks, empty) = (Clerks::new(clerks), Store::new().with_rules(of_store));
         let nodes: Box<dyn Nodes> = with_engine!(engine, without Log => {
             Box::new(nodes::<Log, _, _>(plan, count, options, of_log, empty, clerks.clone()))

@@ -16,7 +16,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use synod_harness::sim::{Budget, Planted, Runs, shrink};
+use synod_harness::sim::{Budget, Injected, Runs, shrink};
 use synod_kv_sim::SUBJECTS;
 use synod_sim::{Chance, Decisions, Kind, Plan, Run};
 
@@ -59,12 +59,12 @@ fn every_recorded_run_keeps_its_verdict() {
         let name = file.file_name().unwrap().display();
         let (runs, seed) =
             Runs::from_words(&log.config, SUBJECTS).expect("the words of this version");
-        let whole = Runs { planted: Planted::Nothing, ..runs.clone() };
+        let whole = Runs { injected: Injected::Nothing, ..runs.clone() };
         let report = replay(&whole, seed, &log).report;
         // With all draws at their calmest a client asks one node for ever, for one: it may wait in vain.
         let is_well = matches!(report.verdict.kind(), Kind::Ok | Kind::Liveness);
         assert!(is_well && report.verdict.name() != log.ended, "{name}: {report}");
-        if runs.planted == Planted::Nothing {
+        if runs.injected == Injected::Nothing {
             continue;
         }
         let now = replay(&runs, seed, &log).report.verdict.name();
@@ -88,7 +88,7 @@ fn the_corpus_has_small_runs_for_the_injected_bugs_of_every_engine() {
     for engine in ["raft", "paxos", "zab"] {
         let bugs = logs.iter().filter(|(_, log)| {
             let (runs, _) = Runs::from_words(&log.config, SUBJECTS).unwrap();
-            runs.of.name() == engine && runs.planted != Planted::Nothing
+            runs.of.name() == engine && runs.injected != Injected::Nothing
         });
         assert!(bugs.count() > 0, "{engine}");
     }

@@ -1,4 +1,4 @@
-//! Histories of the real store under many clients: legal as they are, illegal once a fault is planted,
+//! Histories of the real store under many clients: legal as they are, illegal once a fault is injected,
 //! and judged in few steps.
 
 use bytes::Bytes;

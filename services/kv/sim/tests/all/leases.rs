@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 use synod_engines::EngineName;
-use synod_harness::sim::{Planted, Runs};
+use synod_harness::sim::{Injected, Runs};
 use synod_kv_sim::subject;
 use synod_sim::Verdict;
 
@@ -10,8 +10,8 @@ use synod_sim::Verdict;
 fn an_early_expiry_is_found_on_every_log() {
     for engine in EngineName::value_variants() {
         let sound = Runs { max_events: 10_000, ..Runs::of(subject(*engine)) };
-        let planted = Planted::named(subject(*engine), "leases_last_their_ttl").expect("a rule");
-        let broken = Runs { planted, ..sound.clone() };
+        let injected = Injected::named(subject(*engine), "leases_last_their_ttl").expect("a rule");
+        let broken = Runs { injected, ..sound.clone() };
         let mut seeds = (0..200).filter(|seed| sound.plan(*seed).mix.name == "leases");
         let found = seeds.find(|seed| {
             matches!(broken.run(*seed).verdict, Verdict::Violated(by) if by.invariant == "Lease Lasts")

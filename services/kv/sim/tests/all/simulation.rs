@@ -3,14 +3,14 @@
 
 use clap::ValueEnum;
 use synod_engines::EngineName;
-use synod_harness::sim::{Planted, Runs};
+use synod_harness::sim::{Injected, Runs};
 use synod_kv_sim::subject;
 use synod_sim::{Mix, Plan, Report, Verdict};
 use synod_trace::{Topic, Writer};
 
 fn without(rule: &str) -> Runs {
-    let planted = Planted::named(subject(EngineName::Raft), rule).expect("a rule");
-    Runs { mix: Some(Mix::CRASHY), planted, ..Runs::of(subject(EngineName::Raft)) }
+    let injected = Injected::named(subject(EngineName::Raft), rule).expect("a rule");
+    Runs { mix: Some(Mix::CRASHY), injected, ..Runs::of(subject(EngineName::Raft)) }
 }
 
 #[test]

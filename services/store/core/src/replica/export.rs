@@ -6,10 +6,10 @@ use bytes::Bytes;
 use synod_gossip::tree::Span;
 
 use super::Meta;
-use super::disk::{FORMAT, META, ROWS, known_format, load, page, save};
+use super::disk::{META, ROWS, known_format, load, page};
 #[doc(hidden)]
 pub use super::salvage::Salvage;
-use crate::{Address, Disk, DiskIncarnation, Fault, Keyspace, Layout, Range, Row};
+use crate::{Address, Disk, Fault, Keyspace, Layout, Range, Row};
 
 /// Maximum number of rows that are read at a time.
 const PAGE_ROWS: usize = 1_000;
@@ -82,4 +82,3 @@ impl Share {
         Ok(Some(rows.filter(|(_, values)| !values.is_empty()).collect()))
     }
 }
-

@@ -19,4 +19,4 @@ mod states;
 mod store;
 mod units;
 
-use synod_signals as signals;
+use synod_skip::signals;

@@ -4,9 +4,9 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use synod_client::{ConnectError, Expect, KvClient, Nodes, Options, Reason, Swap};
 use synod_engine::ClusterId;
 use synod_io::task::spawn_blocking;
-use synod_kv_client::{Clerk, ConnectError, Expect, Nodes, Options, Reason, Swap};
 use synod_tls::Connector;
 use synod_tls::address::resolvable;
 use synod_vm_core::ArbiterFault::{Refused, Unreachable};
@@ -25,7 +25,7 @@ pub(super) enum Session {
 }
 
 pub(super) struct Store {
-    clerk: Clerk,
+    kv: KvClient,
     cluster: u64,
     addresses: Vec<String>,
     connector: Connector,
@@ -33,8 +33,8 @@ pub(super) struct Store {
 
 impl Drop for Store {
     fn drop(&mut self) {
-        let clerk = self.clerk.clone();
-        tokio::spawn(clerk.close());
+        let kv = self.kv.clone();
+        tokio::spawn(kv.close());
     }
 }
 
@@ -82,7 +82,9 @@ impl Session {
         let addresses = route.addresses(&known, first);
         let connector = route.connector().map_err(|error| Fault::new(Refused, error))?;
         let connect = |cluster| {
-            connector.clone().scope(Clerk::connect(addresses.clone(), options(cluster, TIMEOUT_MS)))
+            connector
+                .clone()
+                .scope(KvClient::connect(addresses.clone(), options(cluster, TIMEOUT_MS)))
         };
 
         // An old address may belong to another cluster by now, so the known one comes first. Only
@@ -94,8 +96,8 @@ impl Session {
         if let Some(other) = attempts.filter_map(|(_, error)| error.other_cluster()).next() {
             (cluster, connected) = (other.0, connect(other.0).await);
         }
-        let clerk = connected.map_err(|error| not_connected(&error))?;
-        Ok(Self::Store(Box::new(Store { clerk, cluster, addresses, connector })))
+        let kv = connected.map_err(|error| not_connected(&error))?;
+        Ok(Self::Store(Box::new(Store { kv, cluster, addresses, connector })))
     }
 
     /// The id of a store's cluster.
@@ -115,7 +117,7 @@ impl Session {
                 in_directory(dir, read).await?
             }
             Self::Store(store) => {
-                let entry = store.clerk.get(key).await.map_err(|error| failed(&error.0))?;
+                let entry = store.kv.get(key).await.map_err(|error| failed(&error.0))?;
                 entry.map(|entry| entry.value.to_vec())
             }
         };
@@ -130,7 +132,7 @@ impl Session {
             }
             Self::Store(store) => store,
         };
-        let swapped = store.clerk.cas(key.clone(), Expect::Absent, value.clone()).await;
+        let swapped = store.kv.cas(key.clone(), Expect::Absent, value.clone()).await;
         match swapped.map_err(|error| failed(error.reason()))? {
             Swap::Stored { .. } => Ok(value),
             Swap::Differs { .. } => {
@@ -147,7 +149,7 @@ impl Session {
                 self.test_and_set(key, value).await.map(drop)
             }
             Self::Store(store) => {
-                store.clerk.put(key, value).await.map(drop).map_err(|error| failed(error.reason()))
+                store.kv.put(key, value).await.map(drop).map_err(|error| failed(error.reason()))
             }
         }
     }
@@ -162,7 +164,7 @@ impl Session {
                 in_directory(dir, remove).await
             }
             Self::Store(store) => {
-                store.clerk.delete(key).await.map(drop).map_err(|error| failed(error.reason()))
+                store.kv.delete(key).await.map(drop).map_err(|error| failed(error.reason()))
             }
         }
     }
@@ -176,7 +178,7 @@ impl Session {
                     files.filter(|file| file.file_name().to_string_lossy().starts_with(&prefix));
                 own.for_each(|file| drop(fs::remove_file(file.path())));
             }
-            Self::Store(store) => drop(store.clerk.delete_prefix(prefix, drop).await),
+            Self::Store(store) => drop(store.kv.delete_prefix(prefix, drop).await),
         }
     }
 

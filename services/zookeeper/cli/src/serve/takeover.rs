@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use synod_cli::exit::Failure;
 use synod_error::{ErrorMessage, bail, message};
-use synod_zookeeper_files::{Directory, FOLDER, LISTING_FILE};
+use synod_zookeeper_server::files::{Directory, FOLDER, LISTING_FILE};
 use synod_zookeeper_server::pending_step;
 
 use super::properties::Properties;

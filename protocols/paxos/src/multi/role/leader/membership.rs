@@ -29,9 +29,9 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use synod_consensus::{BadChange, Batch, Change, Event, Index, Membership, Payload, Peer, Refusal};
+use synod_engine::quorum::Quorum;
 use synod_engine::{NodeId, Token};
 use synod_log::{Followers, Presence, Successor};
-use synod_quorum::Quorum;
 
 use crate::multi::progress::Progress;
 use crate::multi::role::{Becomes, Leader};

@@ -5,7 +5,7 @@ use std::panic::catch_unwind;
 
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
-use synod_fs_chunks::Lease;
+use synod_fs_namespace::chunks::Lease;
 use synod_fs_namespace::inode::{
     InodeAnswer, InodeQuery, Kind, Lock, LockFamily, LockMode, Make, Name, Op, Owner, Renewal,
     SessionId, Stat, Subject, Time, Update,

@@ -8,7 +8,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use synod_auth_core::{AUTH, KV, Rights};
 use synod_cluster::config::LimitSettings;
 use synod_cluster::directory::MEMBER_NODE_DIR;
 use synod_codec::Hash;
@@ -20,6 +19,7 @@ use synod_kv_core::Store;
 use synod_kv_etcd::files::{self, Directory};
 use synod_kv_etcd::prepare_adoption;
 use synod_lifecycle::FeatureLevel;
+use synod_rights::{AUTH, KV, Rights};
 use synod_runtime::restore::Restored;
 use synod_runtime::{Frozen, NodeConfig};
 

@@ -4,7 +4,7 @@
 use synod_consensus::Index;
 use synod_engine::Without;
 use synod_engines::{EngineName, Wired};
-use synod_harness::sim::{Planted, Runs};
+use synod_harness::sim::{Injected, Runs};
 use synod_kv_sim::{SUBJECTS, cluster, subject};
 use synod_sim::{Chance, Decisions, Marks, Mix, Plan, Report, Swarm, Verdict};
 
@@ -63,8 +63,8 @@ pub(crate) fn replay_from_decisions(engine: &str) {
 /// Checks that the checkers detect a store that forgets its sessions, on any log.
 pub(crate) fn find_lost_sessions(engine: &str) {
     let runs = runs(engine);
-    let planted = Planted::named(runs.of, "sessions_in_snapshot").expect("a rule");
-    let runs = Runs { mix: Some(Mix::CRASHY), planted, ..runs };
+    let injected = Injected::named(runs.of, "sessions_in_snapshot").expect("a rule");
+    let runs = Runs { mix: Some(Mix::CRASHY), injected, ..runs };
     // Nodes that refuse what others apply diverge, which stale reads reveal.
     let expected = ["Linearizability", "Exactly Once", "One State Per Index"];
     let is_expected = |report: &Report| matches!(&report.verdict, Verdict::Violated(by) if expected.contains(&by.invariant));

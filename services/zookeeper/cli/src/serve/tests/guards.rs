@@ -4,7 +4,7 @@ use std::fs;
 
 use synod_error::ErrorMessage;
 use synod_zookeeper_core::State;
-use synod_zookeeper_files::write_snapshot;
+use synod_zookeeper_server::files::write_snapshot;
 use tempfile::TempDir;
 
 use super::super::properties::{Properties, Reading, jvm_flags};

@@ -1,7 +1,7 @@
 //! Feature level 7: contents that get their name in the command that commits them.
 
 use synod_engine::NodeId;
-use synod_fs_chunks::{Commit, Stamp};
+use synod_fs_namespace::chunks::{Commit, Stamp};
 use synod_fs_namespace::disks::DiskCommand;
 use synod_fs_namespace::inode::{InodeError, Op, Outcome};
 use synod_fs_namespace::objects::{Attributes, Body, Condition, ObjectOp, Put};

@@ -1,0 +1,9 @@
+//! The commands of multicast: [`chat`] for messages, [`cast`] for files. [`crate`] does the work.
+
+pub mod cast;
+pub mod chat;
+mod declaration;
+#[cfg(feature = "kit")]
+pub mod kit;
+
+pub use declaration::COMMANDS;

@@ -1,0 +1,11 @@
+//! Tests of the client against scripted servers: [`outcomes`] of single calls, the [`lifecycle`] of
+//! clients and sessions, [`watches`] and [`leases`]. [`fake`] defines the servers' faults.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod fake;
+mod finding;
+mod leases;
+mod lifecycle;
+mod outcomes;
+mod watches;
