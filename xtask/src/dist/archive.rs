@@ -19,7 +19,7 @@ const DOCUMENTS: [&str; 10] = [
     "CHANGELOG.md",
     "LICENSE",
     "README.md",
-    "benches/fs/s3-differences.md",
+    "tests/s3/s3-differences.md",
     "course/README.md",
     "deploy/haproxy",
     "deploy/prometheus",

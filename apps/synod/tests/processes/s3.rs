@@ -1,4 +1,4 @@
-//! The S3 API on real nodes. This file is the tests' client; `benches/fs/s3-clients` runs the usual ones.
+//! The S3 API on real nodes. This file is the tests' client; `tests/s3/s3-clients` runs the usual ones.
 
 mod access;
 mod damage;

@@ -227,7 +227,7 @@ async fn what_cannot_run_is_explained_and_what_makes_no_sense_is_refused() {
 fn script(name: &str, arguments: &[&str]) {
     let mut command = Command::new("python3");
     command
-        .arg(root().join("benches/tasks").join(name))
+        .arg(root().join("tests/tasks").join(name))
         .args(arguments)
         .env("SYNOD", env!("CARGO_BIN_EXE_synod"));
     let Ok(ran) = command.output().map(Ran::of) else {

@@ -1,4 +1,4 @@
-//! WebHDFS, request by request. `clients.py` and `hadoop.py` in `benches/fs` run real clients of HDFS.
+//! WebHDFS, request by request. `clients.py` and `hadoop.py` in `tests/fs` run real clients of HDFS.
 
 mod operations;
 

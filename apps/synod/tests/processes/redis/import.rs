@@ -1,5 +1,5 @@
 //! `synod cache import` and `export`, with real servers that `.ci/peers` installs.
-//! `benches/cache/apps/move-data` compares random data with code of its own.
+//! `tests/redis/move-data` compares random data with code of its own.
 
 use std::io::Write;
 use std::path::PathBuf;

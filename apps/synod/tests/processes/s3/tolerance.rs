@@ -1,4 +1,4 @@
-//! Requests and responses as the clients of Amazon and MinIO expect them. `benches/fs/s3-compare` looks for more.
+//! Requests and responses as the clients of Amazon and MinIO expect them. `tests/s3/s3-compare` looks for more.
 
 use super::{Keys, S3, elements, sign, sign_for, start};
 use crate::cluster::until;

@@ -1,4 +1,4 @@
-//! `apply`, `rollback`, `drain` and `address --watch`. `benches/tasks/rollouts` checks them with real
+//! `apply`, `rollback`, `drain` and `address --watch`. `tests/tasks/rollouts` checks them with real
 //! servers and a client.
 
 use std::fs;

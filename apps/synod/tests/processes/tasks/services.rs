@@ -1,5 +1,5 @@
 //! Tests of fixed ports, DNS, secrets, volumes, schedules and `exec`.
-//! `benches/tasks/one-address` checks the first two on three hosts.
+//! `tests/tasks/one-address` checks the first two on three hosts.
 
 use std::fs;
 use std::io::{Read, Write};

@@ -170,7 +170,7 @@ async fn the_recipes_of_curator_work() {
         return synod_skip::skipped("Debian's package libcurator-recipes-java is not installed");
     }
     let server = Ensemble::standalone(Program::Synod, "", "").await;
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../../benches/zookeeper/Recipes.java");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/zookeeper/Recipes.java");
     let ran = run(java(&jars.join(":")).args([source, &server.address(1)]));
     assert!(ran.code == Some(0) && ran.out.contains("all recipes work"), "{ran:?}");
 }
@@ -190,7 +190,7 @@ fn tests_of_kazoo_pass() {
         return synod_skip::skipped("the tests of kazoo need a network namespace");
     }
     let mut command =
-        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../benches/zookeeper/kazoo"));
+        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/zookeeper/kazoo"));
     command.args(
         ["barrier", "counter", "election", "party", "queue"]
             .map(|name| format!("kazoo/tests/test_{name}.py")),

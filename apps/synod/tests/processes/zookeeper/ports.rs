@@ -262,7 +262,7 @@ fn curator_on_another_host_keeps_its_chroot_and_its_servers() {
     if !Command::new("unshare").args(link).status().is_ok_and(|status| status.success()) {
         return synod_skip::skipped("a second host needs network namespaces");
     }
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../benches/zookeeper/curator-elsewhere");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/zookeeper/curator-elsewhere");
     let ran = run(Command::new(script).arg(env!("CARGO_BIN_EXE_synod")));
     assert_eq!(ran.code, Some(0), "{ran:?}");
 }

@@ -175,7 +175,7 @@ fn a_guest_continues_when_its_machines_lose_power_and_boot_with_only_their_units
     if Command::new("python3").arg("--version").output().is_err() {
         return synod_skip::skipped("needs python3");
     }
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../benches/vm/boot");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/vm/boot");
     let mut command = Command::new(script);
     command.args(["--rounds", "2", "--timeout-ms", "3000", env!("CARGO_BIN_EXE_synod-vm")]);
     let output = command.stdin(Stdio::null()).output().unwrap();

@@ -71,7 +71,7 @@ async fn files_are_truncated_joined_and_summed_as_in_hdfs() {
             ("PUT", "/d/c?op=CREATE&blocksize=65536", &text, 201, ""),
             ("PUT", "/d/empty?op=CREATE&blocksize=65536", "", 201, ""),
             ("PUT", "/d/wide?op=CREATE", "w", 201, ""),
-            // These values were computed with Hadoop's classes, as in `benches/fs/hadoop.py`.
+            // These values were computed with Hadoop's classes, as in `tests/fs/hadoop.py`.
             ("GET", "/d/empty?op=GETFILECHECKSUM", "", 200, "MD5-of-0MD5-of-0CRC32\""),
             ("GET", "/d/empty?op=GETFILECHECKSUM", "", 200, "70bc8f4b72a86921468bf8e8441dce51"),
             ("GET", "/d/b?op=GETFILECHECKSUM", "", 200, "b236957ae2ac00660c3174a609590b46"),

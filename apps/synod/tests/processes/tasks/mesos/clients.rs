@@ -52,7 +52,7 @@ async fn public_clients_run_a_command_and_list_the_cluster() {
     }
     let (cluster, follower) = start_with_defaults().await;
     let drive = |program, driver: &str, arguments: &[&str]| {
-        let driver = root().join("benches/tasks/frameworks").join(driver);
+        let driver = root().join("tests/tasks/frameworks").join(driver);
         let ran =
             run(client(&installed, program, &cluster).arg(driver).arg(&follower).args(arguments));
         assert_eq!(ran.code, Some(0), "{ran:?}");
