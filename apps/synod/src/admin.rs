@@ -9,8 +9,8 @@
 
 mod args;
 mod kinds;
-pub mod members;
-pub mod recover;
-pub mod repair;
+pub(crate) mod members;
+pub(crate) mod recover;
+pub(crate) mod repair;
 
-pub use args::{MembersArgs, RecoverArgs, RepairArgs};
+pub(crate) use args::{MembersArgs, RecoverArgs, RepairArgs};

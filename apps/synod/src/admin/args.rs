@@ -8,7 +8,7 @@ use synod_engine::ClusterId;
 
 /// The arguments of `crate repair`.
 #[derive(Args, Debug)]
-pub struct RepairArgs {
+pub(crate) struct RepairArgs {
     /// The node's data directory; the node must be stopped
     pub(crate) dir: PathBuf,
     /// Report the damage and change nothing; exit code 1 if there is none
@@ -31,7 +31,7 @@ pub struct RepairArgs {
 
 /// The arguments of `crate recover`.
 #[derive(Args, Debug)]
-pub struct RecoverArgs {
+pub(crate) struct RecoverArgs {
     /// The directory of the stopped survivor that starts the new cluster
     pub(crate) dir: PathBuf,
     /// Directories of the other survivors. Copies of their `identity.toml`, `groups.toml`, `log`
@@ -63,7 +63,7 @@ fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {
 
 /// The arguments of `crate members`.
 #[derive(Args, Debug)]
-pub struct MembersArgs {
+pub(crate) struct MembersArgs {
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
     #[command(subcommand)]

@@ -30,7 +30,7 @@ struct Session {
 }
 
 /// Runs the command.
-pub async fn run(MembersArgs { cluster: args, what }: MembersArgs) -> Result<Exit> {
+pub(crate) async fn run(MembersArgs { cluster: args, what }: MembersArgs) -> Result<Exit> {
     let json = args.json;
     let work = async {
         let mut session = Session { target: args.target()?, args };

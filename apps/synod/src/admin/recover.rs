@@ -23,7 +23,7 @@ const DATA_LOSS_WARNING: &str = "Log entries that are in none of the given direc
     permanently lost, even acknowledged ones.";
 
 /// Runs the command.
-pub fn run(args: &RecoverArgs) -> Result<Exit> {
+pub(crate) fn run(args: &RecoverArgs) -> Result<Exit> {
     recover(args).map_err(|failure| failure.in_json(args.json))
 }
 
@@ -105,7 +105,7 @@ pub(super) fn stopped_node(dir: &Path) -> Result<PathBuf> {
 }
 
 /// Makes the node in the first directory a cluster of its own, with the best logs of all.
-pub fn refound(dirs: &[PathBuf]) -> Result<(Identity, Vec<Choice>)> {
+pub(crate) fn refound(dirs: &[PathBuf]) -> Result<(Identity, Vec<Choice>)> {
     // The new log must be as private as the node's own files.
     synod_runtime::private::restrict_umask();
     let failed = |error: ForceError| match error {

@@ -18,7 +18,7 @@ use crate::admin::kinds::Kinds;
 use crate::admin::recover::stopped_node;
 
 /// Runs the command.
-pub fn run(args: &RepairArgs) -> Result<Exit> {
+pub(crate) fn run(args: &RepairArgs) -> Result<Exit> {
     repair(args).map_err(|failure| failure.in_json(args.json))
 }
 
@@ -122,7 +122,7 @@ fn replace_volumes(args: &RepairArgs) -> Result<Exit> {
 /// The first damage in the log or the snapshots of a stopped node. `None` also if the directory
 /// cannot be examined.
 #[must_use]
-pub fn find_damage(dir: &Path) -> Option<Damage> {
+pub(crate) fn find_damage(dir: &Path) -> Option<Damage> {
     let lock = Lock::take_existing(dir).ok()?;
     examine(&lock, &Kinds::of(&lock).ok()?).ok()?.damage.into_iter().next()
 }

@@ -95,7 +95,7 @@ impl UpArgs {
                 services.push(name);
             }
         }
-        LocalOptions { services, nodes, engine, port, restart, ..LocalOptions::default() }
+        LocalOptions { services, nodes, engine, port, restart }
     }
 
     /// Warns if `--port` is ignored because an existing cluster keeps its own ports.

@@ -14,7 +14,7 @@ use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
-use synod_cli::{block_on, note, outln};
+use synod_cli::{block_on, outln};
 use synod_cluster::config::Cluster;
 use synod_harness::workload::Server;
 use synod_io::duration;

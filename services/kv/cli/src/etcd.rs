@@ -137,7 +137,6 @@ fn configure(
         listen: Listen::default(),
         log,
         limits,
-        cache: Default::default(),
         tls: None,
         nodes: members.all.iter().map(addresses).collect(),
     };

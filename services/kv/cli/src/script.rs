@@ -36,13 +36,13 @@ use synod_error::{ErrorMessage, bail, message};
 
 mod nested;
 
-pub use nested::{parse_lease, parse_nested};
+pub(crate) use nested::{parse_lease, parse_nested};
 
 /// Parses the transaction in `text`.
 ///
 /// # Errors
 /// [`Mistake`] if the syntax is invalid.
-pub fn parse(text: &str) -> Result<Txn, Mistake> {
+pub(crate) fn parse(text: &str) -> Result<Txn, Mistake> {
     let mut txn = Txn::default();
     let mut section = None;
     for (line, number) in text.lines().zip(1..) {
@@ -83,7 +83,7 @@ enum Section {
 
 /// A syntax error in a transaction, with its line number.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Mistake {
+pub(crate) struct Mistake {
     line: usize,
     what: ErrorMessage,
 }

@@ -95,7 +95,7 @@ impl Duties<Watched> for SessionClock {
         true
     }
 
-    fn start(state: &Watched, orders: &mut Orders<ClockTimer>) -> Self {
+    fn start(_: &Watched, orders: &mut Orders<ClockTimer>) -> Self {
         let leases = LeaseTimers::new(orders.epoch());
         let mut clock = Self { ticked_until: None, ticks_in_flight: 0, leases };
         clock.run_from_now(orders);

@@ -15,7 +15,7 @@ use super::{Mistake, Section, Word, action, compare, words};
 ///
 /// # Errors
 /// [`Mistake`] if the syntax is invalid.
-pub fn parse_nested(text: &str) -> Result<Txn, Mistake> {
+pub(crate) fn parse_nested(text: &str) -> Result<Txn, Mistake> {
     let mut parser = Parser::default();
     for (text, line) in text.lines().zip(1..) {
         words(text).and_then(|words| parser.line(words)).map_err(|what| Mistake { line, what })?;
@@ -32,7 +32,7 @@ pub fn parse_nested(text: &str) -> Result<Txn, Mistake> {
 ///
 /// # Errors
 /// A message for the user.
-pub fn parse_lease(text: &str) -> Result<LeaseId, String> {
+pub(crate) fn parse_lease(text: &str) -> Result<LeaseId, String> {
     let id = u64::from_str_radix(text, 16).map(u64::cast_signed);
     id.map_err(|_| format!("`{text}` is not a lease id, which has up to 16 hexadecimal digits"))
 }

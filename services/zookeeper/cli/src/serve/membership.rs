@@ -151,7 +151,6 @@ pub(super) fn node(
         },
         log: Default::default(),
         limits: Default::default(),
-        cache: Default::default(),
         tls: None,
         nodes: nodes.collect(),
     };

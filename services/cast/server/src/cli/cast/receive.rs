@@ -65,10 +65,11 @@ pub(super) async fn run(args: &ReceiveArgs) -> Result<Exit> {
         is_synced: args.sync,
         drop_per_million: (args.drop_rate * 1e6) as u32,
     };
-    let mut options = ReceiveOptions::default();
-    options.is_silent = args.silent;
-    options.stream_name.clone_from(&args.place.stream_name);
-    options.key = args.place.key()?;
+    let options = ReceiveOptions {
+        is_silent: args.silent,
+        stream_name: args.place.stream_name.clone(),
+        key: args.place.key()?,
+    };
 
     if !is_stream(&args.dir) {
         return receive_files(&config, &options, args.place.json).await;

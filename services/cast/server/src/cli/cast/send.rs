@@ -120,16 +120,16 @@ impl SendArgs {
         one_way.rounds = self.rounds.unwrap_or(one_way.rounds);
         one_way.outage = self.outage;
 
-        let mut options = SendOptions::default();
-        options.preserves_attributes = self.preserve;
-        options.port = self.port.unwrap_or(0);
-        options.hops = self.hops;
-        options.stall_timeout = self.stall_timeout;
-        options.rate_bits_per_second = self.rate;
-        options.one_way = self.one_way.then_some(one_way);
-        options.stream_name.clone_from(&self.place.stream_name);
-        options.key = self.place.key()?;
-        Ok(options)
+        Ok(SendOptions {
+            preserves_attributes: self.preserve,
+            port: self.port.unwrap_or(0),
+            hops: self.hops,
+            stall_timeout: self.stall_timeout,
+            rate_bits_per_second: self.rate,
+            one_way: self.one_way.then_some(one_way),
+            stream_name: self.place.stream_name.clone(),
+            key: self.place.key()?,
+        })
     }
 }
 
@@ -185,7 +185,6 @@ async fn send_stream(
             bar.set_position(bytes);
             bar.set_message(counted(receivers, "receiver"));
         }
-        _ => {}
     };
     let summary = files::send_stream(config, options, std::io::stdin(), stop.requested(), on_event);
     summary.await.map_err(|error| match error {

@@ -102,10 +102,9 @@ pub fn run(args: &ChatArgs, log_format: LogFormat) -> Result<Exit> {
 
 impl ChatArgs {
     fn options(&self) -> Result<JoinOptions> {
-        let mut options = JoinOptions::default();
-        options.key =
-            self.key_file.as_ref().map(KeyFile::open).transpose().map_err(Failure::usage)?;
-        Ok(options)
+        Ok(JoinOptions {
+            key: self.key_file.as_ref().map(KeyFile::open).transpose().map_err(Failure::usage)?,
+        })
     }
 }
 
@@ -206,7 +205,6 @@ async fn exchange_lines(chat: &mut Chat, json: bool) -> Result<u64> {
                     show(&event, json);
                 }
                 Some(Update::Missed { by, lines }) => show_missed(by, lines, json),
-                Some(_) => {}
                 None => break,
             },
             () = stop.requested() => {
