@@ -2,14 +2,13 @@
 //! file as an empty file.
 
 use synod_cli::exit::{Exit, Result};
-use synod_fs_client::inode::{InodeError, Kind, Stat, Time};
-use synod_fs_client::{Client, Error, File, Path, Status};
-use tokio::sync::OnceCell;
+use synod_fs_client::inode::{Kind, Stat, Time};
+use synod_fs_client::{Client, Error, File, Path, Refusal, Status};
 
 use crate::show::one_line;
 use crate::{About, failure};
 
-/// A file or directory, as exactly as the cluster knows it.
+/// A file or directory. One in the trash has only the details of its [`Status`].
 #[derive(Clone)]
 pub(crate) struct Entry {
     pub(crate) status: Status,
@@ -39,48 +38,21 @@ impl From<Stat> for Entry {
     }
 }
 
-/// Whether the cluster is at feature level 3. One command asks only once.
-pub(crate) async fn is_extended(client: &Client) -> std::result::Result<bool, Error> {
-    static ANSWER: OnceCell<bool> = OnceCell::const_new();
-    ANSWER.get_or_try_init(|| client.is_extended()).await.copied()
-}
-
-/// Fails unless the cluster accepts operations on inodes. Older nodes would not answer at all.
-pub(crate) async fn require_extended(client: &Client, path: &Path) -> Result<()> {
-    match is_extended(client).await.about(path)? {
-        true => Ok(()),
-        false => Err(Error::from(InodeError::NotUpgraded)).about(path),
-    }
-}
-
 /// The entry at `path`, which must exist.
 pub(crate) async fn at(client: &Client, path: &Path) -> Result<Entry> {
-    complete(client, path, client.status(path).await.about(path)?).await
+    client.stat(path).await.about(path).map(Entry::from)
 }
 
 /// The entry at `path`, if there is one.
 pub(crate) async fn find(client: &Client, path: &Path) -> Result<Option<Entry>> {
-    let Some(status) = client.find(path).await.about(path)? else { return Ok(None) };
-    complete(client, path, status).await.map(Some)
-}
-
-async fn complete(client: &Client, path: &Path, status: Status) -> Result<Entry> {
-    if !is_extended(client).await.about(path)? {
-        return Ok(status.into());
-    }
     match client.stat(path).await {
-        // A user who may only write can see the status, and no more.
-        Err(Error::Denied(_)) => Ok(status.into()),
-        stat => stat.about(path).map(Entry::from),
+        Err(Error::Refused(Refusal::NotFound)) => Ok(None),
+        stat => stat.about(path).map(|stat| Some(stat.into())),
     }
 }
 
 /// The entries of a directory, in the order of their names.
 pub(crate) async fn list(client: &Client, directory: &Path) -> Result<Vec<(String, Entry)>> {
-    if !is_extended(client).await.about(directory)? {
-        let entries = client.list(directory).await.about(directory)?;
-        return Ok(entries.into_iter().map(|(name, status)| (name, status.into())).collect());
-    }
     let mut entries: Vec<(String, Entry)> = Vec::new();
     loop {
         let after = entries.last().map_or("", |(name, _)| name);

@@ -111,9 +111,8 @@ fn mount(call: &Call) -> io::Result<bool> {
     command.arg0("synod").args(["fs", "mount"]).args(&call.flags).arg("--").arg(&call.directory);
     command.envs(call.variables.clone());
     if let Some(file) = &call.token_file {
-        let token = fs::read_to_string(file)
-            .map_err(|error| io::Error::other(format!("{file}: {error}")))?;
-        command.env("SYNOD_TOKEN", token.trim_start_matches('\u{feff}').trim());
+        let token = fs::read(file).map_err(|error| io::Error::other(format!("{file}: {error}")))?;
+        command.env("SYNOD_TOKEN", encoding_rs::UTF_8.decode(&token).0.trim());
     }
 
     // Under systemd the log goes to the journal. Any other reader would wait for the mount's end.

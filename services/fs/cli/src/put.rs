@@ -24,7 +24,6 @@ use tokio::time::timeout;
 
 use crate::args::CopyArgs;
 use crate::draft::{self, CLEANUP};
-use crate::entry::is_extended;
 use crate::plan::{Item, NEEDS_DIRECTORY, NEEDS_RECURSIVE, PARALLEL, Plan, SAME_NAME, refuse};
 use crate::resume::{self, Existing};
 use crate::show::one_line;
@@ -56,11 +55,6 @@ pub(crate) async fn put(
     let mut plan = plan_put(pairs, flags)?;
     for Item { path, .. } in plan.directories.iter().chain(&plan.files).chain(&plan.symlinks) {
         check_visible(path).about(path)?;
-    }
-    if !plan.symlinks.is_empty() && !is_extended(client).await.about(&path)? {
-        for Item { local, .. } in plan.symlinks.drain(..) {
-            note!("{} is left out: symbolic links need feature level 3", one_line(local.display()));
-        }
     }
     let existing = Existing::find(client, &plan, &roots).await?;
     let skipped = existing.skip_finished(&mut plan, flags)?;
@@ -294,9 +288,6 @@ async fn upload_whole(client: &Client, item: &Item, mode: u16, layout: Layout) -
 
 /// The file at `path`, whose owner and mode its replacement keeps, as with `cp`.
 async fn replaced_file(client: &Client, path: &Path) -> std::result::Result<Option<Stat>, Error> {
-    if !is_extended(client).await? {
-        return Ok(None);
-    }
     match client.stat(path).await {
         Err(Error::Refused(Refusal::NotFound)) => Ok(None),
         stat => stat.map(|stat| (stat.kind == Kind::File).then_some(stat)),

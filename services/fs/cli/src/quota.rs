@@ -80,9 +80,6 @@ async fn set_and_list(
     if !client.status(path).await?.is_directory() {
         return Err(Refusal::NotADirectory.into());
     }
-    if !client.has_objects().await? {
-        return Err(InodeError::LacksObjects.into());
-    }
     let quotas = client.quotas(path).await?;
     if !is_change {
         return Ok(quotas);

@@ -13,7 +13,7 @@ use synod_fs_client::{Affected, Client, Error, Health};
 
 use crate::About;
 
-/// Time limit for the queries that nodes of an older version do not answer.
+/// Time limit for the optional details of a command's output.
 const DETAILS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Escapes the control characters of a name, so that it cannot break a line or affect a terminal.
@@ -42,7 +42,7 @@ pub(crate) async fn details<T>(
     let why = match tokio::time::timeout(DETAILS_TIMEOUT, query).await {
         Ok(Ok(answer)) => return Some(answer),
         Ok(Err(error)) => error.to_string(),
-        Err(_) => "the nodes are busy, or not upgraded yet".into(),
+        Err(_) => "the nodes are busy".into(),
     };
     note!("{what} cannot be shown: {why}");
     None
@@ -66,7 +66,7 @@ pub(crate) async fn health(client: &Client, json: bool) -> Result<Exit> {
         (value["lost_files"], value["under_replicated_files"]) = (json!(lost), json!(short));
         print_json(&value);
     } else {
-        // A cluster that is not upgraded has no disks, and does not answer this query.
+        // Only the states of disks need this query.
         let space = match health.servers.keys().any(|id| synod_fs_client::disks::is_disk(*id)) {
             true => details("the state of the disks", client.space()).await,
             false => None,

@@ -75,7 +75,7 @@ impl Row {
         Self { id, address, host: None, state, size: None, capacity: None, used, available: None }
     }
 
-    /// Asks a member for its sizes, which the master knows only from feature level 3 on.
+    /// Asks a member for the size of its file system, which the master does not know.
     async fn measure(mut self, client: &Client, server: &Server) -> Self {
         let what = format!("the disk of node {}", self.id.0);
         if server.is_up
@@ -91,16 +91,6 @@ impl Row {
 
 /// The rows of `df`, and the cluster's capacity, used and available bytes.
 async fn rows(client: &Client) -> Result<(Vec<Row>, [u64; 3])> {
-    if !client.is_extended().await.about("df")? {
-        let servers = client.health().await.about("df")?.servers;
-        let rows = servers.iter().map(|(id, node)| {
-            Row::new(*id, &node.server, None, node.bytes).measure(client, &node.server)
-        });
-        let rows = join_all(rows).await;
-        let sizes = rows.iter().filter_map(|row| Some([row.capacity?, row.used, row.available?]));
-        let totals = sizes.fold([0; 3], |sums, sizes| [0, 1, 2].map(|at| sums[at] + sizes[at]));
-        return Ok((rows, totals));
-    }
     let space = client.space().await.about("df")?;
     let rows = space.servers.iter().map(async |(id, found)| {
         let mut row = Row::new(*id, &found.server, Some(found.state), found.load.bytes);

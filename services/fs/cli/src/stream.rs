@@ -11,7 +11,7 @@ use synod_cli::output::{as_text, bytes_as_json, escape_for_terminal};
 use synod_fs_client::{Client, Error, File, Layout, Path, Refusal, Writer, check_visible};
 use tokio::task::spawn_blocking;
 
-use crate::entry::{open_regular, require_extended};
+use crate::entry::open_regular;
 use crate::{About, failure, show};
 
 /// The piece size that a writer sends without copying.
@@ -128,7 +128,6 @@ async fn open_or_create(client: &Client, path: &Path) -> Result<File> {
 /// Cuts a file to `size` bytes, or pads it with zeros.
 pub(crate) async fn truncate(client: &Client, path: &Path, size: u64, json: bool) -> Result<()> {
     open_regular(client, path).await?;
-    require_extended(client, path).await?;
     client.truncate(path, size).await.about(path)?;
     show::done(json, &json!({ "path": path, "bytes": size }));
     Ok(())

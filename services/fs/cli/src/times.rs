@@ -6,9 +6,9 @@ use std::os::unix::fs::MetadataExt;
 
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
 use synod_fs_client::inode::{Time, Update};
-use synod_fs_client::{Access, Attribute, Change, Client, Error, Path};
+use synod_fs_client::{Client, Error, Path};
 
-use crate::entry::{Entry, is_extended};
+use crate::entry::Entry;
 
 /// The times that a copy gets from its original.
 #[derive(Clone, Copy)]
@@ -33,7 +33,7 @@ impl From<&Entry> for Times {
 }
 
 impl Times {
-    /// Whether `copy` has this time of modification. Below feature level 3, an upload keeps only
+    /// Whether `copy` has this time of modification. The uploads of early releases kept only
     /// milliseconds since 1970.
     pub(crate) fn has_time_of(&self, copy: &Entry) -> bool {
         let rounded = (self.modified.seconds >= 0).then(|| Time::from_ms(self.modified.to_ms()));
@@ -48,18 +48,9 @@ impl Times {
 
     /// Gives the times and `mode` to a file or directory of the cluster.
     pub(crate) async fn set(&self, client: &Client, path: &Path, mode: u16) -> Result<(), Error> {
-        if is_extended(client).await? {
-            let mut update = self.as_update();
-            update.mode = Some(mode);
-            return client.update(path, update).await.map(drop);
-        }
-        let from = Access::clone(&client.status(path).await?.access);
-        let attributes = vec![
-            Attribute::Access { to: Access { mode, ..from.clone() }, from },
-            Attribute::Accessed(self.accessed.to_ms()),
-            Attribute::Modified(self.modified.to_ms()),
-        ];
-        client.change(path, Change::Set(attributes)).await
+        let mut update = self.as_update();
+        update.mode = Some(mode);
+        client.update(path, update).await.map(drop)
     }
 
     /// Gives the times to a local entry, and does not follow a symbolic link.

@@ -4,10 +4,9 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
 use synod_fs_client::inode::{MAX_BLOCKED, NEWEST_DELETION, Op, Stat};
-use synod_fs_client::{Change, Client, Error, Path, Refusal, check_visible};
+use synod_fs_client::{Client, Error, Path, Refusal, check_visible};
 
 use crate::args::UndeleteArgs;
-use crate::entry::require_extended;
 use crate::show::{done, one_line};
 use crate::{About, failure, inside};
 
@@ -15,24 +14,15 @@ pub(crate) async fn run(client: &Client, args: &UndeleteArgs, json: bool) -> Res
     let path = &args.path;
     let (number, to) = match args.deletion.is_none() && args.to.is_none() {
         true => (NEWEST_DELETION, path.clone()),
-        false => {
-            let chosen = choose_deletion(client, args).await?;
-            require_extended(client, path).await?;
-            chosen
-        }
+        false => choose_deletion(client, args).await?,
     };
-    let undeleted = if number == NEWEST_DELETION && !client.has_level_6().await.about(path)? {
-        client.change(path, Change::Undelete).await.map(|()| Vec::new())
-    } else {
-        let op = Op::Undelete { path: path.clone(), number, to: to.clone() };
-        client.perform(op).await.map(|outcome| outcome.stats)
-    };
-    let stats = match undeleted {
+    let op = Op::Undelete { path: path.clone(), number, to: to.clone() };
+    let stats = match client.perform(op).await {
         Err(Error::Refused(Refusal::NotFound)) => return Err(not_in_trash(args)),
         Err(Error::Refused(exists @ Refusal::Exists)) => {
             return Err(failure(Exit::NotDone, to, format!("{exists}; --to names another path")));
         }
-        undeleted => undeleted.about(&to)?,
+        undeleted => undeleted.about(&to)?.stats,
     };
     if let [_, blocked @ ..] = &stats[..]
         && !blocked.is_empty()

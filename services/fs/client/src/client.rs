@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind::PermissionDenied;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -64,10 +63,6 @@ struct Shared {
     pins: Pins,
     staging: Staging,
     staleness: Mutex<Option<Duration>>,
-    /// Whether the master has been seen to have feature levels 3, 5 and 6. None is undone.
-    is_extended: AtomicBool,
-    has_objects: AtomicBool,
-    has_level_6: AtomicBool,
 }
 
 /// Checks that a new file at `path` would appear in listings, snapshots and backups.
@@ -101,9 +96,6 @@ impl Client {
             pins: Pins::default(),
             staging: Staging::default(),
             staleness: Mutex::new(Some(Duration::ZERO)),
-            is_extended: AtomicBool::default(),
-            has_objects: AtomicBool::default(),
-            has_level_6: AtomicBool::default(),
         }))
     }
 
@@ -168,7 +160,7 @@ impl Client {
     /// The size and the available space of a chunk server's disk.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if the server is down, or runs a program without this request.
+    /// [`Error::Unavailable`] if the server is down.
     pub async fn disk_space(&self, server: NodeId) -> Result<DiskSpace, Error> {
         let exchange =
             async { self.links().connect(server).await?.call(&Request::DiskSpace).await };
@@ -186,21 +178,12 @@ impl Client {
     }
 
     /// [`health`](Self::health), with the files that are in danger.
-    ///
-    /// # Errors
-    /// [`Error::Unavailable`] after the timeout if the leader runs a program without this query.
     pub async fn survey(&self) -> Result<Survey, Error> {
         Ok(*ask!(self, Survey))
     }
 
     /// The usage of the trash that was deleted at or below `path`.
-    ///
-    /// # Errors
-    /// [`Error::Unavailable`] after the timeout if all nodes run a program without this query.
     pub async fn trash_usage(&self, path: &Path) -> Result<Usage, Error> {
-        if ask!(self, Trash(path.clone(), 0)).is_empty() {
-            return Ok(Usage::default());
-        }
         Ok(ask!(self, TrashUsage(path.clone())))
     }
 
@@ -304,18 +287,6 @@ impl Client {
     /// The deadline of an operation that begins now.
     pub(crate) fn deadline(&self) -> Instant {
         self.links().now() + self.timeout()
-    }
-
-    pub(crate) fn known_extended(&self) -> &AtomicBool {
-        &self.0.is_extended
-    }
-
-    pub(crate) fn known_objects(&self) -> &AtomicBool {
-        &self.0.has_objects
-    }
-
-    pub(crate) fn known_level_6(&self) -> &AtomicBool {
-        &self.0.has_level_6
     }
 
     pub(crate) fn timeout(&self) -> Duration {

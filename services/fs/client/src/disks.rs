@@ -1,6 +1,4 @@
 //! Requests of operators: the space and state of chunk servers, and checks of files.
-//!
-//! Requests to the master fail with [`InodeError::NotUpgraded`] below feature level 3.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +8,6 @@ pub use synod_fs_namespace::disks::{
     Check, DamagedFile, DiskState, Kept, Profile, ServerSpace, Space, Totals, is_disk,
 };
 use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery};
-use synod_fs_namespace::inode::InodeError;
 use synod_fs_namespace::{Answer, Command, Done, Query, Response};
 pub use synod_fs_namespace::{Drain, Load};
 
@@ -62,13 +59,7 @@ impl Client {
 
     /// Removes `disks`, and accepts the loss of data that only they hold.
     pub async fn abandon_disks(&self, disks: &BTreeSet<NodeId>) -> Result<(), Error> {
-        // A leader of an earlier release knows only the plain removal, and does not check it.
-        match self.set_disks(disks, DiskState::Removed).await {
-            Err(Error::Denied(_) | Error::Unknown(_)) => {
-                self.change_disks(DiskCommand::Abandon(disks.clone())).await
-            }
-            done => done,
-        }
+        self.change_disks(DiskCommand::Abandon(disks.clone())).await
     }
 
     /// The replicas that running servers keep because the master cannot account for their deletion.
@@ -86,19 +77,13 @@ impl Client {
     }
 
     async fn query_unaccounted(&self, query: DiskQuery) -> Result<BTreeMap<NodeId, Kept>, Error> {
-        // A greeting names a founding only if all members can read the query.
-        self.servers().await?;
-        if self.links().founding().is_none() {
-            return Ok(BTreeMap::new());
-        }
-        match self.links().query(Query::Disk(query), self.timeout()).await? {
-            Answer::Disk(DiskAnswer::Unaccounted(servers)) => Ok(servers),
+        match self.query_disks(query).await? {
+            DiskAnswer::Unaccounted(servers) => Ok(servers),
             _ => Err(Error::unexpected()),
         }
     }
 
     async fn change_disks(&self, command: DiskCommand) -> Result<(), Error> {
-        self.require_extended().await?;
         let id = self.begin_request();
         let request = Request::Command(Command::Disk(id, command));
         let response: Response = self.links().master(&request, self.timeout()).await?;
@@ -108,15 +93,10 @@ impl Client {
     }
 
     async fn query_disks(&self, query: DiskQuery) -> Result<DiskAnswer, Error> {
-        self.require_extended().await?;
         match self.links().query(Query::Disk(query), self.timeout()).await? {
             Answer::Disk(answer) => Ok(answer),
             _ => Err(Error::unexpected()),
         }
-    }
-
-    async fn require_extended(&self) -> Result<(), Error> {
-        if self.is_extended().await? { Ok(()) } else { Err(InodeError::NotUpgraded.into()) }
     }
 }
 

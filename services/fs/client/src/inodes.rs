@@ -1,15 +1,9 @@
 //! Requests about inodes: links, special files, numeric owners, truncation and extended attributes.
 //!
-//! Changes fail with [`InodeError::NotUpgraded`] below feature level 3. Nodes of an older version
-//! close the connection instead, so that a request ends only with its timeout.
-//!
 //! Next: `Links::master` in `links.rs` sends the request, and `server/src/connection.rs` receives
 //! it.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use bytes::Bytes;
 use synod_fs_namespace::inode::{
@@ -19,13 +13,9 @@ use synod_fs_namespace::inode::{
 use synod_fs_namespace::objects::{ObjectAnswer, ObjectQuery};
 use synod_fs_namespace::quotas::{Quota, Room};
 use synod_fs_namespace::{Answer, Command, Done, InodeId, Query, Response};
-use tokio::time::sleep;
 
 use crate::wire::Request;
 use crate::{Client, Error, File, Path, Refusal};
-
-/// Time without an answer after which the members are checked for an older version.
-const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Sends the query of this name, and unwraps the answer of the same name.
 macro_rules! ask {
@@ -38,48 +28,6 @@ macro_rules! ask {
 }
 
 impl Client {
-    /// Whether the cluster accepts an [`Op`]. Once that is true, no request is sent.
-    pub async fn is_extended(&self) -> Result<bool, Error> {
-        self.probe(InodeQuery::IsExtended, self.known_extended()).await
-    }
-
-    /// Like `is_extended`, for the operations and queries of feature level 5.
-    pub async fn has_objects(&self) -> Result<bool, Error> {
-        self.probe(InodeQuery::HasObjects, self.known_objects()).await
-    }
-
-    /// Like `is_extended`, for the rules and operations of feature level 6.
-    pub async fn has_level_6(&self) -> Result<bool, Error> {
-        self.probe(InodeQuery::HasLevel6, self.known_level_6()).await
-    }
-
-    pub(crate) async fn probe(&self, query: InodeQuery, known: &AtomicBool) -> Result<bool, Error> {
-        if known.load(Relaxed) {
-            return Ok(true);
-        }
-        // A slow or unreachable cluster must not pass for an old one.
-        let request = Request::StaleQuery(Query::Inode(query.clone()));
-        let old_member_found = async {
-            loop {
-                sleep(PROBE_INTERVAL).await;
-                if self.links().some_member_hangs_up_on(&request).await {
-                    break;
-                }
-            }
-        };
-        let is_enabled = tokio::select! {
-            answer = self.query_inode(query) => match answer {
-                // The query is given up once two members have hung up on it.
-                Err(_) if self.links().some_member_hangs_up_on(&request).await => false,
-                answer => {
-                    matches!(answer?, InodeAnswer::IsExtended(true) | InodeAnswer::HasObjects(true) | InodeAnswer::HasLevel6(true) | InodeAnswer::MayStage(true))
-                }
-            },
-            () = old_member_found => false,
-        };
-        Ok(known.fetch_or(is_enabled, Relaxed) || is_enabled)
-    }
-
     /// The attributes of an inode.
     pub async fn stat(&self, subject: impl Into<Subject>) -> Result<Stat, Error> {
         Ok(ask!(self, Stat(subject.into())))
@@ -126,7 +74,7 @@ impl Client {
         Ok(ask!(self, Snapshotted(subject.into())))
     }
 
-    /// The space at an inode for files with this many copies. Needs feature level 5, like the next two.
+    /// The space at an inode for files with this many copies.
     /// With `for_writing`, it fails for a user who may not write there.
     pub async fn room(
         &self,
@@ -200,7 +148,7 @@ impl Client {
         Ok(File::new(self.clone(), path, stat.status.id, layout, stat.status.size))
     }
 
-    async fn query_inode(&self, query: InodeQuery) -> Result<InodeAnswer, Error> {
+    pub(crate) async fn query_inode(&self, query: InodeQuery) -> Result<InodeAnswer, Error> {
         match self.query(Query::Inode(query), None).await? {
             Answer::Inode(answer) => Ok(*answer?),
             _ => Err(Error::unexpected()),

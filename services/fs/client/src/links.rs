@@ -195,31 +195,6 @@ impl Links {
         reply
     }
 
-    /// Whether a running member closes the connection on this stale query, as an older version does
-    /// on one that it cannot decode.
-    pub(crate) fn some_member_hangs_up_on<'a>(&'a self, query: &'a Request) -> Pending<'a, bool> {
-        Box::pin(async move {
-            let hangs_up = async |address: &str| {
-                let (_, mut connection) = self.dial(address).await?;
-                let reply = connection.call::<StaleReply>(query).await;
-                // A member that has crashed closes its connections too, but accepts no new one.
-                Connection::open(&self.http, address).await?;
-                Ok(reply.is_err_and(|error| error.kind() == io::ErrorKind::UnexpectedEof))
-            };
-            let members: Vec<_> = {
-                let known = self.known();
-                let members = known.servers.iter().filter(|(id, _)| !is_disk(**id));
-                members.map(|(_, member)| member.address.clone()).collect()
-            };
-            for address in &members {
-                if within(CONNECT_TIMEOUT, hangs_up(address)).await.unwrap_or(false) {
-                    return true;
-                }
-            }
-            false
-        })
-    }
-
     async fn dial(&self, address: &str) -> io::Result<(NodeId, Connection)> {
         if let Some(idle) = self.known().take_idle(address) {
             return Ok(idle);

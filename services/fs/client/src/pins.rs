@@ -56,7 +56,7 @@ impl File {
         self.pin = Some(self.client.pin(self.id).await);
 
         // The rights to a file that has lost its name are checked by its last path.
-        if self.path.is_some() && self.client.has_objects().await == Ok(true) {
+        if self.path.is_some() {
             self.path = Some(Path::of_inode(self.id).into());
         }
         self

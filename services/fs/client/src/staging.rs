@@ -15,7 +15,7 @@ use synod_fs_core::client::staging::{Spares, round};
 use synod_fs_namespace::chunks::{
     BLOCK_BYTES, Commit, Fault, MAX_PIECE_BYTES, Payload, WriteError,
 };
-use synod_fs_namespace::inode::{InodeError, InodeQuery, Op, Outcome, ReservationId};
+use synod_fs_namespace::inode::{InodeAnswer, InodeError, InodeQuery, Op, Outcome, ReservationId};
 use synod_fs_namespace::objects::ObjectOp;
 use synod_fs_namespace::staging::{Spare, StageRequest, Staged};
 use synod_fs_namespace::{Command, Done, InodeId, Response};
@@ -71,16 +71,22 @@ impl Drop for Draft {
 }
 
 impl Client {
-    /// Whether the cluster has feature level 7, and the user may read and write all files.
+    /// Whether the user may stage, which takes the rights to read and write all files.
     #[doc(hidden)]
     pub async fn may_stage(&self) -> Result<bool, Error> {
         let Staging { is_allowed, refused_at, .. } = self.staging();
+        if is_allowed.load(Relaxed) {
+            return Ok(true);
+        }
         if lock(refused_at).is_some_and(|at| self.links().now() - at < REFUSAL_TIME) {
             return Ok(false);
         }
-        let may_stage = self.probe(InodeQuery::MayStage, is_allowed).await?;
-        if !may_stage {
-            *lock(refused_at) = Some(self.links().now());
+
+        let answer = self.query_inode(InodeQuery::MayStage).await?;
+        let may_stage = matches!(answer, InodeAnswer::MayStage(true));
+        match may_stage {
+            true => is_allowed.store(true, Relaxed),
+            false => *lock(refused_at) = Some(self.links().now()),
         }
         Ok(may_stage)
     }

@@ -76,7 +76,7 @@ pub enum Request {
     Read(Handle, Stamp, Range<u32>),
     /// An encoded request about a file or its chunks, with the path of that file, to which the caller has a right.
     Within(Path, Vec<u8>),
-    /// `Result<DiskSpace, Fault>`. Nodes of an older version close the connection.
+    /// `Result<DiskSpace, Fault>`.
     DiskSpace,
     /// `Result<Verdict, Declined>`. A storage node sends this to a member.
     Authorize(Box<Inquiry>),

@@ -63,16 +63,12 @@ impl Mount {
         let mut data = node.data.lock().await;
         // A failure concerns the handles that are open already.
         self.write_back(node, &mut data, Destination::Any).await.ok();
-        let was_open = lock(&self.open_files).contains_key(&node.id);
         let handle = self.add_handle(node.id, is_writable);
         let opened = self.fetch_contents(node, &mut data).await.and_then(|contents| {
-            let stat = &node.view().stat;
-            match stat.links {
-                // The kernel then looks the name up again. From feature level 5 on, the file is in the
-                // trash, and the call counts as earlier than the deletion.
-                0 if !was_open && !self.has_objects() => Err(Errno::ESTALE),
-                _ if is_writable && stat.is_read_only => Err(Errno::EROFS),
-                _ => Ok(contents),
+            // A file without links is in the trash. The call counts as earlier than its deletion.
+            match is_writable && node.view().stat.is_read_only {
+                true => Err(Errno::EROFS),
+                false => Ok(contents),
             }
         });
         let contents = opened.inspect_err(|_| _ = self.remove_handle(node.id))?;

@@ -37,8 +37,6 @@ pub(crate) struct Mount {
     root: AtomicU64,
     /// Whether the deletion of the mounted directory has been logged.
     pub(crate) is_rootless: AtomicBool,
-    /// Whether the cluster is known to have feature level 5.
-    pub(crate) has_objects: AtomicBool,
     /// Whether the user has the right to reserve directories.
     pub(crate) may_reserve: bool,
     pub(crate) allowance: Mutex<Allowance>,
@@ -80,7 +78,6 @@ impl Mount {
             options,
             root: root.id.0.into(),
             is_rootless: false.into(),
-            has_objects: false.into(),
             may_reserve: false,
             allowance: Mutex::default(),
             is_refused: false.into(),
@@ -108,10 +105,6 @@ impl Mount {
         } else {
             Ok(&self.client)
         }
-    }
-
-    pub(crate) fn has_objects(&self) -> bool {
-        self.has_objects.load(Ordering::Relaxed)
     }
 
     pub(crate) fn root(&self) -> InodeId {

@@ -4,12 +4,12 @@ use std::path::{Path as LocalPath, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fmt, io};
 
 use fuser::{Config, MountOption, SessionACL};
 use nix::mount::{MntFlags, umount2};
-use synod_fs_client::inode::{InodeError, Kind, Op};
+use synod_fs_client::inode::{Kind, Op};
 use synod_fs_client::{Client, Error, Layout, Path, Refusal, Session};
 use synod_io::sync::lock;
 use tokio::sync::oneshot;
@@ -19,8 +19,6 @@ use tokio::time::{sleep, timeout};
 use crate::dispatch::Fuse;
 use crate::mount::{Mount, OpenFiles};
 
-/// Time that a cluster which has just started gets to raise its feature level.
-const UPGRADE_TIME: Duration = Duration::from_secs(10);
 /// Time allowed for ending the session. After that, the session ends with its timeout.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -120,7 +118,6 @@ impl Mounted {
         let mut background = JoinSet::new();
         background.spawn(mount.clone().end_reservations());
         background.spawn(mount.clone().write_back_by_age());
-        background.spawn(await_upgrade(mount.clone()));
         Ok(Self { mount, directory, ended: Some(ended), _background: background })
     }
 
@@ -159,17 +156,12 @@ impl Mounted {
 
 async fn connect(client: &Client, options: Options) -> Result<Mount, Error> {
     // At boot, the mount may start before the nodes.
-    while options.is_hard && matches!(client.is_extended().await, Err(Error::Unavailable(_))) {
-        sleep(Duration::from_secs(1)).await;
-    }
-    let started_at = Instant::now();
-    while !client.is_extended().await? {
-        if started_at.elapsed() > UPGRADE_TIME {
-            return Err(InodeError::NotUpgraded.into());
+    let root = loop {
+        match client.stat(&options.root).await {
+            Err(Error::Unavailable(_)) if options.is_hard => sleep(Duration::from_secs(1)).await,
+            root => break root?,
         }
-        sleep(Duration::from_millis(100)).await;
-    }
-    let root = client.stat(&options.root).await?;
+    };
     if root.kind != Kind::Directory {
         return Err(Refusal::NotADirectory.into());
     }
@@ -182,20 +174,9 @@ async fn connect(client: &Client, options: Options) -> Result<Mount, Error> {
     }
 
     let mut mount = Mount::new(client.clone(), session, open_files, options, root);
-    mount.has_objects = client.has_objects().await?.into();
     // A user with rights to one folder is denied this, and works without reservations.
     mount.may_reserve = !mount.options.is_read_only && client.perform(Op::Release).await.is_ok();
     Ok(mount)
-}
-
-/// Begins to use feature level 5 once the cluster has it.
-async fn await_upgrade(mount: Arc<Mount>) {
-    while !mount.has_objects() {
-        sleep(UPGRADE_TIME).await;
-        if let Ok(client) = mount.client() {
-            mount.has_objects.store(client.has_objects().await == Ok(true), Relaxed);
-        }
-    }
 }
 
 fn config(options: &Options) -> Config {

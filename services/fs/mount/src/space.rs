@@ -82,17 +82,13 @@ impl Mount {
         let room = self.room(id, true).await.unwrap_or_default();
         Allowance {
             bytes: room.safe_bytes.saturating_sub(self.buffered_bytes.load(Relaxed) as u64),
-            has_names: !self.has_objects() || room.safe_files >= MIN_FILES,
+            has_names: room.safe_files >= MIN_FILES,
             asked_at: Some(Instant::now()),
         }
     }
 
     async fn room(&self, id: InodeId, for_writing: bool) -> Result<Room> {
-        let (client, copies) = (self.client()?, self.options.layout.copies);
-        match self.has_objects() {
-            true => client.room(id, copies, for_writing).await.map_err(errno),
-            false => Ok(client.space().await.map_err(errno)?.room(copies)),
-        }
+        self.client()?.room(id, self.options.layout.copies, for_writing).await.map_err(errno)
     }
 
     /// Reports the space for files with this mount's number of copies, within the inode's quotas.

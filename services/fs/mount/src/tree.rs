@@ -216,11 +216,7 @@ impl Mount {
     pub(crate) async fn remove(&self, entry: Entry, kind: FileType, process: u32) -> Result<()> {
         self.send_unsent().await?;
         let (name, is_directory) = (entry.to_name(), kind == FileType::Directory);
-        let op = match self.has_objects() {
-            true => Op::RemoveBy { name, is_directory, process },
-            false => Op::Remove { name, is_directory },
-        };
-        self.perform(op).await.map(drop)
+        self.perform(Op::RemoveBy { name, is_directory, process }).await.map(drop)
     }
 
     pub(crate) async fn rename(&self, from: Entry, to: Entry, replace: bool) -> Result<()> {

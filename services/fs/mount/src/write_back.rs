@@ -90,7 +90,7 @@ impl Mount {
         let opened = client.open_inode(node.id).await.map_err(errno)?;
         if opened.contents.is_some() {
             file.rewrite_first_chunk().await.map_err(errno)?;
-            self.perform(self.with_times(node, None, Update::default(), &opened.stat)).await?;
+            self.perform(Self::with_times(node, None, Update::default(), &opened.stat)).await?;
         }
         data.is_on_disks = true;
         Ok(())
@@ -175,26 +175,20 @@ impl Mount {
         let mut update = data.update.clone();
         update.contents = contents;
         let stat = node.view().stat.clone();
-        let op = self.with_times(node, data.unsent.clone(), update, &stat);
+        let op = Self::with_times(node, data.unsent.clone(), update, &stat);
         let outcome = self.try_perform_with(op, staged).await?;
         Ok(outcome.map(|outcome| outcome.stats.into_iter().next().map(Box::new)))
     }
 
     /// The operation that applies `update`, and leaves the file with the times of `stat`.
-    fn with_times(&self, node: &Node, make: Option<Make>, mut update: Update, stat: &Stat) -> Op {
+    fn with_times(node: &Node, make: Option<Make>, mut update: Update, stat: &Stat) -> Op {
         update.modified = Some(stat.modified);
-        let changed_ms = self.has_objects().then(|| stat.changed.to_ms());
+        let changed_ms = stat.changed.to_ms();
         let Some(mut make) = make else {
-            return match changed_ms {
-                Some(changed_ms) => Op::UpdateAt(node.id.into(), update.into(), changed_ms),
-                None => Op::Update(node.id.into(), update.into()),
-            };
+            return Op::UpdateAt(node.id.into(), update.into(), changed_ms);
         };
         make.update = update;
-        match changed_ms {
-            Some(changed_ms) => Op::MakeAt(make.into(), changed_ms),
-            None => Op::Make(make.into()),
-        }
+        Op::MakeAt(make.into(), changed_ms)
     }
 
     /// Creates the file at the master before its bytes are written, unless the master has it.

@@ -91,13 +91,13 @@ pub enum DiskCommand {
     /// Sets the state of all these disks, or of none if one is [`Error::NotFound`].
     /// [`DiskState::Restarting`] affects only those that are active.
     Set(BTreeSet<NodeId>, DiskState),
-    /// Removes these disks even if they hold last copies. Earlier releases cannot read this
-    /// variant, so the server writes [`Set`](Self::Set) to the log in its place.
+    /// Removes these disks even if they hold last copies. The server writes [`Set`](Self::Set) to
+    /// the log in its place.
     Abandon(BTreeSet<NodeId>),
     /// Skips a number of chunk handles that these random bits decide. Only a member's own server
     /// proposes this. The first such command begins feature level 7.
     SkipHandles(u64),
-    /// Records the hash of the place at which a disk is mounted. Needs feature level 7.
+    /// Records the hash of the place at which a disk is mounted.
     Mount(NodeId, u64),
 }
 
@@ -115,8 +115,8 @@ pub enum DiskDuty {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum DiskQuery {
-    /// The heartbeat of a disk, or of a member of an [extended](Namespace::is_extended) state. Fails
-    /// with [`Error::NotFound`] if the id is unknown, and with [`Error::Malformed`] if a name is too long.
+    /// The heartbeat of a disk or a member. Fails with [`Error::NotFound`] if the id is unknown, and
+    /// with [`Error::Malformed`] if a name is too long.
     Report(Box<Report>),
     /// The space of each chunk server.
     Space,
@@ -127,7 +127,6 @@ pub enum DiskQuery {
     /// answer with [`Namespace::departure`].
     Departure(BTreeSet<NodeId>),
     /// The disk that was last [mounted](DiskCommand::Mount) at this place. Any member answers.
-    /// Only a cluster with a founding id can read this query and those below.
     DiskAt(u64),
     /// A server's report of its unaccounted replicas.
     Keeping(NodeId, Kept),

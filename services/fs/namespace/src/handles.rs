@@ -33,8 +33,7 @@ pub(crate) struct HandleRange {
 
 impl<R: Rules> Namespace<R> {
     /// Whether the log has shown that every member follows the rules of feature level 7.
-    #[must_use]
-    pub fn has_level_7(&self) -> bool {
+    pub(crate) fn has_level_7(&self) -> bool {
         !self.handles.is_empty()
     }
 

@@ -351,32 +351,6 @@ pub enum Op {
     Stage(Box<crate::staging::StageRequest>),
 }
 
-impl Op {
-    /// Whether only programs that support feature level 5 can read the operation, or obey it.
-    #[must_use]
-    pub fn needs_objects(&self) -> bool {
-        match self {
-            Self::SetAttribute { name, .. } => name == crate::quotas::QUOTA,
-            Self::EnableObjects
-            | Self::MakeAt(..)
-            | Self::UpdateAt(..)
-            | Self::RemoveBy { .. }
-            | Self::Object(_)
-            | Self::Pack(_) => true,
-            _ => self.needs_level_6(),
-        }
-    }
-
-    /// Whether only programs that support feature level 6 can read the operation, or obey it.
-    #[must_use]
-    pub fn needs_level_6(&self) -> bool {
-        match self {
-            Self::Object(op) => op.has_new_condition(),
-            op => matches!(op, Self::EnableLevel6),
-        }
-    }
-}
-
 /// The result of an [`Op`].
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -395,7 +369,7 @@ pub struct Outcome {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum InodeQuery {
-    /// Whether the master accepts an [`Op`].
+    /// Whether the master accepts an [`Op`]. Only clients of 0.1.5 ask for this and the other flags.
     IsExtended,
     /// The attributes of an inode.
     Stat(Subject),

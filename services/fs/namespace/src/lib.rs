@@ -6,7 +6,7 @@
 //! | [`Maintenance`], on the leader | which servers are silent, which chunks need repair, the bandwidth left |
 //!
 //! Holders and leases are in the log, so every node can direct a reader, and a new leader waits
-//! neither for reports nor for leases to run out. `synod-fs-chunks` explains why no write is lost.
+//! neither for reports nor for leases to run out. [`chunks`] explains why no write is lost.
 //!
 //! One mechanism moves all data: a lease names a chain, a server of the chain that lacks the chunk fetches
 //! it, and the commit makes the chain the holders. That is how a dead secondary is replaced during a
@@ -26,6 +26,8 @@
 //!
 //! From feature level 7 on, `handles` keeps the proof that a chunk was deleted, and `staging` stores a
 //! new file with one command.
+//!
+//! A server raises all these flags before it serves. The rules without them only replay old logs.
 //!
 //! Read `command` and `query` first, then `state`, which dispatches to `tree`, `trash`, `leases` and
 //! `ops`.

@@ -87,7 +87,7 @@ pub enum Condition {
     Size(u64),
     /// The object was modified in this second since 1970.
     ModifiedAt(u64),
-    /// The object was [stored](Summary::stored_ms) no later than this. Needs feature level 6.
+    /// The object was [stored](Summary::stored_ms) no later than this.
     StoredBy(u64),
 }
 
@@ -153,18 +153,6 @@ pub enum ObjectOp {
     AbortUpload(Key, u64),
 }
 
-impl ObjectOp {
-    /// Whether the change has a condition that older programs cannot read.
-    pub(crate) fn has_new_condition(&self) -> bool {
-        let conditions = match self {
-            Self::Put(put) => &put.conditions,
-            Self::Remove(_, conditions) => conditions,
-            _ => return false,
-        };
-        conditions.iter().any(|condition| matches!(condition, Condition::StoredBy(_)))
-    }
-}
-
 /// A page of a listing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Page {
@@ -194,7 +182,7 @@ pub enum ObjectQuery {
     Uploads(Page, u64),
     /// An upload, with all its parts if the flag is set.
     Upload(Key, u64, bool),
-    /// Fails if the key cannot get an object of this size. Needs feature level 7.
+    /// Fails if the key cannot get an object of this size.
     #[doc(hidden)]
     Admits(Key, u64),
 }

@@ -221,18 +221,6 @@ impl<R: Rules> Namespace<R> {
         self.is_extended
     }
 
-    /// Whether the log has shown that every member can read the commands of feature level 5.
-    #[must_use]
-    pub fn has_objects(&self) -> bool {
-        self.has_objects
-    }
-
-    /// Whether the log has shown that every member follows the rules of feature level 6.
-    #[must_use]
-    pub fn has_level_6(&self) -> bool {
-        self.has_level_6
-    }
-
     /// Whether a [`Duty::Tick`] could change anything.
     pub(crate) fn has_expiring(&self) -> bool {
         !(self.grants.is_empty()
@@ -242,6 +230,12 @@ impl<R: Rules> Namespace<R> {
             && self.drafts.is_empty()
             && self.removals.links.is_empty()
             && self.logged.chunks.is_empty())
+    }
+
+    /// Whether the log has raised every flag, so that the state follows the current rules.
+    #[must_use]
+    pub fn has_all_flags(&self) -> bool {
+        self.is_upgraded && self.is_extended && self.has_level_6 && self.has_level_7()
     }
 
     pub(crate) fn next_number(&mut self) -> u64 {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use s3s::dto::{self, Bucket};
 use s3s::{S3ErrorCode, S3Result, s3_error, xml};
-use synod_fs_client::inode::Op;
+use synod_fs_client::inode::{InodeError, Op};
 use synod_fs_client::objects::public::{Acl, Action};
 use synod_fs_client::objects::{
     Attributes, ObjectAnswer, ObjectOp, ObjectQuery, check_bucket_name,
@@ -43,11 +43,11 @@ pub(crate) fn from_xml<T: for<'xml> xml::Deserialize<'xml>>(bytes: Option<&Bytes
 }
 
 impl Gateway {
-    /// Makes the buckets that the settings name, once the file system has objects.
+    /// Makes the buckets that the settings name, once the file system serves.
     pub(crate) async fn start(self, _work: Arc<str>) {
         // This task waits for as long as the node runs, because the cluster may form much later.
         // Requests wait for it only until `START_TIMEOUT`.
-        while self.client.has_objects().await != Ok(true) {
+        while self.client.servers().await.is_err() {
             sleep(START_PAUSE).await;
         }
         for name in self.settings.buckets.iter() {
@@ -61,7 +61,12 @@ impl Gateway {
                 );
                 match self.client.perform(Op::Object(op.into())).await {
                     Ok(_) | Err(Error::Refused(Refusal::Exists)) => break,
-                    Err(Error::Unavailable(_) | Error::Unknown(_)) => sleep(START_PAUSE).await,
+                    // A leader that runs 0.1.5 refuses objects until it has seen feature level 7.
+                    Err(
+                        Error::Unavailable(_)
+                        | Error::Unknown(_)
+                        | Error::Inode(InodeError::NotUpgraded | InodeError::LacksObjects),
+                    ) => sleep(START_PAUSE).await,
                     Err(error) => {
                         tracing::error!("s3: the bucket {name} cannot be made: {error}");
                         break;

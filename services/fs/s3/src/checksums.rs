@@ -9,7 +9,6 @@ use s3s::dto::{self, ChecksumType};
 use s3s::{S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 use synod_fs_client::objects::{Attributes, CHECKSUMS};
-use synod_io::hex;
 
 use crate::screen::unsupported;
 
@@ -270,7 +269,6 @@ impl Sums {
 
 /// The entity tag of an object whose parts have these.
 pub(crate) fn joined_etag(parts: &[String]) -> String {
-    let digits = parts.iter().flat_map(|etag| etag.as_bytes().chunks(2));
-    let bytes = digits.filter_map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
-    format!("{}-{}", hex(&Md5::checksum(&Vec::from_iter(bytes))), parts.len())
+    let sums = parts.iter().flat_map(|etag| hex::decode(etag).unwrap_or_default());
+    format!("{}-{}", hex::encode(Md5::checksum(&Vec::from_iter(sums))), parts.len())
 }

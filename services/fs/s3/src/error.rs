@@ -54,8 +54,7 @@ pub(crate) fn translate(error: Error) -> S3Error {
             MetadataTooLarge,
             "the settings and metadata of a bucket or object have at most 64 KiB"
         ),
-        Error::Unavailable(_)
-        | Error::Inode(InodeError::LacksObjects | InodeError::NotUpgraded) => {
+        Error::Unavailable(_) => {
             s3_error!(ServiceUnavailable, "{error}")
         }
         error => s3_error!(InternalError, "{error}"),

@@ -242,17 +242,14 @@ impl Gateway {
         let ObjectAnswer::List(entries, next) = answer else { return Err(unexpected()) };
         let is_expired =
             |object: &Summary| rule.has_expired(object, self.settings.lifecycle_day_ms);
-        // Older nodes hang up on this question, so it is asked only if the answer is needed.
-        let has_level_6 = entries.iter().filter_map(|(_, object)| object.as_ref()).any(is_expired)
-            && self.client.has_level_6().await.map_err(translate)?;
         let expired = entries.into_iter().filter_map(|(name, object)| {
             let object = object.filter(is_expired)?;
-            let mut conditions = vec![
+            let conditions = vec![
                 Condition::Has(object.etag),
                 Condition::ModifiedAt(object.modified_ms / 1_000),
+                // A file that was undeleted or moved back since the listing has the same tag and time.
+                Condition::StoredBy(object.stored_ms),
             ];
-            // A file that has been undeleted or moved back since the listing has the same tag and time.
-            conditions.extend(has_level_6.then_some(Condition::StoredBy(object.stored_ms)));
             Some(ObjectOp::Remove(key(&page.bucket, name), conditions))
         });
         self.expire(expired.collect()).await?;

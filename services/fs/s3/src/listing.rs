@@ -11,7 +11,7 @@ use synod_fs_client::objects::{MAX_PAGE, ObjectAnswer, ObjectQuery, Page, Summar
 use crate::api::{Call, Gateway, owner, timestamp};
 use crate::error::unexpected;
 use crate::signature::IN_PATH;
-use crate::uploads::parse_id;
+use crate::uploads::{format_id, parse_id};
 
 /// The memory of an entry with a usual key, in the master's answer and as XML.
 const ENTRY_BYTES: usize = 2 << 10;
@@ -222,7 +222,6 @@ impl Gateway {
         let Page { bucket, prefix, .. } = &request.page;
         self.may_list(&mut call, Action::ListUploads, bucket, prefix).await?;
         let _memory = self.reserve_listing(&call, request.page.max.into()).await;
-        let ids = self.id_format().await?;
         let after_id =
             input.upload_id_marker.as_deref().and_then(|id| parse_id(id).ok()).unwrap_or(u64::MAX);
         let answer = self.query(ObjectQuery::Uploads(request.page.clone(), after_id)).await?;
@@ -242,7 +241,7 @@ impl Gateway {
             };
             uploads.push(dto::MultipartUpload {
                 key,
-                upload_id: Some(ids.format(upload.id)),
+                upload_id: Some(format_id(upload.id)),
                 initiated: Some(timestamp(upload.started_ms)),
                 initiator: Some(Initiator {
                     id: Some(upload.owner.clone()),
@@ -264,7 +263,7 @@ impl Gateway {
             is_truncated: Some(last.is_some()),
             next_upload_id_marker: last
                 .as_ref()
-                .and_then(|(_, upload)| Some(ids.format(upload.as_ref()?.id))),
+                .and_then(|(_, upload)| Some(format_id(upload.as_ref()?.id))),
             next_key_marker: last.map(|(key, _)| request.encode(key)),
             uploads: Some(uploads),
             common_prefixes: Some(prefixes),

@@ -62,13 +62,6 @@ impl Gateway {
         call.requester.may_configure(&bucket)?;
         self.bucket_attributes(&bucket).await?;
         let patterns = parse(&input.bucket, &input.policy)?;
-        // An older node would refuse the requests that the others serve.
-        if !self.client.has_level_6().await.map_err(translate)? {
-            return Err(s3_error!(
-                NotImplemented,
-                "bucket policies need feature level 6: upgrade and start every node"
-            ));
-        }
 
         call.audit(format_args!(
             "give {:?} a policy that allows anyone {patterns:?}",

@@ -18,7 +18,6 @@ use synod_fs_client::objects::{Key, ObjectOp, ObjectQuery};
 use synod_fs_client::staging::StagedContents;
 use synod_fs_client::threads::Threads;
 use synod_fs_client::{Error, File, InodeId, Path, Writer};
-use synod_io::hex;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -348,7 +347,7 @@ impl Gateway {
         });
         // After a mismatch the draft is dropped, so damaged contents never get a key.
         claims.check(call, size, &md5, sum.as_ref())?;
-        Ok(Received { contents, etag: hex(&md5), sum })
+        Ok(Received { contents, etag: hex::encode(md5), sum })
     }
 
     /// Stages the contents if they arrive quickly, and otherwise streams them.

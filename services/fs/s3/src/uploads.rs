@@ -24,25 +24,12 @@ use crate::{acl, tags};
 pub(crate) const MAX_PARTS: usize = 10_000;
 const MIN_PART_BYTES: u64 = 5 << 20;
 
-/// The first letter of an upload's id. It is no hexadecimal digit, so ids without it remain valid.
+/// The first letter of an upload's id. Some clients take an id of decimal digits for a number, and
+/// lose its leading zeros. The letter is no hexadecimal digit, so older ids without it remain valid.
 const ID_PREFIX: char = 'u';
 
-/// The way in which the ids of uploads are written.
-#[derive(Clone, Copy)]
-pub(crate) enum IdFormat {
-    /// The only format that nodes below feature level 6 read.
-    Digits,
-    /// Some clients take an id of decimal digits for a number, and lose its leading zeros.
-    Lettered,
-}
-
-impl IdFormat {
-    pub(crate) fn format(self, id: u64) -> String {
-        match self {
-            Self::Digits => format!("{id:016x}"),
-            Self::Lettered => format!("{ID_PREFIX}{id:016x}"),
-        }
-    }
+pub(crate) fn format_id(id: u64) -> String {
+    format!("{ID_PREFIX}{id:016x}")
 }
 
 pub(crate) fn parse_id(text: &str) -> S3Result<u64> {
@@ -107,15 +94,6 @@ fn choose<'a>(stored: &'a [Part], named: &[CompletedPart]) -> S3Result<Vec<&'a P
 }
 
 impl Gateway {
-    /// The format that every node reads, since a client may send each part to another one.
-    pub(crate) async fn id_format(&self) -> S3Result<IdFormat> {
-        Ok(if self.client.has_level_6().await.map_err(translate)? {
-            IdFormat::Lettered
-        } else {
-            IdFormat::Digits
-        })
-    }
-
     /// An upload that the requester may write to.
     async fn upload(
         &self,
@@ -144,13 +122,12 @@ impl Gateway {
             Sum::planned(input.checksum_algorithm.as_ref(), input.checksum_type.as_ref())?;
         Sums::single(planned.clone()).store(&mut attributes);
 
-        let ids = self.id_format().await?;
         let begun =
             self.perform(ObjectOp::BeginUpload(key, call.requester.name(), attributes)).await?;
         Ok(dto::CreateMultipartUploadOutput {
             bucket: Some(input.bucket),
             key: Some(input.key),
-            upload_id: Some(ids.format(begun.number)),
+            upload_id: Some(format_id(begun.number)),
             checksum_algorithm: input.checksum_algorithm,
             checksum_type: planned.as_ref().map(Sum::kind),
             ..Default::default()

@@ -8,7 +8,7 @@
 //! [`exposure`] keeps it from publishing anything.
 
 mod exposure;
-mod guard;
+pub(crate) mod guard;
 mod piece;
 mod replicas;
 mod selection;
@@ -24,13 +24,11 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::stream::FuturesUnordered;
 use synod_error::{ErrorMessage, message};
-use synod_fs_client::inode::InodeError;
 use synod_fs_client::{Change, Client, Error, LossDetector, Options, Path, Refusal, SNAPSHOTS};
 use synod_http::backup::external::{Counts, ExternalData, Sink, Source, Step, Transfer};
 use synod_io::clock::now;
 use synod_io::random;
 use synod_runtime::Frozen;
-use tokio::time::{Instant, sleep};
 
 use crate::{Config, Store};
 use exposure::Exposure;
@@ -56,8 +54,6 @@ const PARALLEL: usize = 16;
 const PREFIX: &str = "backup-";
 /// Age at which a snapshot counts as left behind by a killed backup.
 const ABANDONED: Duration = Duration::from_hours(72);
-/// Interval between checks whether a new cluster has reached feature level 3.
-const LEVEL_POLL: Duration = Duration::from_millis(200);
 
 type Done<T = ()> = Result<T, Error>;
 
@@ -167,11 +163,7 @@ impl Files {
 
     async fn save_tree(&self, sink: &mut dyn Sink) -> Result<(), ErrorMessage> {
         let tree = match self.take_snapshot().await {
-            // The level never falls, so a snapshot that was taken below it has no extensions.
-            Ok(()) => match about(self.snapshot.clone(), self.client.is_extended()).await? {
-                true => Tree::Snapshot(self),
-                false => Tree::PlainSnapshot(self),
-            },
+            Ok(()) => Tree::Snapshot(self),
             // A snapshot is a write of limited size. A view needs neither disk space nor a copy.
             Err(error) => {
                 let view = View::open(&self.nodes, self.timeout).await;
@@ -208,15 +200,11 @@ impl Files {
         taken
     }
 
-    fn inside(&self, path: &Path) -> Done<Path> {
-        Ok(path.names().try_fold(self.snapshot.clone(), |path, name| path.join(name))?)
-    }
-
     async fn restore(&self, source: Source<'_>) -> Result<(), ErrorMessage> {
         let Source { chunks, missing, refused } = source;
         let rejected = RefCell::new(BTreeSet::new());
         let is_awaited = exposure::is_awaited(&self.nodes, self.timeout).await;
-        let exposure = about(Path::root(), Exposure::new(&self.client, is_awaited)).await?;
+        let exposure = Exposure::new(&self.client, is_awaited);
         let write = async |mut piece: Piece| {
             // The cluster has something else at the name of a rejected original.
             let why = match piece.original().filter(|path| rejected.borrow().contains(*path)) {
@@ -256,17 +244,12 @@ impl Files {
             let Some(piece) = piece else { continue };
             // A run of hard links waits for the files before it.
             let is_link = piece.original().is_some();
-            let needs_level = piece.extension.is_some() && !exposure.has_level.get();
             let unexamined = exposure.unexamined(&piece);
-            let is_parallel = piece.is_whole_file() && (was_link || !is_link) && !needs_level;
+            let is_parallel = piece.is_whole_file() && (was_link || !is_link);
             let others = if is_parallel && unexamined.is_empty() { PARALLEL - 1 } else { 0 };
             was_link = is_link;
             while in_flight.len() > others {
                 in_flight.try_next().await?;
-            }
-            if needs_level {
-                about(piece.path.clone(), self.await_level()).await?;
-                exposure.has_level.set(true);
             }
             for path in unexamined {
                 about(path.clone(), exposure.examine(path)).await?;
@@ -277,18 +260,6 @@ impl Files {
             }
         }
         in_flight.try_collect().await
-    }
-
-    /// Waits for feature level 3, which a new cluster reaches soon after all its nodes have started.
-    async fn await_level(&self) -> Done {
-        let deadline = Instant::now() + self.timeout;
-        while !self.client.is_extended().await? {
-            if Instant::now() >= deadline {
-                return Err(InodeError::NotUpgraded.into());
-            }
-            sleep(LEVEL_POLL).await;
-        }
-        Ok(())
     }
 }
 

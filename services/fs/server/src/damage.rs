@@ -116,8 +116,7 @@ impl Node {
                 self.store.damage().has_grown.notified().await;
                 continue;
             }
-            // The list belongs to the feature level of staging.
-            if damaged != listed && self.client.may_stage().await == Ok(true) {
+            if damaged != listed {
                 let dir = self.config.dir.clone();
                 let write = self
                     .on_disk(move |_| write_list(&dir, &damaged).map(|()| damaged).map_err(fault));

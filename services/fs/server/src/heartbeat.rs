@@ -14,7 +14,7 @@ use synod_tls::{Connector, Tls};
 use tokio::time::sleep;
 
 use crate::pace::QUIET_HEARTBEAT;
-use crate::server::{MasterAccess, Node};
+use crate::server::Node;
 
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
 /// Time after which a disk is not served if the leader keeps rejecting its reports. A killed process of the
@@ -112,23 +112,19 @@ impl Node {
             (standing.capacity_bytes, standing.available_bytes) = (capacity_bytes, available_bytes);
             standing.fault = None;
         });
-        let is_extended = match &self.master {
-            MasterAccess::Local(master) if master.members() == 0 => return Ok(()),
-            // A server that sends no heartbeats gets no new chunks.
-            MasterAccess::Local(_) if self.is_out_of_service() => return Ok(()),
-            MasterAccess::Local(master) => master.has_level(crate::levels::Level::Inodes).await,
-            MasterAccess::Remote => true,
-        };
+        // A server that sends no heartbeats gets no new chunks.
+        if let Some(master) = self.local_master()
+            && (master.members() == 0 || self.is_out_of_service())
+        {
+            return Ok(());
+        }
+
         let heartbeat = self.heartbeat(is_at_reserve || self.is_at_capacity());
-        let query = if is_extended {
-            let profile = Profile::new(self.host(), capacity_bytes);
-            let mut report =
-                Report::new(self.id, heartbeat, profile, available_bytes, reporter.instance);
-            report.revoked = Connector::current().tls().map_or(0, Tls::revoked) as u64;
-            Query::Disk(DiskQuery::Report(Box::new(report)))
-        } else {
-            Query::Repairs(self.id, heartbeat)
-        };
+        let profile = Profile::new(self.host(), capacity_bytes);
+        let mut report =
+            Report::new(self.id, heartbeat, profile, available_bytes, reporter.instance);
+        report.revoked = Connector::current().tls().map_or(0, Tls::revoked) as u64;
+        let query = Query::Disk(DiskQuery::Report(Box::new(report)));
         let request = Request::Query(query.clone());
         let locally = async { self.local_master()?.query(query).await.ok() };
         let answer = self.ask_master(&request, locally).await;
@@ -163,7 +159,6 @@ impl Node {
                 });
                 return repairs;
             }
-            Ok(Answer::Repairs(repairs)) => return repairs,
             Ok(Answer::Disk(DiskAnswer::Duplicate(address))) => Rejection::Duplicate(address),
             Err(Error::NotFound) => Rejection::Unknown,
             Ok(_) | Err(_) => return Vec::new(),

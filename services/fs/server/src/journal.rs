@@ -317,10 +317,7 @@ impl Node {
         let journal = self.store.journal();
         while journal.file.get().is_none() {
             journal.is_wanted.notified().await;
-            // An older program would not replay the journal. Staging begins at the same level.
-            if self.client.may_stage().await == Ok(true) {
-                self.on_disk(crate::Store::create_journal).await.ok();
-            }
+            self.on_disk(crate::Store::create_journal).await.ok();
             if journal.file.get().is_none() {
                 sleep(CHECKPOINT_INTERVAL).await;
             }

@@ -1,14 +1,14 @@
 //! The file system's servers. A member runs a [`FileServer`]: a chunk server, and the interface to its
 //! copy of the master. A [`StorageNode`] runs the same chunk server for each of its disks.
 //!
-//! `synod-fs-core`, `synod-fs-chunks` and `synod-fs-namespace` make the decisions. This crate adds files,
+//! `synod-fs-core` and `synod-fs-namespace` make the decisions. This crate adds files,
 //! sockets and time. Bulk data never passes through the log or its connections.
 //!
 //! | module | job |
 //! |---|---|
 //! | `config` | the file `fs.toml` |
 //! | `server`, `connection` | start and stop; the dispatch of requests |
-//! | `master`, `levels` | commands and queries to this node's copy of the master; those that need a feature level |
+//! | `master`, `startup` | commands and queries to this node's copy of the master; the steps before it serves |
 //! | `permit`, `inquiry` | permission checks, for a member's callers and for those of storage nodes |
 //! | `quota`, `pressure` | the limits that are checked before the log; writes on full disks |
 //! | `storage` | storage nodes |
@@ -38,7 +38,6 @@ mod heartbeat;
 mod indirect;
 mod inquiry;
 mod journal;
-mod levels;
 mod lifecycle;
 mod master;
 mod owner;
@@ -57,6 +56,7 @@ mod server;
 mod service;
 mod space;
 mod stalls;
+mod startup;
 mod storage;
 mod store;
 mod unaccounted;

@@ -16,7 +16,7 @@ use synod_consensus::{Outcome, Refusal, Role, StateMachine};
 use synod_engine::NodeId;
 use synod_fs_client::wire::Declined;
 use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery, is_disk};
-use synod_fs_namespace::inode::{InodeAnswer, InodeError, InodeQuery, Op};
+use synod_fs_namespace::inode::{InodeAnswer, InodeQuery};
 use synod_fs_namespace::{
     Answer, Command, Done, Drain, Entry, Error, Heartbeat, Namespace, Query, Reports, Response,
     Roster, Survey,
@@ -29,7 +29,6 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use crate::inquiry::Callers;
-use crate::levels::{Enabled, Level};
 use crate::pace::Activity;
 use crate::pressure::Pressure;
 use crate::quota::{self, Uploads};
@@ -63,7 +62,7 @@ pub(crate) struct Master {
     window: Semaphore,
     pub(crate) uploads: Uploads,
     pub(crate) activity: Mutex<Activity>,
-    pub(crate) enabled: Enabled,
+    pub(crate) has_seen_all_flags: AtomicBool,
     pub(crate) has_skipped_handles: AtomicBool,
     pub(crate) unaccounted: Unaccounted,
     /// The cluster's state, once this node has received it.
@@ -87,7 +86,7 @@ impl Master {
             window: Semaphore::new(WINDOW_BYTES),
             uploads: Uploads::default(),
             activity: Mutex::new(Activity::new(Instant::now())),
-            enabled: Enabled::default(),
+            has_seen_all_flags: AtomicBool::default(),
             has_skipped_handles: AtomicBool::default(),
             unaccounted: Unaccounted::default(),
             cluster_state: Mutex::default(),
@@ -106,38 +105,13 @@ impl Master {
     }
 
     pub(crate) async fn command(&self, mut command: Command) -> Result<Response, Declined> {
-        // Only the leader's own duties may propose a duty. A command of a newer feature level must
-        // stay out of the log until every member can apply it.
-        match command {
-            Command::Duty(..) | Command::Disk(_, DiskCommand::SkipHandles(_)) => {
-                return Ok(Err(Error::Malformed));
-            }
-            Command::Disk(_, DiskCommand::Mount(..)) | Command::Inode(_, _, Op::Stage(_))
-                if !self.await_level(Level::Seven).await? =>
-            {
-                return Err(Declined::Refused("this needs feature level 7".into()));
-            }
-            Command::Change(..) if self.makes_long_path(&command).await => {
-                return Ok(Err(Error::BadPath));
-            }
-            Command::Inode(..) if !self.await_level(Level::Inodes).await? => {
-                return Ok(Ok(Done::Inode(Err(InodeError::NotUpgraded))));
-            }
-            Command::Inode(_, _, ref op)
-                if op.needs_objects() && !self.await_level(Level::Objects).await? =>
-            {
-                return Ok(Ok(Done::Inode(Err(InodeError::LacksObjects))));
-            }
-            Command::Inode(_, _, ref op)
-                if op.needs_level_6() && !self.await_level(Level::Six).await? =>
-            {
-                return Ok(Ok(Done::Inode(Err(InodeError::LacksLevel6))));
-            }
-            Command::Disk(..) if !self.await_level(Level::Inodes).await? => {
-                let why = "disks need feature level 3: upgrade and start every node";
-                return Err(Declined::Refused(why.into()));
-            }
-            _ => {}
+        // Only the leader's own duties may propose a duty, and only a server skips handles.
+        if matches!(command, Command::Duty(..) | Command::Disk(_, DiskCommand::SkipHandles(_))) {
+            return Ok(Err(Error::Malformed));
+        }
+        self.require_flags().await?;
+        if self.makes_long_path(&command).await {
+            return Ok(Err(Error::BadPath));
         }
         let _turn = crate::removal::admit(self, &mut command).await?;
 
@@ -159,7 +133,7 @@ impl Master {
         }
     }
 
-    pub(crate) async fn propose(&self, entry: &Entry) -> Result<Response, Declined> {
+    async fn propose(&self, entry: &Entry) -> Result<Response, Declined> {
         self.pressure.admit(&entry.command)?;
         self.skip_handles_once().await?;
         let _turn = match quota::admit_object(self, &entry.command).await? {
@@ -203,6 +177,10 @@ impl Master {
     }
 
     pub(crate) async fn query(&self, mut query: Query) -> Result<Answered, Declined> {
+        // No other answer depends on the flags. The removal of a member needs heartbeats without them.
+        if matches!(query, Query::Inode(_)) {
+            self.require_flags().await?;
+        }
         self.pressure.open_for_pack(&mut query);
         self.salvage.observe(&query);
         match &query {
@@ -245,26 +223,6 @@ impl Master {
                 Ok(Ok(Answer::Disk(DiskAnswer::Unaccounted(self.unaccounted.list()))))
             }
             Query::Roster(_) | Query::Reports => Ok(Err(Error::Malformed)),
-            // The answer would be "no" for a moment after a new cluster's start.
-            Query::Inode(InodeQuery::IsExtended) => {
-                self.await_level(Level::Inodes).await?;
-                self.read(query).await
-            }
-            Query::Inode(InodeQuery::HasObjects) => {
-                self.await_level(Level::Objects).await?;
-                self.read(query).await
-            }
-            Query::Inode(InodeQuery::HasLevel6) => {
-                self.await_level(Level::Six).await?;
-                self.read(query).await
-            }
-            Query::Inode(InodeQuery::MayStage) => {
-                self.await_level(Level::Seven).await?;
-                self.read(query).await
-            }
-            Query::Inode(InodeQuery::Object(_)) if !self.await_level(Level::Objects).await? => {
-                Ok(Ok(Answer::Inode(Err(InodeError::LacksObjects))))
-            }
             &Query::Inode(InodeQuery::Room { copies, .. }) => self.room(query, copies).await,
             Query::Survey => Ok(Ok(Answer::Survey(Box::new(self.survey().await?)))),
             _ => self.read(query).await,
@@ -286,7 +244,7 @@ impl Master {
 
     /// A removed node stays a chunk server until its chunks have moved.
     async fn is_server(&self, id: NodeId) -> bool {
-        let is_leaving = move |state: &Namespace| state.is_upgraded() && state.has_server(id);
+        let is_leaving = move |state: &Namespace| state.has_server(id);
         let members = self.group.status().log.members;
         members.contains(id) && !members.is_arbiter(id)
             || self.group.look(is_leaving).await == Some(true)
@@ -303,9 +261,10 @@ impl Master {
         let members = || {
             log.members.iter().map(|member| member.node).filter(|id| !log.members.is_arbiter(*id))
         };
+        let is_upgraded = cluster.level >= FeatureLevel::FOUNDING;
         Some(Roster {
-            is_upgraded: cluster.require(FeatureLevel::LIFECYCLE).is_ok(),
-            is_extended: cluster.require(FeatureLevel::INODES).is_ok(),
+            is_upgraded,
+            is_extended: is_upgraded,
             members: members().collect(),
             draining: cluster.draining.clone(),
             restarting: members().filter(|id| cluster.is_restarting(*id)).collect(),

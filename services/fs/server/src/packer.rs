@@ -16,7 +16,6 @@ use synod_io::clock;
 use synod_io::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::levels::Level;
 use crate::master::Master;
 use crate::pace::QUIET_PAUSE;
 use crate::pressure::Pressure;
@@ -25,8 +24,6 @@ use crate::space::Allowance;
 
 /// Pause after a round without work.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The shorter pause before packs are enabled. Clients of S3 wait for that.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// Interval between the searches for idle small files and for packs to dissolve. A write that waits for the
 /// space of the trash must still be waiting at the next search.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(3);
@@ -37,15 +34,8 @@ impl Node {
     pub(crate) async fn pack_small_files(self: Arc<Self>, master: Arc<Master>) {
         let (mut cursor, mut searched_at) = (InodeId(0), Instant::now());
         loop {
-            let is_leader = master.group.status().log.role == Role::Leader;
-            if is_leader {
-                master.enable_levels().await;
-            }
-            if !master.has_level(Level::Objects).await {
-                sleep(FIRST_PAUSE).await;
-                continue;
-            }
-
+            let is_leader =
+                master.group.status().log.role == Role::Leader && master.has_all_flags().await;
             let mut has_worked = is_leader && self.pack_logged(&master).await;
             let Pressure { wants_space, has_dead_packs, .. } = &master.pressure;
             let is_urgent = wants_space.load(Relaxed) && has_dead_packs.load(Relaxed);

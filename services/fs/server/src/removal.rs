@@ -47,9 +47,8 @@ async fn check(master: &Master, mut disks: BTreeSet<NodeId>) -> Result<(), Decli
         Some(drain) if drain.only_copies.chunks == 0 => return Ok(()),
         // Without this prefix, clients repeat the request until their timeout.
         Some(_) => format!(
-            "{DENIED}: the removal would drop the last copies of data. Upgrade this program and run \
-             `synod fs disks remove`, which moves the data first, or gives it up with \
-             --accept-data-loss"
+            "{DENIED}: the removal would drop the last copies of data. `synod fs disks remove` \
+             moves the data first, or gives it up with --accept-data-loss"
         ),
         None => {
             "it is not yet known whether the other chunk servers run and have their copies".into()

@@ -104,6 +104,7 @@ impl FileServer {
         node.store.offer((cluster.0, id));
         let mut background = JoinSet::new();
         node.spawn_tasks(&mut background);
+        background.spawn(master.clone().raise_flags());
         background.spawn(node.clone().send_rosters(master.clone()));
         background.spawn(master.clone().watch_drains());
         background.spawn(node.clone().pack_small_files(master.clone()));

@@ -12,7 +12,6 @@ mod contents;
 mod exception;
 mod lease;
 mod length;
-mod level;
 mod permit;
 mod redirect;
 mod snapshots;
@@ -32,7 +31,6 @@ use synod_fs_client::{Client, Layout};
 
 use call::Call;
 use exception::Exception;
-use level::Level;
 
 /// The common prefix of the WebHDFS routes, which check permissions themselves.
 pub(crate) const PREFIX: &str = "/webhdfs/v1";
@@ -41,12 +39,11 @@ type Reply = Result<Response, Exception>;
 
 /// The routes below `/webhdfs/v1`, as served by `node`.
 pub(crate) fn routes(client: Client, node: NodeId) -> Router {
-    let level = Level::default();
     let serve = any(async move |request: Request| {
         // Uploads wait for a transfer permit. The shared bound would close running ones instead.
         synod_http::exempt_body(&request);
         let (head, body) = request.into_parts();
-        let call = Call::parse(client, level, node, &head)?;
+        let call = Call::parse(client, node, &head)?;
         call.dispatch(head.method.as_str(), body)
             .await
             .map_err(|exception| exception.about(&call.path))

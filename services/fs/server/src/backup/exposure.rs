@@ -3,7 +3,7 @@
 //! A file shows no byte before its ACL is known. A bucket or an object that exists keeps its access
 //! if the saved one could be wider.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::iter::successors;
 use std::time::Duration;
@@ -39,8 +39,6 @@ enum Replaced {
 
 pub(super) struct Exposure<'a> {
     client: &'a Client,
-    /// Whether the cluster has feature level 3. Below it, no file has an ACL.
-    pub(super) has_level: Cell<bool>,
     /// Whether the cluster awaits this restore. Files without an ACL are then an earlier attempt's.
     is_awaited: bool,
     /// Whether each directory that is being filled was in use before.
@@ -67,14 +65,8 @@ pub(super) async fn is_awaited(nodes: &[String], timeout: Duration) -> bool {
 }
 
 impl<'a> Exposure<'a> {
-    pub(super) async fn new(client: &'a Client, is_awaited: bool) -> Done<Self> {
-        Ok(Self {
-            client,
-            has_level: client.is_extended().await?.into(),
-            is_awaited,
-            directories: RefCell::default(),
-            files: RefCell::default(),
-        })
+    pub(super) fn new(client: &'a Client, is_awaited: bool) -> Self {
+        Self { client, is_awaited, directories: RefCell::default(), files: RefCell::default() }
     }
 
     /// The directories at or above a piece that must be [examined](Self::examine) before it is written.
@@ -104,7 +96,7 @@ impl<'a> Exposure<'a> {
             piece.write(self.client, None).await?;
             return Ok(is_kept.then_some(KEPT_BUCKET));
         }
-        if piece.original().is_some() || piece.special().is_some() || !self.has_level.get() {
+        if piece.original().is_some() || piece.special().is_some() {
             return piece.write(self.client, None).await.map(|()| None);
         }
         Ok(self.write_file(piece).await?.then_some(KEPT_OBJECT))
@@ -170,11 +162,8 @@ impl<'a> Exposure<'a> {
         })
     }
 
-    /// `None` if the path does not exist, or the cluster has no attributes yet.
+    /// `None` if the path does not exist.
     async fn attributes(&self, path: &Path) -> Done<Option<Attributes>> {
-        if !self.has_level.get() {
-            return Ok(None);
-        }
         match self.client.attributes(path).await {
             Err(Error::Refused(Refusal::NotFound)) => Ok(None),
             attributes => attributes.map(Some),

@@ -54,7 +54,7 @@ pub(super) struct Piece {
     pub(super) extension: Option<Extension>,
 }
 
-/// The part of a file or directory that needs feature level 3. It is part of the backup format.
+/// The part of a file or directory that a `Status` lacks. It is part of the backup format.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Extension {
     Details(Box<Details>),

@@ -7,7 +7,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use synod_consensus::StateMachine;
 use synod_fs_client::inode::{InodeAnswer, InodeQuery, Stat};
-use synod_fs_client::{Chunk, Error, InodeId, Path, Refusal, Status};
+use synod_fs_client::{Chunk, Error, InodeId, Path, Refusal};
 use synod_fs_namespace::{Answer, Namespace, PAGE, Query};
 
 use super::piece::Piece;
@@ -19,23 +19,8 @@ use crate::indirect;
 #[derive(Clone, Copy)]
 pub(super) enum Tree<'a> {
     Snapshot(&'a Files),
-    /// A snapshot below feature level 3. It is read by path, since older nodes know no other way.
-    PlainSnapshot(&'a Files),
     View(&'a Files, &'a View),
     Stopped(&'a Namespace, &'a StoppedReplicas),
-}
-
-/// A file or directory in a tree.
-pub(super) struct Inode {
-    pub(super) status: Status,
-    /// `None` in a plain snapshot.
-    pub(super) stat: Option<Stat>,
-}
-
-impl Inode {
-    fn of(stat: Stat) -> Self {
-        Self { status: stat.status.clone(), stat: Some(stat) }
-    }
 }
 
 /// Some bytes of a file that lie in one chunk, or in a hole.
@@ -49,45 +34,28 @@ pub(super) struct Extent {
 }
 
 impl Tree<'_> {
-    pub(super) async fn root(self) -> Done<Inode> {
+    pub(super) async fn root(self) -> Done<Stat> {
         let path = match self {
-            Self::PlainSnapshot(files) => {
-                return Ok(Inode {
-                    status: files.client.status(&files.snapshot).await?,
-                    stat: None,
-                });
-            }
             Self::Snapshot(files) => files.snapshot.clone(),
             Self::View(..) | Self::Stopped(..) => Path::root(),
         };
         match self.query_inode(InodeQuery::Stat((&path).into())).await? {
-            InodeAnswer::Stat(stat) => Ok(Inode::of(stat)),
+            InodeAnswer::Stat(stat) => Ok(stat),
             _ => Err(Error::unexpected()),
         }
     }
 
     /// A page of a directory's entries.
-    pub(super) async fn list(
-        self,
-        path: &Path,
-        id: InodeId,
-        after: &str,
-    ) -> Done<Vec<(String, Inode)>> {
-        if let Self::PlainSnapshot(files) = self {
-            let page = files.client.list_after(&files.inside(path)?, after).await?.into_iter();
-            return Ok(page.map(|(name, status)| (name, Inode { status, stat: None })).collect());
-        }
+    pub(super) async fn list(self, id: InodeId, after: &str) -> Done<Vec<(String, Stat)>> {
         match self.query_inode(InodeQuery::Entries(id.into(), after.into())).await? {
-            InodeAnswer::Entries((_, page)) => {
-                Ok(page.into_iter().map(|(name, stat)| (name, Inode::of(stat))).collect())
-            }
+            InodeAnswer::Entries((_, page)) => Ok(page),
             _ => Err(Error::unexpected()),
         }
     }
 
     /// The inode's piece, without contents. Only extended attributes cost a request.
-    pub(super) async fn describe(self, path: Path, inode: &Inode) -> Done<Piece> {
-        let Some(stat) = inode.stat.clone() else { return Ok(Piece::of(path, &inode.status)) };
+    pub(super) async fn describe(self, path: Path, inode: &Stat) -> Done<Piece> {
+        let stat = inode.clone();
         if !stat.has_attributes {
             return Ok(Piece::of_inode(path, stat, BTreeMap::new()));
         }
@@ -111,19 +79,16 @@ impl Tree<'_> {
         Ok(chunks)
     }
 
-    pub(super) async fn read(self, path: &Path, inode: &Inode, extent: &Extent) -> Done<Bytes> {
+    pub(super) async fn read(self, inode: &Stat, extent: &Extent) -> Done<Bytes> {
         let Extent { chunk, range, .. } = extent;
         if chunk.length == 0 {
             return Ok(vec![0; (range.end - range.start) as usize].into());
         }
         let files = match self {
             Self::Stopped(state, store) => return read_stored(state, store, extent),
-            Self::Snapshot(files) | Self::PlainSnapshot(files) | Self::View(files, _) => files,
+            Self::Snapshot(files) | Self::View(files, _) => files,
         };
-        let file = match &inode.stat {
-            Some(stat) => files.client.file(&Path::root(), stat)?,
-            None => files.client.open(&files.inside(path)?).await?,
-        };
+        let file = files.client.file(&Path::root(), inode)?;
         files.detector.check(&file, range.clone()).await?;
         file.read_in(chunk.clone(), range.clone()).await
     }
@@ -132,9 +97,8 @@ impl Tree<'_> {
     pub(super) async fn is_loss(self, error: &Error) -> bool {
         match (self, error) {
             (Self::Stopped(..), _)
-            | (Self::PlainSnapshot(_), Error::Refused(Refusal::BadPath))
             | (Self::View(..), Error::Refused(Refusal::NotFound) | Error::Truncated) => true,
-            (Self::Snapshot(files) | Self::PlainSnapshot(files) | Self::View(files, _), _) => {
+            (Self::Snapshot(files) | Self::View(files, _), _) => {
                 files.detector.is_loss(error).await
             }
         }
@@ -149,9 +113,7 @@ impl Tree<'_> {
 
     async fn query(self, query: Query) -> Done<Answer> {
         match self {
-            Self::Snapshot(files) | Self::PlainSnapshot(files) => {
-                files.client.links().query(query, files.timeout).await
-            }
+            Self::Snapshot(files) => files.client.links().query(query, files.timeout).await,
             Self::View(_, view) => view.query(query).await,
             Self::Stopped(state, _) => Ok(state.read(&query)?),
         }

@@ -18,7 +18,7 @@ use synod_consensus::StateMachine;
 use synod_error::ErrorMessage;
 use synod_fs_client::Error;
 use synod_fs_namespace::inode::InodeQuery;
-use synod_fs_namespace::{Answer, Namespace, Query};
+use synod_fs_namespace::{Answer, Namespace, Path, Query};
 use synod_http::backup::PERMISSION;
 use synod_http::{Caller, refuse};
 use synod_io::sync::lock;
@@ -195,7 +195,9 @@ impl Remote {
         loop {
             sleep(RENEWAL).await;
             // The walk's next query reports a view that is gone.
-            self.call(Call::Query(Query::Inode(InodeQuery::IsExtended).into())).await.ok();
+            self.call(Call::Query(Query::Inode(InodeQuery::Stat((&Path::root()).into())).into()))
+                .await
+                .ok();
         }
     }
 }

@@ -10,22 +10,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use synod_error::ErrorMessage;
-use synod_fs_client::{Chunk, Error, InodeId, Path, Refusal, Status};
+use synod_fs_client::inode::Stat;
+use synod_fs_client::{Chunk, InodeId, Path, Status};
 use synod_http::backup::external::Sink;
 use synod_io::random;
 
 use super::piece::{Extension, Piece, is_hard_linked};
-use super::tree::{Extent, Inode, Tree};
+use super::tree::{Extent, Tree};
 use super::{Done, PARALLEL, about, linked_to, named};
 
 const PIECE_BYTES: u64 = 4 << 20;
 const MAX_NAME_BYTES: usize = 255;
-const TOO_LONG: &str = "the path is too long; give a directory above it a shorter path";
 
 /// A name in the tree, with its piece that has no contents yet.
 struct Entry {
     piece: Piece,
-    inode: Inode,
+    inode: Stat,
 }
 
 struct Walk<'a> {
@@ -50,13 +50,7 @@ pub(super) async fn save(tree: Tree<'_>, sink: &mut dyn Sink) -> Result<(), Erro
     let mut stack = vec![(Entry { piece, inode }, String::new())];
     while let Some((directory, after)) = stack.pop() {
         let path = &directory.piece.path;
-        let page = match tree.list(path, directory.inode.status.id, &after).await {
-            Err(Error::Refused(Refusal::BadPath)) => {
-                walk.sink.missing(path.as_str(), TOO_LONG)?;
-                continue;
-            }
-            page => page.map_err(|error| named(path, &error))?,
-        };
+        let page = about(path.clone(), tree.list(directory.inode.status.id, &after)).await?;
         let Some(last) = page.last().map(|(name, _)| name.clone()) else {
             directory.piece.save(walk.sink)?;
             continue;
@@ -88,13 +82,12 @@ pub(super) async fn save(tree: Tree<'_>, sink: &mut dyn Sink) -> Result<(), Erro
 /// Whether the path of one of the directory's own entries is too long.
 async fn has_long_paths(tree: Tree<'_>, directory: &Entry) -> Done<bool> {
     let path = &directory.piece.path;
-    // A plain snapshot is read by path, so it cannot reach such entries anyway.
-    if matches!(tree, Tree::PlainSnapshot(_)) || path.join(&"n".repeat(MAX_NAME_BYTES)).is_ok() {
+    if path.join(&"n".repeat(MAX_NAME_BYTES)).is_ok() {
         return Ok(false);
     }
     let mut after = String::new();
     loop {
-        let mut page = tree.list(path, directory.inode.status.id, &after).await?;
+        let mut page = tree.list(directory.inode.status.id, &after).await?;
         if page.iter().any(|(name, _)| path.join(name).is_err()) {
             return Ok(true);
         }
@@ -117,20 +110,14 @@ impl Walk<'_> {
     async fn describe(
         &mut self,
         directory: &Path,
-        page: Vec<(String, Inode)>,
+        page: Vec<(String, Stat)>,
     ) -> Result<Vec<Entry>, ErrorMessage> {
         let tree = self.tree;
         let mut entries = Vec::new();
         for (name, inode) in page {
-            // The directories of a plain snapshot are not shortened.
-            let Ok(path) = directory.join(&name) else {
-                self.sink.missing(&format!("{directory}/{name}"), TOO_LONG)?;
-                continue;
-            };
-            let original = inode
-                .stat
-                .as_ref()
-                .is_some_and(is_hard_linked)
+            // A directory whose entries would not fit has got a short path.
+            let path = directory.join(&name).map_err(|error| named(directory, &error.into()))?;
+            let original = is_hard_linked(&inode)
                 .then(|| self.originals.entry(inode.status.id).or_insert(path.clone()).clone())
                 .filter(|original| *original != path);
             entries.push(about(path.clone(), async move {
@@ -176,9 +163,7 @@ impl Walk<'_> {
             if batch.is_empty() {
                 return Ok(());
             }
-            let reads = batch
-                .iter()
-                .map(|&(file, _, extent)| tree.read(&file.piece.path, &file.inode, extent));
+            let reads = batch.iter().map(|&(file, _, extent)| tree.read(&file.inode, extent));
             let read = join_all(reads).await;
 
             for ((file, number, extent), bytes) in batch.into_iter().zip(read) {

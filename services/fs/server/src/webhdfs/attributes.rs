@@ -5,7 +5,6 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use serde_json::{Value, json};
 use synod_fs_client::inode::Op;
 use synod_fs_client::{Error, Refusal};
-use synod_io::hex;
 
 use crate::webhdfs::call::invalid;
 use crate::webhdfs::{Call, Exception, Reply, empty, reply};
@@ -15,12 +14,8 @@ const PREFIXES: [&str; 2] = ["user.", "trusted."];
 
 /// Decodes `0xHEX`, `0sBASE64`, `"TEXT"` or plain text.
 fn decode(text: &str) -> Option<Vec<u8>> {
-    let byte = |pair: &[u8]| {
-        let digit = |place| char::from(*pair.get(place)?).to_digit(16);
-        Some((digit(0)? << 4 | digit(1)?) as u8)
-    };
     match text.as_bytes() {
-        [b'0', b'x' | b'X', digits @ ..] => digits.chunks(2).map(byte).collect(),
+        [b'0', b'x' | b'X', digits @ ..] => hex::decode(digits).ok(),
         [b'0', b's' | b'S', ..] => STANDARD_NO_PAD.decode(text[2..].trim_end_matches('=')).ok(),
         [b'"', text @ .., b'"'] | text => Some(text.into()),
     }
@@ -46,13 +41,12 @@ impl Call {
         let encode: fn(&[u8]) -> String =
             match self.text("encoding").unwrap_or("text").to_ascii_lowercase().as_str() {
                 "text" => |value| format!("\"{}\"", String::from_utf8_lossy(value)),
-                "hex" => |value| format!("0x{}", hex(value)),
+                "hex" => |value| format!("0x{}", hex::encode(value)),
                 "base64" => |value| format!("0s{}", STANDARD.encode(value)),
                 _ => return Err(invalid("encoding")),
             };
         let asked = self.all("xattr.name").iter().map(|name| checked_name(name));
         let asked: Vec<String> = asked.collect::<Result<_, _>>()?;
-        self.require_extended().await?;
         let mut attributes = self.client.attributes(&self.path).await?;
         if let Some(name) = asked.iter().find(|name| !attributes.contains_key(*name)) {
             return Err(Exception::io(format!("the extended attribute {name} was not found")));
@@ -66,7 +60,6 @@ impl Call {
     }
 
     pub(crate) async fn list_attributes(&self) -> Reply {
-        self.require_extended().await?;
         let names = self.client.attributes(&self.path).await?.into_keys();
         let names: Value = names.filter(|name| is_shown(name)).collect();
         // Clients expect the array as a string.
@@ -90,7 +83,6 @@ impl Call {
 
     async fn change_attribute(&self, value: Option<Vec<u8>>, exists: Option<bool>) -> Reply {
         let name = checked_name(&self.required::<String>("xattr.name")?)?;
-        self.require_extended().await?;
         let (subject, value) = ((&self.path).into(), value.map(Into::into));
         match self.client.perform(Op::SetAttribute { subject, name, value, exists }).await {
             Err(Error::Refused(Refusal::Exists)) => {

@@ -12,13 +12,11 @@ use synod_engine::NodeId;
 use synod_fs_client::{Access, Client, Path};
 use synod_http::{Buffers, Caller, RequestContext};
 
-use crate::webhdfs::level::Level;
 use crate::webhdfs::{Exception, PREFIX};
 
 #[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) client: Client,
-    pub(crate) level: Level,
     pub(crate) caller: Caller,
     pub(crate) buffers: Buffers,
     pub(crate) node: NodeId,
@@ -39,12 +37,7 @@ pub(crate) fn invalid(name: &str) -> Exception {
 }
 
 impl Call {
-    pub(crate) fn parse(
-        client: Client,
-        level: Level,
-        node: NodeId,
-        head: &Parts,
-    ) -> Result<Self, Exception> {
+    pub(crate) fn parse(client: Client, node: NodeId, head: &Parts) -> Result<Self, Exception> {
         let uri = head.uri.clone();
         let path = match decoded(&uri.path()[PREFIX.len()..])?.as_str() {
             "" => Path::root(),
@@ -67,7 +60,6 @@ impl Call {
         let context: &RequestContext = head.extensions.get().expect("every request has a context");
         Ok(Self {
             client,
-            level,
             caller,
             buffers: context.buffers().clone(),
             node,

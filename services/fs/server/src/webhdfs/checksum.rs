@@ -3,7 +3,6 @@
 
 use md5::{Digest, Md5};
 use serde_json::{Value, json};
-use synod_io::hex;
 
 use crate::webhdfs::contents::begin_transfer;
 use crate::webhdfs::{Call, Reply, reply};
@@ -64,7 +63,7 @@ impl Checksum {
         };
         // HDFS hashes and sends whole Java buffers, which have 32 bytes at first and then double.
         self.digests.resize(self.digests.len().next_power_of_two().max(32), 0);
-        let digest = hex(&Md5::digest(&self.digests));
+        let digest = hex::encode(Md5::digest(&self.digests));
         json!({
             "algorithm": format!("MD5-of-{crcs_per_block}MD5-of-{bytes_per_crc}{crc}"),
             "bytes": format!("{bytes_per_crc:08x}{crcs_per_block:016x}{digest}00000000"),

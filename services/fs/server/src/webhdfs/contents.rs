@@ -51,13 +51,7 @@ struct Block {
 
 impl Call {
     pub(crate) async fn file(&self) -> Result<File, Exception> {
-        if self.is_extended().await? {
-            return regular(&self.client, &self.path, &self.client.stat(&self.path).await?);
-        }
-        match self.client.open(&self.path).await {
-            Err(Error::Refused(Refusal::IsADirectory)) => Err(Exception::not_a_file()),
-            file => Ok(file?),
-        }
+        regular(&self.client, &self.path, &self.client.stat(&self.path).await?)
     }
 
     fn range(&self, file: &File) -> Result<Range<u64>, Exception> {

@@ -85,7 +85,6 @@ impl From<Error> for Exception {
             Error::Unavailable(_) => "org.apache.hadoop.ipc.RetriableException",
             Error::ReservedName => ILLEGAL,
             Error::Deleted | Error::Inode(InodeError::Stale) => NOT_FOUND,
-            Error::Inode(InodeError::NotUpgraded) => UNSUPPORTED,
             Error::Inode(InodeError::OverQuota) => {
                 "org.apache.hadoop.hdfs.protocol.QuotaExceededException"
             }

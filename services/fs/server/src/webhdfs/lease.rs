@@ -1,7 +1,6 @@
 //! The single writer of a file. HDFS calls this a lease; here it is an upload lock of the master.
 //!
 //! Each writing request has its own session, so a lock that cannot be freed ends with its timeout.
-//! Below feature level 3 there are no locks, and of two concurrent writers either may fail.
 
 use std::time::Duration;
 
@@ -29,16 +28,16 @@ pub(crate) enum Write {
 /// The locks of one request.
 pub(crate) struct Lease {
     client: Client,
-    session: Option<Session>,
+    session: Session,
     /// The session's incarnation in which `files` were locked.
     incarnation: Option<u64>,
     files: Vec<InodeId>,
 }
 
 impl Lease {
-    /// The lock to ask for; `None` below feature level 3.
-    pub(crate) fn lock(&self) -> Option<Lock> {
-        Some(self.session.as_ref()?.lock(LockFamily::Upload, 0, LockMode::Exclusive))
+    /// The lock to ask for.
+    pub(crate) fn lock(&self) -> Lock {
+        self.session.lock(LockFamily::Upload, 0, LockMode::Exclusive)
     }
 
     /// Records a file that was made with [`lock`](Self::lock).
@@ -48,8 +47,7 @@ impl Lease {
 
     /// Locks a file, and opens it with the length that it has under the lock.
     pub(crate) async fn take(&mut self, path: &Path) -> Result<(File, Stat), Exception> {
-        let lock = self.lock().ok_or(Error::from(InodeError::NotUpgraded))?;
-        let outcome = self.client.perform(Op::Lock(path.into(), lock)).await?;
+        let outcome = self.client.perform(Op::Lock(path.into(), self.lock())).await?;
         let stat = outcome.stats.into_iter().next().ok_or(Refusal::NotFound)?;
         if stat.is_read_only {
             return Err(Refusal::ReadOnly.into());
@@ -60,11 +58,10 @@ impl Lease {
 
     /// Takes the locks again if the session may have ended. Fails if another writer has one.
     pub(crate) async fn keep(&mut self) -> Result<(), Error> {
-        let Some((session, lock)) = self.session.as_ref().zip(self.lock()) else { return Ok(()) };
-        let incarnation = Some(session.confirm().await?);
+        let incarnation = Some(self.session.confirm().await?);
         if incarnation != self.incarnation {
             for file in &self.files {
-                self.client.perform(Op::Lock(Subject::Id(*file), lock)).await?;
+                self.client.perform(Op::Lock(Subject::Id(*file), self.lock())).await?;
             }
             self.incarnation = incarnation;
         }
@@ -93,29 +90,21 @@ impl Call {
                 Write::Truncate(length) => call.cut(&mut lease, length).await,
                 Write::Concat(sources) => call.join(&mut lease, sources).await,
             };
-            if let Some(session) = lease.session {
-                // The write's result stands. After a failure here, the locks end with the timeout.
-                session.end().await.ok();
-            }
+            // The write's result stands. After a failure here, the locks end with the timeout.
+            lease.session.end().await.ok();
             result
         });
         task.await.expect("a write does not panic")
     }
 
     async fn begin_lease(&self) -> Result<Lease, Error> {
-        let session = match self.is_extended().await? {
-            true => Some(Session::begin(&self.client, TIMEOUT).await?),
-            false => None,
-        };
-        let incarnation = session.as_ref().and_then(Session::incarnation);
+        let session = Session::begin(&self.client, TIMEOUT).await?;
+        let incarnation = session.incarnation();
         Ok(Lease { client: self.client.clone(), session, incarnation, files: Vec::new() })
     }
 
     /// Refuses a second writer in the first of its two steps, before it sends any bytes.
     pub(crate) async fn check_no_writer(&self) -> Result<(), Error> {
-        if !self.is_extended().await? {
-            return Ok(());
-        }
         let (session, family, mode) = (SessionId(0), LockFamily::Upload, LockMode::Exclusive);
         let lock = Lock { session, owner: 0, family, mode, first: 0, last: u64::MAX, pid: 0 };
         match self.client.conflict(&self.path, lock).await {

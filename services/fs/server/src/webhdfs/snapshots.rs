@@ -16,7 +16,7 @@ impl Call {
     pub(crate) async fn check_no_snapshots(&self) -> Result<(), Exception> {
         check_outside_snapshots(&self.path)?;
         // The master refuses the root anyway.
-        if self.path.name().is_none() || !self.is_extended().await? {
+        if self.path.name().is_none() {
             return Ok(());
         }
         match self.client.snapshotted(&self.path).await {

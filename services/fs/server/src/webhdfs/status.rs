@@ -61,21 +61,13 @@ impl Entry {
 
 impl Call {
     async fn entry(&self) -> Result<Entry, Error> {
-        let name = String::new();
-        Ok(match self.is_extended().await? {
-            true => Entry::of_stat(name, self.client.stat(&self.path).await?),
-            false => Entry { name, status: self.client.status(&self.path).await?, target: None },
-        })
+        Ok(Entry::of_stat(String::new(), self.client.stat(&self.path).await?))
     }
 
     /// One page of the directory's entries.
     async fn entries_after(&self, after: &str) -> Result<Vec<Entry>, Error> {
-        if self.is_extended().await? {
-            let (_, page) = self.client.entries_after(&self.path, after).await?;
-            return Ok(page.into_iter().map(|(name, stat)| Entry::of_stat(name, stat)).collect());
-        }
-        let page = self.client.list_after(&self.path, after).await?;
-        Ok(page.into_iter().map(|(name, status)| Entry { name, status, target: None }).collect())
+        let (_, page) = self.client.entries_after(&self.path, after).await?;
+        Ok(page.into_iter().map(|(name, stat)| Entry::of_stat(name, stat)).collect())
     }
 
     pub(crate) async fn file_status(&self) -> Reply {
@@ -114,7 +106,7 @@ impl Call {
             let page = self.entries_after(self.text("startafter").unwrap_or_default()).await?;
             // Clients only ask whether more remain, so no more than the next page is counted.
             let remaining = match page.last() {
-                Some(last) => self.client.list_after(&self.path, &last.name).await?.len(),
+                Some(last) => self.entries_after(&last.name).await?.len(),
                 None => 0,
             };
             (page, remaining)

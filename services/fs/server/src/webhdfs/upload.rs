@@ -161,11 +161,8 @@ impl Call {
     /// Makes the file and locks it in one step.
     async fn make(&self, lease: &mut Lease, creation: Creation) -> Result<File, Exception> {
         let mut make = creation.make(&self.path);
-        let Creation { access, layout, replace, make_parents } = creation;
-        let Some(lock) = lease.lock() else {
-            return Ok(self.client.create_as(&self.path, layout, access, replace).await?);
-        };
-        make.lock = Some(lock);
+        let Creation { access, make_parents, .. } = creation;
+        make.lock = Some(lease.lock());
         let stat = match self.client.make(make.clone()).await {
             Err(Error::Refused(Refusal::NotFound)) if make_parents => {
                 let parents = Change::MakeDirectory(Access::new(&access.owner, 0o755));
@@ -191,10 +188,7 @@ impl Call {
     }
 
     pub(crate) async fn upload_more(&self, lease: &mut Lease, body: Body) -> Result<(), Exception> {
-        let file = match lease.lock() {
-            Some(_) => lease.take(&self.path).await?.0,
-            None => self.file().await?,
-        };
+        let (file, _) = lease.take(&self.path).await?;
         write(lease, body, &file).await.map_err(|error| incomplete(&error))?;
         Ok(file.check_not_deleted().await?)
     }

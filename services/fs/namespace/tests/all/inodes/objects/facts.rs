@@ -272,7 +272,6 @@ fn an_expiry_spares_a_file_that_has_returned_since_its_listing() {
     let mut master = Master::at_level_6();
     master.store("f");
     let expiry = ObjectOp::Remove(key("f"), vec![Condition::StoredBy(master.stored()["f"])]);
-    assert!(Op::Object(expiry.clone().into()).needs_level_6());
     master.object(expiry.clone()).unwrap();
     master.wait(LATER_MS);
     master.undelete("/a/f", "/a/f");
