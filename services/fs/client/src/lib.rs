@@ -34,8 +34,10 @@ mod lost;
 mod pins;
 mod read;
 mod session;
-#[doc(hidden)]
+#[cfg(feature = "s3")]
 pub mod sharing;
+#[cfg(feature = "s3")]
+pub mod signature;
 #[doc(hidden)]
 pub mod staging;
 #[doc(hidden)]

@@ -23,11 +23,5 @@ pub fn secret(
     }
     let mut bytes = Vec::new();
     synod_codec::encode(&(user, own_key, password, configured), &mut bytes);
-    Some(hexadecimal(&bytes))
-}
-
-/// Bytes as lower-case hexadecimal digits. The function of `synod_tls` exists only in builds with TLS.
-#[must_use]
-pub fn hexadecimal(bytes: &[u8]) -> String {
-    synod_io::hex(bytes)
+    Some(hex::encode(bytes))
 }

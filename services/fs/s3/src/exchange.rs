@@ -6,15 +6,14 @@ use hyper::header::{CONTENT_TYPE, ETAG, HOST, HeaderName, LOCATION};
 use hyper::http::HeaderValue;
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Response, StatusCode, Uri};
-use percent_encoding::utf8_percent_encode;
 use s3s::Body;
 use s3s::dto::PostResponse;
+use synod_fs_client::signature::escape_path;
 use synod_io::sync::lock;
 
 use crate::buckets::to_xml;
 use crate::repair::Originals;
 use crate::screen::parameters;
-use crate::signature::IN_PATH;
 
 pub(crate) struct Exchange {
     pub(crate) originals: Originals,
@@ -66,7 +65,7 @@ impl Exchange {
     pub(crate) fn finish_form(&self, response: &mut Response<Body>) {
         let Some([bucket, key, etag]) = self.posted.get() else { return };
         let url = self.url();
-        let url = format!("{}/{}", url.trim_end_matches('/'), utf8_percent_encode(key, IN_PATH));
+        let url = format!("{}/{}", url.trim_end_matches('/'), escape_path(key));
         self.reply(ETAG, etag);
 
         let redirect = response.headers().get(LOCATION).and_then(|target| target.to_str().ok());

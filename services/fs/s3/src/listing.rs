@@ -2,15 +2,14 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use percent_encoding::utf8_percent_encode;
 use s3s::dto::{self, CommonPrefix, ETag, EncodingType, Initiator, Object, ObjectVersion};
 use s3s::{S3Result, s3_error};
 use synod_fs_client::objects::public::Action;
 use synod_fs_client::objects::{MAX_PAGE, ObjectAnswer, ObjectQuery, Page, Summary};
+use synod_fs_client::signature::escape_path;
 
 use crate::api::{Call, Gateway, owner, timestamp};
 use crate::error::unexpected;
-use crate::signature::IN_PATH;
 use crate::uploads::{format_id, parse_id};
 
 /// The memory of an entry with a usual key, in the master's answer and as XML.
@@ -60,7 +59,7 @@ macro_rules! request {
 
 impl Request {
     fn encode(&self, text: String) -> String {
-        if self.is_encoded { utf8_percent_encode(&text, IN_PATH).collect() } else { text }
+        if self.is_encoded { escape_path(&text) } else { text }
     }
 
     fn prefix(&self) -> Option<String> {

@@ -18,12 +18,13 @@ use s3s::header::{X_AMZ_CONTENT_SHA256, X_AMZ_DECODED_CONTENT_LENGTH};
 use s3s::route::S3Route;
 use s3s::service::S3Service;
 use s3s::{Body, S3Request, S3Response, S3Result, TrailingHeaders, s3_error};
+use synod_fs_client::signature::UNSIGNED_PAYLOAD;
 use synod_io::panic::tolerate_future;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 
 use crate::access::Keys;
-use crate::signature::{self, Signature, UNSIGNED_PAYLOAD, parameter, set_parameter};
+use crate::signature::{self, Signature, parameter, set_parameter};
 
 pub(crate) const RESPONSE_EXPIRES: &str = "response-expires";
 
@@ -182,7 +183,7 @@ impl Repairer {
         if changes.is_empty() && signature.suits_library(head) {
             return Ok(originals);
         }
-        let secret = self.keys.get_secret_key(&signature.access_key).await.ok();
+        let secret = self.keys.get_secret_key(&signature.signer.access_key).await.ok();
         let Some(secret) = secret.filter(|secret| signature.is_valid(head, secret)) else {
             return Ok(originals);
         };

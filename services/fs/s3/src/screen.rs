@@ -8,10 +8,10 @@ use hyper::http::request::Parts;
 use hyper::http::{HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
 use s3s::{S3Error, S3Result, s3_error};
+use synod_fs_client::signature::ALGORITHM;
 
 use crate::checksums::Algorithm;
 use crate::forms::is_form;
-use crate::signature::ALGORITHM;
 
 /// The longest validity of a URL with signature version 4: a week.
 const MAX_EXPIRES_S: u32 = 604_800;

@@ -3,32 +3,19 @@
 
 use hyper::header::{AUTHORIZATION, DATE};
 use hyper::http::request::Parts;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use ring::{digest, hmac};
+use percent_encoding::percent_decode_str;
+use ring::hmac;
 use s3s::auth::SecretKey;
 use s3s::header::{X_AMZ_CONTENT_SHA256, X_AMZ_DATE};
 use s3s::region::Region;
-use synod_io::hex;
+use synod_fs_client::signature::{
+    ALGORITHM, CanonicalRequest, REGION, Signer, UNSIGNED_PAYLOAD, canonical_query, escape_path,
+};
 
 use crate::screen::parameters;
 
-pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const CREDENTIAL: &str = "X-Amz-Credential";
 const SIGNATURE: &str = "X-Amz-Signature";
-pub(crate) const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
-
-/// The characters that S3 escapes in a parameter.
-const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-/// The characters that S3 escapes in a path.
-pub(crate) const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
-
-/// The query with these parameters, in the form that is signed.
-fn canonical_query(parameters: impl Iterator<Item = (String, String)>) -> String {
-    let escape = |text: &str| utf8_percent_encode(text, IN_QUERY).to_string();
-    let mut pairs = Vec::from_iter(parameters.map(|(name, value)| (escape(&name), escape(&value))));
-    pairs.sort();
-    Vec::from_iter(pairs.iter().map(|(name, value)| format!("{name}={value}"))).join("&")
-}
 
 /// Replaces a parameter of a request. Returns `None` if the URL becomes too long.
 pub(crate) fn set_parameter(head: &mut Parts, name: &str, value: &str) -> Option<()> {
@@ -49,10 +36,7 @@ pub(crate) fn is_claimed(head: &Parts) -> bool {
 
 /// The signature that a request claims.
 pub(crate) struct Signature {
-    pub(crate) access_key: String,
-    /// The day, the region, the service and a constant.
-    scope: [String; 4],
-    time: String,
+    pub(crate) signer: Signer,
     signed_headers: Vec<String>,
     value: String,
     is_in_url: bool,
@@ -79,23 +63,21 @@ impl Signature {
 
         let credential = field("Credential")?;
         let (access_key, scope) = credential.split_once('/')?;
-        Some(Self {
+        let signer = Signer {
             access_key: access_key.into(),
             scope: Vec::from_iter(scope.split('/').map(str::to_owned)).try_into().ok()?,
             time: match is_in_url {
                 true => field("Date")?,
                 false => header(X_AMZ_DATE).or(header(DATE))?.into(),
             },
-            signed_headers,
-            value: field("Signature")?,
-            is_in_url,
-        })
+        };
+        Some(Self { signer, signed_headers, value: field("Signature")?, is_in_url })
     }
 
     /// Whether the library takes this signature. It refuses regions such as s3cmd's `US`, and a time in
     /// the header `Date`.
     pub(crate) fn suits_library(&self, head: &Parts) -> bool {
-        self.scope[1].parse::<Region>().is_ok()
+        self.signer.scope[1].parse::<Region>().is_ok()
             && (self.is_in_url || head.headers.contains_key(X_AMZ_DATE))
     }
 
@@ -103,35 +85,37 @@ impl Signature {
     pub(crate) fn is_valid(&self, head: &Parts, secret: &SecretKey) -> bool {
         // This compares in constant time, by the keyed hashes of both values.
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret.expose().as_bytes());
-        let expected = hmac::sign(&key, self.compute(head, secret).as_bytes());
+        let expected = self.compute(head, secret, Signer::sign);
+        let expected = hmac::sign(&key, expected.as_bytes());
         hmac::verify(&key, self.value.as_bytes(), expected.as_ref()).is_ok()
     }
 
     /// Signs a changed request in a way that suits the library, with the same key and time.
     pub(crate) fn renew(mut self, head: &mut Parts, secret: &SecretKey) -> Option<()> {
-        self.scope[1] = "us-east-1".into();
-        let credential = format!("{}/{}", self.access_key, self.scope.join("/"));
+        self.signer.scope[1] = REGION.into();
         if self.is_in_url {
-            set_parameter(head, CREDENTIAL, &credential)?;
-            let value = self.compute(head, secret);
+            set_parameter(head, CREDENTIAL, &self.signer.credential())?;
+            let value = self.compute(head, secret, Signer::sign);
             return set_parameter(head, SIGNATURE, &value);
         }
 
         if !head.headers.contains_key(X_AMZ_DATE) {
-            head.headers.insert(X_AMZ_DATE, self.time.parse().ok()?);
+            head.headers.insert(X_AMZ_DATE, self.signer.time.parse().ok()?);
             self.signed_headers.push(X_AMZ_DATE.to_string());
             self.signed_headers.sort();
         }
-        let names = self.signed_headers.join(";");
-        let value = self.compute(head, secret);
-        let authorization = format!(
-            "{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={value}"
-        );
+        let authorization = self.compute(head, secret, Signer::authorization);
         head.headers.insert(AUTHORIZATION, authorization.parse().ok()?);
         Some(())
     }
 
-    fn compute(&self, head: &Parts, secret: &SecretKey) -> String {
+    /// Brings the request into its canonical form, and signs that with `sign`.
+    fn compute(
+        &self,
+        head: &Parts,
+        secret: &SecretKey,
+        sign: fn(&Signer, &CanonicalRequest<'_>, &str) -> String,
+    ) -> String {
         let values = |name: &str| {
             let squeeze = |value: &hyper::http::HeaderValue| {
                 let text = String::from_utf8_lossy(value.as_bytes());
@@ -141,25 +125,19 @@ impl Signature {
         };
         let path = percent_decode_str(head.uri.path()).decode_utf8_lossy();
         let query = parameters(head.uri.query().unwrap_or_default());
-        let headers = self.signed_headers.iter().map(|name| format!("{name}:{}\n", values(name)));
-        let request = [
-            head.method.to_string(),
-            utf8_percent_encode(&path, IN_PATH).to_string(),
-            canonical_query(query.filter(|(name, _)| !self.is_in_url || name != SIGNATURE)),
-            headers.collect(),
-            self.signed_headers.join(";"),
-            match self.is_in_url {
-                true => UNSIGNED_PAYLOAD.into(),
-                false => values(X_AMZ_CONTENT_SHA256.as_str()),
-            },
-        ];
-
-        let hash = hex(digest::digest(&digest::SHA256, request.join("\n").as_bytes()).as_ref());
-        let statement = format!("{ALGORITHM}\n{}\n{}\n{hash}", self.time, self.scope.join("/"));
-        let mac = |key: Vec<u8>, text: &String| {
-            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
+        let names = || self.signed_headers.iter().map(String::as_str);
+        let header_values = Vec::from_iter(names().map(values));
+        let payload = match self.is_in_url {
+            true => UNSIGNED_PAYLOAD.into(),
+            false => values(X_AMZ_CONTENT_SHA256.as_str()),
         };
-        let first = format!("AWS4{}", secret.expose()).into_bytes();
-        hex(&self.scope.iter().chain([&statement]).fold(first, mac))
+        let request = CanonicalRequest {
+            method: head.method.as_str(),
+            path: &escape_path(&path),
+            query: &canonical_query(query.filter(|(name, _)| !self.is_in_url || name != SIGNATURE)),
+            headers: &Vec::from_iter(names().zip(header_values.iter().map(String::as_str))),
+            payload: &payload,
+        };
+        sign(&self.signer, &request, secret.expose())
     }
 }

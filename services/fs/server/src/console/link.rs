@@ -1,12 +1,11 @@
 //! Makes a link that expires: a URL with S3's signature version 4, for the download of one object.
 
-use std::time::Duration;
-
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use ring::{digest, hmac};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use synod_fs_client::sharing::{self, hexadecimal};
+use synod_fs_client::sharing;
+use synod_fs_client::signature::{
+    ALGORITHM, CanonicalRequest, Signer, UNSIGNED_PAYLOAD, canonical_query, escape_path,
+};
 use synod_fs_namespace::Path;
 use synod_fs_namespace::objects::{Key, ObjectAnswer, ObjectQuery};
 use synod_http::{Caller, Security};
@@ -18,9 +17,6 @@ use super::{Console, Failure};
 
 /// The longest validity that S3 allows: a week.
 const MAX_VALID_S: u64 = 604_800;
-/// The characters that a signature escapes in a parameter. In a path, `/` stays too.
-const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 
 #[derive(Deserialize)]
 pub(super) struct Link {
@@ -64,8 +60,8 @@ impl Console {
         tracing::warn!(target: "audit", user, %address, "requested: a link to {file:?} for {valid_s} s");
 
         let now = clock::now();
-        let path = utf8_percent_encode(&format!("/{bucket}/{name}"), IN_PATH).to_string();
-        let query = sign(link, &path, &id, &secret, now);
+        let path = escape_path(&format!("/{bucket}/{name}"));
+        let query = sign(link, &path, &Signer::new(&id, now), &secret);
         Ok(
             json!({ "target": format!("{path}?{query}"), "expires_ms": (now.as_secs() + link.valid_s) * 1_000 }),
         )
@@ -88,22 +84,16 @@ impl Console {
 }
 
 /// The signed query for this escaped path.
-fn sign(link: &Link, path: &str, id: &str, secret: &str, now: Duration) -> String {
-    let time = clock::format(now).replace(['-', ':'], "");
-    let scope = format!("{}/us-east-1/s3/aws4_request", &time[..8]);
-    let query = format!(
-        "X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={}&X-Amz-Date={time}&X-Amz-Expires={}&X-Amz-SignedHeaders=host",
-        utf8_percent_encode(&format!("{id}/{scope}"), IN_QUERY),
-        link.valid_s,
-    );
-
-    let request = format!("GET\n{path}\n{query}\nhost:{}\n\nhost\nUNSIGNED-PAYLOAD", link.host);
-    let hash = hexadecimal(digest::digest(&digest::SHA256, request.as_bytes()).as_ref());
-    let statement = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{hash}");
-    // Each part of the scope derives the next key, and the last key signs the statement.
-    let first = format!("AWS4{secret}").into_bytes();
-    let signature = scope.split('/').chain([&*statement]).fold(first, |key, text| {
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().into()
-    });
-    format!("{query}&X-Amz-Signature={}", hexadecimal(&signature))
+fn sign(link: &Link, path: &str, signer: &Signer, secret: &str) -> String {
+    let query = canonical_query([
+        ("X-Amz-Algorithm", ALGORITHM),
+        ("X-Amz-Credential", &signer.credential()),
+        ("X-Amz-Date", &signer.time),
+        ("X-Amz-Expires", &link.valid_s.to_string()),
+        ("X-Amz-SignedHeaders", "host"),
+    ]);
+    let headers = &[("host", &*link.host)];
+    let request =
+        CanonicalRequest { method: "GET", path, query: &query, headers, payload: UNSIGNED_PAYLOAD };
+    format!("{query}&X-Amz-Signature={}", signer.sign(&request, secret))
 }

@@ -1,23 +1,18 @@
 //! The part of an S3 client that the test tools need. It signs with version 4, and never repeats a request.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::http::{HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, StatusCode};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use ring::{digest, hmac};
+use synod_fs_client::signature::{
+    CanonicalRequest, Signer, UNSIGNED_PAYLOAD, canonical_query, escape_path,
+};
 use synod_net::http::{self, Request, Response, Timeouts};
 use synod_tls::Connector;
-use synod_tls::authority::hexadecimal;
 
 use crate::s3::Keys;
 
-/// The characters that a signature escapes in a query. In a path, `/` stays too.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-const ESCAPED_IN_PATH: &AsciiSet = &ESCAPED.remove(b'/');
-const REGION: &str = "us-east-1";
-const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 /// The longest response that is read as a whole.
 const MAX_BYTES: usize = 16 << 20;
 
@@ -27,7 +22,6 @@ pub(super) struct Call<'a> {
     pub(super) method: Method,
     /// Empty for the bucket.
     pub(super) key: &'a str,
-    /// Sorted by name.
     pub(super) query: &'a [(&'a str, &'a str)],
     pub(super) condition: Option<(HeaderName, &'a str)>,
     pub(super) body: Bytes,
@@ -111,40 +105,24 @@ impl Client {
 
     fn sign(&self, call: Call<'_>) -> Request {
         let slash = if call.key.is_empty() { "" } else { "/" };
-        let path =
-            format!("/{}{slash}{}", self.bucket, utf8_percent_encode(call.key, ESCAPED_IN_PATH));
-        let pairs = call
-            .query
-            .iter()
-            .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, ESCAPED)));
-        let query = Vec::from_iter(pairs).join("&");
-        let time = humantime::format_rfc3339_seconds(SystemTime::now())
-            .to_string()
-            .replace(['-', ':'], "");
-        let scope = format!("{}/{REGION}/s3/aws4_request", &time[..8]);
-
-        let signed = "host;x-amz-content-sha256;x-amz-date";
-        let values =
-            format!("host:{}\nx-amz-content-sha256:{UNSIGNED}\nx-amz-date:{time}\n", self.address);
-        let canonical = format!("{}\n{path}\n{query}\n{values}\n{signed}\n{UNSIGNED}", call.method);
-        let hash = hexadecimal(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
-        let statement = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{hash}");
-        // Each part of the scope derives the next key, and the last key signs the statement.
-        let first = format!("AWS4{}", self.keys.secret_key).into_bytes();
-        let signature = scope.split('/').chain([&*statement]).fold(first, |key, text| {
-            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().into()
-        });
-        let authorization = format!(
-            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={signed}, Signature={}",
-            self.keys.access_key,
-            hexadecimal(&signature)
-        );
-
-        let headers = [
-            ("authorization", &*authorization),
-            ("x-amz-content-sha256", UNSIGNED),
-            ("x-amz-date", &time),
+        let path = escape_path(&format!("/{}{slash}{}", self.bucket, call.key));
+        let query = canonical_query(call.query.iter().copied());
+        let signer = Signer::new(&self.keys.access_key, synod_io::clock::now());
+        let [host, payload, date] = [
+            ("host", &*self.address),
+            ("x-amz-content-sha256", UNSIGNED_PAYLOAD),
+            ("x-amz-date", &*signer.time),
         ];
+        let request = CanonicalRequest {
+            method: call.method.as_str(),
+            path: &path,
+            query: &query,
+            headers: &[host, payload, date],
+            payload: UNSIGNED_PAYLOAD,
+        };
+        let authorization = signer.authorization(&request, &self.keys.secret_key);
+
+        let headers = [("authorization", &*authorization), payload, date];
         let headers = headers.map(|(name, value)| (HeaderName::from_static(name), value));
         // The server refuses a request that lacks a header, such as for a key with a line break.
         let headers = headers

@@ -25,7 +25,6 @@ use synod_kit::torture::{
 };
 use synod_sim::Rng;
 use synod_tls::Connector;
-use synod_tls::authority::hexadecimal;
 use tokio::time::{Instant, sleep};
 
 use super::client::{self, Client, Error, elements};
@@ -184,7 +183,7 @@ fn is_multipart(version: u64) -> bool {
 
 fn etag(version: u64) -> String {
     let sum = Md5::digest(contents::generate(Usage::File, version));
-    if is_multipart(version) { hexadecimal(&Md5::digest(sum)) + "-1" } else { hexadecimal(&sum) }
+    if is_multipart(version) { hex::encode(Md5::digest(sum)) + "-1" } else { hex::encode(sum) }
 }
 
 impl Bucket {
@@ -233,7 +232,7 @@ async fn put(
             .await
             .map_err(unseen)?;
         let id = ("uploadId", elements(&begun, "UploadId").next().unwrap_or_default());
-        let sum = hexadecimal(&Md5::digest(&body));
+        let sum = hex::encode(Md5::digest(&body));
         s3.ask(client::Call { query: &[("partNumber", "1"), id], body, ..request(Method::PUT) })
             .await
             .map_err(unseen)?;
