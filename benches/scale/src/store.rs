@@ -88,7 +88,7 @@ impl Server {
         let operation = Operation::Put { key, value: Some(vec![0; 256].into()), context: None };
         let call = Call { keyspace: DEFAULT_KEYSPACE.into(), operation, tuning: Tuning::default() };
         let token = Token(self.begun_puts);
-        self.store.submit(Input::Request { token, request: Request::Call(call) });
+        self.store.submit(Input::Request { token, request: Request::Call(call.into()) });
     }
 
     fn keys(&self) -> u64 {

@@ -167,7 +167,7 @@ async fn over_http_a_value_is_a_body_and_siblings_are_a_choice() {
     answers("GET", "store/keys/default?prefix=a/", "", 200, r#""key":"a/b c""#).await;
     answers("DELETE", key, "", 204, "").await;
     answers("GET", key, "", 404, "no such key").await;
-    answers("POST", "store/v1/calls", "nonsense", 400, "not a list").await;
+    answers("POST", "store/v2/calls", "nonsense", 400, "not a list").await;
     let refused = format!("synod_store_calls_refused_total {}", 2 + refusals.get());
     answers("GET", "metrics", "", 200, &refused).await;
     let largest = vec![7_u8; 512 << 10];

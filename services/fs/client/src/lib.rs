@@ -38,9 +38,7 @@ mod session;
 pub mod sharing;
 #[cfg(feature = "s3")]
 pub mod signature;
-#[doc(hidden)]
 pub mod staging;
-#[doc(hidden)]
 pub mod threads;
 pub mod wire;
 mod write;

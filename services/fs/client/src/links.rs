@@ -101,7 +101,6 @@ impl Links {
     }
 
     /// The founding that this client stays with: that of its node, or else the first that it has met.
-    #[doc(hidden)]
     pub fn founding(&self) -> Option<FoundingId> {
         self.connector.founding().map(FoundingId).or_else(|| self.known().founding)
     }
@@ -159,7 +158,6 @@ impl Links {
     }
 
     /// Like [`master`](Self::master), for a linearizable query.
-    #[doc(hidden)]
     pub fn query(&self, query: Query, time: Duration) -> Pending<'_, Result<Answer, Error>> {
         Box::pin(async move {
             let request = Request::Query(query);

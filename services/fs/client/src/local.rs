@@ -15,7 +15,6 @@ pub(crate) type ServerId = (u64, NodeId);
 static OFFERED: Mutex<Vec<(ServerId, Weak<dyn LocalReplicas>)>> = Mutex::new(Vec::new());
 
 /// A chunk server's directory.
-#[doc(hidden)]
 pub trait LocalReplicas: Send + Sync + 'static {
     /// Reads and verifies a range. Blocks on the disk.
     fn read(&self, handle: Handle, stamp: Stamp, range: Range<u32>) -> Result<Bytes, Fault>;

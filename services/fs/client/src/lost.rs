@@ -17,7 +17,6 @@ impl Links {
     ///
     /// # Errors
     /// Fails if a holder that might have such a range does not answer.
-    #[doc(hidden)]
     pub async fn lost_ranges(
         &self,
         path: Option<&Path>,

@@ -47,7 +47,6 @@ impl File {
     /// Prepares the reading of `length_bytes`. If the file is replaced or deleted, its contents stay
     /// for as long as the result, a clone or a reader of it exists. A program that ends soon
     /// afterwards calls [`Client::end_pins`].
-    #[doc(hidden)]
     pub async fn pinned(mut self, length_bytes: u64) -> Self {
         // Stale reads must work without a leader.
         if length_bytes.min(self.length()) <= MAX_UNPINNED_BYTES || self.client.reads_stale() {
@@ -100,7 +99,6 @@ impl Client {
 
     /// Ends the session of [pinned](File::pinned) files now. Otherwise a program that exits delays the
     /// freeing of all deleted files until the session's timeout.
-    #[doc(hidden)]
     pub async fn end_pins(&self) {
         let session = self.pins().keeper.lock().await.session.take();
         end(session).await;

@@ -72,7 +72,6 @@ impl Drop for Draft {
 
 impl Client {
     /// Whether the user may stage, which takes the rights to read and write all files.
-    #[doc(hidden)]
     pub async fn may_stage(&self) -> Result<bool, Error> {
         let Staging { is_allowed, refused_at, .. } = self.staging();
         if is_allowed.load(Relaxed) {
@@ -95,7 +94,6 @@ impl Client {
     ///
     /// # Errors
     /// After [`InodeError::NoRoom`] nothing was changed, and the usual way may work.
-    #[doc(hidden)]
     pub async fn perform_staged(
         &self,
         op: Op,
@@ -107,7 +105,6 @@ impl Client {
     }
 
     /// Makes `pieces` durable as the contents of a draft. Returns `None` if they must be written as usual.
-    #[doc(hidden)]
     pub async fn stage(
         &self,
         layout: Layout,

@@ -111,7 +111,6 @@ impl Presented {
     ///
     /// A member cannot know the users of another machine. The address is therefore that of loopback
     /// if the asking process vouches for the caller, and unspecified for its other local callers.
-    #[doc(hidden)]
     #[must_use]
     pub fn anonymous(source: Source, relation: Relation) -> Self {
         let address = match (relation, source) {
@@ -257,7 +256,6 @@ impl Connection {
     }
 
     /// The IP address of this end, and whether the other end has the same.
-    #[doc(hidden)]
     pub fn local_ip(&self) -> io::Result<(IpAddr, bool)> {
         let socket = self.0.stream().socket();
         let local = socket.local_addr()?.ip();
@@ -282,7 +280,6 @@ impl Connection {
     }
 
     /// The bytes that [`send`](Self::send) sends, for a server that counts them.
-    #[doc(hidden)]
     pub fn frame(message: &impl Serialize) -> Vec<u8> {
         let mut bytes = vec![0; HEAD_BYTES];
         encode(message, &mut bytes);
@@ -347,7 +344,6 @@ impl Connection {
     }
 
     /// Receives the next bytes that arrive into the front of `room`, and returns their number.
-    #[doc(hidden)]
     pub async fn receive_into(&mut self, room: &mut [u8]) -> io::Result<usize> {
         // The first bytes may have arrived with the message before them.
         let take_buffered = |buffer: &mut BytesMut| {
@@ -370,7 +366,6 @@ pub async fn greet(address: &str) -> io::Result<(Hello, IpAddr)> {
 }
 
 /// Like [`greet`], and also returns the node's founding.
-#[doc(hidden)]
 pub async fn greet_with_founding(address: &str) -> io::Result<(Hello, IpAddr, Option<FoundingId>)> {
     let client =
         http::Client::new(Connector::current(), Timeouts::new(Duration::MAX, Duration::MAX));

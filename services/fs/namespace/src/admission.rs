@@ -75,7 +75,6 @@ impl<R: Rules> Namespace<R> {
     }
 
     /// Whether the trash has a deletion at or below `path`.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_trash_below(&self, path: &Path) -> bool {
         self.trash.values().any(|trashed| trashed.path.starts_with(path))

@@ -264,6 +264,5 @@ pub enum Done {
     /// was changed. The server proposes the command again.
     Reserved,
     /// The result of an [`Op::Stage`], and the next spare.
-    #[doc(hidden)]
     Staged(Result<Box<Outcome>, InodeError>, Option<Box<Spare>>),
 }

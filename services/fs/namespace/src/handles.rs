@@ -19,7 +19,6 @@ const MAX_SKIP: u64 = 1 << 40;
 const MAX_OFFSET: u64 = 1 << 62;
 
 /// The stamp by which [`Query::Locate`](crate::Query::Locate) marks an unaccounted chunk.
-#[doc(hidden)]
 pub const UNACCOUNTED: Stamp = Stamp { version: Version(u64::MAX), serial: u64::MAX, nonce: 0 };
 
 /// The handles between two skips.

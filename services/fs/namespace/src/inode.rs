@@ -347,7 +347,6 @@ pub enum Op {
     /// Like [`EnableObjects`](Self::EnableObjects), and begins the rules of feature level 6 too.
     EnableLevel6,
     /// Stores staged contents, or asks for a spare. The response is [`Done::Staged`](crate::Done::Staged).
-    #[doc(hidden)]
     Stage(Box<crate::staging::StageRequest>),
 }
 
@@ -403,7 +402,6 @@ pub enum InodeQuery {
     /// Whether the master follows the rules of feature level 6.
     HasLevel6,
     /// Whether the master accepts staged contents from the caller.
-    #[doc(hidden)]
     MayStage,
 }
 
@@ -438,7 +436,6 @@ pub enum InodeAnswer {
     /// Whether the master follows them.
     HasLevel6(bool),
     /// Whether the master accepts them.
-    #[doc(hidden)]
     MayStage(bool),
 }
 

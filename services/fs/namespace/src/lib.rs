@@ -69,7 +69,6 @@ mod removals;
 mod repairs;
 mod reports;
 mod sessions;
-#[doc(hidden)]
 pub mod staging;
 mod state;
 mod survey;

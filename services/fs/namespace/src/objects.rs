@@ -20,7 +20,6 @@ mod folders;
 mod inheritance;
 pub(crate) mod keys;
 mod listing;
-#[doc(hidden)]
 pub mod public;
 pub(crate) mod successors;
 pub(crate) mod uploads;
@@ -183,7 +182,6 @@ pub enum ObjectQuery {
     /// An upload, with all its parts if the flag is set.
     Upload(Key, u64, bool),
     /// Fails if the key cannot get an object of this size.
-    #[doc(hidden)]
     Admits(Key, u64),
 }
 
@@ -202,7 +200,6 @@ pub enum ObjectAnswer {
     /// The upload, and its parts in the order of their numbers.
     Upload(Upload, Vec<Part>),
     /// The key can get the object.
-    #[doc(hidden)]
     Admits,
 }
 

@@ -162,7 +162,6 @@ pub struct Heartbeat {
 impl Heartbeat {
     /// The end of the last range, from a server that has not yet checked all its replicas since it
     /// started. No chunk has this handle, so older leaders see no difference from `u64::MAX`.
-    #[doc(hidden)]
     pub const UNAUDITED_END: Handle = Handle(u64::MAX - 1);
 }
 

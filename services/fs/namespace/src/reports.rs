@@ -47,14 +47,12 @@ impl Reports {
     }
 
     /// Counts all bytes of a damaged chunk as lost, unless the losses have a result for it.
-    #[doc(hidden)]
     #[must_use]
     pub fn counting_unread(self, counts_unread: bool) -> Self {
         Self { counts_unread, ..self }
     }
 
     /// Whether a damaged chunk counts as readable only because nobody has read it yet.
-    #[doc(hidden)]
     #[must_use]
     pub fn awaits_reading(&self, handle: Handle) -> bool {
         !self.counts_unread && self.is_unread(handle)

@@ -84,7 +84,6 @@ impl From<Destination> for Op {
 
 impl Op {
     /// The change of objects that the operation makes, by itself or with staged contents.
-    #[doc(hidden)]
     #[must_use]
     pub fn object_op(&self) -> Option<&ObjectOp> {
         match self {

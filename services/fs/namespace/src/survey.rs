@@ -145,7 +145,6 @@ impl<R: Rules> Namespace<R> {
 
     /// A server on whose copy a chunk depends, and which may have stopped, or have damage that it has
     /// not reported yet. Until that is known, a lost chunk can look under-replicated or healthy.
-    #[doc(hidden)]
     #[must_use]
     pub fn unconfirmed_holder(&self, reports: &Reports) -> Option<NodeId> {
         let up = self.servers.keys().copied().filter(|id| self.is_up(*id));

@@ -16,7 +16,7 @@ const MAX_FILE_BYTES: usize = 64 << 10;
 /// The settings of one node; `docs/reference/fs.md` explains each.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Config {
+pub(crate) struct Config {
     pub(crate) dir: PathBuf,
     #[serde(skip)]
     pub(crate) node_dir: PathBuf,
@@ -55,7 +55,7 @@ impl Config {
     ///
     /// # Errors
     /// A message for the operator if the file is unreadable or invalid.
-    pub fn read(dir: &Path) -> Result<Self, String> {
+    pub(crate) fn read(dir: &Path) -> Result<Self, String> {
         let bounded = |file: File| io::read_to_string(file.take(MAX_FILE_BYTES as u64 + 1));
         let config = match File::open(dir.join(FILE)).and_then(bounded) {
             Ok(text) if text.len() > MAX_FILE_BYTES => Err("it is longer than 64 KiB".into()),
@@ -96,8 +96,7 @@ impl Config {
     }
 
     /// The settings that the node applies while it leads.
-    #[must_use]
-    pub fn policy(&self) -> Policy {
+    pub(crate) fn policy(&self) -> Policy {
         let Self { silence_ms, repair_bytes_per_s, trash_ms, .. } = *self;
         Policy { silence_ms, repair_bytes_per_s, trash_ms }
     }

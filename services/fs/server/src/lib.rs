@@ -1,4 +1,4 @@
-//! The file system's servers. A member runs a [`FileServer`]: a chunk server, and the interface to its
+//! The file system's servers. A member runs a `FileServer`: a chunk server, and the interface to its
 //! copy of the master. A [`StorageNode`] runs the same chunk server for each of its disks.
 //!
 //! `synod-fs-core` and `synod-fs-namespace` make the decisions. This crate adds files,
@@ -63,11 +63,10 @@ mod unaccounted;
 mod webhdfs;
 mod yielding;
 
-pub use config::Config;
-#[doc(hidden)]
+use config::Config;
 pub use directory::live_bytes;
-pub use lifecycle::FileLifecycle;
-pub use server::FileServer;
+use lifecycle::FileLifecycle;
+use server::FileServer;
 pub use service::DECLARATION;
 pub use storage::{StorageError, StorageNode, StorageOptions};
-pub use store::Store;
+use store::Store;

@@ -29,7 +29,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_NAMED: usize = 20;
 
 /// The [`Lifecycle`] of a [`FileServer`](crate::FileServer).
-pub struct FileLifecycle {
+pub(crate) struct FileLifecycle {
     node: Arc<Node>,
     master: Arc<Master>,
     /// Members without a chunk server, and the time at which a drain first waited for each.

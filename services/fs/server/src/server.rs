@@ -46,7 +46,7 @@ const DRAIN: Duration = Duration::from_secs(1);
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The running file system of one member.
-pub struct FileServer {
+pub(crate) struct FileServer {
     node: Arc<Node>,
     master: Arc<Master>,
     background: JoinSet<()>,
@@ -90,8 +90,7 @@ pub(crate) struct Node {
 
 impl FileServer {
     /// Starts on the current tokio runtime. Others reach the node's HTTP server at `address`.
-    #[must_use]
-    pub fn start(
+    pub(crate) fn start(
         (cluster, id): (ClusterId, NodeId),
         address: String,
         config: Config,
@@ -113,20 +112,17 @@ impl FileServer {
     }
 
     /// A client that prefers this node's replicas, for fronts such as WebHDFS.
-    #[must_use]
-    pub fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         self.node.client.clone()
     }
 
     /// The server's part in operator commands.
-    #[must_use]
-    pub fn lifecycle(&self) -> FileLifecycle {
+    pub(crate) fn lifecycle(&self) -> FileLifecycle {
         FileLifecycle::new(self.node.clone(), self.master.clone())
     }
 
     /// The service that the node's HTTP server must host for the file system to work.
-    #[must_use]
-    pub fn shown(&self) -> JsonService<Namespace> {
+    pub(crate) fn shown(&self) -> JsonService<Namespace> {
         JsonService::new("fs", self.master.group.clone(), Query::Servers)
             .route("/backup", crate::backup::view::route(self.master.clone()))
             .needs(crate::backup::view::ROUTE, Needs::User)
@@ -147,7 +143,7 @@ impl FileServer {
 
     /// Waits a bounded time for requests in flight to finish. Their clients continue with other
     /// nodes.
-    pub async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         self.background.shutdown().await;
         self.node.finish_requests().await;
     }

@@ -37,7 +37,7 @@ const DEFAULT_RESERVE_BYTES: u64 = 512 << 20;
 const LOCKS: usize = 1_021;
 
 /// The replicas of one chunk server.
-pub struct Store {
+pub(crate) struct Store {
     directory: ChunkDirectory,
     /// Set while the [`Claim`] of this owner is unproven. No replica is served or changed meanwhile.
     unproven: Mutex<Option<Owner>>,
@@ -91,15 +91,14 @@ impl Store {
     ///
     /// # Errors
     /// A message for the operator, if it cannot be used or holds the chunks of another cluster.
-    pub fn open(config: &Config, cluster: ClusterId, node: NodeId) -> Result<Self, String> {
+    pub(crate) fn open(config: &Config, cluster: ClusterId, node: NodeId) -> Result<Self, String> {
         Self::load(config, Owner { cluster, node })
             .map_err(|error| format!("{}: {error}", config.dir.display()))
     }
 
     /// Puts the store under the node's reserve. A `reserve_bytes` in `fs.toml` can raise that, and
     /// can lower it only for a chunk directory on another file system than the log.
-    #[must_use]
-    pub fn with_reserve(mut self, config: &Config, shared: DiskReserve) -> Self {
+    pub(crate) fn with_reserve(mut self, config: &Config, shared: DiskReserve) -> Self {
         let is_shared = self.shares_disk;
         if config.reserve_bytes.is_none_or(|bytes| is_shared && bytes <= shared.kept_bytes()) {
             self.space.reserve = shared;

@@ -22,7 +22,6 @@ use args::Command;
 pub use args::{StoreArgs, TuningArgs};
 pub use declaration::COMMANDS;
 use keys::Show;
-pub use ring::drain;
 
 /// Runs the command.
 pub async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> {

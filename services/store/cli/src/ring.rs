@@ -1,16 +1,14 @@
-//! `status`, `where` and `keyspace`; and what `synod members remove` does for the store.
+//! `status`, `where` and `keyspace`.
 
 use std::ffi::OsString;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::json;
-use synod_cli::exit::{self, Exit, Failure};
+use synod_cli::exit::{Exit, Failure};
 use synod_cli::output::{print_json, print_json_list, table};
-use synod_cli::target::{ClusterArgs, Target};
+use synod_cli::target::Target;
 use synod_cli::{note, outln};
-use synod_client::{Joining, Operator, status_of};
-use synod_consensus::{Change, MemberRole};
 use synod_engine::NodeId;
 use synod_store_client::Client;
 use synod_store_core::{Conflicts, Error, Keyspace, Layout, NodeView, View};
@@ -180,75 +178,4 @@ async fn list_keyspaces(store: &Client, json: bool) -> Result<Exit, Error> {
     }
     outln!("{table}");
     Ok(Exit::Done)
-}
-
-/// Drains a node in a cluster below feature level 1, which cannot mark a node as draining.
-///
-/// If the node runs the store and answers, it is demoted to a learner, which stays connected and
-/// hands over its rows. A replacement at `successor` becomes a voter first.
-pub async fn drain(
-    operator: &mut Operator,
-    (args, target): (&ClusterArgs, &Target),
-    node: NodeId,
-    successor: Option<&str>,
-) -> exit::Result<()> {
-    let (nodes, number) = (operator.nodes(Duration::MAX).await, node.0);
-    let witnesses = nodes.iter().filter(|witness| {
-        witness
-            .services
-            .iter()
-            .any(|service| service.name == "store" && service.log.members.contains(node))
-    });
-    let witnesses: Vec<_> = witnesses.filter_map(|witness| witness.id).collect();
-    let Some(member) = nodes
-        .members
-        .member(node)
-        .filter(|member| member.seat != MemberRole::Arbiter && !witnesses.is_empty())
-    else {
-        return Ok(());
-    };
-    // A node that replaces itself has moved, or was repaired and is not connected to its peers.
-    if let Some(address) = successor
-        && status_of(address, &target.options).await.is_ok_and(|report| report.log.node == node)
-    {
-        return Ok(());
-    }
-    if !witnesses.contains(&node) {
-        note!(
-            "node {number} does not answer: the store gives up its copies, and rebuilds them from the others"
-        );
-        return Ok(());
-    }
-    if target.cluster.is_none() {
-        let why = format!(
-            "node {number} runs the store: name a cluster.toml, so that its rows can be handed over"
-        );
-        return Err(Failure::usage(format!("{why}; nothing was changed")));
-    }
-    if member.seat == MemberRole::Voter {
-        if let Some(address) = successor {
-            let hidden = member.contact.as_ref().is_some_and(|contact| !contact.serves_clients());
-            operator.add(address, Joining::Voter, hidden).await?;
-        }
-        operator.change(vec![Change::Demote(node)]).await?;
-    }
-    if !args.json {
-        note!(
-            "node {number} hands over its rows, which takes every node: see `synod store status`"
-        );
-    }
-    let timeout =
-        args.timeout_ms.map_or(Duration::MAX, |_| target.deadline - std::time::Instant::now());
-    let is_out = |view: &View| {
-        view.ring.incarnation(node).is_none()
-            && view.ring.incarnation(view.node).is_some()
-            && !view.ring.is_moving()
-    };
-    crate::client(target).within(timeout).until(is_out).await.map(drop).map_err(|_| {
-        let what = format!(
-            "node {number} is a learner now, and has not handed over all its rows yet; the same command goes on; to give \
-             them up, stop the node first"
-        );
-        Failure::new(Exit::NotDone, what)
-    })
 }

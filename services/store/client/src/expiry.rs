@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use crate::node::CREATE_EXPIRING_PATH;
 use crate::{Client, Deadline, Entry, Error, Expiry, Keyspace, Operation};
 
 /// Parses a time to live as users write it: `90s`, `1h30m`, a number of seconds, or `never`.
@@ -30,7 +29,7 @@ pub fn parse_ttl(text: &str) -> Result<Expiry, String> {
 }
 
 impl Client {
-    /// Clones the client with another expiry for the values that it writes. Needs feature level 5.
+    /// Clones the client with another expiry for the values that it writes.
     #[must_use]
     pub fn expiring(&self, expiry: Expiry) -> Self {
         Self { expiry, ..self.clone() }
@@ -47,12 +46,12 @@ impl Client {
     }
 
     /// Like [`create`](Self::create). Values of this keyspace expire after `ttl`, unless their
-    /// writes choose another [`Expiry`]. Needs feature level 5.
+    /// writes choose another [`Expiry`].
     pub async fn create_expiring(&self, keyspace: &Keyspace, ttl: Duration) -> Result<(), Error> {
         Expiry::After(ttl).check()?;
         let mut body = json!(keyspace);
         body["ttl_ms"] = json!(ttl.as_millis() as u64);
-        self.post_keyspace(CREATE_EXPIRING_PATH, &body, &keyspace.name).await
+        self.post_keyspace("/store/keyspaces/expiring", &body, &keyspace.name).await
     }
 
     /// The default time to live of each keyspace that has one, according to the first node that

@@ -40,8 +40,8 @@ pub use synod_store_core::{
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 pub use expiry::parse_ttl;
+use node::Node;
 pub use node::is_denial;
-use node::{DROP_PATH, Node};
 
 /// Pause after all nodes have failed once.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -192,9 +192,9 @@ impl Client {
         Ok(())
     }
 
-    /// Drops a keyspace with all its keys. That takes a majority of the nodes, and feature level 1.
+    /// Drops a keyspace with all its keys. That takes a majority of the nodes.
     pub async fn drop_keyspace(&self, name: &str) -> Result<(), Error> {
-        self.change_ring(DROP_PATH, &serde_json::json!({ "name": name })).await?;
+        self.change_ring("/store/keyspaces/drop", &serde_json::json!({ "name": name })).await?;
         // The keyspace is gone even if no node confirms it in time.
         self.until(|view| view.ring.keyspace(name).is_none()).await.ok();
         Ok(())

@@ -10,13 +10,11 @@ use serde::de::DeserializeOwned;
 use synod_io::sync::lock;
 use synod_net::Outcome;
 use synod_net::http::{self, Request, Response, StatusCode, Timeouts, header};
-use synod_store_core::{Answer, Call, Error, Expiry, TimedAnswer, TimedCall};
+use synod_store_core::{Call, Error, TimedAnswer, TimedCall};
 use synod_tls::{Connector, Denial};
 use tokio::sync::{Semaphore, oneshot};
 
-pub(crate) const DROP_PATH: &str = "/store/keyspaces/drop";
-pub(crate) const CREATE_EXPIRING_PATH: &str = "/store/keyspaces/expiring";
-const TIMED_CALLS_PATH: &str = "/store/v2/calls";
+const CALLS_PATH: &str = "/store/v2/calls";
 
 const CONNECT: Duration = Duration::from_secs(1);
 /// Timeout of a request. Longer than a node's timeout for replicas.
@@ -33,14 +31,6 @@ const MAX_ANSWER_BYTES: usize = 512 << 20;
 
 type Waiting = (TimedCall, usize, oneshot::Sender<Result<TimedAnswer, Error>>);
 
-/// The format of a request with calls. Older nodes refuse a whole request of the second kind, so
-/// other calls never share one.
-#[derive(Clone, Copy)]
-enum Format {
-    Plain,
-    WithExpiry,
-}
-
 pub(crate) struct Node {
     pub(crate) address: String,
     http: http::Client,
@@ -48,8 +38,8 @@ pub(crate) struct Node {
     /// Whether the last attempt was refused by TLS, on either side.
     is_refused: AtomicBool,
     connections: Semaphore,
-    /// The queued calls of each [`Format`]. While there are any, one task is scheduled to send them.
-    waiting: [Mutex<VecDeque<Waiting>>; 2],
+    /// The queued calls. While there are any, one task is scheduled to send them.
+    waiting: Mutex<VecDeque<Waiting>>,
 }
 
 impl Node {
@@ -61,7 +51,7 @@ impl Node {
             is_reached: AtomicBool::new(false),
             is_refused: AtomicBool::new(false),
             connections: Semaphore::new(MAX_CONNECTIONS),
-            waiting: Default::default(),
+            waiting: Mutex::default(),
         })
     }
 
@@ -86,13 +76,11 @@ impl Node {
         call: TimedCall,
         size_bytes: usize,
     ) -> Result<TimedAnswer, Error> {
-        let format =
-            if call.expiry == Expiry::KeyspaceDefault { Format::Plain } else { Format::WithExpiry };
         let (caller, answer) = oneshot::channel();
         {
-            let mut waiting = lock(&self.waiting[format as usize]);
+            let mut waiting = lock(&self.waiting);
             if waiting.is_empty() {
-                self.send_soon(format);
+                self.send_soon();
             }
             waiting.push_back((call, size_bytes, caller));
         }
@@ -100,15 +88,15 @@ impl Node {
     }
 
     /// Spawns the sending task. Calls queued before it gets a connection share its request.
-    fn send_soon(self: &Arc<Self>, format: Format) {
-        tokio::spawn(self.clone().send(format));
+    fn send_soon(self: &Arc<Self>) {
+        tokio::spawn(self.clone().send());
     }
 
-    async fn send(self: Arc<Self>, format: Format) {
+    async fn send(self: Arc<Self>) {
         let _permit = self.connections.acquire().await;
         let (mut calls, mut callers, mut size_bytes) = (Vec::new(), Vec::new(), 0);
         {
-            let mut waiting = lock(&self.waiting[format as usize]);
+            let mut waiting = lock(&self.waiting);
             while calls.len() < Call::MAX_AT_ONCE
                 && size_bytes < FULL_BYTES
                 && let Some((call, bytes, caller)) = waiting.pop_front()
@@ -120,10 +108,10 @@ impl Node {
                 }
             }
             if !waiting.is_empty() {
-                self.send_soon(format);
+                self.send_soon();
             }
         }
-        let answers = self.exchange(format, &calls, size_bytes).await;
+        let answers = self.exchange(&calls, size_bytes).await;
         let answers = answers.unwrap_or_else(|error| vec![Err(error); calls.len()]);
         for (caller, answer) in callers.into_iter().zip(answers) {
             // The caller may have given up.
@@ -133,37 +121,16 @@ impl Node {
 
     async fn exchange(
         &self,
-        format: Format,
         calls: &[TimedCall],
         size_bytes: usize,
     ) -> Result<Vec<Result<TimedAnswer, Error>>, Error> {
         let mut body = Vec::with_capacity(size_bytes + 16 * calls.len());
-        let path = match format {
-            Format::Plain => {
-                synod_codec::encode(
-                    &Vec::from_iter(calls.iter().map(|timed| &timed.call)),
-                    &mut body,
-                );
-                "/store/v1/calls"
-            }
-            Format::WithExpiry => {
-                synod_codec::encode(calls, &mut body);
-                TIMED_CALLS_PATH
-            }
-        };
-        let request = Request::post(path, body).header(header::ACCEPT, TimedAnswer::MEDIA_TYPE);
-        let response = self.request(path, &request).await?;
-
-        // An older node answers without deadlines. No value of its cluster has one.
-        let media_type = response.headers().get(header::CONTENT_TYPE);
-        let is_timed = media_type.is_some_and(|media_type| media_type == TimedAnswer::MEDIA_TYPE);
-        let body = read_body(response).await?;
-        if is_timed {
-            return synod_codec::decode(&body).map_err(|why| self.doubt(why));
-        }
-        let answers: Vec<Result<Answer, Error>> =
-            synod_codec::decode(&body).map_err(|why| self.doubt(why))?;
-        Ok(answers.into_iter().map(|answer| answer.map(TimedAnswer::from)).collect())
+        synod_codec::encode(calls, &mut body);
+        // A node of 0.1.5 sends the deadlines only if this header asks for them.
+        let request =
+            Request::post(CALLS_PATH, body).header(header::ACCEPT, TimedAnswer::MEDIA_TYPE);
+        let body = read_body(self.request(&request).await?).await?;
+        synod_codec::decode(&body).map_err(|why| self.doubt(why))
     }
 
     /// Posts a body, or gets without one.
@@ -173,12 +140,12 @@ impl Node {
         body: Option<Bytes>,
     ) -> Result<T, Error> {
         let request = body.map_or_else(|| Request::get(path), |body| Request::post(path, body));
-        let body = read_body(self.request(path, &request).await?).await?;
+        let body = read_body(self.request(&request).await?).await?;
         serde_json::from_slice(&body).map_err(|why| self.doubt(why))
     }
 
-    /// Sends a request for `path`, and returns its response if that is a success.
-    async fn request(&self, path: &str, request: &Request) -> Result<Response, Error> {
+    /// Sends a request, and returns its response if that is a success.
+    async fn request(&self, request: &Request) -> Result<Response, Error> {
         let response = self.http.send(&self.address, request).await;
         let is_refused = response.as_ref().is_err_and(|error| error.outcome == Outcome::Denied);
         self.is_reached.store(response.is_ok(), Ordering::Relaxed);
@@ -191,14 +158,6 @@ impl Node {
         let address = &self.address;
         match response.status() {
             StatusCode::OK => Ok(response),
-            StatusCode::NOT_FOUND if [TIMED_CALLS_PATH, CREATE_EXPIRING_PATH].contains(&path) => {
-                Err(Error::Unavailable(format!(
-                    "{address} does not run the store, or it or its leader is not upgraded: expiry needs feature level 5"
-                )))
-            }
-            StatusCode::NOT_FOUND if path == DROP_PATH => Err(Error::Unavailable(format!(
-                "{address} does not run the store, or is not upgraded: this needs feature level 1"
-            ))),
             StatusCode::NOT_FOUND => Err(Error::Unavailable(format!(
                 "{address} does not run the store, as `synod up store` would"
             ))),
@@ -220,7 +179,7 @@ fn convert(error: &synod_net::Error) -> Error {
     }
 }
 
-/// Whether a node denied the call. The released [`Error`] has no variant for that.
+/// Whether a node denied the call. The wire and the SDK have [`Error`] without such a variant.
 #[must_use]
 pub fn is_denial(error: &Error) -> bool {
     let Error::Invalid(why) = error else { return false };

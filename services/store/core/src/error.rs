@@ -45,7 +45,7 @@ pub enum Refusal {
 }
 
 impl Error {
-    /// Whether a node refused with [`Refusal::DiskLow`]. The released format carries the refusals
+    /// Whether a node refused with [`Refusal::DiskLow`]. The wire and the SDK have the refusals
     /// of the replicas only as text.
     #[must_use]
     pub fn is_disk_low(&self) -> bool {

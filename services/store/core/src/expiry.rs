@@ -126,11 +126,3 @@ impl TimedAnswer {
         self.deadlines.iter().flatten().any(Option::is_some)
     }
 }
-
-/// An answer in which no value expires.
-impl From<Answer> for TimedAnswer {
-    fn from(answer: Answer) -> Self {
-        let deadlines = answer.entries.iter().map(|entry| alloc::vec![None; entry.values.len()]);
-        Self { deadlines: deadlines.collect(), answer }
-    }
-}

@@ -85,7 +85,6 @@ pub struct Batch {
 
 impl Batch {
     /// Whether the round cannot end, because the other nodes may lack rows that a salvage has lost.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_unfilled_gaps(&self) -> bool {
         self.has_unfilled_gaps
@@ -120,7 +119,6 @@ pub(crate) enum Stage {
 impl Done {
     /// Splits off the outcomes that need no sync, as a first output of the same task. It also lets the
     /// engine start the next batch.
-    #[doc(hidden)]
     #[must_use]
     pub fn take_preview(&mut self) -> Self {
         let Stage::Final { early } = &mut self.stage else {

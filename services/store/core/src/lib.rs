@@ -12,7 +12,6 @@
 //! | [`Layout`] | the owners of each key, by consistent hashing |
 //! | [`Replica`] | runs [jobs](Job) on a node's [`Disk`], in batches, on a thread of the driver |
 //! | [`Store`] | the engine: coordinates [calls](Call), hands off hints, repairs, and chooses the next ring |
-//! | [`TimedStore`] | the same engine, whose calls and answers carry an [`Expiry`] and [deadlines](Deadline) |
 //! | [`RingProposer`] | the leader duties of the log of rings: they propose that ring |
 //!
 //! # Messages
@@ -86,7 +85,7 @@ pub use expiry::{Deadline, Expiry, TimedAnswer, TimedCall};
 pub use job::{Batch, Done, Holdings, Job, Outcome};
 pub use layout::Layout;
 pub use message::{Hello, Message};
-pub use node::{Store, StoreEngine, TimedStore};
+pub use node::Store;
 pub use proposer::RingProposer;
 pub use replica::export;
 pub use replica::{Backlog, Disk, Fault, Replica, Space, Visitor};
@@ -95,5 +94,5 @@ pub use ring::{
 };
 pub use row::{Clock, GRACE_ROUNDS, Row, Write};
 pub use rules::{MEANINGS, RULES, Rules};
-pub use user::{Event, Request, TimedEvent, TimedRequest};
+pub use user::{Event, Request};
 pub use view::{NodeView, View};

@@ -19,10 +19,7 @@ mod write;
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::borrow::Borrow;
-use core::fmt::{Debug, Display};
 use core::hash::{Hash, Hasher};
-use core::marker::PhantomData;
 use core::time::Duration;
 
 use synod_engine::{
@@ -33,7 +30,7 @@ use synod_engine::{
 use crate::job::Stage;
 use crate::{
     Backlog, Batch, Config, Done, Event, Hello, Layout, Members, Message, Outcome, Refusal,
-    Request, Ring, Rules, TimedCall, TimedEvent, TimedRequest, View,
+    Request, Ring, Rules, View,
 };
 use calls::Calls;
 use cluster::Cluster;
@@ -44,16 +41,9 @@ use repair::Repair;
 /// Interval between the ticks of an idle node.
 const IDLE_TICK_MS: u64 = 1_000;
 
-/// One node of the store, whose writes get the default expiry of their keyspace.
-pub type Store<R = Sound> = StoreEngine<R, Request, Event>;
-
-/// One node of the store, whose writes choose their expiry and whose answers have deadlines.
-pub type TimedStore<R = Sound> = StoreEngine<R, TimedRequest, TimedEvent>;
-
-/// The engine behind [`Store`] and [`TimedStore`], with requests `Q` and events `E`. The two differ
-/// only in these types, and work together in one cluster.
+/// One node of the store.
 #[derive(Clone, Debug)]
-pub struct StoreEngine<R, Q, E> {
+pub struct Store<R = Sound> {
     cluster: Cluster<R>,
     calls: Calls,
     handoff: Handoff,
@@ -66,20 +56,15 @@ pub struct StoreEngine<R, Q, E> {
     is_resting: bool,
     /// The time at which the replica wants a batch to expire values.
     next_deadline_ms: Option<u64>,
-    interface: PhantomData<fn(Q) -> E>,
 }
 
-impl<R: Rules, Q, E> Engine for StoreEngine<R, Q, E>
-where
-    Q: Into<TimedRequest> + Borrow<Request> + Clone + Debug,
-    E: From<TimedEvent> + Borrow<Event> + Clone + Debug + Display,
-{
+impl<R: Rules> Engine for Store<R> {
     type Config = Config<R>;
     type Message = Message;
     type Record = NoRecord;
     type Timer = ();
-    type Request = Q;
-    type Event = E;
+    type Request = Request;
+    type Event = Event;
     type Task = Batch;
     /// `None` if the disk failed.
     type Output = Option<Done>;
@@ -97,7 +82,6 @@ where
             is_awake: false,
             is_resting: false,
             next_deadline_ms: None,
-            interface: PhantomData,
         }
     }
 
@@ -109,7 +93,7 @@ where
         self.cluster.now = step.now();
         match input {
             Input::Start => self.cluster.start(step.random()),
-            Input::Request { token, request } => self.request(step, token, request.into()),
+            Input::Request { token, request } => self.request(step, token, request),
             Input::Message { from, message } => match message {
                 Message::Hello(hello) => self.greeted(from, *hello),
                 Message::Ask { id, epoch, job } => self.cluster.asked(from, id, epoch, job),
@@ -158,24 +142,17 @@ where
     }
 }
 
-impl<R: Rules, Q, E> StoreEngine<R, Q, E>
-where
-    Q: Into<TimedRequest> + Borrow<Request> + Clone + Debug,
-    E: From<TimedEvent> + Borrow<Event> + Clone + Debug + Display,
-{
-    fn request(&mut self, step: &mut Context<'_, Self>, token: Token, timed: TimedRequest) {
-        match timed.request {
-            Request::Call(call) => {
-                let call = TimedCall::new(call, timed.expiry);
-                self.calls.begin(&mut self.cluster, token, call, step.random());
-                for (offset, call) in (1..).zip(timed.following) {
+impl<R: Rules> Store<R> {
+    fn request(&mut self, step: &mut Context<'_, Self>, token: Token, request: Request) {
+        match request {
+            Request::Call(call) => self.calls.begin(&mut self.cluster, token, call, step.random()),
+            Request::Calls(calls) => {
+                for (offset, call) in (0..).zip(calls) {
                     let token = Token(token.0 + offset);
                     self.calls.begin(&mut self.cluster, token, call, step.random());
                 }
             }
-            Request::Status => {
-                step.emit(TimedEvent::plain(Event::Status(token, self.view())).into());
-            }
+            Request::Status => step.emit(Event::Status(token, self.view())),
             Request::Ring(ring) => self.trust(&ring),
             Request::Lead(members) => self.propose_ring(step, &members),
             Request::Surroundings { wall_us, is_disk_low } => {
@@ -192,7 +169,7 @@ where
     fn propose_ring(&self, step: &mut Context<'_, Self>, members: &Members) {
         let age = step.now().since(self.since);
         if let Some(ring) = succession::next(&self.cluster, members, age) {
-            step.emit(TimedEvent::plain(Event::Propose(ring)).into());
+            step.emit(Event::Propose(ring));
         }
     }
 

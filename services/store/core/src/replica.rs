@@ -191,7 +191,6 @@ impl<D: Disk, R: Rules> Replica<D, R> {
     ///
     /// # Errors
     /// If the disk fails. Any part of the batch may have been done.
-    #[doc(hidden)]
     pub fn run_unsynced(&mut self, batch: Batch) -> Result<Done, Fault> {
         let done = self.execute(batch, Release::Early)?;
         if core::mem::take(&mut self.must_sync) {

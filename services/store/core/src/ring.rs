@@ -103,9 +103,9 @@ pub enum RingChange {
     Follow(Ring),
     /// See [`Command::Create`].
     Create(Keyspace),
-    /// Drops the keyspace of this name with all its keys. Needs feature level 1.
+    /// Drops the keyspace of this name with all its keys.
     Drop(String),
-    /// Like `Create`, with a default time to live in milliseconds. Needs feature level 5.
+    /// Like `Create`, with a default time to live in milliseconds.
     CreateExpiring(Keyspace, u64),
 }
 

@@ -215,16 +215,10 @@ impl Rows {
                     Some(ttl) => self.client.create_expiring(&keyspace, ttl).await,
                     None => self.client.create(&keyspace).await,
                 };
-                // A keyspace that exists with other settings may have a default too.
-                let has_default = match done {
-                    Err(Error::Invalid(_)) => self.has_default_ttl(&keyspace.name).await?,
-                    _ => default_ttl_ms.is_some(),
-                };
                 check(&keyspace.name, done)?;
 
-                // Clusters below feature level 5 do not know `Never`, and have no need for it.
-                let lasting = if has_default { Expiry::Never } else { Expiry::KeyspaceDefault };
-                client = self.client.keyspace(&keyspace.name).expiring(lasting);
+                // A value without a deadline must not get the default of its keyspace.
+                client = self.client.keyspace(&keyspace.name).expiring(Expiry::Never);
             }
             let name = &created.insert(keyspace).name;
             let write = async |(key, values): (Bytes, Vec<_>)| {
@@ -238,11 +232,6 @@ impl Rows {
             stream::iter(rows).map(Ok).try_for_each_concurrent(PARALLEL, |row| write(row)).await?;
         }
         Ok(())
-    }
-
-    async fn has_default_ttl(&self, name: &str) -> Result<bool, ErrorMessage> {
-        let keyspaces = self.keyspaces().await?;
-        Ok(keyspaces.iter().any(|(keyspace, ttl)| keyspace.name == name && ttl.is_some()))
     }
 }
 

@@ -1,10 +1,9 @@
 //! The store over HTTP, at any node: `docs/reference/store.md`.
 
 use axum::Extension;
+use axum::extract::State;
 use axum::extract::rejection::BytesRejection;
-use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
-use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
@@ -15,21 +14,20 @@ use synod_http::{
     BufferCharge, Buffers, Caller, Calls, Denial, Hosted, JsonService, Needs, RequestContext,
     refuse,
 };
-use synod_lifecycle::FeatureLevel;
 use synod_rights::{Kind, Names};
 use synod_store_core::{
     Answer, Call, Command, Conflicts, Deadline, Entry, Error, Keyspace, MAX_VALUE_BYTES, Operation,
     RingChange, TimedAnswer, TimedCall,
 };
 
+use crate::query;
 use crate::server::{Rings, Server};
-use crate::{level, query};
 
 pub(crate) fn shown(server: &Server, rings: Rings) -> Hosted {
     let routes = [
         ("/keys/{keyspace}", get(one)),
         ("/keys/{keyspace}/{*key}", get(one).put(one).delete(one)),
-        ("/v1/calls", post(many::<Call>)),
+        ("/v1/calls", post(many_without_expiry)),
         ("/v2/calls", post(many::<TimedCall>)),
         ("/status", get(status).layer(Extension(rings.clone()))),
     ];
@@ -38,19 +36,11 @@ pub(crate) fn shown(server: &Server, rings: Rings) -> Hosted {
     let create_expiring = calls.write(|Expiring { name, n, conflicts, ttl_ms }| {
         RingChange::CreateExpiring(Keyspace { name, n, conflicts }, ttl_ms)
     });
-    let from_level =
-        |level, feature| from_fn_with_state((server.clone(), level, feature), upgraded);
     let service = JsonService::new("store", rings, ())
         .shows(|ring| json!({ "round": ring.round, "moving": ring.is_moving() }))
         .route("/keyspaces", calls.write(Command::Create))
-        .route(
-            "/keyspaces/drop",
-            drop.route_layer(from_level(FeatureLevel::LIFECYCLE, "dropping a keyspace")),
-        )
-        .route(
-            "/keyspaces/expiring",
-            create_expiring.route_layer(from_level(level::EXPIRY, "expiry")),
-        )
+        .route("/keyspaces/drop", drop)
+        .route("/keyspaces/expiring", create_expiring)
         .needs("/store/keyspaces", Needs::Right(Kind::Admin))
         .needs("/store/keys", Needs::User)
         .needs("/store/v1/calls", Needs::User)
@@ -77,18 +67,6 @@ struct Expiring {
     #[serde(default)]
     conflicts: Conflicts,
     ttl_ms: u64,
-}
-
-/// Refuses the request until every node can read its command.
-async fn upgraded(
-    State((server, level, feature)): State<(Server, FeatureLevel, &'static str)>,
-    request: Request,
-    next: Next,
-) -> Response {
-    match server.mail.require(level, feature) {
-        Ok(()) => next.run(request).await,
-        Err(error) => Refused(error).into_response(),
-    }
 }
 
 struct Refused(Error);
@@ -169,13 +147,26 @@ async fn one(
     Ok((headers, response).into_response())
 }
 
-/// Serves a batch of independent calls from the Rust client. The answers are in the same order, and
-/// have deadlines if the client accepts them.
+/// Like [`many`], for the calls to which a client of 0.1.5 gives no expiry.
+async fn many_without_expiry(
+    server: State<Server>,
+    caller: Extension<Caller>,
+    context: Extension<RequestContext>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, Refused> {
+    // Earlier clients cannot read answers with deadlines.
+    if headers.get(header::ACCEPT).is_none_or(|accepted| accepted != TimedAnswer::MEDIA_TYPE) {
+        return Err(invalid("this client is too old; upgrade it to 0.1.5 or later".into()));
+    }
+    many::<Call>(server, caller, context, body).await
+}
+
+/// Serves a batch of independent calls from the Rust client. The answers are in the same order.
 async fn many<C: DeserializeOwned + Into<TimedCall>>(
     State(server): State<Server>,
     Extension(caller): Extension<Caller>,
     Extension(context): Extension<RequestContext>,
-    headers: HeaderMap,
     body: Bytes,
 ) -> Result<Response, Refused> {
     // A list starts with its length, which takes one byte below 128. A long one is never decoded.
@@ -186,38 +177,19 @@ async fn many<C: DeserializeOwned + Into<TimedCall>>(
         invalid(format!("the body is not a list of at most {} calls", Call::MAX_AT_ONCE))
     })?;
     let mut permitted = Vec::with_capacity(calls.len());
-    let check = |timed: TimedCall| {
-        let is_scan = matches!(timed.call.operation, Operation::Scan { .. });
-        (is_scan, permit(&caller, &timed.call).map(|()| permitted.push(timed)))
-    };
-    let checked: Vec<_> = calls.into_iter().map(Into::into).map(check).collect();
+    let check = |timed: TimedCall| permit(&caller, &timed.call).map(|()| permitted.push(timed));
+    let permissions = Vec::from_iter(calls.into_iter().map(Into::into).map(check));
     let (results, charge) = call_in_turn(&server, permitted, context.buffers()).await;
+
     let mut results = results.into_iter();
-    let takes_deadlines =
-        headers.get(header::ACCEPT).is_some_and(|accepted| accepted == TimedAnswer::MEDIA_TYPE);
-
-    let (mut answers, mut bytes) = (Vec::with_capacity(checked.len()), Vec::new());
-    for (is_scan, permission) in checked {
-        let answer = match permission {
-            Ok(()) => results.next().expect("each call has a result"),
-            Err(denial) => Err(Error::Invalid(denial.to_string())),
-        };
-        // An older `synod backup` would save these values as if they never expired.
-        let loses_deadlines =
-            is_scan && !takes_deadlines && answer.as_ref().is_ok_and(TimedAnswer::has_deadlines);
-        let why =
-            "this keyspace has values with an expiry, which this client would lose: upgrade it";
-        answers.push(if loses_deadlines { Err(Error::Invalid(why.into())) } else { answer });
-    }
-
-    if takes_deadlines {
-        synod_codec::encode(&answers, &mut bytes);
-        let response = charge.respond(bytes.into());
-        return Ok(([(header::CONTENT_TYPE, TimedAnswer::MEDIA_TYPE)], response).into_response());
-    }
-    let answers = answers.into_iter().map(|answer| answer.map(|timed| timed.answer));
+    let answers = permissions.into_iter().map(|permission| match permission {
+        Ok(()) => results.next().expect("each call has a result"),
+        Err(denial) => Err(Error::Invalid(denial.to_string())),
+    });
+    let mut bytes = Vec::new();
     synod_codec::encode(&Vec::from_iter(answers), &mut bytes);
-    Ok(charge.respond(bytes.into()))
+    let response = charge.respond(bytes.into());
+    Ok(([(header::CONTENT_TYPE, TimedAnswer::MEDIA_TYPE)], response).into_response())
 }
 
 /// Maximum number of reads in a batch that are expected to return the largest value.

@@ -7,7 +7,7 @@
 //!                                          worker ──▶ Replica ──▶ tables, on disk
 //! ```
 //!
-//! A node hosts two groups for it: a replicated log of [`Ring`](synod_store_core::Ring)s, and the engine that [`seed`] makes,
+//! A node hosts two groups for it: a replicated log of [`Ring`](synod_store_core::Ring)s, and the engine,
 //! which has the same members.
 
 mod backup;
@@ -15,7 +15,6 @@ mod callers;
 mod damage;
 mod http;
 mod keyspaces;
-mod level;
 mod lifecycle;
 mod metrics;
 mod monitor;
@@ -29,8 +28,5 @@ mod survivors;
 mod tables;
 mod worker;
 
-pub use lifecycle::StoreLifecycle;
-pub use server::{Dormant, seed};
 pub use service::DECLARATION;
-#[doc(hidden)]
 pub use tables::live_files;

@@ -23,7 +23,7 @@ use crate::server::{Rings, Server};
 pub(crate) const TROUBLE_DELAY: Duration = Duration::from_secs(2);
 
 /// The [`Lifecycle`] of the tunable store.
-pub struct StoreLifecycle {
+pub(crate) struct StoreLifecycle {
     pub(crate) server: Server,
     pub(crate) rings: Rings,
 }

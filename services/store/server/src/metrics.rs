@@ -3,7 +3,7 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use synod_store_core::{Answer, Error, View};
+use synod_store_core::{Error, TimedAnswer, View};
 
 /// Clones count together.
 #[derive(Clone, Default)]
@@ -36,7 +36,7 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn count(&self, answer: &Result<Answer, Error>) {
+    pub(crate) fn count(&self, answer: &Result<TimedAnswer, Error>) {
         let [done, refused, unknown] = &self.counters;
         match answer {
             Ok(_) => done.inc(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use synod_consensus::{MemberRole, Role, Status};
 use synod_lifecycle::ClusterState;
 use synod_runtime::DutiesHandle;
-use synod_store_core::{Command, Members, Ring};
+use synod_store_core::{Members, Ring};
 use tokio::time::sleep;
 
 use crate::server::{Rings, Server};
@@ -33,21 +33,8 @@ pub(crate) async fn pass_rings(server: &Server, rings: &Rings) {
     }
 }
 
-/// Passes the engine's proposals to the proposer while it runs on this node. If the log was started
-/// without a proposer, proposes them directly.
-pub(crate) async fn pass_proposals(
-    server: &Server,
-    rings: &Rings,
-    proposer: Option<ProposerHandle>,
-) {
-    let Some(mut proposer) = proposer else {
-        loop {
-            let mut command = Vec::new();
-            synod_codec::encode(&Command::Follow(server.next_proposal().await), &mut command);
-            // The engine proposes again unless the ring is committed.
-            let _ = rings.write(command).await;
-        }
-    };
+/// Passes the engine's proposals to the proposer while it runs on this node.
+pub(crate) async fn pass_proposals(server: &Server, mut proposer: ProposerHandle) {
     while let Some(session) = proposer.next_session().await {
         // A proposal from an earlier leadership may be for other members.
         server.discard_proposal();

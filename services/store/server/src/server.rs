@@ -6,12 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use synod_engine::{GroupId, Sound, TaskId, Token};
 use synod_http::Hosted;
 use synod_io::sync::lock;
-use synod_lifecycle::{ClusterState, FeatureLevel};
+use synod_lifecycle::ClusterState;
 use synod_runtime::solo::User;
 use synod_runtime::{AnyNode, AnySeed, EngineHandle, Handle, NodeConfig, Oneshot, Unfit};
 use synod_store_core::{
-    Batch, Config, Error, Event, Expiry, Request, Ring, RingProposer, TimedAnswer, TimedCall,
-    TimedEvent, TimedRequest, TimedStore, View,
+    Batch, Config, Error, Event, Request, Ring, RingProposer, Store, TimedAnswer, TimedCall, View,
 };
 use tokio::sync::Notify;
 
@@ -23,23 +22,25 @@ use crate::relay::{self, ProposerHandle};
 use crate::space::Volume;
 use crate::survivors::Survivors;
 use crate::worker::{Condition, Worker};
-use crate::{http, level, monitor};
+use crate::{http, monitor};
 
 /// The log of rings.
 pub(crate) type Rings = Handle<Ring, Oneshot<Ring>>;
 
 /// Returns the seed of the engine's group, and a store to [open](Dormant::open) once the node runs.
 /// Rows are kept in `store` in the node's directory.
-#[must_use]
-pub fn seed(node: &NodeConfig, rings: GroupId, group: GroupId) -> (AnySeed, Dormant) {
+/// The engine proposes rings through the leader duties of the log whose seed is `log`.
+pub(crate) fn seed(
+    node: &NodeConfig,
+    log: &mut AnySeed,
+    (rings, group): (GroupId, GroupId),
+) -> (AnySeed, Dormant) {
+    let proposer = log.connect_duties::<Ring, Oneshot<Ring>, RingProposer>();
     let (config, mail) = (Config::new(node.node, Sound), Mail::default());
-    mail.lock().cluster = Some(ClusterState::default());
     mail.lock().node_dir.clone_from(&node.dir);
     let volume = Volume::of(node);
-    mail.lock().recorded_level = level::recorded(&volume.store_dir());
     let (worker, batches) = mpsc::channel();
-    let seed =
-        AnySeed::engine::<TimedStore, _>(group, config, Listener { mail: mail.clone(), worker });
+    let seed = AnySeed::engine::<Store, _>(group, config, Listener { mail: mail.clone(), worker });
     (
         seed.follows(rings).contains_panics(),
         Dormant {
@@ -49,48 +50,29 @@ pub fn seed(node: &NodeConfig, rings: GroupId, group: GroupId) -> (AnySeed, Dorm
             groups: (rings, group),
             mail,
             batches,
-            proposer: None,
+            proposer: proposer.expect("the log of rings has a proposer"),
         },
     )
 }
 
 /// A store whose node does not run yet.
-pub struct Dormant {
+pub(crate) struct Dormant {
     volume: Volume,
     survivors: Survivors,
     config: Config,
     groups: (GroupId, GroupId),
     mail: Mail,
     batches: mpsc::Receiver<(TaskId, Batch)>,
-    proposer: Option<ProposerHandle>,
+    proposer: ProposerHandle,
 }
 
 impl Dormant {
-    /// Makes the store move no data until its lifecycle has received the cluster's state. A node
-    /// that has just started would otherwise give rows back to a draining node.
-    #[must_use]
-    pub fn awaiting_cluster_state(self) -> Self {
-        self.mail.lock().cluster = None;
-        self
-    }
-
-    /// Proposes rings through the leader duties of the log of rings, whose seed is `rings`.
-    ///
-    /// # Panics
-    /// If that seed does not have the duties [`RingProposer`], or they are already connected.
-    #[must_use]
-    pub fn with_proposer(self, rings: &mut AnySeed) -> Self {
-        let proposer = rings.connect_duties::<Ring, Oneshot<Ring>, RingProposer>();
-        Self { proposer: Some(proposer.expect("the log of rings has a proposer")), ..self }
-    }
-
     /// Starts the store on the current tokio runtime, and returns its service for the node's HTTP
     /// server.
     ///
     /// # Panics
     /// If `node` does not host the two groups.
-    #[must_use]
-    pub fn open(self, node: &mut AnyNode) -> Hosted {
+    pub(crate) fn open(self, node: &mut AnyNode) -> Hosted {
         let Self { volume, survivors, config, groups, mail, batches, proposer } = self;
         let rings: Rings = node.group(groups.0).expect("the node hosts the log of rings");
         let engine = node.engine(groups.1).expect("the node was started with the seed");
@@ -112,7 +94,7 @@ impl Dormant {
                 tokio::join!(
                     monitor::run(&server, &rings),
                     relay::pass_rings(&server, &rings),
-                    relay::pass_proposals(&server, &rings, proposer),
+                    relay::pass_proposals(&server, proposer),
                 );
             }
         });
@@ -126,17 +108,16 @@ pub(crate) struct Mail(Arc<Mutex<Shared>>);
 
 #[derive(Default)]
 pub(crate) struct Shared {
-    callers: Callers<TimedEvent>,
+    callers: Callers<Event>,
     /// The newest ring that the engine was given.
     pub(crate) ring: Ring,
     /// The newest ring that the engine has proposed, and the signal that there is one.
     proposal: Option<Ring>,
     proposed: Arc<Notify>,
     metrics: Metrics,
-    /// `None` until the node has caught up with the cluster's state.
+    /// `None` until the node has caught up with the cluster's state. The store moves no data until
+    /// then, since it could give rows back to a draining node.
     pub(crate) cluster: Option<ClusterState>,
-    /// The feature level that the store's directory records.
-    pub(crate) recorded_level: FeatureLevel,
     /// Whether the node knows that it is no member.
     pub(crate) is_removed: bool,
     /// Whether a fault of the node takes its rows out of service.
@@ -164,10 +145,10 @@ struct Listener {
     worker: mpsc::Sender<(TaskId, Batch)>,
 }
 
-impl User<TimedStore> for Listener {
-    fn told(&mut self, timed: TimedEvent) {
+impl User<Store> for Listener {
+    fn told(&mut self, event: Event) {
         let mut waiting = self.mail.lock();
-        let token = match timed.event {
+        let token = match event {
             Event::Propose(ring) => {
                 waiting.proposal = Some(ring);
                 return waiting.proposed.notify_one();
@@ -181,7 +162,7 @@ impl User<TimedStore> for Listener {
                 token
             }
         };
-        let complete = waiting.callers.answer(token, timed);
+        let complete = waiting.callers.answer(token, event);
         drop(waiting);
         if let Some(complete) = complete {
             complete.wake();
@@ -197,7 +178,7 @@ impl User<TimedStore> for Listener {
 /// A handle to the running store.
 #[derive(Clone)]
 pub(crate) struct Server {
-    engine: EngineHandle<TimedStore>,
+    engine: EngineHandle<Store>,
     pub(crate) rings: Rings,
     pub(crate) mail: Mail,
     pub(crate) survivors: Arc<Survivors>,
@@ -206,11 +187,7 @@ pub(crate) struct Server {
 impl Server {
     /// Sends a request that has `count` answers. There are none if too many requests wait, or the
     /// service has stopped.
-    fn ask(
-        &self,
-        request: TimedRequest,
-        count: usize,
-    ) -> impl Future<Output = Vec<TimedEvent>> + use<> {
+    fn ask(&self, request: Request, count: usize) -> impl Future<Output = Vec<Event>> + use<> {
         let (token, answers) = self.mail.lock().callers.add(count);
         let is_stopped = self.rings.health().fault() == Some(Unfit::Stopped);
         if is_stopped || self.engine.request(token, request).is_err() {
@@ -225,7 +202,7 @@ impl Server {
             let ring = &self.mail.lock().ring;
             calls.iter().all(|timed| ring.keyspace(&timed.call.keyspace).is_some())
         };
-        if !are_known || calls.iter().any(|timed| self.admit(timed.expiry).is_err()) {
+        if !are_known || self.admit().is_err() {
             let begun = Vec::from_iter(calls.into_iter().map(|timed| self.call(timed)));
             let mut results = Vec::new();
             for call in begun {
@@ -236,8 +213,10 @@ impl Server {
 
         // A batch wakes the engine's thread only once, so its messages to a peer share packets.
         let count = calls.len();
-        let Some(batch) = TimedRequest::batch(calls) else { return Vec::new() };
-        let mut events = self.ask(batch, count).await.into_iter();
+        if count == 0 {
+            return Vec::new();
+        }
+        let mut events = self.ask(Request::Calls(calls), count).await.into_iter();
         (0..count).map(|_| result(events.next())).collect()
     }
 
@@ -266,20 +245,16 @@ impl Server {
         &self,
         timed: TimedCall,
     ) -> impl Future<Output = Result<TimedAnswer, Error>> + use<> {
-        let answers = self.admit(timed.expiry).map(|()| self.ask(timed.into(), 1));
+        let answers = self.admit().map(|()| self.ask(Request::Call(timed), 1));
         async { result(answers?.await.pop()) }
     }
 
-    fn admit(&self, expiry: Expiry) -> Result<(), Error> {
+    fn admit(&self) -> Result<(), Error> {
         // No member would ever read a write to a removed node, or update its rows.
         if self.mail.lock().is_removed {
             return Err(Error::Unavailable("this node is no member of the cluster".into()));
         }
-        match expiry {
-            // A keyspace can have a default only once the level allows it.
-            Expiry::KeyspaceDefault | Expiry::Never => Ok(()),
-            _ => self.mail.require(level::EXPIRY, "expiry"),
-        }
+        Ok(())
     }
 
     pub(crate) async fn view(&self) -> Result<View, Error> {
@@ -288,9 +263,9 @@ impl Server {
             () = self.rings.health().stopped() => {
                 return Err(Error::Unavailable(Unfit::Stopped.to_string()));
             }
-            mut answers = self.ask(Request::Status.into(), 1) => answers.pop(),
+            mut answers = self.ask(Request::Status, 1) => answers.pop(),
         };
-        let Some(Event::Status(_, view)) = answer.map(Event::from) else {
+        let Some(Event::Status(_, view)) = answer else {
             return Err(overloaded());
         };
         Ok(view)
@@ -298,7 +273,7 @@ impl Server {
 
     /// Sends the engine a request that has no answer. Returns false if too many requests wait.
     pub(crate) fn notify(&self, request: Request) -> bool {
-        self.engine.request(Token(0), request.into()).is_ok()
+        self.engine.request(Token(0), request).is_ok()
     }
 
     /// Discards the ring that the engine has proposed, if any.
@@ -318,8 +293,9 @@ impl Server {
     }
 }
 
-fn result(event: Option<TimedEvent>) -> Result<TimedAnswer, Error> {
-    event.and_then(TimedEvent::into_result).unwrap_or_else(|| Err(overloaded()))
+fn result(event: Option<Event>) -> Result<TimedAnswer, Error> {
+    let Some(Event::Answered(_, result)) = event else { return Err(overloaded()) };
+    result
 }
 
 fn overloaded() -> Error {

@@ -6,7 +6,7 @@ use synod_runtime::{AnySeed, Oneshot};
 use synod_service::{Base, Front, Offline, Profile, Service, Volume};
 use synod_store_core::{Ring, RingProposer};
 
-use crate::StoreLifecycle;
+use crate::lifecycle::StoreLifecycle;
 
 /// The group of the row engine. It has no name, since it writes nothing to the node's log.
 const ENGINE: GroupId = GroupId(5);
@@ -27,8 +27,7 @@ pub static DECLARATION: Service = Service {
 
 fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let mut rings = base.seed::<Ring, Oneshot<Ring>, RingProposer>(service, Ring::default());
-    let (engine, store) = crate::seed(base.node, service.group, ENGINE);
-    let store = store.awaiting_cluster_state().with_proposer(&mut rings);
+    let (engine, store) = crate::server::seed(base.node, &mut rings, (service.group, ENGINE));
     base.front(|node, _| Ok(Front { shown: Some(store.open(node)), ..Front::default() }));
     Ok(vec![rings, engine])
 }

@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 use synod_engine::TaskId;
 use synod_io::panic::tolerate;
 use synod_lifecycle::DiskUsage;
+use synod_lifecycle::FeatureLevel;
 use synod_runtime::EngineHandle;
-use synod_store_core::{Backlog, Batch, Config, Disk, DiskIncarnation, Fault, Replica, TimedStore};
+use synod_store_core::{Backlog, Batch, Config, Disk, DiskIncarnation, Fault, Replica, Store};
 
 use crate::scrub::Scrub;
 use crate::server::{Mail, Rings};
@@ -98,7 +99,7 @@ impl Worker {
     pub(crate) fn run(
         mut self,
         batches: &Receiver<(TaskId, Batch)>,
-        engine: &EngineHandle<TimedStore>,
+        engine: &EngineHandle<Store>,
         rings: &Rings,
     ) {
         if tolerate(AssertUnwindSafe(|| self.work(batches, engine))).is_err() {
@@ -109,7 +110,7 @@ impl Worker {
         }
     }
 
-    fn work(&mut self, batches: &Receiver<(TaskId, Batch)>, engine: &EngineHandle<TimedStore>) {
+    fn work(&mut self, batches: &Receiver<(TaskId, Batch)>, engine: &EngineHandle<Store>) {
         let syncer = Syncer::start(engine).expect("a node that starts can spawn a thread");
         let mut maintained_at = Instant::now();
         let mut interval = Duration::ZERO;
@@ -170,7 +171,10 @@ impl Worker {
         let space = self.allowance().space;
         let Some(replica) = &mut self.replica else { return Ok(Ran::default()) };
         replica.set_space(space);
-        let has_level = self.mail.allows_early_release();
+
+        // Aliases and a prefilled journal change the store's files, so they wait for the upgrade.
+        let level = self.mail.lock().cluster.as_ref().map(|cluster| cluster.level);
+        let has_level = level >= Some(FeatureLevel::FOUNDING);
         replica.disk_mut().allow_prefill(has_level);
 
         // Under load, the processors limit a fast disk. Batches that end with their own sync are larger,
@@ -202,7 +206,6 @@ impl Worker {
     fn maintain(&mut self) -> Result<(), Failure> {
         let allowance = self.allowance();
         let Some(replica) = &mut self.replica else { return Ok(()) };
-        self.mail.record_level(&self.volume.store_dir());
         let (live_bytes, tables) = (replica.live_bytes(), replica.disk_mut());
         if let Some(live_bytes) = live_bytes {
             self.reclaimer

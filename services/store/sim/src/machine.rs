@@ -10,11 +10,11 @@ use synod_engine::{Input, NodeId, TaskId, Token, Without};
 use synod_sim::{App, AppContext, Caller, ClientId};
 use synod_store_core::{
     Backlog, Batch, Command, Config, Disk, DiskIncarnation, Done, Error, Event, Fault, Members,
-    Replica, Request, Ring, Space, TimedAnswer, TimedCall, TimedEvent, TimedStore, Visitor,
+    Replica, Request, Ring, Space, Store, TimedAnswer, TimedCall, Visitor,
 };
 
 /// The engine, with all rules or without some: one type for both is compiled once.
-pub(crate) type Node = TimedStore<Without>;
+pub(crate) type Node = Store<Without>;
 
 pub(crate) const ALWAYS_PPM: u32 = 1_000_000;
 
@@ -217,12 +217,12 @@ impl Machine {
         let wall =
             context.now() + world.clocks_ahead.get(&context.node()).copied().unwrap_or_default();
         let (wall_us, is_disk_low) = (wall.as_micros() as u64, context.disk_is_full());
-        context.request(Token(0), Request::Surroundings { wall_us, is_disk_low }.into());
+        context.request(Token(0), Request::Surroundings { wall_us, is_disk_low });
         // The ring arrives late, and any nodes may believe that they lead at the same time.
         if let Some(members) = &world.members {
             match context.rng().below(3) {
-                0 => context.request(Token(0), Request::Ring(world.ring.clone()).into()),
-                1 => context.request(Token(0), Request::Lead(members.clone()).into()),
+                0 => context.request(Token(0), Request::Ring(world.ring.clone())),
+                1 => context.request(Token(0), Request::Lead(members.clone())),
                 _ => {}
             }
         }
@@ -313,10 +313,9 @@ impl App<Node> for Machine {
         }
     }
 
-    fn event(&mut self, context: &mut Context<'_>, timed: TimedEvent) {
-        match timed.event {
-            Event::Answered(Token(token), _) => {
-                let answer = timed.into_result().expect("the event is an answer");
+    fn event(&mut self, context: &mut Context<'_>, event: Event) {
+        match event {
+            Event::Answered(Token(token), answer) => {
                 context
                     .answer(Caller { client: ClientId(token as u32), call: token >> 32 }, answer);
             }
@@ -342,7 +341,7 @@ impl App<Node> for Machine {
     }
 
     fn call(&mut self, context: &mut Context<'_>, caller: Caller, call: TimedCall) {
-        context.request(Token(caller.call << 32 | u64::from(caller.client.0)), call.into());
+        context.request(Token(caller.call << 32 | u64::from(caller.client.0)), Request::Call(call));
     }
 
     fn alarm(&mut self, context: &mut Context<'_>, tag: u64) {

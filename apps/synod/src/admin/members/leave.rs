@@ -70,17 +70,7 @@ impl Session {
             return Ok(());
         }
         let can_drain = self.cluster_state().await?.level >= FeatureLevel::LIFECYCLE;
-        if !can_drain {
-            // Before the upgrade is finished, only the tunable store can hand over its data.
-            #[cfg(feature = "store")]
-            synod_store_cli::drain(
-                &mut self.operator(),
-                (&self.args, &self.target),
-                node,
-                successor,
-            )
-            .await?;
-        } else if departure.is_running && returning.is_none() {
+        if can_drain && departure.is_running && returning.is_none() {
             if let Some(address) = successor {
                 let hidden =
                     member.contact.as_ref().is_some_and(|contact| !contact.serves_clients());

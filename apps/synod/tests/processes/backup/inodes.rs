@@ -11,7 +11,6 @@ use super::{json_output, words};
 use crate::cluster::{Cluster, until};
 
 const SERVICES: &str = r#"services = ["kv", "fs"]"#;
-const BELOW_LEVEL_3: &str = "peer_version = 7";
 
 fn path(text: &str) -> Path {
     text.parse().unwrap()
@@ -72,9 +71,8 @@ async fn tree(client: &Client) -> BTreeMap<Path, (Stat, BTreeMap<String, Bytes>,
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn links_owners_and_attributes_survive_and_only_they_need_feature_level_3() {
+async fn links_owners_and_attributes_survive() {
     let (old, files) = start(SERVICES).await;
-    until("the level is 3", async || files.is_extended().await.ok()?.then_some(())).await;
     for name in ["/d/f", "/d/plain"] {
         let layout = Layout { copies: 1, chunk_bytes: 64 << 10 };
         files.create(&path(name), layout).await.unwrap().write(0, vec![7; 70_000]).await.unwrap();
@@ -84,20 +82,12 @@ async fn links_owners_and_attributes_survive_and_only_they_need_feature_level_3(
     let expected = tree(&files).await;
     json_output(&old.synod_with_long_timeout(&words("backup full --json")));
 
-    let (mut new, restored) = start(&format!("{SERVICES}\n[limits]\n{BELOW_LEVEL_3}")).await;
+    let (new, restored) = start(SERVICES).await;
     for name in ["plain", "full"] {
         fs::copy(old.path(name), new.path(name)).unwrap();
     }
     json_output(&new.synod_with_long_timeout(&words("restore plain --into cluster.toml --json")));
     let restore = "restore full --into cluster.toml --overwrite --json";
-    let early = new.synod(&words(&format!("{restore} --timeout-ms 3000")));
-    assert!(early.code == Some(4) && (early.out + &early.err).contains("feature level 3"));
-
-    new.kill_all();
-    let config = fs::read_to_string(new.config(1)).unwrap();
-    fs::write(new.config(1), config.replace(BELOW_LEVEL_3, "")).unwrap();
-    new.run(1);
-    new.ready().await;
     // The second restore finds every name taken, and directories with another group than /d/plain.
     for _ in 0..2 {
         json_output(&new.synod_with_long_timeout(&words(restore)));
@@ -105,15 +95,12 @@ async fn links_owners_and_attributes_survive_and_only_they_need_feature_level_3(
     }
 }
 
-/// Before feature level 3, `synod backup` took such a snapshot and listed it by path.
+/// The `synod backup` of the first releases took such a snapshot and listed it by path.
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn an_older_command_cannot_list_what_it_would_save_wrongly() {
     let (_cluster, files) = start(SERVICES).await;
-    until("the level is 3", async || files.is_extended().await.ok()?.then_some(())).await;
-    for name in ["/d/f", "/plain/f"] {
-        files.create(&path(name), Layout::default()).await.unwrap();
-    }
+    files.create(&path("/d/f"), Layout::default()).await.unwrap();
     add_inodes(&files).await;
     let snapshot = "/.snapshot/backup-1798000000-0123abcd";
     files.make_directory(&path("/.snapshot")).await.unwrap();
@@ -124,7 +111,6 @@ async fn an_older_command_cannot_list_what_it_would_save_wrongly() {
         let is_final = matches!(&error, Error::Denied(why) if why.contains("upgrade the program"));
         assert!(is_final, "{directory}: {error}");
     }
-    assert_eq!(files.list(&path(&format!("{snapshot}/plain"))).await.unwrap().len(), 1);
 }
 
 #[tokio::test]

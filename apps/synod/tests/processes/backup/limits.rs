@@ -10,16 +10,10 @@ use super::outside::{Both, SERVICES, path};
 use super::{json_output, words};
 use crate::cluster::{Cluster, TIMEOUT, until};
 
-async fn start() -> Both {
-    let both = Both::start(1).await;
-    until("the level is 3", async || both.files.is_extended().await.ok()?.then_some(())).await;
-    both
-}
-
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn the_longest_path_is_saved_and_cannot_be_lengthened() {
-    let both = start().await;
+    let both = Both::start(1).await;
     let longest = path(&format!("/{}", "d".repeat(199)).repeat(40));
     both.files.create(&longest, Layout::default()).await.unwrap().write(0, "deep").await.unwrap();
     let own_snapshot = path("/.snapshot/backup-2026-12-01");
@@ -52,7 +46,7 @@ async fn last_entries(both: &Both) -> Vec<Stat> {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn paths_that_renames_have_pushed_beyond_the_limit_are_restored() {
-    let both = start().await;
+    let both = Both::start(1).await;
     let chain = format!("/{}", "d".repeat(249)).repeat(24);
     let file = path(&format!("/c{chain}/file"));
     both.files.create(&file, Layout::default()).await.unwrap().write(0, "deep").await.unwrap();
@@ -90,7 +84,7 @@ async fn paths_that_renames_have_pushed_beyond_the_limit_are_restored() {
 #[ignore = "ci: starts real processes"]
 async fn a_file_system_that_is_too_large_for_a_snapshot_is_saved() {
     // The limit of a million counts a file's chunks once for each of its names.
-    let both = start().await;
+    let both = Both::start(1).await;
     let original = path("/file");
     let file =
         both.files.create(&original, Layout { copies: 1, chunk_bytes: 64 << 10 }).await.unwrap();
@@ -113,7 +107,7 @@ async fn a_file_system_that_is_too_large_for_a_snapshot_is_saved() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn a_cluster_that_refuses_writes_for_lack_of_space_is_saved() {
-    let mut both = start().await;
+    let mut both = Both::start(1).await;
     both.fill().await;
     let expected = (both.rows().await, both.tree().await);
     both.cluster.kill_all();
@@ -139,7 +133,6 @@ async fn a_cluster_that_refuses_writes_for_lack_of_space_is_saved() {
 async fn a_cluster_at_its_memory_quota_is_restored_with_that_quota() {
     let settings = format!("{SERVICES}\n[limits]\nmemory_quota_bytes = 4194304");
     let both = Both::of(Cluster::start_with(1, &settings).await).await;
-    until("the level is 3", async || both.files.is_extended().await.ok()?.then_some(())).await;
 
     // The files take more than the share that each service has in a full node.
     for number in 0..12 {

@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use synod_fs_client::inode::{Kind, Make};
 use synod_fs_client::{Client, Options};
 
-use super::webhdfs::start_extended;
+use super::start;
 use super::{healthy, path};
 use crate::cluster::{Cluster, run, until};
 use crate::verbs::{expect, expect_all, objects};
@@ -54,7 +54,7 @@ fn put(cluster: &Cluster, words: &str) -> [u64; 2] {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn a_tree_keeps_its_modes_times_and_links_and_no_link_is_followed() {
-    let (cluster, client) = start_extended(1).await;
+    let (cluster, client) = start(1, "").await;
     make_tree(&cluster);
     expect_all(&cluster, &[("fs put -r in /in", 0, "in/socket is left out")]);
     check_copy(&cluster, 123_456_789);
@@ -107,7 +107,7 @@ async fn a_tree_keeps_its_modes_times_and_links_and_no_link_is_followed() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn a_copy_gets_no_wider_mode_than_cp_gives_it() {
-    let (cluster, client) = start_extended(1).await;
+    let (cluster, client) = start(1, "").await;
     let script = r#"synod() { "$0" fs "$@" --cluster cluster.toml; }
         mkdir open kept kept/open; echo 1 | tee private open/file kept/file kept/open/file
         chmod 600 private kept/file kept/open/file; chmod 700 kept/open; chmod 6777 open/file; chmod 777 open
@@ -143,7 +143,7 @@ async fn a_copy_gets_no_wider_mode_than_cp_gives_it() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn a_killed_upload_is_resumed_by_the_same_command() {
-    let (cluster, client) = start_extended(1).await;
+    let (cluster, client) = start(1, "").await;
     fs::create_dir(cluster.path("in")).unwrap();
     (0..3).for_each(|name| fs::write(cluster.path(&format!("in/{name}")), "text").unwrap());
     // This file is too large to be finished before the kill.
@@ -197,29 +197,6 @@ fn restore_older_versions(cluster: &Cluster) {
             (&format!("fs undelete /text --deletion {first} --to /old"), 0, ""),
             ("fs undelete /text --to /copy", 0, ""),
             ("fs cat /old /copy/text /text", 0, "firstsecondthird"),
-        ],
-    );
-}
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
-async fn below_feature_level_3_copies_keep_milliseconds_and_new_operations_are_refused() {
-    let mut cluster = Cluster::make(1, "services = [\"kv\", \"fs\"]\n[limits]\npeer_version = 7");
-    cluster.run_all();
-    cluster.ready().await;
-    healthy(&Client::new(&cluster.https, Options::default()), 1).await;
-    make_tree(&cluster);
-    expect_all(&cluster, &[("fs put -r in /in", 0, "symbolic links need feature level 3")]);
-    check_copy(&cluster, 123_000_000);
-    assert_eq!(put(&cluster, "-r in /"), [0, 2]);
-    expect_all(
-        &cluster,
-        &[
-            ("fs truncate /in/run --size 0", 3, "feature level 3"),
-            ("fs rm /in/run", 0, ""),
-            ("fs undelete /in/run --to /other", 3, "feature level 3"),
-            ("fs undelete /in/run", 0, ""),
-            ("fs ls -l /in/run", 0, "-rwxr-x--x"),
         ],
     );
 }

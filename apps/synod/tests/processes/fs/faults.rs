@@ -374,7 +374,6 @@ async fn a_vanished_disk_is_noticed_and_chunks_lost_with_it_do_not_hold_up_repai
 #[ignore = "ci: starts real processes"]
 async fn a_fenced_file_sends_no_write_after_its_session_is_lost() {
     let (_cluster, client) = start(1, "").await;
-    until("sessions are available", async || client.is_extended().await.ok()?.then_some(())).await;
     let session = Session::begin(&client, Duration::from_mins(1)).await.unwrap();
     let file = client.create(&path("/f"), SMALL).await.unwrap();
     let fenced = session.fence(&file, session.confirm().await.unwrap());

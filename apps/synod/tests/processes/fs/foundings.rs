@@ -50,7 +50,6 @@ async fn purge(client: &Client, at: &str) {
 
 /// Runs the member on an old copy of its data directory for a while. The chunks are in `disk`.
 async fn survive_an_old_copy(cluster: &mut Cluster, client: &Client) {
-    until("the levels are enabled", async || client.has_level_6().await.ok()?.then_some(())).await;
     put(client, "/early", copies(1), b"early").await.unwrap();
     cluster.kill(1);
     run(Command::new("cp").arg("-a").args(["node1", "old"].map(|dir| cluster.path(dir))));

@@ -50,12 +50,6 @@ fn check(cluster: &Cluster, rows: &[(&str, &str, &str, u16, &str)]) {
     }
 }
 
-pub(super) async fn start_extended(nodes: usize) -> (Cluster, Client) {
-    let (cluster, client) = start(nodes, "").await;
-    until("the level has risen", async || client.is_extended().await.ok()?.then_some(())).await;
-    (cluster, client)
-}
-
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn operations_and_their_failures_look_as_in_hdfs() {
@@ -120,7 +114,7 @@ async fn begin_upload(cluster: &Cluster, client: &Client, name: &str) -> TcpStre
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn a_second_writer_is_refused_and_the_first_goes_on() {
-    let (cluster, client) = start_extended(3).await;
+    let (cluster, client) = start(3, "").await;
     assert_eq!(call(&cluster, "PUT", "/other?op=CREATE", "other").0, 201);
     let (mut stream, mut page) = (begin_upload(&cluster, &client, "/f").await, String::new());
     for (method, rest) in [
@@ -155,7 +149,7 @@ async fn a_second_writer_is_refused_and_the_first_goes_on() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn an_upload_fails_if_its_file_is_deleted_but_not_if_it_is_moved() {
-    let (cluster, client) = start_extended(1).await;
+    let (cluster, client) = start(1, "").await;
     let delete = || Change::Delete { recursive: true };
     for (changes, status) in [
         (vec![delete()], " 404 "),
@@ -176,7 +170,7 @@ async fn an_upload_fails_if_its_file_is_deleted_but_not_if_it_is_moved() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn an_upload_that_breaks_off_leaves_no_file_and_brings_back_the_replaced_one() {
-    let (cluster, client) = start_extended(1).await;
+    let (cluster, client) = start(1, "").await;
     assert_eq!(call(&cluster, "PUT", "/old?op=CREATE", "precious").0, 201);
     for name in ["/new", "/old"] {
         drop(begin_upload(&cluster, &client, name).await);

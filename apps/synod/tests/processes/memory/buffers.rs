@@ -204,7 +204,7 @@ async fn responses_that_exceed_the_buffers_together_all_arrive() {
     let requests = [
         ("POST /v3/kv/txn", format!(r#"{{"success": [{ranges}]}}"#)),
         ("GET /kv?prefix=a", String::new()),
-        ("POST /store/v1/calls", "\x10".to_owned() + &"\x07default\0\x01k\0\0\0".repeat(16)),
+        ("POST /store/v2/calls", "\x10".to_owned() + &"\x07default\0\x01k\0\0\0\0".repeat(16)),
     ];
     for (request, body) in requests {
         let sizes = join_all((0..8).map(|_| fetch(&cluster, request, body.as_bytes()))).await;

@@ -284,12 +284,3 @@ async fn a_link_from_the_console_has_the_current_rights_of_its_maker() {
     until("the link has ended", async || (open("GET", target).await.status == 403).then_some(()))
         .await;
 }
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
-async fn a_policy_waits_for_its_feature_level() {
-    let (_cluster, s3) = start(1, "limits.peer_version = 11").await;
-    let request = format!("PUT /box?policy= {}", policy("s3:GetObject", "box/*"));
-    assert!(s3.send(&request, &[]).await.body.contains("need feature level 6"));
-    assert_eq!(s3.send("GET /box?policy=", &[]).await.code(), "NoSuchBucketPolicy");
-}

@@ -34,7 +34,6 @@ impl Site {
     pub(super) async fn start(settings: &str) -> Self {
         let (cluster, s3) = start(1, settings).await;
         let client = Client::new(&cluster.https, Options::default());
-        until("the level has risen", async || client.has_level_6().await.ok()?.then_some(())).await;
         Self { cluster, s3, client }
     }
 

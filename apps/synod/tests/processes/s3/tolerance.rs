@@ -11,8 +11,8 @@ async fn begin(s3: &S3) -> String {
 #[ignore = "ci: starts real processes"]
 async fn an_upload_has_an_id_that_is_no_number_and_ends_with_a_url() {
     let (_cluster, s3) = start(1, "").await;
-    let lettered = async || Some(begin(&s3).await).filter(|id| id.starts_with('u'));
-    let id = until("the cluster has feature level 6", lettered).await;
+    let id = begin(&s3).await;
+    assert!(id.starts_with('u'), "{id}");
     assert!(elements(&s3.done("GET /box?uploads=").await.body, "UploadId").contains(&&*id));
 
     // An upload from before the upgrade goes on under its old id.
@@ -26,15 +26,6 @@ async fn an_upload_has_an_id_that_is_no_number_and_ends_with_a_url() {
     assert_eq!(elements(&direct, "Location"), ["http://127.0.0.1/box/a%20%C3%A9"]);
     let proxied = s3.send(&complete, &[("x-forwarded-proto", "https")]).await.body;
     assert_eq!(elements(&proxied, "Location"), ["https://127.0.0.1/box/a%20%C3%A9"]);
-}
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
-async fn below_level_6_an_upload_has_an_id_that_older_nodes_read() {
-    let (_cluster, s3) = start(1, "[limits]\npeer_version = 11").await;
-    let id = begin(&s3).await;
-    assert!(u64::from_str_radix(&id, 16).is_ok(), "{id}");
-    s3.done(&format!("DELETE /box/a%20%C3%A9?uploadId={id}")).await;
 }
 
 #[tokio::test]

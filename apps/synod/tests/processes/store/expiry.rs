@@ -1,4 +1,4 @@
-//! Expiry from the upgrade that allows it to the restore of a backup.
+//! Expiry from the write of a value to the restore of a backup.
 
 use synod_store_client::{Call, Expiry, Operation, Tuning};
 
@@ -21,25 +21,11 @@ fn scan_as_older_client(address: &str) -> String {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn expiry_waits_for_the_upgrade_and_is_undone_by_no_absent_node_and_no_restore() {
-    let mut cluster = Cluster::make(3, "services = [\"kv\", \"store\"]\n[limits]");
-    let config = std::fs::read_to_string(cluster.config(3)).unwrap();
-    let held_back = config.replacen("[limits]", "[limits]\npeer_version = 8", 1);
-    std::fs::write(cluster.config(3), held_back).unwrap();
+async fn expiry_is_undone_by_no_absent_node_and_no_restore() {
+    let mut cluster = Cluster::make(3, "services = [\"kv\", \"store\"]");
     cluster.run_all();
     let store = Client::new(&cluster.https).within(Duration::from_secs(60));
     expect_output(&cluster, "store put k before --w all --timeout-ms 60000", 0, "written").await;
-    for (method, path, body) in [
-        ("PUT", "store/keys/default/k?ttl=1", "early"),
-        ("POST", "store/keyspaces/expiring", r#"{"name":"early","n":3,"ttl_ms":1}"#),
-    ] {
-        let answer = request(&cluster.https[0], method, path, body);
-        assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("expiry is not"), "{answer}");
-    }
-
-    cluster.kill(3);
-    std::fs::write(cluster.config(3), config).unwrap();
-    cluster.run(3);
     let create = "store keyspace create sessions --ttl 1d --timeout-ms 60000";
     expect_output(&cluster, create, 0, " 1d ").await;
     let sessions = store.keyspace("sessions");
@@ -47,10 +33,7 @@ async fn expiry_waits_for_the_upgrade_and_is_undone_by_no_absent_node_and_no_res
     let deadline = sessions.get_timed("usual").await.unwrap().1[0].unwrap();
     let put = "store put kept v -k sessions --ttl never --timeout-ms 60000";
     expect_output(&cluster, put, 0, "written").await;
-    until("an older client is refused", async || {
-        scan_as_older_client(&cluster.https[0]).contains("would lose").then_some(())
-    })
-    .await;
+    assert!(scan_as_older_client(&cluster.https[0]).contains("upgrade it"));
 
     // Node 3 keeps the value before the one that expires.
     cluster.kill(3);
@@ -73,7 +56,7 @@ async fn expiry_waits_for_the_upgrade_and_is_undone_by_no_absent_node_and_no_res
     expect_output(&cluster, "store ttl usual -k sessions --timeout-ms 60000", 0, "23h5").await;
     expect_output(&cluster, "store ttl kept -k sessions --timeout-ms 60000", 0, "never").await;
 
-    // Without a majority, a restarted node still knows that the cluster allows expiry.
+    // Without a majority, a restarted node still takes a value that expires.
     cluster.kill_all();
     cluster.run(1);
     expect_output(&cluster, "store put k alone --ttl 1h --w 1 --timeout-ms 60000", 0, "written")

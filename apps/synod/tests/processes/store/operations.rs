@@ -115,18 +115,6 @@ async fn deleting_keys_and_dropping_a_keyspace_give_disk_space_back() {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn a_keyspace_is_not_dropped_before_every_node_is_upgraded() {
-    let settings = "services = [\"kv\", \"store\"]\n[limits]\npeer_version = 5";
-    let cluster = Cluster::start_with(2, settings).await;
-    let store = Client::new(&cluster.https).within(Duration::from_secs(60));
-    fill_single(&store, 1).await;
-    expect_output(&cluster, "store keyspace drop single --timeout-ms 2000", 3, "feature level 1")
-        .await;
-    assert!(store.status().await.unwrap().ring.keyspace("single").is_some());
-}
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
 async fn the_survivor_of_recover_serves_its_rows() {
     let (mut cluster, store) = start().await;
     expect_output(&cluster, "store put k old --w all --timeout-ms 60000", 0, "written").await;

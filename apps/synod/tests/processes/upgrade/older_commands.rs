@@ -9,7 +9,7 @@ use synod_fs_client::inode::{Kind, Make, Op};
 use synod_fs_client::{Client, Options, Path};
 use synod_store_client::View;
 
-use crate::cluster::{AMPLE, Cluster, Ran, TIMEOUT, run, synod_of, until};
+use crate::cluster::{AMPLE, Cluster, Ran, TIMEOUT, run, synod_of};
 use crate::fs::healthy;
 use crate::members::{members, voters};
 use crate::verbs::{expect, expect_all};
@@ -32,7 +32,6 @@ impl Upgraded {
         let mut options = Options::default();
         options.timeout_ms = 60_000;
         let files = Client::new(&cluster.https, options);
-        until("the level is 3", async || files.is_extended().await.ok()?.then_some(())).await;
         let contents = "0123456789".repeat(100_000);
         fs::write(cluster.path("file"), &contents).unwrap();
 

@@ -41,13 +41,11 @@ impl Inventory {
     }
 
     /// The replicas that have a file, and are damaged or stale.
-    #[doc(hidden)]
     pub fn damaged_files(&self) -> impl Iterator<Item = Handle> {
         self.damaged.intersection(&self.present).copied()
     }
 
     /// Marks the replicas that were damaged before a restart.
-    #[doc(hidden)]
     pub fn recall_damage(&mut self, handles: &[Handle]) {
         self.damaged.extend(handles.iter().filter(|handle| self.present.contains(handle)));
     }

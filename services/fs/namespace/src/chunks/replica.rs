@@ -161,7 +161,6 @@ impl<M: Medium, R: Rules> Replica<M, R> {
 
     /// The ranges of the medium that hold the state `stamp`: its header and its blocks. For fault
     /// injection.
-    #[doc(hidden)]
     #[must_use]
     pub fn places(&self, stamp: Stamp) -> Vec<Range<usize>> {
         let Some(side) = self.headers.iter().position(|header| header.stamp == stamp) else {

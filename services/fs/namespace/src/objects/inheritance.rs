@@ -14,11 +14,9 @@ use crate::{InodeId, Namespace};
 pub(super) const PRIVATE: &[u8] = b"private";
 /// The value of [`ACL`] on a file that may become a private object. It grants nothing, like `private`,
 /// but does not pass to a replacement, and a rename can end it.
-#[doc(hidden)]
 pub const WITHHELD: &[u8] = b"withheld";
 
 /// Whether a duplicate of a file or directory gets this extended attribute.
-#[doc(hidden)]
 #[must_use]
 pub fn is_inherited(name: &str, value: &[u8], is_directory: bool) -> bool {
     match name {

@@ -19,8 +19,8 @@ use super::queue::Queue;
 use crate::gaps::Gap;
 use crate::layout::Nodes;
 use crate::{
-    Address, Backlog, Config, Error, Hello, Holdings, Job, Layout, Message, NodeView, Outcome,
-    Refusal, Row, Rules, TimedAnswer, TimedEvent, View,
+    Address, Backlog, Config, Error, Event, Hello, Holdings, Job, Layout, Message, NodeView,
+    Outcome, Refusal, Row, Rules, TimedAnswer, View,
 };
 
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ pub(super) struct Cluster<R> {
     last_id: u64,
     /// The outgoing messages and answers of this step.
     messages: Vec<(NodeId, Message)>,
-    answers: Vec<TimedEvent>,
+    answers: Vec<Event>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -185,16 +185,16 @@ impl<R: Rules> Cluster<R> {
     }
 
     pub(super) fn answer(&mut self, token: Token, answer: Result<TimedAnswer, Error>) {
-        self.answers.push(TimedEvent::answered(token, answer));
+        self.answers.push(Event::Answered(token, answer));
     }
 
     pub(super) fn flush_outputs<E>(&mut self, step: &mut Context<'_, E>)
     where
-        E: Engine<Message = Message, Event: From<TimedEvent>>,
+        E: Engine<Message = Message, Event = Event>,
     {
         self.bundles.close();
         self.messages.drain(..).for_each(|(to, message)| step.send(to, message));
-        self.answers.drain(..).for_each(|answer| step.emit(answer.into()));
+        self.answers.drain(..).for_each(|answer| step.emit(answer));
     }
 
     pub(super) fn adopt(&mut self, layout: Arc<Layout>) {

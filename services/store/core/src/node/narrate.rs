@@ -3,23 +3,16 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::borrow::Borrow;
 
 use bytes::Bytes;
 use synod_engine::{Effect, Engine, Input, Narrative, NodeId, Scene, To, all};
 
 use crate::{
-    Address, Answer, Batch, Call, Event, Job, Level, Message, Operation, Outcome, Request, Row,
-    Rules, StoreEngine,
+    Address, Answer, Call, Event, Job, Level, Message, Operation, Outcome, Request, Row, Rules,
+    Store,
 };
 
-pub(super) fn narrate<R: Rules, Q, E>(
-    scene: &Scene<'_, StoreEngine<R, Q, E>>,
-    narrative: &mut Narrative,
-) where
-    StoreEngine<R, Q, E>:
-        Engine<Message = Message, Task = Batch, Request: Borrow<Request>, Event: Borrow<Event>>,
-{
+pub(super) fn narrate<R: Rules>(scene: &Scene<'_, Store<R>>, narrative: &mut Narrative) {
     let mut clauses = Vec::from_iter(received(scene));
     clauses.extend(asked(scene));
     for effect in scene.effects {
@@ -27,8 +20,8 @@ pub(super) fn narrate<R: Rules, Q, E>(
             Effect::StartTask { task, .. } => {
                 clauses.extend(task.jobs.iter().filter_map(|(_, job)| stored(job)));
             }
-            Effect::Emit { event, .. } => clauses.extend(match event.borrow() {
-                Event::Answered(_, Ok(answer)) => Some(answered(answer)),
+            Effect::Emit { event, .. } => clauses.extend(match event {
+                Event::Answered(_, Ok(timed)) => Some(answered(&timed.answer)),
                 Event::Answered(_, Err(error)) => {
                     Some(format!("gave the client an error ({error})"))
                 }
@@ -47,15 +40,9 @@ pub(super) fn narrate<R: Rules, Q, E>(
 }
 
 /// Describes the input, if it is a call or a reply to one.
-fn received<E>(scene: &Scene<'_, E>) -> Option<String>
-where
-    E: Engine<Message = Message, Request: Borrow<Request>>,
-{
+fn received<R: Rules>(scene: &Scene<'_, Store<R>>) -> Option<String> {
     match scene.input {
-        Input::Request { request, .. } => match request.borrow() {
-            Request::Call(call) => Some(began(call)),
-            _ => None,
-        },
+        Input::Request { request: Request::Call(timed), .. } => Some(began(&timed.call)),
         Input::Message { from, message: Message::Reply(_, outcome) } => match outcome {
             Outcome::Row(row) => Some(format!("received the copy of {from} ({})", values(row))),
             Outcome::Stored => Some(format!("learned that {from} has the write on its disk")),

@@ -7,7 +7,6 @@ use synod_gossip::tree::Span;
 
 use super::Meta;
 use super::disk::{META, ROWS, known_format, load, page};
-#[doc(hidden)]
 pub use super::salvage::Salvage;
 use crate::{Address, Disk, Fault, Keyspace, Layout, Range, Row};
 

@@ -229,7 +229,6 @@ fn position_of(key: &[u8]) -> u64 {
 
 impl<D: Disk> Replica<D> {
     /// Lets the round end although rows in the gaps of a salvage may be lost on all nodes.
-    #[doc(hidden)]
     pub fn accept_gaps(&mut self) -> Result<(), Fault> {
         let Some(gaps) = &mut self.gaps else { return Ok(()) };
         gaps.is_accepted = true;

@@ -7,7 +7,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 
 use synod_engine::TaskId;
 use synod_runtime::EngineHandle;
-use synod_store_core::{Done, TimedStore};
+use synod_store_core::{Done, Store};
 
 use crate::tables::PendingSync;
 
@@ -22,14 +22,14 @@ pub(super) struct Ran {
 
 /// Passes results to the engine in their order, each after its sync. Dropping it ends the thread.
 pub(super) struct Syncer {
-    engine: EngineHandle<TimedStore>,
+    engine: EngineHandle<Store>,
     results: Sender<(TaskId, Ran)>,
     /// Number of results that the thread has yet to pass on.
     waiting: Arc<AtomicUsize>,
 }
 
 impl Syncer {
-    pub(super) fn start(engine: &EngineHandle<TimedStore>) -> io::Result<Self> {
+    pub(super) fn start(engine: &EngineHandle<Store>) -> io::Result<Self> {
         let (results, receiver) = mpsc::channel();
         let syncer = Self { engine: engine.clone(), results, waiting: Arc::default() };
         let (engine, waiting) = (engine.clone(), syncer.waiting.clone());
@@ -52,11 +52,7 @@ impl Syncer {
     }
 }
 
-fn run(
-    results: &Receiver<(TaskId, Ran)>,
-    engine: &EngineHandle<TimedStore>,
-    waiting: &AtomicUsize,
-) {
+fn run(results: &Receiver<(TaskId, Ran)>, engine: &EngineHandle<Store>, waiting: &AtomicUsize) {
     while let Ok(first) = results.recv() {
         let mut group = Vec::from_iter([first].into_iter().chain(results.try_iter()));
 

@@ -11,7 +11,7 @@ use synod_check::regular::{Act, Input, Output, Recorded, check};
 use synod_engine::{NodeId, Token, Violation};
 use synod_error::{ErrorMessage, bail};
 use synod_sim::{ClientId, Entry, Outside, Workload};
-use synod_store_core::{Error, Event, Job, Message, Operation, Outcome, TimedAnswer, TimedEvent};
+use synod_store_core::{Error, Event, Job, Message, Operation, Outcome, TimedAnswer};
 
 use crate::machine::{Machine, Node};
 
@@ -159,10 +159,7 @@ impl History {
                     request.counted.insert(*from);
                 }
             }
-            Entry::Emitted {
-                event: TimedEvent { event: Event::Answered(Token(token), answer), .. },
-                ..
-            } => {
+            Entry::Emitted { event: Event::Answered(Token(token), answer), .. } => {
                 let request = &mut self.requests[*token as u32 as usize];
                 request.is_answered = true;
                 // The coordinator asks its own disk without a message.

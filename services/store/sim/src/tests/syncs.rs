@@ -2,7 +2,7 @@
 
 use synod_engine::Token;
 use synod_sim::Span;
-use synod_store_core::{Layout, TimedCall, TimedRequest};
+use synod_store_core::{Layout, Request, TimedCall};
 
 use super::*;
 use crate::machine::ALWAYS_PPM;
@@ -83,7 +83,7 @@ fn a_write_among_others_waits_for_the_running_sync_and_its_own() {
     for turn in 0..10 {
         // Other writes keep all disks busy.
         for number in 0..40 {
-            let other = TimedRequest::from(TimedCall::from(put(&number.to_string(), None, 2)));
+            let other = Request::Call(TimedCall::from(put(&number.to_string(), None, 2)));
             let after = Duration::from_millis(20 * number);
             scenario.sim.request_after(after, NodeId(1), Token(number), other);
         }

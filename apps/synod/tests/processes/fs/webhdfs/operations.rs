@@ -1,16 +1,15 @@
 //! The parameters of `CREATE`, and the operations on lengths, attributes, snapshots and space.
 
 use synod_fs_client::inode::{Kind, Make};
-use synod_fs_client::{Client, Options};
 
-use super::{check, json, start_extended};
+use super::{check, json};
 use crate::cluster::{Cluster, until};
-use crate::fs::{SMALL, healthy, path, put, read};
+use crate::fs::{SMALL, healthy, path, put, read, start};
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn creation_honours_its_parameters_or_refuses_them_by_name() {
-    let (cluster, client) = start_extended(3).await;
+    let (cluster, client) = start(3, "").await;
     let [first, second, third] = [0, 1, 2].map(|node| &cluster.https[node]);
     let excluding = |op: &str, nodes: &[&String]| {
         let nodes: Vec<&str> = nodes.iter().map(|node| node.as_str()).collect();
@@ -60,7 +59,7 @@ async fn creation_honours_its_parameters_or_refuses_them_by_name() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn files_are_truncated_joined_and_summed_as_in_hdfs() {
-    let (cluster, client) = start_extended(1).await;
+    let (cluster, client) = start(1, "").await;
     let text = "0123456789".repeat(14_000);
     client.make(Make::new(&path("/link"), Kind::Symlink("d/a".into()))).await.unwrap();
     check(
@@ -106,7 +105,7 @@ async fn files_are_truncated_joined_and_summed_as_in_hdfs() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn extended_attributes_have_their_encodings_and_flags() {
-    let (cluster, _) = start_extended(1).await;
+    let (cluster, _) = start(1, "").await;
     let set = |rest: &str| format!("/?op=SETXATTR&xattr.name={rest}");
     let two = "/?op=GETXATTRS&xattr.name=user.a&xattr.name=user.b&encoding=hex";
     let both = r#"[{"name":"user.a","value":"0x6869"},{"name":"user.b","value":"0x00ff"}]"#;
@@ -137,7 +136,7 @@ async fn extended_attributes_have_their_encodings_and_flags() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn snapshots_and_their_directories_withstand_deletes_and_renames() {
-    let (cluster, _) = start_extended(1).await;
+    let (cluster, _) = start(1, "").await;
     check(
         &cluster,
         &[
@@ -157,33 +156,6 @@ async fn snapshots_and_their_directories_withstand_deletes_and_renames() {
             ("DELETE", "/a/b?op=DELETESNAPSHOT&snapshotname=s", "", 200, ""),
             ("PUT", "/a?op=RENAME&destination=/out", "", 200, "true"),
             ("DELETE", "/out/b?op=DELETE", "", 200, "true"),
-        ],
-    );
-}
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
-async fn below_feature_level_3_old_operations_work_and_new_ones_name_the_level() {
-    // The level cannot rise while a member has never run.
-    let mut cluster = Cluster::make(3, "services = [\"kv\", \"fs\"]");
-    (1..=2).for_each(|node| cluster.run(node));
-    let client = Client::new(&cluster.https[..1], Options::default());
-    healthy(&client, 2).await;
-    put(&client, "/old", SMALL, b"old").await.unwrap();
-    assert_eq!(client.is_extended().await, Ok(false));
-    check(
-        &cluster,
-        &[
-            ("PUT", "/d/f?op=CREATE&createparent=false", "", 404, "Parent directory"),
-            ("PUT", "/d/f?op=CREATE", "1", 201, ""),
-            ("POST", "/d/f?op=APPEND", "2", 200, ""),
-            ("GET", "/d/f?op=OPEN", "", 200, "12"),
-            ("GET", "/d?op=LISTSTATUS", "", 200, "\"length\":2,"),
-            ("POST", "/d/f?op=TRUNCATE&newlength=0", "", 400, "feature level 3"),
-            ("POST", "/d/f?op=CONCAT&sources=/d/g", "", 400, "feature level 3"),
-            ("GET", "/d/f?op=LISTXATTRS", "", 400, "feature level 3"),
-            ("GET", "/?op=GETSTATUS", "", 400, "feature level 3"),
-            ("DELETE", "/d?op=DELETE&recursive=true", "", 200, "true"),
         ],
     );
 }

@@ -118,7 +118,7 @@ impl Coordinator {
                 Operation::Put { key: format!("{number}").into(), value, context: None };
             let tuning = Tuning { w: Level::All, r: Level::Count(1), ..Tuning::default() };
             let call = Call { keyspace: DEFAULT_KEYSPACE.into(), operation, tuning };
-            self.step(Input::Request { token: Token(number), request: Request::Call(call) });
+            self.step(Input::Request { token: Token(number), request: Request::Call(call.into()) });
         }
         self.run_batch();
     }
