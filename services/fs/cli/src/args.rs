@@ -23,7 +23,7 @@ them, so that your shell does not. A name that exists is never taken as a patter
 /// The arguments of `synod fs`.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
-pub struct FsArgs {
+pub(crate) struct FsArgs {
     /// A cluster.toml, or any addresses of nodes: `host:port,host:port` [default: the running `synod up`]
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER", global = true)]
     pub(crate) cluster: Option<String>,

@@ -28,6 +28,6 @@ enum Command {
 impl Run for Command {
     fn run(self: Box<Self>, log_format: LogFormat) -> Result<Exit> {
         let Self::Fs(args) = *self;
-        crate::run_with_log(args, log_format)
+        crate::run(args, log_format)
     }
 }

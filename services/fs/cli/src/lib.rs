@@ -48,18 +48,13 @@ use synod_cli::{LogFormat, block_on, hosting, note};
 use synod_fs_client::{Attribute, Change, Client, Error, Options, Path, Refusal};
 
 use args::Command;
-pub use args::FsArgs;
+use args::FsArgs;
 pub use declaration::COMMANDS;
 use pattern::{expand, for_each};
 use show::done;
 
-/// Runs the command.
-pub fn run(args: FsArgs) -> Result<Exit> {
-    run_with_log(args, LogFormat::Text)
-}
-
 /// Runs the command. One that keeps running writes its log in `log_format`.
-pub fn run_with_log(args: FsArgs, log_format: LogFormat) -> Result<Exit> {
+fn run(args: FsArgs, log_format: LogFormat) -> Result<Exit> {
     let FsArgs { cluster, timeout_ms, json, mut command } = args;
     if let Command::Serve(args) = &command {
         let served = serve::run(args, cluster, timeout_ms.is_some(), json, log_format);

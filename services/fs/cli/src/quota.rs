@@ -5,7 +5,7 @@ use serde_json::json;
 use synod_cli::exit::Result;
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
-use synod_fs_client::inode::{InodeError, Op};
+use synod_fs_client::inode::Op;
 use synod_fs_client::quotas::{Amount, QUOTA, Quota};
 use synod_fs_client::{Client, Error, Path, Refusal};
 

@@ -126,11 +126,7 @@ impl Client {
     }
 
     /// Up to 500 entries whose names come after `after`.
-    pub async fn list_after(
-        &self,
-        path: &Path,
-        after: &str,
-    ) -> Result<Vec<(String, Status)>, Error> {
+    async fn list_after(&self, path: &Path, after: &str) -> Result<Vec<(String, Status)>, Error> {
         Ok(ask!(self, Entries(path.clone(), after.into())))
     }
 

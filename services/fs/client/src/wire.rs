@@ -338,7 +338,7 @@ impl Connection {
     }
 
     /// Appends the next bytes that arrive to `bytes`, up to a total of `length`.
-    pub async fn receive_some(&mut self, bytes: &mut Vec<u8>, length: usize) -> io::Result<()> {
+    async fn receive_some(&mut self, bytes: &mut Vec<u8>, length: usize) -> io::Result<()> {
         let missing = length - bytes.len();
         self.0.receive_raw(bytes, missing).await
     }

@@ -94,8 +94,7 @@ impl Quota {
 
 impl Room {
     /// The space of disks that have this many bytes for files, and this many of them free.
-    #[must_use]
-    pub fn of_disks(total_bytes: u64, available_bytes: u64) -> Self {
+    pub(crate) fn of_disks(total_bytes: u64, available_bytes: u64) -> Self {
         Self {
             total: Amount { bytes: total_bytes, files: 0 },
             available: Amount { bytes: available_bytes, files: 0 },

@@ -112,8 +112,7 @@ impl<R: Rules> Namespace<R> {
 
     /// A shorter retention time for the trash, if it holds space on a full server. Each tick with this value
     /// drops the oldest deletions that hold such space, so the newest ones last longest.
-    #[must_use]
-    pub fn shortened_trash_ms(&self) -> Option<u64> {
+    pub(crate) fn shortened_trash_ms(&self) -> Option<u64> {
         if !self.lacks_space() {
             return None;
         }

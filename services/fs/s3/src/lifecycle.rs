@@ -19,7 +19,7 @@ use tokio::time::sleep;
 
 use crate::api::{Call, Gateway, seconds};
 use crate::buckets::{from_xml, to_xml};
-use crate::error::{translate, unexpected};
+use crate::error::unexpected;
 use crate::screen::unsupported;
 use crate::tags::{self, Pair};
 use crate::write::PARALLEL;

@@ -8,7 +8,7 @@ use synod_fs_client::objects::public::{Action, BucketPolicy, Grants, POLICY, Pat
 use synod_rights::Kind;
 
 use crate::api::{Call, Gateway};
-use crate::error::{custom, translate};
+use crate::error::custom;
 use crate::screen::unsupported;
 use document::Refusal;
 

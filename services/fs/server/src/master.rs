@@ -177,7 +177,7 @@ impl Master {
     }
 
     pub(crate) async fn query(&self, mut query: Query) -> Result<Answered, Declined> {
-        // No other answer depends on the flags. The removal of a member needs heartbeats without them.
+        // No other answer depends on the flags.
         if matches!(query, Query::Inode(_)) {
             self.require_flags().await?;
         }
@@ -261,6 +261,7 @@ impl Master {
         let members = || {
             log.members.iter().map(|member| member.node).filter(|id| !log.members.is_arbiter(*id))
         };
+        // Without the cluster's state, the duties must not change the set of draining servers.
         let is_upgraded = cluster.level >= FeatureLevel::FOUNDING;
         Some(Roster {
             is_upgraded,

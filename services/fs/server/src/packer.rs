@@ -14,7 +14,6 @@ use synod_fs_namespace::packs::{Leftovers, PackOp, Plan, Source};
 use synod_fs_namespace::{InodeId, Namespace, Path};
 use synod_io::clock;
 use synod_io::task::spawn_blocking;
-use tokio::time::sleep;
 
 use crate::master::Master;
 use crate::pace::QUIET_PAUSE;

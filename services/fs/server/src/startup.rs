@@ -32,7 +32,7 @@ impl Master {
         }
     }
 
-    /// Returns `false` if this node must not propose the flags yet. Each step can be repeated.
+    /// Returns whether the flags are raised now. Each step can be repeated.
     async fn propose_flags(&self) -> Result<bool, Declined> {
         let Some(roster) = self.roster().filter(|roster| roster.is_upgraded) else {
             return Ok(false);
@@ -43,8 +43,11 @@ impl Master {
         if !self.send_roster(roster).await {
             return Ok(false);
         }
-        self.skip_handles().await?;
-        self.write_own(|id| Command::Inode(id, None, Op::EnableLevel6)).await?;
+        // Before that query, a restarted node may not have replayed its log.
+        if !self.has_all_flags().await {
+            self.skip_handles().await?;
+            self.write_own(|id| Command::Inode(id, None, Op::EnableLevel6)).await?;
+        }
         Ok(self.has_all_flags().await)
     }
 

@@ -13,7 +13,7 @@ use synod_store_core::{DEFAULT_KEYSPACE, Error, Expiry, Level, Tuning};
 
 /// The command line of `synod store`.
 #[derive(Args, Debug)]
-pub struct StoreArgs {
+pub(crate) struct StoreArgs {
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
     #[command(subcommand)]
@@ -202,10 +202,10 @@ pub(crate) struct WriteArgs {
 
 /// The keyspace and the quorums of a request.
 #[derive(Args, Clone, Debug)]
-pub struct TuningArgs {
+pub(crate) struct TuningArgs {
     /// The keyspace
     #[arg(long, short, default_value = DEFAULT_KEYSPACE)]
-    pub keyspace: String,
+    pub(crate) keyspace: String,
     /// Copies that a write waits for: one, quorum, all, or a number [default: quorum]
     #[arg(long, short)]
     w: Option<Level>,
@@ -219,8 +219,7 @@ pub struct TuningArgs {
 
 impl TuningArgs {
     /// The tuning from the arguments, with defaults filled in.
-    #[must_use]
-    pub fn tuning(&self) -> Tuning {
+    pub(crate) fn tuning(&self) -> Tuning {
         Tuning::of(self.w, self.r, self.sloppy)
     }
 }

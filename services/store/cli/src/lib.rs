@@ -18,13 +18,12 @@ use synod_cli::target::Target;
 use synod_store_client::Client;
 use synod_store_core::{Error, MAX_VALUE_BYTES};
 
-use args::Command;
-pub use args::{StoreArgs, TuningArgs};
+use args::{Command, StoreArgs};
 pub use declaration::COMMANDS;
 use keys::Show;
 
 /// Runs the command.
-pub async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> {
+async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> {
     let json = cluster.json;
     if let Command::Put { value, .. } = &command {
         synod_cli::input::warn_of_file_reference(value.as_encoded_bytes());

@@ -6,10 +6,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure};
+use synod_cli::outln;
 use synod_cli::output::{print_json, print_json_list, table};
 use synod_cli::target::Target;
-use synod_cli::{note, outln};
-use synod_engine::NodeId;
 use synod_store_client::Client;
 use synod_store_core::{Conflicts, Error, Keyspace, Layout, NodeView, View};
 

@@ -54,8 +54,8 @@ pub(crate) fn members(log: &Status, cluster: &ClusterState) -> Option<Members> {
     if log.role != Role::Leader || !log.members_settled || log.members.is_joint() {
         return None;
     }
-    let with_role = |seat| {
-        log.members.iter().filter(move |member| member.seat == seat).map(|member| member.node)
+    let with_role = |role| {
+        log.members.iter().filter(move |member| member.seat == role).map(|member| member.node)
     };
     // A node that rejoins after damage is a restarting learner for a moment, and keeps its rows.
     if with_role(MemberRole::Learner).any(|node| cluster.is_restarting(node)) {

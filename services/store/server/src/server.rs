@@ -230,7 +230,7 @@ impl Server {
         let answer = self.call_once(timed);
         async {
             match (answer.await, retry) {
-                // The keyspace may be so new that this node has not heard of it. Nothing has changed yet.
+                // The keyspace may be so new that this node does not know it. Nothing has changed yet.
                 (Err(Error::Invalid(_)), Some((server, timed)))
                     if server.learn_keyspace(&timed.call.keyspace).await =>
                 {

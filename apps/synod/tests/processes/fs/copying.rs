@@ -7,10 +7,8 @@ use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
 use synod_fs_client::inode::{Kind, Make};
-use synod_fs_client::{Client, Options};
 
-use super::start;
-use super::{healthy, path};
+use super::{path, start};
 use crate::cluster::{Cluster, run, until};
 use crate::verbs::{expect, expect_all, objects};
 
@@ -36,12 +34,16 @@ fn make_tree(cluster: &Cluster) {
 }
 
 /// Downloads `/in` as `out`, and compares the modes and times.
-fn check_copy(cluster: &Cluster, nanos: i64) {
+fn check_copy(cluster: &Cluster) {
     expect(cluster, "fs get -r /in out", 0);
     for (name, mode) in TREE {
         let copy = fs::metadata(cluster.path(&name.replacen("in", "out", 1))).unwrap();
         let found = (copy.mode() & 0o7777, copy.mtime(), copy.mtime_nsec());
-        assert_eq!(found, (mode, MODIFIED.as_secs() as i64, nanos), "{name}");
+        assert_eq!(
+            found,
+            (mode, MODIFIED.as_secs() as i64, MODIFIED.subsec_nanos().into()),
+            "{name}"
+        );
     }
 }
 
@@ -57,7 +59,7 @@ async fn a_tree_keeps_its_modes_times_and_links_and_no_link_is_followed() {
     let (cluster, client) = start(1, "").await;
     make_tree(&cluster);
     expect_all(&cluster, &[("fs put -r in /in", 0, "in/socket is left out")]);
-    check_copy(&cluster, 123_456_789);
+    check_copy(&cluster);
     assert_eq!(fs::read_link(cluster.path("out/sub/link")).unwrap().to_str(), Some("../run"));
 
     assert_eq!(put(&cluster, "-r in /"), [0, 3]);

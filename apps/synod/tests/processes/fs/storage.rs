@@ -46,7 +46,7 @@ pub(super) async fn start_master() -> (Cluster, Client) {
     cluster.run_all();
     cluster.ready().await;
     let client = Client::new(&cluster.https, Options::default());
-    // The member can report its capacity only after the new cluster has raised its feature level.
+    // The member can report its capacity only after the new file system has raised its flags.
     let is_draining = async || {
         let member = client.space().await.ok()?.servers.remove(&NodeId(1))?;
         (member.state == DiskState::Draining).then_some(())

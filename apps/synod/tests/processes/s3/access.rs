@@ -14,13 +14,6 @@ pub(super) fn policy(action: &str, resource: &str) -> String {
         .to_string()
 }
 
-/// Waits until a new cluster has the feature level for policies.
-pub(super) async fn await_policies(s3: &S3) {
-    let request = format!("PUT /box?policy= {}", policy("s3:GetBucketLocation", "box"));
-    s3.eventually(&request).await;
-    s3.done("DELETE /box?policy=").await;
-}
-
 /// Posts a form with these fields and a small file. Its signed policy allows exactly these values.
 pub(super) async fn form(s3: &S3, bucket: &str, fields: &[(&str, &str)]) -> Response {
     let all = fields.iter().copied().chain([("bucket", bucket)]);
@@ -189,7 +182,6 @@ async fn a_field_or_header_that_would_have_no_effect_is_refused() {
 #[ignore = "ci: starts real processes"]
 async fn a_policy_opens_one_action_on_its_keys_and_is_logged_and_listed() {
     let (cluster, s3) = start(1, "").await;
-    await_policies(&s3).await;
     let anyone = S3 { keys: None, ..s3.clone() };
     for request in ["PUT /box/in/old x", "PUT /box/secret x"] {
         s3.done(request).await;

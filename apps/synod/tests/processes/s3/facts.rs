@@ -10,7 +10,7 @@ use synod_fs_client::objects::{ACL, Key, Object, ObjectAnswer, ObjectQuery};
 use synod_fs_client::{Client, Options, Path};
 use synod_io::clock::now_ms;
 
-use super::access::{await_policies, policy};
+use super::access::policy;
 use super::{Response, S3, elements, start};
 use crate::cluster::{Cluster, run, until};
 use crate::fs::mount::{Mount, runs_here};
@@ -342,7 +342,6 @@ async fn a_restore_does_not_publish_a_bucket_in_use_again() {
 #[ignore = "ci: starts real processes"]
 async fn an_unfinished_file_is_not_public_under_a_policy() {
     let site = Site::start("").await;
-    await_policies(&site.s3).await;
     site.s3.done(&format!("PUT /box?policy= {}", policy("s3:GetObject", "box/d/.*"))).await;
     site.plant("/buckets/box/d/f", "private").await;
     let mut put = site.cluster.command(&["fs", "put", "--force", "-", "/buckets/box/d/f"]);

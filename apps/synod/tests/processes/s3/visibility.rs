@@ -243,7 +243,6 @@ async fn run(s3: &S3, seed: u64, bug: Option<Bug>) -> Result<(), ErrorMessage> {
 #[ignore = "ci: starts real processes"]
 async fn only_a_call_that_asks_for_it_makes_an_object_public() {
     let (_cluster, s3) = start(1, "").await;
-    super::access::await_policies(&s3).await;
     // One seed does not reach every case, so only the long run injects the bugs.
     let (seeds, mut uncaught) = match std::env::var_os("SYNOD_TEST_ALL_SEEDS") {
         Some(_) => (30, vec![Bug::CreateSetsAcl, Bug::CopyPublishes]),

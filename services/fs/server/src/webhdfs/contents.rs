@@ -10,7 +10,7 @@ use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use synod_fs_client::inode::{Kind, Stat};
-use synod_fs_client::{Chunk, Client, Error, File, Path, Refusal, Server};
+use synod_fs_client::{Chunk, Client, Error, File, Path, Server};
 use synod_io::capacity::own_memory_bytes;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;

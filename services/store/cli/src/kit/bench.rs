@@ -13,7 +13,7 @@ use synod_kit::bench::report::as_json;
 use synod_kit::bench::{LoadArgs, failure, print_results, require_results, servers, spinner};
 
 use super::load::Rows;
-use crate::TuningArgs;
+use crate::args::TuningArgs;
 
 /// The arguments of `synod bench store`.
 #[derive(Args, Clone, Debug)]

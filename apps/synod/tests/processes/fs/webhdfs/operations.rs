@@ -3,8 +3,8 @@
 use synod_fs_client::inode::{Kind, Make};
 
 use super::{check, json};
-use crate::cluster::{Cluster, until};
-use crate::fs::{SMALL, healthy, path, put, read, start};
+use crate::cluster::until;
+use crate::fs::{path, read, start};
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
