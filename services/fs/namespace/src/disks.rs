@@ -115,8 +115,9 @@ pub enum DiskDuty {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum DiskQuery {
-    /// The heartbeat of a disk or a member. Fails with [`Error::NotFound`] if the id is unknown, and
-    /// with [`Error::Malformed`] if a name is too long.
+    /// The heartbeat of a disk or a member. Fails with [`Error::NotFound`] if the id is unknown or the
+    /// state is not [extended](Namespace::is_extended), and with [`Error::Malformed`] if a
+    /// name is too long.
     Report(Box<Report>),
     /// The space of each chunk server.
     Space,

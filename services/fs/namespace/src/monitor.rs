@@ -138,6 +138,9 @@ impl Monitor {
         if !report.is_valid() {
             return Err(Error::Malformed);
         }
+        if !state.is_extended {
+            return Err(Error::NotFound);
+        }
         if disk.is_none() && !state.has_server(id) {
             let members = &self.members.as_ref().ok_or(Error::AskLeader)?.members;
             members.get(&id).ok_or(Error::NotFound)?;
@@ -161,14 +164,11 @@ impl Monitor {
             && self.restarts_ms.get(&id).is_none_or(|ms| self.reports.now_ms - ms < SHUTDOWN_MS);
         if !is_stopping {
             // The profile comes first, so that no write sees the server without it.
-            if state.is_extended && state.disks.profiles.get(&id) != Some(&report.profile) {
+            if state.disks.profiles.get(&id) != Some(&report.profile) {
                 duties.push(Duty::Disk(DiskDuty::Describe(id, report.profile.clone())));
             }
             // Until the next roster, writes would take a server without capacity for the emptiest.
-            if state.is_extended
-                && report.profile.capacity_bytes == 0
-                && !state.draining.contains(&id)
-            {
+            if report.profile.capacity_bytes == 0 && !state.draining.contains(&id) {
                 duties.push(Duty::Drain(state.draining.iter().copied().chain([id]).collect()));
             }
             self.receive_heartbeat(state, id, &report.heartbeat, duties);

@@ -8,7 +8,7 @@
 //! [`exposure`] keeps it from publishing anything.
 
 mod exposure;
-pub(crate) mod guard;
+mod guard;
 mod piece;
 mod replicas;
 mod selection;

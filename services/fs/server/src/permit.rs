@@ -80,7 +80,7 @@ impl Master {
         request: &Request,
         within: Option<Path>,
     ) -> Verdict {
-        if let Some(verdict) = crate::backup::guard::authorize(caller, request) {
+        if let Some(verdict) = self.authorize_backup(caller, request).await {
             return verdict;
         }
         let kind = match request {

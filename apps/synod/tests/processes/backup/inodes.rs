@@ -100,7 +100,9 @@ async fn links_owners_and_attributes_survive() {
 #[ignore = "ci: starts real processes"]
 async fn an_older_command_cannot_list_what_it_would_save_wrongly() {
     let (_cluster, files) = start(SERVICES).await;
-    files.create(&path("/d/f"), Layout::default()).await.unwrap();
+    for name in ["/d/f", "/plain/f"] {
+        files.create(&path(name), Layout::default()).await.unwrap();
+    }
     add_inodes(&files).await;
     let snapshot = "/.snapshot/backup-1798000000-0123abcd";
     files.make_directory(&path("/.snapshot")).await.unwrap();
@@ -111,6 +113,7 @@ async fn an_older_command_cannot_list_what_it_would_save_wrongly() {
         let is_final = matches!(&error, Error::Denied(why) if why.contains("upgrade the program"));
         assert!(is_final, "{directory}: {error}");
     }
+    assert_eq!(files.list(&path(&format!("{snapshot}/plain"))).await.unwrap().len(), 1);
 }
 
 #[tokio::test]

@@ -1,30 +1,64 @@
 //! The server's rules for the requests of a backup.
 
-use synod_fs_client::wire::{Request, Verdict};
-use synod_fs_namespace::inode::{InodeQuery, Subject};
-use synod_fs_namespace::{Change, Command, Path, Query, SNAPSHOTS};
+use synod_fs_client::wire::{Declined, Request, Verdict};
+use synod_fs_namespace::inode::{InodeAnswer, InodeQuery, Stat, Subject};
+use synod_fs_namespace::{Answer, Change, Command, Path, Query, SNAPSHOTS};
 use synod_http::Caller;
 use synod_http::backup::PERMISSION;
 use synod_tls::DENIED;
 
+use super::piece::{is_hard_linked, is_plain};
 use super::snapshot_time_s;
+use crate::master::Master;
 
 const OUTDATED: &str = "this listing of a backup's snapshot would omit links, special files, \
     attributes, numeric owners or times in nanoseconds; upgrade the program that takes the backup";
 
-/// Decides on a request of a backup. Returns `None` if the usual permissions decide.
-pub(crate) fn authorize(caller: &Caller, request: &Request) -> Option<Verdict> {
-    if !is_needed(request) || !caller.has(PERMISSION) {
-        return None;
-    }
-    Some(match request {
-        // Only the backup of an unsupported release lists by path. It would save a link as an empty
-        // file, and call the backup whole. Without the prefix, it would retry until its timeout.
-        Request::Query(Query::Entries(path, _)) if is_in_snapshot(path) => {
-            Verdict::Denied(format!("{DENIED}: {OUTDATED}"))
+impl Master {
+    /// Decides on a request of a backup. Returns `None` if the usual permissions decide.
+    pub(crate) async fn authorize_backup(
+        &self,
+        caller: &Caller,
+        request: &Request,
+    ) -> Option<Verdict> {
+        if !is_needed(request) || !caller.has(PERMISSION) {
+            return None;
         }
-        _ => Verdict::Allowed,
-    })
+        // The backup of the first releases lists by path. It would save a link as an empty file, and
+        // call the backup whole.
+        if let Request::Query(Query::Entries(path, after)) = request
+            && is_in_snapshot(path)
+        {
+            match self.has_extensions(path, after).await {
+                Ok(false) => {}
+                // Without this prefix, clients repeat the request until their timeout.
+                Ok(true) => return Some(Verdict::Denied(format!("{DENIED}: {OUTDATED}"))),
+                Err(_) => return Some(Verdict::Outdated),
+            }
+        }
+        Some(Verdict::Allowed)
+    }
+
+    /// Whether a directory, or an entry on one page of it, has more than a `Status` shows.
+    async fn has_extensions(&self, directory: &Path, after: &str) -> Result<bool, Declined> {
+        let is_extended = |stat: &Stat| !is_plain(stat) || is_hard_linked(stat);
+        let page = InodeQuery::Entries(directory.into(), after.into());
+        for query in [InodeQuery::Stat(directory.into()), page] {
+            // The listing itself reports a directory that does not exist.
+            let Ok(Answer::Inode(Ok(answer))) = self.query(Query::Inode(query)).await? else {
+                break;
+            };
+            let is_found = match &*answer {
+                InodeAnswer::Stat(stat) => is_extended(stat),
+                InodeAnswer::Entries((_, page)) => page.iter().any(|(_, stat)| is_extended(stat)),
+                _ => false,
+            };
+            if is_found {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
 }
 
 /// Whether a backup sends such a request. It changes nothing but its own snapshot.
