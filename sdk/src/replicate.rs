@@ -28,8 +28,8 @@
 //! until it is upgraded. A client does ignore the new fields of a result, and follows its aliases.
 //!
 //! A value has no names if it is from release 0.1.4 or earlier, if its names would exceed a limit, or if its type's
-//! `Serialize` and `Deserialize` do not agree on them. The first kind is read by the types with which this release
-//! first started in the directory. The others are read only by an unchanged type, or by a migration.
+//! `Serialize` and `Deserialize` do not agree on them. The first kind is read by the types with which 0.1.5 or a
+//! later release first started in the directory. The others are read only by an unchanged type, or by a migration.
 //!
 //! # Comparison of replicas
 //!

@@ -12,7 +12,7 @@ use synod_net::Outcome;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
-use super::connections::{Call, Connections, RETRY_PAUSE};
+use super::connections::{Connections, RETRY_PAUSE};
 use super::encoding::{self, Stored, Unknown};
 use super::machine::Entry;
 use super::messages::{Encoded, MAX_REQUEST_BYTES, Messages};
@@ -47,24 +47,6 @@ struct Session {
     next_number: u64,
 }
 
-/// A command or a query in both encodings, because the nodes may have different releases.
-struct Forms {
-    named: Bytes,
-    released: Option<Bytes>,
-}
-
-impl Forms {
-    fn of<T: Serialize + DeserializeOwned>(value: &T, version: u32) -> Result<Self, Error> {
-        let named = encoding::encode(value, version, MAX_REQUEST_BYTES);
-        let named = named.map_err(|why| {
-            Error::new(ErrorKind::Refused, format!("the request cannot be encoded: {why}"))
-        })?;
-        let released = synod_codec::try_encode(value)
-            .filter(|bytes| version == 0 && bytes.len() <= MAX_REQUEST_BYTES);
-        Ok(Self { named, released: released.map(Bytes::from) })
-    }
-}
-
 impl<S> Clone for Client<S> {
     fn clone(&self) -> Self {
         Self { shared: self.shared.clone(), service: PhantomData }
@@ -95,20 +77,20 @@ impl<S: Messages> Client<S> {
     /// # Errors
     /// The [kind](ErrorKind) says whether the command was applied.
     pub async fn write(&self, command: S::Command) -> Result<S::Response, Error> {
-        let command = Forms::of(&command, S::command_version())?;
+        let command = encode_request(&command, S::command_version())?;
         decode_result(self.shared.write(command).await?)
     }
 
     /// Answers a query from a state that includes every write that completed before this call.
     pub async fn read(&self, query: S::Query) -> Result<S::Answer, Error> {
-        let query = Forms::of(&query, 0)?;
+        let query = encode_request(&query, 0)?;
         decode_result(self.shared.read(query, false).await?)
     }
 
     /// Answers a query from one node's state as it is, without a majority. It may lack completed writes.
     /// The client of a [`Node`](super::Node::client) asks that node, and any other the first that answers.
     pub async fn read_local(&self, query: S::Query) -> Result<S::Answer, Error> {
-        let query = Forms::of(&query, 0)?;
+        let query = encode_request(&query, 0)?;
         decode_result(self.shared.read(query, true).await?)
     }
 
@@ -131,8 +113,7 @@ impl<S: Messages> Client<S> {
 
     /// Makes this voter the leader.
     pub async fn transfer_leadership(&self, id: u64) -> Result<(), Error> {
-        let call = Call { request: Request::Transfer(NodeId(id)), released: None };
-        self.shared.operate(&call, self.shared.deadline()).await
+        self.shared.operate(&Request::Transfer(NodeId(id)), self.shared.deadline()).await
     }
 
     /// Removes a node, if it is a member. One that has lost its directory must be removed, and then
@@ -147,7 +128,7 @@ impl Shared {
         Instant::now() + self.timeout
     }
 
-    async fn write(&self, command: Forms) -> Result<Option<Encoded>, Error> {
+    async fn write(&self, command: Bytes) -> Result<Option<Encoded>, Error> {
         let deadline = self.deadline();
         let _permit = self.admit(deadline).await?;
         let mut unused = lock(&self.sessions).pop();
@@ -156,19 +137,13 @@ impl Shared {
                 Some(session) => session,
                 None => self.open_session(deadline).await?,
             };
-            let named = Entry::WriteNamed { session: id, number, command: command.named.clone() };
-            let released = command.released.clone().map(|command| Entry::Write {
-                session: id,
-                number,
-                command,
-            });
-            let call =
-                Call { request: Request::Propose(named), released: released.map(Request::Propose) };
-            let delivered = self.connections.deliver(&call, deadline).await;
+            let entry = Entry::WriteNamed { session: id, number, command: command.clone() };
+            let delivered = self.connections.deliver(&Request::Propose(entry), deadline).await;
             let delivered = delivered.map_err(Error::of_request)?;
 
             let response = match delivered.reply {
-                Reply::Applied(Applied::Done { response, .. }) => response.map(Encoded::Released),
+                // A leader of 0.1.5 answers so while one of its members has never run that release.
+                Reply::Applied(Applied::Done { response, .. }) => response.map(Encoded::Unnamed),
                 Reply::Applied(Applied::DoneNamed { response, .. }) => response.map(Encoded::Named),
                 // An earlier copy may have been applied before the session was dropped. A new
                 // session could apply the command again.
@@ -186,7 +161,7 @@ impl Shared {
     }
 
     async fn open_session(&self, deadline: Instant) -> Result<Session, Error> {
-        match self.ask(&Request::Propose(Entry::Open).into(), deadline).await? {
+        match self.ask(&Request::Propose(Entry::Open), deadline).await? {
             Reply::Applied(Applied::Opened(id)) => {
                 // A group that starts over, empty or from copied directories, issues this id again.
                 // With equal numbers, one client's command would pass for a repetition of another's.
@@ -197,17 +172,12 @@ impl Shared {
         }
     }
 
-    async fn read(&self, query: Forms, is_local: bool) -> Result<Option<Encoded>, Error> {
+    async fn read(&self, query: Bytes, is_local: bool) -> Result<Option<Encoded>, Error> {
         let deadline = self.deadline();
         let _permit = self.admit(deadline).await?;
         let notice_ms = self.connections.reply_timeout.as_millis() as u64 / 3;
-        let call = Call {
-            request: Request::ReadNamed { query: query.named, is_local, notice_ms },
-            released: query.released.map(Request::Read),
-        };
-        match self.ask(&call, deadline).await? {
-            Reply::Answer(answer) => Ok(answer.map(Encoded::Released)),
-            Reply::AnswerNamed(answer) => Ok(answer.map(Encoded::Named)),
+        match self.ask(&Request::Read { query, is_local, notice_ms }, deadline).await? {
+            Reply::Answer(answer) => Ok(answer.map(Encoded::Named)),
             _ => Err(unexpected(ErrorKind::Refused)),
         }
     }
@@ -228,17 +198,17 @@ impl Shared {
     }
 
     async fn change(&self, change: Change, deadline: Instant) -> Result<(), Error> {
-        self.operate(&Request::Change(change).into(), deadline).await
+        self.operate(&Request::Change(change), deadline).await
     }
 
-    async fn operate(&self, call: &Call, deadline: Instant) -> Result<(), Error> {
+    async fn operate(&self, request: &Request, deadline: Instant) -> Result<(), Error> {
         let _permit = self.admit(deadline).await?;
-        self.connections.deliver(call, deadline).await.map(drop).map_err(Error::of_request)
+        self.connections.deliver(request, deadline).await.map(drop).map_err(Error::of_request)
     }
 
     /// Delivers a request that cannot change the service's state, so no failure leaves doubt.
-    async fn ask(&self, call: &Call, deadline: Instant) -> Result<Reply, Error> {
-        match self.connections.deliver(call, deadline).await {
+    async fn ask(&self, request: &Request, deadline: Instant) -> Result<Reply, Error> {
+        match self.connections.deliver(request, deadline).await {
             Ok(delivered) => Ok(delivered.reply),
             Err(error) if error.outcome == Outcome::Unknown => {
                 Err(Error::new(ErrorKind::Unavailable, error))
@@ -256,13 +226,22 @@ impl Shared {
     }
 }
 
+fn encode_request<T: Serialize + DeserializeOwned>(
+    value: &T,
+    version: u32,
+) -> Result<Bytes, Error> {
+    encoding::encode(value, version, MAX_REQUEST_BYTES).map_err(|why| {
+        Error::new(ErrorKind::Refused, format!("the request cannot be encoded: {why}"))
+    })
+}
+
 fn decode_result<T: DeserializeOwned>(result: Option<Encoded>) -> Result<T, Error> {
     let failed = |flaw: &str| {
         Error::new(ErrorKind::Failed, format!("the request was executed, but its result {flaw}"))
     };
     let result = result.ok_or_else(|| failed("exceeds 8 MiB, or its type cannot be encoded"))?;
     let stored = match &result {
-        Encoded::Released(bytes) => Ok(Stored::released(bytes)),
+        Encoded::Unnamed(bytes) => Ok(Stored::unnamed(bytes)),
         Encoded::Named(bytes) => Stored::parse(bytes),
     };
     stored

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
 use synod_io::sync::lock;
 use synod_net::{Error, Failover, Outcome, Retry};
 use synod_tls::Connector;
@@ -15,9 +14,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::messages::MAX_RESULT_BYTES;
 use super::replica::Replica;
-use super::wire::{
-    Connection, Declined, Group, Hello, Protocol, Reply, Request, Welcome, framed, receive,
-};
+use super::wire::{Connection, Declined, Group, Hello, Reply, Request, Welcome, framed, receive};
 use crate::{Cluster, NodeId};
 
 /// Pause after all nodes have been tried, for example during an election.
@@ -36,8 +33,7 @@ pub(super) struct Dialler {
 pub(super) struct Link {
     connection: Connection,
     pub(super) welcome: Welcome,
-    /// Absent if the node has an earlier release.
-    pub(super) group: Option<Group>,
+    pub(super) group: Group,
 }
 
 impl Dialler {
@@ -48,14 +44,10 @@ impl Dialler {
             return Err(Error::new(Outcome::Refused, "", reason));
         }
         let greeting = within(CONNECT_TIMEOUT, deadline, async {
-            if let (connection, Ok((welcome, group))) = self.greet(address, Protocol::Named).await?
-            {
-                return Ok(Ok(Link { connection, welcome, group: Some(group) }));
-            }
-
-            // An earlier release takes the new protocol for another group's name.
-            let (connection, welcome) = self.greet(address, Protocol::Released).await?;
-            Ok(welcome.map(|welcome| Link { connection, welcome, group: None }))
+            let mut connection = Connection::new(self.connector.connect(address).await?);
+            connection.send(&framed(&Hello::new(&self.name))).await?;
+            let answer: Result<_, Declined> = receive(&mut connection, MAX_RESULT_BYTES).await?;
+            Ok(answer.map(|(welcome, group)| Link { connection, welcome, group }))
         });
         let link = greeting.await.map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => Error::new(Outcome::Denied, address, error),
@@ -77,17 +69,6 @@ impl Dialler {
             opening.spawn(async move { dialler.open(&address, deadline).await });
         }
         opening.join_all().await.into_iter().flatten().collect()
-    }
-
-    async fn greet<T: DeserializeOwned>(
-        &self,
-        address: &str,
-        protocol: Protocol,
-    ) -> io::Result<(Connection, Result<T, Declined>)> {
-        let mut connection = Connection::new(self.connector.connect(address).await?);
-        connection.send(&framed(&Hello::new(&self.name, protocol))).await?;
-        let welcome = receive(&mut connection, MAX_RESULT_BYTES).await?;
-        Ok((connection, welcome))
     }
 }
 
@@ -113,18 +94,6 @@ impl Link {
             reply = within(silence, deadline, receive(connection, MAX_RESULT_BYTES)).await?;
         }
         Ok(reply)
-    }
-}
-
-/// A request, and its form for nodes of an earlier release, if they know it.
-pub(super) struct Call {
-    pub(super) request: Request,
-    pub(super) released: Option<Request>,
-}
-
-impl From<Request> for Call {
-    fn from(request: Request) -> Self {
-        Self { released: Some(request.clone()), request }
     }
 }
 
@@ -158,11 +127,15 @@ impl Connections {
 
     /// Repeats a request until a node serves it. If any attempt had an unknown outcome, so has the
     /// error.
-    pub(super) async fn deliver(&self, call: &Call, deadline: Instant) -> Result<Delivered, Error> {
+    pub(super) async fn deliver(
+        &self,
+        request: &Request,
+        deadline: Instant,
+    ) -> Result<Delivered, Error> {
         let is_repeated = &AtomicBool::new(false);
 
         // Any member serves a read, so it stays in the process after writes have found another leader.
-        let is_read = matches!(call.request, Request::ReadNamed { .. });
+        let is_read = matches!(request, Request::Read { .. });
         let own = self.own.as_ref().filter(|_| is_read);
         let own = own.map(|own| Failover::new(vec![own.welcome.contact.address.clone()]));
 
@@ -171,7 +144,7 @@ impl Connections {
         let retry =
             Retry::within((deadline - Instant::now()) * 9 / 10, RETRY_PAUSE).repeatable(true);
         let attempts = own.as_ref().unwrap_or(&self.nodes).run(retry, |address| async move {
-            self.attempt(&address, call, deadline).await.inspect_err(|error| {
+            self.attempt(&address, request, deadline).await.inspect_err(|error| {
                 is_repeated.fetch_or(error.outcome == Outcome::Unknown, Ordering::Relaxed);
             })
         });
@@ -179,12 +152,17 @@ impl Connections {
         Ok(Delivered { reply, is_repeated: is_repeated.load(Ordering::Relaxed) })
     }
 
-    async fn attempt(&self, address: &str, call: &Call, deadline: Instant) -> Result<Reply, Error> {
+    async fn attempt(
+        &self,
+        address: &str,
+        request: &Request,
+        deadline: Instant,
+    ) -> Result<Reply, Error> {
         let reply = match self.own.as_ref().filter(|own| own.welcome.contact.address == address) {
             Some(own) => {
-                timeout_at(deadline, own.execute(call.request.clone())).await.map_err(Into::into)
+                timeout_at(deadline, own.execute(request.clone())).await.map_err(Into::into)
             }
-            None => self.send(address, call, deadline).await?,
+            None => self.send(address, request, deadline).await?,
         };
         let reply = reply.map_err(|error| match error.kind() {
             io::ErrorKind::TimedOut => Error::new(Outcome::Unknown, address, error).without_crash(),
@@ -197,18 +175,13 @@ impl Connections {
     async fn send(
         &self,
         address: &str,
-        call: &Call,
+        request: &Request,
         deadline: Instant,
     ) -> Result<io::Result<Result<Reply, Declined>>, Error> {
         let mut link = match self.take_idle(address) {
             Some(link) => link,
             None => self.open(address, deadline).await?,
         };
-        let request =
-            if link.group.is_some() { Some(&call.request) } else { call.released.as_ref() };
-        let too_old = "the node has an earlier release of synod-sdk, which lacks this request";
-        let request = request.ok_or_else(|| Error::new(Outcome::Refused, address, too_old))?;
-
         let reply = link.call(&framed(request), self.reply_timeout, deadline).await;
         if reply.is_ok() {
             lock(&self.idle).push((address.into(), link));

@@ -75,12 +75,12 @@ impl Description {
     }
 }
 
-/// The group's knowledge of its members' programs. It exists once none of them has an earlier release of the
-/// SDK, and only then do entries and snapshots have names.
+/// The group's knowledge of its members' programs. Data from before release 0.1.5 has none, until
+/// the first leader writes it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Programs {
-    /// The types of all values without names, which includes the requests of released clients.
-    pub(crate) released: Description,
+    /// The types of all values without names.
+    pub(crate) first: Description,
     /// Each type of commands, with the members that have it. A member that is down keeps its last.
     pub(crate) commands: Vec<(Versioned, Vec<NodeId>)>,
     /// The [build](super::machine::Program::build) of each member that has named one.

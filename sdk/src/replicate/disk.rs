@@ -12,7 +12,7 @@ use synod_io::sync::lock;
 use super::description::Programs;
 use super::encoding::{Mismatch, postcard};
 use super::machine::{Answer, Answered, Machine, Program, State, Unanswered};
-use super::messages::{Encoded, Types};
+use super::messages::{Encoded, Types, read_query};
 use super::sessions::{Session, Sessions};
 use super::{DiskService, Progress};
 
@@ -39,7 +39,7 @@ pub(super) trait AnyDisk: Send {
 }
 
 pub(crate) trait AnyView: Send {
-    fn read(self: Box<Self>, types: Types<'_>, query: &Encoded) -> Answered;
+    fn read(self: Box<Self>, types: Types<'_>, query: &[u8]) -> Answered;
     fn snapshot(self: Box<Self>) -> io::Result<Box<dyn Read>>;
 }
 
@@ -61,7 +61,7 @@ impl<S: DiskService> AnyDisk for Typed<S> {
         command: &Encoded,
     ) -> Result<io::Result<Option<Bytes>>, Mismatch> {
         let response = self.0.apply(types.command::<S>(command)?);
-        Ok(response.map(|response| types.response(&response, command.is_named())))
+        Ok(response.map(|response| types.response(&response, command)))
     }
 
     fn commit(&mut self, progress: &Progress) -> io::Result<()> {
@@ -82,9 +82,9 @@ impl<S: DiskService> AnyDisk for Typed<S> {
 }
 
 impl<S: DiskService> AnyView for View<S> {
-    fn read(self: Box<Self>, types: Types<'_>, query: &Encoded) -> Answered {
-        let answer = S::read(self.0, types.query(query)?).map_err(|error| unreadable(&error))?;
-        Ok(types.answer(&answer, query.is_named()))
+    fn read(self: Box<Self>, types: Types<'_>, query: &[u8]) -> Answered {
+        let answer = S::read(self.0, read_query(query)?).map_err(|error| unreadable(&error))?;
+        Ok(types.answer(&answer))
     }
 
     fn snapshot(self: Box<Self>) -> io::Result<Box<dyn Read>> {
@@ -258,7 +258,7 @@ impl Disk {
         lock(&self.inner).service.as_mut().ok_or_else(|| io::Error::other("it is closed"))?.view()
     }
 
-    pub(super) fn read(&self, programs: Option<Arc<Programs>>, query: Encoded) -> Answer {
+    pub(super) fn read(&self, programs: Option<Arc<Programs>>, query: Bytes) -> Answer {
         let program = self.program.clone();
         match self.view() {
             Ok(view) => Answer::Later(Box::new(move || {

@@ -8,8 +8,10 @@
 //! | `writer`, `reader` | the body with names |
 //! | `schema` | the description of a type, and whether one type reads another |
 //! | `trace` | gets that description from a type's `Deserialize` |
-//! | `positional` | translates to and from postcard, which earlier releases use |
+//! | `positional` | gives names to the postcard that earlier releases have stored |
+//! | `check` | whether a schema reads a value with names |
 
+mod check;
 pub(crate) mod positional;
 mod reader;
 mod schema;
@@ -48,7 +50,7 @@ enum Form {
     /// Postcard, with the fingerprint of its type. It serves values that cannot be read with names.
     Positional(u64),
     /// Postcard from an earlier release, which has no header.
-    Released,
+    Unnamed,
 }
 
 impl<'a> Stored<'a> {
@@ -64,7 +66,7 @@ impl<'a> Stored<'a> {
     /// If the value has a field or a variant that `T` lacks, or is of another type.
     pub fn decode<T: DeserializeOwned>(&self) -> io::Result<T> {
         // The copy may have another name, and so another fingerprint. The version vouches for it.
-        let form = if matches!(self.form, Form::Named) { Form::Named } else { Form::Released };
+        let form = if matches!(self.form, Form::Named) { Form::Named } else { Form::Unnamed };
         Self { form, ..*self }.read(Unknown::Refuse).map_err(io::Error::other)
     }
 
@@ -80,8 +82,8 @@ impl<'a> Stored<'a> {
         Ok(Self { version, form, body: reader.rest() })
     }
 
-    pub(crate) fn released(body: &'a [u8]) -> Self {
-        Self { version: 0, form: Form::Released, body }
+    pub(crate) fn unnamed(body: &'a [u8]) -> Self {
+        Self { version: 0, form: Form::Unnamed, body }
     }
 
     pub(crate) fn read<T: DeserializeOwned>(&self, unknown: Unknown) -> Result<T, Mismatch> {
@@ -90,10 +92,12 @@ impl<'a> Stored<'a> {
                 let mut reader = Reader::new(self.body, unknown);
                 T::deserialize(&mut reader).and_then(|value| reader.finish().map(|()| value))
             }
-            Form::Positional(written) if written != trace::fingerprint::<T>() => Err(unnamed()),
+            Form::Positional(written) if written != trace::fingerprint::<T>() => {
+                Err(changed_type())
+            }
             Form::Positional(_) => synod_codec::decode(self.body)
                 .map_err(|_| Mismatch::new(format!("the value is invalid; {UNSUPPORTED}"))),
-            Form::Released => synod_codec::decode(self.body).map_err(Mismatch::new),
+            Form::Unnamed => synod_codec::decode(self.body).map_err(Mismatch::new),
         };
         read.map_err(|error| error.within(std::any::type_name::<T>))
     }
@@ -101,24 +105,14 @@ impl<'a> Stored<'a> {
     /// Checks that a program with this schema reads the value.
     pub(crate) fn check(&self, schema: &Schema) -> Result<(), Mismatch> {
         match self.form {
-            Form::Named => positional::check(schema, self.body),
+            Form::Named => check::check(schema, self.body),
             Form::Positional(written) if written == schema.fingerprint() => Ok(()),
-            Form::Positional(_) | Form::Released => Err(unnamed()),
-        }
-    }
-
-    /// The value as postcard encodes it for a program with this schema.
-    pub(crate) fn to_released(self, schema: &Schema, unknown: Unknown) -> Result<Bytes, Mismatch> {
-        match self.form {
-            Form::Named => positional::remove_names(schema, self.body, unknown).map(exact),
-            Form::Positional(_) | Form::Released => {
-                self.check(schema).map(|()| Bytes::copy_from_slice(self.body))
-            }
+            Form::Positional(_) | Form::Unnamed => Err(changed_type()),
         }
     }
 }
 
-fn unnamed() -> Mismatch {
+fn changed_type() -> Mismatch {
     Mismatch::new("the type has changed, and its value was encoded without names")
 }
 
@@ -182,7 +176,7 @@ pub(crate) fn postcard(value: &impl Serialize) -> Bytes {
 }
 
 /// Like [`postcard`], for a user's value. `None` unless its type reads the result.
-pub(crate) fn released<T: Serialize + DeserializeOwned>(value: &T) -> Option<Bytes> {
+pub(crate) fn unnamed<T: Serialize + DeserializeOwned>(value: &T) -> Option<Bytes> {
     synod_codec::try_encode(value)
         .filter(|bytes| synod_codec::decode::<T>(bytes).is_ok())
         .map(exact)

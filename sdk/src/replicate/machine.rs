@@ -24,9 +24,9 @@ use super::snapshot::{self, Frozen};
 pub(crate) enum Entry {
     /// Opens a session. Its id is the index of this entry, so a dropped session never returns.
     Open,
-    /// The commands of a session have rising numbers above 0, and are sent one at a time.
+    /// Like `WriteNamed`, for a command without names. Only earlier releases propose this.
     Write { session: Index, number: u64, command: Bytes },
-    /// Like `Write`, for a command with names.
+    /// The commands of a session have rising numbers above 0, and are sent one at a time.
     WriteNamed { session: Index, number: u64, command: Bytes },
     /// Replaces the table of programs. Only the leader proposes this.
     Programs(Box<Programs>),
@@ -35,7 +35,7 @@ pub(crate) enum Entry {
 impl Entry {
     pub(super) fn command(&self) -> Option<Encoded> {
         match self {
-            Self::Write { command, .. } => Some(Encoded::Released(command.clone())),
+            Self::Write { command, .. } => Some(Encoded::Unnamed(command.clone())),
             Self::WriteNamed { command, .. } => Some(Encoded::Named(command.clone())),
             Self::Open | Self::Programs(_) => None,
         }
@@ -52,7 +52,6 @@ pub(crate) struct Program {
     /// The types that the leader has sent before it added this node.
     pub(super) inherited: OnceLock<Description>,
     pub(super) check_command: fn(Types<'_>, &Encoded) -> Result<(), Mismatch>,
-    pub(super) released_command: fn(Types<'_>, &Bytes) -> Result<Bytes, Mismatch>,
     /// The table as this node has applied it.
     pub(super) programs: Mutex<Option<Arc<Programs>>>,
     /// The reason why the machine has stopped.
@@ -72,7 +71,6 @@ impl Program {
             inherited: OnceLock::new(),
             own,
             check_command: |types, command| types.command::<M>(command).map(drop),
-            released_command: |types, named| types.released_command::<M>(named),
             programs: Mutex::default(),
             failure: Mutex::default(),
             snapshot_failure: Mutex::default(),
@@ -87,7 +85,7 @@ impl Program {
     }
 
     pub(super) fn types<'a>(&'a self, programs: Option<&'a Programs>) -> Types<'a> {
-        Types { own: &self.own, released: programs.map_or(self.first(), |table| &table.released) }
+        Types { own: &self.own, first: programs.map_or(self.first(), |table| &table.first) }
     }
 
     /// Stops the node. The runtime can learn of a failed state machine only through a panic.
@@ -151,7 +149,7 @@ impl Machine {
     #[cfg(feature = "sim")]
     pub(crate) fn of_one_program<S: super::Service>() -> Self {
         let own = Description::in_memory::<S>();
-        let programs = Programs { released: own.clone(), commands: Vec::new(), builds: [].into() };
+        let programs = Programs { first: own.clone(), commands: Vec::new(), builds: [].into() };
         let empty =
             Self::new(State::Memory(Box::new(S::default())), Program::new::<S>(own, 0).into());
         Self { programs: Some(programs.into()), ..empty }
@@ -183,7 +181,7 @@ impl Machine {
                 return Ok(Applied::Forgotten);
             }
             Entry::Write { session, number, command } => {
-                (session, number, Encoded::Released(command))
+                (session, number, Encoded::Unnamed(command))
             }
             Entry::WriteNamed { session, number, command } => {
                 (session, number, Encoded::Named(command))
@@ -201,7 +199,7 @@ impl Machine {
             State::Disk(disk) => disk.apply(types, &command)?,
         };
         let result = match command {
-            Encoded::Released(_) => Applied::Done { index, response },
+            Encoded::Unnamed(_) => Applied::Done { index, response },
             Encoded::Named(_) => Applied::DoneNamed { index, response },
         };
         self.remember(id, Session { number, index, result: result.clone() });
@@ -221,7 +219,7 @@ impl Machine {
     fn set_programs(&mut self, mut programs: Programs) {
         // A leader that has not applied the first table yet may propose another first one.
         if let Some(earlier) = &self.programs {
-            programs.released = earlier.released.clone();
+            programs.first = earlier.first.clone();
         } else if self.sessions.last_index().is_some() {
             self.program.needs_snapshot.store(true, Relaxed);
         }
@@ -252,7 +250,7 @@ impl Clone for Machine {
 impl StateMachine for Machine {
     type Response = Applied;
     /// Absent for a read that only waits until the node is up to date.
-    type Query = Option<Encoded>;
+    type Query = Option<Bytes>;
     type Answer = Answer;
     type Frozen = Frozen;
 
@@ -279,7 +277,7 @@ impl StateMachine for Machine {
         }
     }
 
-    fn read(&self, query: &Option<Encoded>) -> Answer {
+    fn read(&self, query: &Option<Bytes>) -> Answer {
         match (query, &self.state) {
             (None, _) => Answer::Ready(Ok(None)),
             (Some(query), State::Memory(service)) => {

@@ -9,14 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Service;
 use super::description::{Description, Versioned};
-use super::encoding::{self, Mismatch, Schema, Stored, Unknown, positional};
+use super::encoding::{self, Mismatch, Stored, Unknown, positional};
 
 /// Maximum size of one response or answer.
 pub(crate) const MAX_RESULT_BYTES: usize = 8 << 20;
 /// Maximum size of an encoded command or query.
 pub(crate) const MAX_REQUEST_BYTES: usize = 1 << 20;
-/// Stands for a result that a client of an earlier release has no type for. It fails to decode this.
-const UNDECODABLE: [u8; 1_021] = [0xff; 1_021];
 
 /// The requests and results of a service, which is all that a [`Client`](super::Client) needs.
 /// Every [`Service`] has them. Implement this for a [`DiskService`](super::DiskService).
@@ -68,70 +66,55 @@ pub(super) fn no_migration(method: &str, old: Stored<'_>) -> io::Error {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Encoded {
     /// Postcard, as up to release 0.1.4.
-    Released(Bytes),
+    Unnamed(Bytes),
     Named(Bytes),
 }
 
-impl Encoded {
-    pub(crate) fn is_named(&self) -> bool {
-        matches!(self, Self::Named(_))
-    }
-}
-
-/// The types of this program, and those by which values without names are read and written.
+/// The types of this program, and those by which values without names are read.
 #[derive(Clone, Copy)]
 pub(crate) struct Types<'a> {
     pub(crate) own: &'a Description,
-    pub(crate) released: &'a Description,
+    pub(crate) first: &'a Description,
 }
 
 impl Types<'_> {
     pub(crate) fn command<M: Messages>(self, command: &Encoded) -> Result<M::Command, Mismatch> {
-        read_version(&self.own.command, &self.released.command, command, M::migrate_command)
+        read_version(&self.own.command, &self.first.command, command, M::migrate_command)
     }
 
-    pub(crate) fn query<T: DeserializeOwned>(self, query: &Encoded) -> Result<T, Mismatch> {
-        let unversioned = |_: Stored<'_>| Err(io::Error::other("a query has no version"));
-        read_version(&self.own.query, &self.released.query, query, unversioned)
-    }
-
-    pub(crate) fn response<T>(self, response: &T, is_named: bool) -> Option<Bytes>
+    /// Encodes a response in the form of its command.
+    pub(crate) fn response<T>(self, response: &T, command: &Encoded) -> Option<Bytes>
     where
         T: Serialize + DeserializeOwned,
     {
-        result(response, is_named, &self.own.response, &self.released.response)
-    }
-
-    pub(crate) fn answer<T>(self, answer: &T, is_named: bool) -> Option<Bytes>
-    where
-        T: Serialize + DeserializeOwned,
-    {
-        result(answer, is_named, &self.own.answer, &self.released.answer)
-    }
-
-    /// Encodes a command for a log that nodes of an earlier release still apply.
-    pub(crate) fn released_command<M: Messages>(self, named: &Bytes) -> Result<Bytes, Mismatch> {
-        let stored = Stored::parse(named)?;
-        let Versioned { version, schema } = &self.released.command;
-        if stored.version() > 0 || *version > 0 {
-            return Err(Mismatch::new("the command has a version"));
+        match command {
+            Encoded::Named(_) => {
+                encoding::encode_result(response, &self.own.response, MAX_RESULT_BYTES)
+            }
+            // The sizes of these responses decide which sessions are dropped, so a replay encodes them as before.
+            Encoded::Unnamed(_)
+                if self.own.response.fingerprint() == self.first.response.fingerprint() =>
+            {
+                Some(encoding::unnamed(response)?).filter(|bytes| bytes.len() <= MAX_RESULT_BYTES)
+            }
+            // Without names, another type would be misread.
+            Encoded::Unnamed(_) => None,
         }
-
-        // The program's own encoding also covers the parts that tracing has not reached.
-        let command = self.command::<M>(&Encoded::Named(named.clone()))?;
-        let is_same = self.own.command.is_same(&self.released.command);
-        if let Some(bytes) = encoding::released(&command).filter(|_| is_same) {
-            return Ok(bytes);
-        }
-        let bytes = stored.to_released(schema, Unknown::Refuse)?;
-        self.command::<M>(&Encoded::Released(bytes.clone())).map(|_| bytes)
     }
+
+    pub(crate) fn answer<T: Serialize + DeserializeOwned>(self, answer: &T) -> Option<Bytes> {
+        encoding::encode_result(answer, &self.own.answer, MAX_RESULT_BYTES)
+    }
+}
+
+pub(super) fn read_query<T: DeserializeOwned>(query: &[u8]) -> Result<T, Mismatch> {
+    Stored::parse(query)?.read(Unknown::Refuse)
 }
 
 /// Decodes a value of any version up to the program's own.
 pub(super) fn read_version<T: DeserializeOwned>(
     own: &Versioned,
-    released: &Versioned,
+    first: &Versioned,
     encoded: &Encoded,
     migrate: fn(Stored<'_>) -> io::Result<T>,
 ) -> Result<T, Mismatch> {
@@ -139,15 +122,15 @@ pub(super) fn read_version<T: DeserializeOwned>(
     let stored = match encoded {
         Encoded::Named(bytes) => Stored::parse(bytes)?,
         // A value without names has version 0, so the schema of a later version does not describe it.
-        Encoded::Released(bytes) if own.is_same(released) || released.version > 0 => {
-            Stored::released(bytes)
+        Encoded::Unnamed(bytes) if own.is_same(first) || first.version > 0 => {
+            Stored::unnamed(bytes)
         }
-        Encoded::Released(bytes) => match positional::add_names(&released.schema, bytes) {
+        Encoded::Unnamed(bytes) => match positional::add_names(&first.schema, bytes) {
             Ok(named) => {
                 translated = named;
                 Stored::parse(&translated)?
             }
-            Err(_) if own.version > 0 => Stored::released(bytes),
+            Err(_) if own.version > 0 => Stored::unnamed(bytes),
             Err(error) => return Err(error.within(type_name::<T>)),
         },
     };
@@ -162,26 +145,4 @@ pub(super) fn read_version<T: DeserializeOwned>(
 
 pub(super) fn newer(found: u32, own: u32) -> Mismatch {
     Mismatch::new(format!("version {found} is later than the program's version {own}"))
-}
-
-fn result<T: Serialize + DeserializeOwned>(
-    value: &T,
-    is_named: bool,
-    own: &Schema,
-    released: &Schema,
-) -> Option<Bytes> {
-    if !is_named
-        && own.fingerprint() == released.fingerprint()
-        && let Some(bytes) = encoding::released(value)
-    {
-        return Some(bytes).filter(|bytes| bytes.len() <= MAX_RESULT_BYTES);
-    }
-    let named = encoding::encode_result(value, own, MAX_RESULT_BYTES)?;
-    if is_named {
-        return Some(named);
-    }
-    let bytes =
-        Stored::parse(&named).and_then(|stored| stored.to_released(released, Unknown::Skip));
-    Some(bytes.unwrap_or(Bytes::from_static(&UNDECODABLE)))
-        .filter(|bytes| bytes.len() <= MAX_RESULT_BYTES)
 }

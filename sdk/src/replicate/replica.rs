@@ -1,7 +1,6 @@
 //! Executes requests on this node, for clients at its port and in its process.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -40,7 +39,7 @@ pub(super) struct Replica {
     pub(super) program: Arc<Program>,
     pub(super) dir: PathBuf,
     pub(super) record: Mutex<Record>,
-    /// Whether this node has led, and has settled the format of a new group's first entries.
+    /// Whether this node has led, and has tried to write the first table of programs, if the group had none.
     pub(super) has_surveyed: watch::Sender<bool>,
     pub(super) founding: Founding,
     /// The time until which requests wait, if the node has founded the group alone.
@@ -98,11 +97,9 @@ impl Replica {
         self.check_split()?;
         match request {
             Request::Propose(entry) => self.propose(entry).await.map(Reply::Applied),
-            Request::Read(query) => {
-                self.read(Encoded::Released(query), false).await.map(Reply::Answer)
-            }
-            Request::ReadNamed { query, is_local, .. } => {
-                self.read(Encoded::Named(query), is_local).await.map(Reply::AnswerNamed)
+            Request::Unused => Err(Declined::Refused("the request is unknown".into())),
+            Request::Read { query, is_local, .. } => {
+                self.read(query, is_local).await.map(Reply::Answer)
             }
             Request::Change(change) => self.change(change).await.map(|()| Reply::Changed),
             Request::Transfer(node) => self.transfer(node).await.map(|()| Reply::Changed),
@@ -157,16 +154,22 @@ impl Replica {
 
     async fn propose(&self, entry: Entry) -> Result<Applied, Declined> {
         self.lead().await?;
-        let programs = self.programs();
-        let wants_names = matches!(entry, Entry::WriteNamed { .. });
-        let entry = self.admit(entry, programs.as_deref()).await?;
+        match &entry {
+            Entry::Open => {}
+            Entry::WriteNamed { command, .. } => {
+                self.admit(&Encoded::Named(command.clone())).await?;
+            }
+            Entry::Write { .. } | Entry::Programs(_) => {
+                return Err(Declined::Refused("clients do not propose this entry".into()));
+            }
+        }
         let applied = self.result(self.handle.write(postcard(&entry)).await)?;
 
-        // The client's types may differ from those by which the response was encoded.
-        let released = &self.program.types(programs.as_deref()).released.response;
+        // A leader of 0.1.5 may have logged the first copy of this command without names. The client's
+        // types may differ from those by which that response was encoded.
         if let Applied::Done { index, response: Some(response) } = &applied
-            && wants_names
-            && let Ok(named) = positional::add_names(released, response)
+            && let Some(programs) = self.programs()
+            && let Ok(named) = positional::add_names(&programs.first.response, response)
             && named.len() <= MAX_RESULT_BYTES
         {
             return Ok(Applied::DoneNamed { index: *index, response: Some(named) });
@@ -174,34 +177,19 @@ impl Replica {
         Ok(applied)
     }
 
-    /// The entry in a form that every member reads. Any other in the log would stop a node.
-    async fn admit(&self, entry: Entry, programs: Option<&Programs>) -> Result<Entry, Declined> {
-        let refused = |why: &dyn Display| {
-            Declined::Refused(format!("not a command of this node's program: {why}"))
+    /// Checks that every member reads a command. Any other in the log would stop a node.
+    async fn admit(&self, command: &Encoded) -> Result<(), Declined> {
+        let Some(programs) = self.programs() else {
+            let why = "the leader could not record the types of the members yet";
+            return Err(Declined::Unavailable(why.into()));
         };
-        let types = self.program.types(programs);
-        if let Some(command) = entry.command() {
-            (self.program.check_command)(types, &command).map_err(|error| refused(&error))?;
-            if let Some(programs) = programs {
-                readers::check(self, programs, &command).await?;
-            }
-        }
-        match (entry, programs) {
-            (Entry::Programs(_), _) => Err(refused(&"it is for nodes")),
-            (Entry::WriteNamed { session, number, command }, None) => {
-                let command = (self.program.released_command)(types, &command).map_err(|error| {
-                    Declined::Refused(format!(
-                        "a member may have an earlier release of synod-sdk, which cannot read this command \
-                         ({error}); upgrade and start all members, or remove it"
-                    ))
-                })?;
-                Ok(Entry::Write { session, number, command })
-            }
-            (entry, _) => Ok(entry),
-        }
+        (self.program.check_command)(self.program.types(Some(&programs)), command).map_err(
+            |why| Declined::Refused(format!("not a command of this node's program: {why}")),
+        )?;
+        readers::check(self, &programs, command).await
     }
 
-    async fn read(&self, query: Encoded, is_local: bool) -> Result<Option<Bytes>, Declined> {
+    async fn read(&self, query: Bytes, is_local: bool) -> Result<Option<Bytes>, Declined> {
         // The state of a node that waits to be added is not that of the group.
         if is_local && self.handle.status().log.last == Index::ZERO {
             return Err(Declined::Unavailable("the node has none of the group's data yet".into()));

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::messages::MAX_REQUEST_BYTES;
 use super::replica::Replica;
-use super::wire::{Connection, Declined, Hello, Protocol, Reply, Request, framed, receive};
+use super::wire::{Connection, Declined, Hello, Reply, Request, framed, receive};
 
 /// Maximum number of client connections. Further ones are closed, and their clients retry.
 const MAX_CONNECTIONS: usize = 4_096;
@@ -58,20 +58,10 @@ async fn serve(replica: &Replica, arrival: Arrival) -> io::Result<()> {
     let mut connection = Connection::new(stream);
 
     let hello: Hello = timeout(CLIENT_TIMEOUT, receive(&mut connection, 0)).await??;
-    let refusal = |reason: &str| framed(&Err::<(), _>(Declined::Refused(reason.into())));
-    let protocol = hello.protocol(&replica.name).filter(|_| admitted.is_ok());
-    let welcome = match protocol {
-        Some(Protocol::Released) => framed(&Ok::<_, Declined>(&replica.welcome)),
-        Some(Protocol::Named) => framed(&Ok::<_, Declined>((&replica.welcome, replica.group()))),
-        None => match &admitted {
-            Ok(()) => refusal("the node belongs to a group of another name"),
-            Err(why) => refusal(why),
-        },
-    };
-    connection.send(&welcome).await?;
-    if protocol.is_none() {
-        return Ok(());
+    if let Err(why) = admitted.and_then(|()| hello.check(&replica.name)) {
+        return connection.send(&framed(&Err::<(), _>(Declined::Refused(why)))).await;
     }
+    connection.send(&framed(&Ok::<_, Declined>((&replica.welcome, replica.group())))).await?;
 
     loop {
         let request =
@@ -82,7 +72,7 @@ async fn serve(replica: &Replica, arrival: Arrival) -> io::Result<()> {
                     "only root and nodes may change the members or the leader".into(),
                 ))
             }
-            Request::ReadNamed { notice_ms, .. } => {
+            Request::Read { notice_ms, .. } => {
                 read_with_notices(replica, &mut connection, request, notice_ms).await?
             }
             _ => replica.execute(request).await,

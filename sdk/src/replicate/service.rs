@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::encoding::{self, Mismatch, Stored};
-use super::messages::{Encoded, Types, no_migration, read_version};
+use super::messages::{Encoded, Types, no_migration, read_query, read_version};
 
 /// A deterministic state machine in memory, which starts as its `Default`.
 ///
@@ -73,13 +73,11 @@ pub(crate) trait AnyService: Any + Send {
         types: Types<'_>,
         command: &Encoded,
     ) -> Result<Option<Bytes>, Mismatch>;
-    fn read_encoded(&self, types: Types<'_>, query: &Encoded) -> Result<Option<Bytes>, Mismatch>;
+    fn read_encoded(&self, types: Types<'_>, query: &[u8]) -> Result<Option<Bytes>, Mismatch>;
     fn boxed_clone(&self) -> Box<dyn AnyService>;
     /// Some types can be encoded but not decoded. Their snapshot would replace the log, and no node
     /// could restart.
     fn save(&self) -> Result<Bytes, Mismatch>;
-    /// The state as earlier releases encode it, if it can be decoded from that.
-    fn save_released(&self) -> Option<Bytes>;
     fn digest(&self) -> Option<u64>;
     fn load(&self, types: Types<'_>, saved: &Encoded) -> Result<Box<dyn AnyService>, Mismatch>;
 }
@@ -91,11 +89,11 @@ impl<S: Service> AnyService for S {
         command: &Encoded,
     ) -> Result<Option<Bytes>, Mismatch> {
         let response = self.apply(types.command::<S>(command)?);
-        Ok(types.response(&response, command.is_named()))
+        Ok(types.response(&response, command))
     }
 
-    fn read_encoded(&self, types: Types<'_>, query: &Encoded) -> Result<Option<Bytes>, Mismatch> {
-        Ok(types.answer(&self.read(types.query(query)?), query.is_named()))
+    fn read_encoded(&self, types: Types<'_>, query: &[u8]) -> Result<Option<Bytes>, Mismatch> {
+        Ok(types.answer(&self.read(read_query(query)?)))
     }
 
     fn boxed_clone(&self) -> Box<dyn AnyService> {
@@ -106,18 +104,14 @@ impl<S: Service> AnyService for S {
         encoding::encode(self, S::state_version(), usize::MAX)
     }
 
-    fn save_released(&self) -> Option<Bytes> {
-        encoding::released(self)
-    }
-
     fn digest(&self) -> Option<u64> {
         super::digest::hash(self)
     }
 
     fn load(&self, types: Types<'_>, saved: &Encoded) -> Result<Box<dyn AnyService>, Mismatch> {
-        let (Some(own), Some(released)) = (&types.own.state, &types.released.state) else {
+        let (Some(own), Some(first)) = (&types.own.state, &types.first.state) else {
             return Err(Mismatch::new("the group keeps its state on disk"));
         };
-        Ok(Box::new(read_version(own, released, saved, S::migrate_state)?))
+        Ok(Box::new(read_version(own, first, saved, S::migrate_state)?))
     }
 }

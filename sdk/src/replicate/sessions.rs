@@ -38,7 +38,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn response(&self) -> Option<&Bytes> {
+    fn response(&self) -> Option<&Bytes> {
         match &self.result {
             Applied::Done { response, .. } | Applied::DoneNamed { response, .. } => {
                 response.as_ref()

@@ -32,7 +32,7 @@ pub(crate) enum Frozen {
 
 #[derive(Serialize, Deserialize)]
 enum Snapshot {
-    /// Each session has its id, its last number and index, and its response.
+    /// Only read. Each session has its id, its last number and index, and its response.
     Version1 {
         sessions: Vec<(Index, u64, Index, Option<Bytes>)>,
         service: Bytes,
@@ -89,20 +89,6 @@ pub(super) fn unreadable(error: &Mismatch) -> String {
 
 fn encode(machine: &Machine) -> Result<Bytes, Mismatch> {
     let State::Memory(service) = &machine.state else { unreachable!("a disk is frozen as a view") };
-    let (own, first) = (&machine.program.own, machine.program.first());
-
-    // Until the group has a table, a member may have an earlier release, and this node may return to one.
-    let is_unchanged =
-        own.state.as_ref().is_some_and(|state| state.version == 0) && own.state == first.state;
-    if machine.programs.is_none()
-        && is_unchanged
-        && let Some(service) = service.save_released()
-    {
-        let sessions = machine.sessions.iter();
-        let sessions =
-            sessions.map(|(id, last)| (id, last.number, last.index, last.response().cloned()));
-        return Ok(postcard(&Snapshot::Version1 { sessions: sessions.collect(), service }));
-    }
     Ok(postcard(&Snapshot::Version2 {
         programs: machine.programs.as_deref().cloned().map(Box::new),
         sessions: machine.sessions.iter().map(|(id, session)| (id, session.clone())).collect(),
@@ -133,7 +119,7 @@ pub(super) fn restore(
                 let sessions = sessions.into_iter().map(|(id, number, index, response)| {
                     (id, Session { number, index, result: Applied::Done { index, response } })
                 });
-                (None, Sessions::of(sessions), Encoded::Released(service))
+                (None, Sessions::of(sessions), Encoded::Unnamed(service))
             }
             Snapshot::Version2 { programs, sessions, service } => {
                 (programs.map(Arc::from), Sessions::of(sessions), Encoded::Named(service))

@@ -205,7 +205,7 @@ fn discover(config: &Config, dialler: &Dialler) -> io::Result<ClusterId> {
     runtime.shutdown_background();
 
     // A survivor of the lost group may still run, but it has no leader.
-    let groups = links.into_iter().filter_map(|link| link.group);
+    let groups = links.into_iter().map(|link| link.group);
     let best = groups.max_by_key(|group| (group.leader.is_some(), group.cluster != of_name.0));
     Ok(best.map_or(of_name, |group| ClusterId(group.cluster)))
 }

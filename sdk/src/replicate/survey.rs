@@ -25,8 +25,6 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 enum Found {
     Silent,
-    /// The node has a release of the SDK that knows no names.
-    Released,
     OtherGroup,
     Program(Box<Description>, u64),
 }
@@ -69,14 +67,14 @@ async fn survey(replica: &Arc<Replica>, links: &mut BTreeMap<NodeId, Link>) -> O
         let Outcome::Done(_) = replica.handle.query(None).await else { return None };
         is_new = replica.handle.look(|machine| machine.sessions.last_index().is_none()).await?;
 
-        // Only a new group holds its first writes back, so that all of its entries have names.
-        replica.has_surveyed.send_replace(!is_new);
+        // A command is checked against the table, so only a group without one holds its writes back.
+        replica.has_surveyed.send_replace(replica.programs().is_some());
     }
 
     let found = ask_members(replica, links).await;
     let old = replica.programs();
     let new = table(replica, old.as_deref(), &found, is_new);
-    if let Some(new) = new.filter(|new| Some(new) != old.as_deref()) {
+    if Some(&new) != old.as_deref() {
         // The next survey repeats a write that has failed. Meanwhile, a full disk gives the clients its own error.
         replica.handle.write(postcard(&Entry::Programs(Box::new(new)))).await;
     }
@@ -92,7 +90,7 @@ async fn find_rival(replica: &Replica) -> Option<NodeId> {
     let is_rival = |group: Group| group.cluster != replica.cluster.0 && group.leader.is_some();
     let mut links =
         replica.dialler.open_others(&replica.peers, replica.welcome.node).await.into_iter();
-    links.find(|link| link.group.is_some_and(is_rival)).map(|link| link.welcome.node)
+    links.find(|link| is_rival(link.group)).map(|link| link.welcome.node)
 }
 
 async fn ask_members(
@@ -137,36 +135,35 @@ async fn ask(replica: &Replica, node: NodeId, address: &str, kept: &mut Option<L
             Ok(_) | Err(_) => return Found::Silent,
         },
     };
-    let found = match link.group {
-        None => Found::Released,
-        Some(group) if group.cluster != replica.cluster.0 => Found::OtherGroup,
-        Some(_) => match link.call(&framed(&Request::Describe), TIMEOUT, deadline).await {
+    let found = if link.group.cluster == replica.cluster.0 {
+        match link.call(&framed(&Request::Describe), TIMEOUT, deadline).await {
             Ok(Ok(Reply::Description(description, build))) => Found::Program(description, build),
             _ => return Found::Silent,
-        },
+        }
+    } else {
+        Found::OtherGroup
     };
     *kept = Some(link);
     found
 }
 
-/// The table after a survey. `None` while a member may have an earlier release.
+/// The table after a survey.
 fn table(
     replica: &Replica,
     old: Option<&Programs>,
     found: &BTreeMap<NodeId, Found>,
     is_new: bool,
-) -> Option<Programs> {
-    let released = replica.program.types(old).released.clone();
-    let mut new = Programs { released, commands: Vec::new(), builds: BTreeMap::new() };
+) -> Programs {
+    let first = replica.program.types(old).first;
+    let mut new = Programs { first: first.clone(), commands: Vec::new(), builds: BTreeMap::new() };
     for (node, found) in found {
         let command = match (found, old) {
             (Found::Program(description, _), _) => Some(&description.command),
             (_, Some(old)) => old.command_of(*node),
             // The last founder of a new group may start much later.
-            (Found::Silent | Found::OtherGroup, None) if is_new => {
-                Some(&replica.program.own.command)
-            }
-            (_, None) => return None,
+            (_, None) if is_new => Some(&replica.program.own.command),
+            // The member was last seen with the types that wrote the group's data.
+            (_, None) => Some(&first.command),
         };
         command.inspect(|command| new.add(*node, command));
         let build = match found {
@@ -175,7 +172,7 @@ fn table(
         };
         new.builds.extend(build.map(|build| (*node, *build)));
     }
-    Some(new)
+    new
 }
 
 /// Refuses a new member that could not read the group's data, and gives any other the group's first types.
@@ -193,8 +190,6 @@ pub(super) async fn prepare_newcomer(
     let newcomer = match ask(replica, node, address, &mut link).await {
         Found::Program(description, _) => description,
         Found::Silent => return Err(silent()),
-        Found::Released if programs.is_none() && types.own == types.released => return Ok(()),
-        Found::Released => return refused("has an earlier release of synod-sdk; upgrade it"),
         Found::OtherGroup => {
             return refused(
                 "belongs to the group from before a recovery or a restore; start it with an empty \
@@ -209,11 +204,11 @@ pub(super) async fn prepare_newcomer(
     }
 
     let mut link = link.ok_or_else(silent)?;
-    if link.group.is_some_and(|group| group.leader == Some(node)) && node != replica.welcome.node {
+    if link.group.leader == Some(node) && node != replica.welcome.node {
         return refused("leads a group of its own; start it with `joins` and an empty directory");
     }
 
-    let request = framed(&Request::Inherit(Box::new(types.released.clone())));
+    let request = framed(&Request::Inherit(Box::new(types.first.clone())));
     match link.call(&request, TIMEOUT, Instant::now() + TIMEOUT).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(Declined::Refused(why))) => refused(&format!("cannot join: {why}")),

@@ -32,27 +32,21 @@ pub(super) struct Hello {
     group: [u8; 8],
 }
 
-#[derive(Clone, Copy)]
-pub(super) enum Protocol {
-    /// The protocol of the releases up to 0.1.4, whose values have no names.
-    Released,
-    Named,
-}
-
 impl Hello {
-    pub(super) fn new(name: &str, protocol: Protocol) -> Self {
-        let protocol = match protocol {
-            Protocol::Released => *b"Rep1",
-            Protocol::Named => *b"Rep2",
-        };
-        Self { protocol, group: cluster_id(name).0.to_le_bytes() }
+    pub(super) fn new(name: &str) -> Self {
+        Self { protocol: *b"Rep2", group: cluster_id(name).0.to_le_bytes() }
     }
 
-    /// The client's protocol, if it calls the group `name`.
-    pub(super) fn protocol(self, name: &str) -> Option<Protocol> {
-        [Protocol::Named, Protocol::Released]
-            .into_iter()
-            .find(|known| self == Self::new(name, *known))
+    /// Checks that the client calls the group `name` in this protocol. The error is for the client.
+    pub(super) fn check(self, name: &str) -> Result<(), String> {
+        let own = Self::new(name);
+        if self.group != own.group {
+            return Err("the node belongs to a group of another name".into());
+        }
+        if self.protocol != own.protocol {
+            return Err("the node serves only clients with synod-sdk 0.1.5 or later".into());
+        }
+        Ok(())
     }
 }
 
@@ -63,10 +57,11 @@ pub(super) fn cluster_id(name: &str) -> ClusterId {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Request {
     Propose(Entry),
-    Read(Bytes),
+    /// Keeps the positions of the later variants.
+    Unused,
     Change(Change),
     /// The node sends [`Reply::Working`] at the interval `notice_ms` while it runs a query.
-    ReadNamed {
+    Read {
         query: Bytes,
         is_local: bool,
         notice_ms: u64,
@@ -79,7 +74,7 @@ pub(super) enum Request {
     Decode(Encoded),
 }
 
-/// The response to a hello is `Result<(Welcome, Group), Declined>`. The released protocol has no `Group`.
+/// The response to a hello is `Result<(Welcome, Group), Declined>`.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Welcome {
     pub(super) node: NodeId,
@@ -96,10 +91,11 @@ pub(super) struct Group {
 #[derive(Serialize, Deserialize)]
 pub(super) enum Reply {
     Applied(Applied),
+    /// Keeps the positions of the later variants.
+    Unused,
+    Changed,
     /// Absent if the answer is too large.
     Answer(Option<Bytes>),
-    Changed,
-    AnswerNamed(Option<Bytes>),
     /// Another reply follows.
     Working,
     /// Also has the node's build.

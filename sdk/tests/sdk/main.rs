@@ -8,7 +8,6 @@ mod connect;
 mod disk;
 mod group;
 mod operate;
-mod released;
 mod replicate;
 mod secure;
 mod sim;

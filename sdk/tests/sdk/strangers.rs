@@ -1,10 +1,14 @@
-//! Replicated services without TLS, and callers other than their own user.
+//! Replicated services without TLS, and the callers that they refuse.
 
 use std::io;
 
+use synod_codec::{encode, frame};
+use synod_net::Framed;
 use synod_sdk::replicate::{Config, Node};
+use tokio::net::TcpStream;
 
-use crate::group::{Ledger, free_address};
+use crate::group::{Group, Ledger, free_address};
+use crate::upgrade::FIRST;
 
 #[test]
 fn an_address_beyond_loopback_needs_insecure() {
@@ -56,4 +60,18 @@ async fn each_node_of_a_process_decides_on_other_users() {
         let read = client(&cluster).read(()).await;
         assert_eq!(read.map(drop).map_err(|error| error.kind()), expected);
     }
+}
+
+#[tokio::test]
+async fn a_client_of_an_older_release_is_told_to_upgrade() {
+    let group = Group::of(FIRST, 1, |_, _| ());
+    let mut hello = Vec::new();
+    frame::write(1, 0, &mut hello, |out| {
+        encode(&(*b"Rep1", synod_codec::hash(b"replicate ledger").to_le_bytes()), out);
+    });
+
+    let mut connection = Framed::new(TcpStream::connect(&group.peers[&1]).await.unwrap());
+    connection.send(&hello).await.unwrap();
+    let answer = connection.receive(|buffer| frame::read(buffer, 1 << 20)).await.unwrap();
+    assert!(String::from_utf8_lossy(&answer.payload).contains("0.1.5 or later"));
 }

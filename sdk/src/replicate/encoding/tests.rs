@@ -110,7 +110,6 @@ fn random_values_survive_both_encodings_and_their_translations() {
         let stored = Stored::parse(&named).unwrap();
         assert_eq!(named[0], NAMED);
         assert_eq!(stored.check(&schema), Ok(()));
-        assert_eq!(stored.to_released(&schema, Unknown::Refuse), Ok(postcard(&value)));
         assert_eq!(
             read::<Tree>(&positional::add_names(&schema, &postcard(&value)).unwrap()).as_ref(),
             Ok(&value)
@@ -125,7 +124,7 @@ fn the_check_by_schema_accepts_all_damaged_values_that_the_type_reads() {
     let mut random = Random::new(2);
     for _ in 0..3_000 {
         let value = tree(&mut random, 2);
-        let [named, released] = [bytes(&value), postcard(&value)].map(|bytes| {
+        let [named, unnamed] = [bytes(&value), postcard(&value)].map(|bytes| {
             let mut bytes = bytes.to_vec();
             let position = random.below(bytes.len() as u64) as usize;
             bytes[position] = random.below(20) as u8;
@@ -134,9 +133,9 @@ fn the_check_by_schema_accepts_all_damaged_values_that_the_type_reads() {
         if read::<Tree>(&named).is_ok() {
             assert_eq!(Stored::parse(&named).unwrap().check(&schema), Ok(()));
         }
-        if let Ok(value) = synod_codec::decode::<Tree>(&released) {
+        if let Ok(value) = synod_codec::decode::<Tree>(&unnamed) {
             let translated =
-                read::<Tree>(&positional::add_names(&schema, &released).unwrap()).unwrap();
+                read::<Tree>(&positional::add_names(&schema, &unnamed).unwrap()).unwrap();
             assert_eq!(postcard(&translated), postcard(&value));
         }
     }
@@ -208,10 +207,6 @@ fn a_client_skips_the_new_fields_of_a_result() {
     let stored = Stored::parse(&named).unwrap();
     let skipped = stored.read::<shrunk::Account>(Unknown::Skip).unwrap();
     assert_eq!(postcard(&skipped), postcard(&3_000u64));
-    assert_eq!(
-        stored.to_released(&Schema::of::<shrunk::Account>(), Unknown::Skip),
-        Ok(postcard(&skipped))
-    );
 }
 
 #[test]
@@ -221,10 +216,6 @@ fn a_client_reads_a_renamed_field_of_a_result_by_its_earlier_name() {
         encode_result(&grown::Order::Pay(renamed), &Schema::of::<grown::Order>(), 100).unwrap();
     let stored = Stored::parse(&named).unwrap();
     let expected = old::Order::Pay(ACCOUNT);
-    assert_eq!(
-        stored.to_released(&Schema::of::<old::Order>(), Unknown::Skip),
-        Ok(postcard(&expected))
-    );
     assert_eq!(stored.read(Unknown::Skip), Ok(expected));
 }
 
