@@ -15,9 +15,10 @@
 //! | [`published`] | published crates can be packaged, and describe themselves |
 //! | [`links`] | links between documents resolve |
 //!
-//! [`lines`] counts lines of code. It is a report, not a check. [`site`] and [`dist`] build what is
+//! [`lines`] counts lines of code, and [`api`] lists what the SDK exports. [`site`] and [`dist`] build what is
 //! published.
 
+pub mod api;
 pub mod assertions;
 pub mod dist;
 pub mod layers;

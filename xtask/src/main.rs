@@ -1,4 +1,5 @@
 //! - `cargo xtask tidy` prints the repository's problems, one per line, and fails if there are any.
+//! - `cargo xtask api` prints what `synod-sdk` exports.
 //! - `cargo xtask lines` prints the lines of code of each replicated log.
 //! - `cargo xtask pure` prints the names of the pure crates, one per line.
 //! - `cargo xtask lab-site DIR` builds the lab as a static site.
@@ -15,12 +16,15 @@ fn main() -> ExitCode {
     let path = std::env::args_os().nth(2).map(PathBuf::from);
     let result = match (std::env::args().nth(1).as_deref(), path.as_deref()) {
         (Some("tidy"), _) => tidy(&root),
+        (Some("api"), _) => api(&root),
         (Some("lines"), _) => lines(&root),
         (Some("pure"), _) => pure(&root),
         (Some("lab-site"), Some(site)) if std::env::args().len() == 3 => lab_site(&root, site),
         (Some("dist"), program) if std::env::args().len() <= 3 => dist(&root, program),
         _ => {
-            eprintln!("usage: cargo xtask tidy | lines | pure | lab-site DIR | dist [PROGRAM]");
+            eprintln!(
+                "usage: cargo xtask tidy | api | lines | pure | lab-site DIR | dist [PROGRAM]"
+            );
             return ExitCode::from(2);
         }
     };
@@ -29,6 +33,11 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
+}
+
+fn api(root: &Path) -> Result<(), Box<dyn Error>> {
+    print!("{}", xtask::api::list(&Repository::read(root)?));
+    Ok(())
 }
 
 fn dist(root: &Path, program: Option<&Path>) -> Result<(), Box<dyn Error>> {

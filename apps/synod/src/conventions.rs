@@ -113,3 +113,37 @@ fn every_store_of_keys_lists_them_alike() {
         }
     }
 }
+
+/// Adds a line for each visible flag and subcommand of `command`, whose path ends with a space.
+fn list_visible(path: &str, command: &Command, lines: &mut Vec<String>) {
+    let flags = command.get_arguments().filter(|flag| !flag.is_hide_set());
+    let names = flags.filter_map(Arg::get_long).filter(|name| *name != "help");
+    lines.extend(names.map(|name| format!("{path}--{name}\n")));
+
+    for inner in command.get_subcommands() {
+        let name = inner.get_name();
+        if !inner.is_hide_set() && name != "help" {
+            lines.push(format!("{path}{name}\n"));
+            list_visible(&format!("{path}{name} "), inner, lines);
+        }
+    }
+}
+
+#[test]
+fn the_list_of_commands_and_flags_is_up_to_date() {
+    let mut cli = help::command();
+    // This passes the global flags on to the subcommands.
+    cli.build();
+    let mut lines = Vec::new();
+    list_visible("", &cli, &mut lines);
+    lines.sort();
+
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released/commands.txt");
+    if std::env::var_os("SYNOD_REWRITE").is_some() {
+        std::fs::write(file, lines.concat()).unwrap();
+    }
+    assert!(
+        std::fs::read_to_string(file).unwrap() == lines.concat(),
+        "run this test with SYNOD_REWRITE=1; a line that goes needs a step in the change log"
+    );
+}

@@ -12,3 +12,14 @@ fn the_repository_passes_all_checks() {
     let lines: Vec<_> = findings.iter().map(ToString::to_string).collect();
     assert!(lines.is_empty(), "\n{}\n", lines.join("\n"));
 }
+
+#[test]
+#[ignore = "ci: computes for several seconds"]
+fn the_list_of_the_sdk_is_up_to_date() {
+    let repository = xtask::Repository::read(&xtask::root()).unwrap();
+    let file = xtask::api::FILE;
+    assert!(
+        repository.files[file] == xtask::api::list(&repository),
+        "run `cargo xtask api >{file}`; a line that changes or goes needs a step in the change log"
+    );
+}
