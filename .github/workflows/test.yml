@@ -1,4 +1,4 @@
-# The README's tests on Linux and macOS, and the parts that compile on Windows. `.ci/run` has the full checks.
+# The quick tests on Linux and macOS, and the parts that compile on Windows. `.ci/run` has the full checks.
 name: test
 
 on:
@@ -31,7 +31,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           cache-on-failure: true
-      - run: .ci/readme-tests --locked --no-fail-fast
+      - run: cargo test --workspace --features process-tests --locked --no-fail-fast
 
   windows:
     runs-on: windows-2025

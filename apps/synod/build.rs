@@ -33,7 +33,11 @@ fn main() {
     let features = env("CARGO_CFG_FEATURE");
     // `services` includes `trial`, whose name would suggest a lesser program.
     let has_services = features.split(',').any(|name| name == "services");
-    let is_shown = |name: &&str| *name != "default" && !(has_services && *name == "trial");
+    let is_shown = |name: &&str| match *name {
+        "default" | "process-tests" => false,
+        "trial" => !has_services,
+        _ => true,
+    };
     let features: Vec<_> = features.split(',').filter(is_shown).collect();
     println!("cargo::rustc-env=BUILT_FEATURES={}", features.join(" "));
 }

@@ -65,6 +65,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("apps/synod", &["apps/console", "apps/lab-cli", "apps/lab-systems", "apps/host", "apps/ops"]),
     ("sdk", LIBRARIES),
     ("apps/synod", &["apps/demo", "apps/simulations"]),
+    ("tests/smoke", &["apps/synod"]),
     ("xtask", &[]),
 ];
 

@@ -97,7 +97,7 @@ pub(crate) fn quote(word: &str) -> String {
 
 /// A line for `--help`, if this build lacks commands.
 pub(crate) fn missing_commands_note() -> Option<String> {
-    note(FEATURES.iter().filter(|feature| !feature.is_built), "cargo build --release")
+    note(FEATURES.iter().filter(|feature| !feature.is_built), "cargo build --release -p synod")
 }
 
 /// A line for `synod up`, if this build lacks services.

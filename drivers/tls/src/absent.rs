@@ -29,7 +29,7 @@ impl Pem {
 #[allow(missing_docs, reason = "see the crate with its feature")]
 impl Tls {
     pub fn client(_: Files) -> io::Result<Self> {
-        let why = "this program was built without TLS; `cargo build --release` has it";
+        let why = "this program was built without TLS; `cargo build --release -p synod` has it";
         Err(io::Error::new(io::ErrorKind::Unsupported, why))
     }
 

@@ -16,7 +16,9 @@ const TESTS: &str = r#"
 fn run(package: &str, more_tests: &str, level: &str) -> (Option<i32>, String) {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(package);
     fs::create_dir_all(dir.join("tests")).unwrap();
-    let manifest = format!("[workspace]\n[package]\nname = '{package}'\nedition = '2024'\n");
+    let manifest = format!(
+        "features.process-tests = []\n[workspace]\n[package]\nname = '{package}'\nedition = '2024'\n"
+    );
     fs::write(dir.join("Cargo.toml"), manifest).unwrap();
     fs::write(dir.join("tests/first.rs"), TESTS).unwrap();
     fs::write(dir.join("tests/more.rs"), more_tests).unwrap();

@@ -104,7 +104,7 @@ pub(crate) async fn members_and_leaders_change_under_load_while_partitions_come_
     churn(engine, 3, 1).await;
 }
 
-/// `cargo test -p synod --test processes -- --ignored --nocapture a_long_churn`, with
+/// `cargo test -p synod --features process-tests --test processes -- --ignored --nocapture a_long_churn`, with
 /// `SYNOD_SEED=…` for another one and `SYNOD_ENGINE=…` for another engine; the seed decides the cuts, not what the machine makes of them.
 #[tokio::test]
 #[ignore = "timed: takes minutes"]

@@ -95,7 +95,7 @@ impl Contents {
 #[cfg(not(feature = "java-stores"))]
 impl Contents {
     const ONLY_PEM: &str = "it is not in PEM, the only format that the build of `cargo up` reads; \
-                            `cargo build --release` adds JKS and PKCS12";
+                            `cargo build --release -p synod` adds JKS and PKCS12";
 
     fn java_key(&self) -> Result<KeyEntry, ErrorMessage> {
         Err(Self::ONLY_PEM.into())
