@@ -1,21 +1,19 @@
 //! The nodes of a demo's cluster. They reach each other through proxies, so links can be cut.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use serde_json::Value;
 use synod_cli::exit::Result;
 use synod_cli::program::shell_quote;
-use synod_cluster::config::{Member, resolve};
-use synod_cluster::layout::{self, CLUSTER_FILE, LocalOptions};
+use synod_cluster::config::{Member, Services};
+use synod_cluster::{Links, Testbed, layout};
 use synod_engines::EngineName;
 use synod_network::{LinkState, Network};
 use synod_tls::{PlainAccess, Source};
 
 use crate::client::Client;
 use crate::demo::{Demo, cannot};
-use crate::sandbox::{CLUSTER_DIR, Process};
+use crate::sandbox::CLUSTER_DIR;
 
 /// Timeouts of the log. They are longer than the defaults, so that a busy machine does not cause
 /// elections that the story has not asked for.
@@ -41,12 +39,10 @@ impl Default for Plan<'_> {
 /// A cluster. The demo's commands use it unless they name another.
 pub(crate) struct Cluster<'a> {
     demo: &'a Demo,
-    members: Vec<Member>,
+    testbed: Testbed,
     network: Rc<Network>,
-    /// The command line of each node.
-    lines: BTreeMap<u64, String>,
-    /// The nodes that have not been killed.
-    running: RefCell<BTreeMap<u64, Process>>,
+    /// The flags of each node.
+    flags: String,
 }
 
 /// The state of a node in the replicated log of the key-value store, from `synod status`.
@@ -76,14 +72,11 @@ impl<'a> Cluster<'a> {
 
     /// Writes the files of the nodes, and starts none of them.
     pub(crate) fn prepare(demo: &'a Demo, plan: &Plan<'_>) -> Result<Self> {
-        let options = LocalOptions {
-            services: plan.services.iter().map(ToString::to_string).collect(),
-            nodes: Some(plan.nodes),
-            engine: Some(plan.engine),
-            port: Some(0),
-            ..LocalOptions::default()
-        };
-        let (described, _lock) = layout::prepare(&demo.path(CLUSTER_DIR), &options)?;
+        let dir = demo.path(CLUSTER_DIR);
+        std::fs::create_dir(&dir).map_err(cannot("make the cluster's folder"))?;
+        let mut testbed = Testbed::new(&dir, synod_io::random::u64(), plan.engine, Links::Proxied);
+        testbed.found(plan.nodes, "")?;
+
         // Through the proxies, other users of the machine could otherwise act as nodes.
         let network = Network::start_admitting(|caller| {
             PlainAccess::current().admit(|| Source::of(caller)).is_ok()
@@ -91,30 +84,24 @@ impl<'a> Cluster<'a> {
         let network = Rc::new(network.map_err(cannot("start the proxies"))?);
         demo.retain(network.clone());
 
-        let timeouts = if plan.engine == EngineName::Zab { ZAB_TIMEOUTS } else { TIMEOUTS };
-        let mut lines = BTreeMap::new();
-        for (member, hidden) in described.nodes.iter().zip(demo.addresses(described.nodes.len())?) {
-            // The proxy takes the address that the peers know, and the node listens behind it.
-            let proxy =
-                network.forward(member.id as usize, resolve(&member.peer)?, resolve(&hidden)?);
-            proxy.map_err(cannot("start a proxy"))?;
-
-            let all =
-                format!("listen.peer={hidden} log.heartbeat_ms=150 {timeouts} {}", plan.settings);
-            let flags =
-                String::from_iter(all.split_whitespace().map(|one| format!(" --set {one}")));
-            let file = layout::node_file(CLUSTER_DIR.as_ref(), member.id);
-            lines.insert(member.id, format!("node --config {}{flags}", file.display()));
+        let services = Vec::from_iter(plan.services.iter().map(ToString::to_string));
+        for node in testbed.nodes() {
+            testbed
+                .configure(node, |config| config.services = Services::default().with(&services))?;
+            testbed.start_proxy(node, |node, at, to| network.forward(node, at, to))?;
         }
 
-        let running = RefCell::default();
-        let cluster = Self { demo, members: described.nodes, network, lines, running };
+        let timeouts = if plan.engine == EngineName::Zab { ZAB_TIMEOUTS } else { TIMEOUTS };
+        let settings = format!("log.heartbeat_ms=150 {timeouts} {}", plan.settings);
+        let flags =
+            settings.split_whitespace().map(|setting| format!(" --set {setting}")).collect();
+        let cluster = Self { demo, testbed, network, flags };
         cluster.suggest("status");
         Ok(cluster)
     }
 
     pub(crate) fn ids(&self) -> Vec<u64> {
-        self.lines.keys().copied().collect()
+        self.testbed.nodes().collect()
     }
 
     /// The ids of all nodes but one.
@@ -124,7 +111,7 @@ impl<'a> Cluster<'a> {
 
     /// The addresses of a node.
     pub(crate) fn member(&self, node: u64) -> &Member {
-        &self.members[node as usize - 1]
+        self.testbed.member(node)
     }
 
     /// A client that begins at these nodes.
@@ -143,19 +130,21 @@ impl<'a> Cluster<'a> {
 
     /// Adds a command on this cluster for `--keep` to print.
     pub(crate) fn suggest(&self, words: &str) {
-        let file = shell_quote(&self.demo.path(CLUSTER_DIR).join(CLUSTER_FILE));
+        let file = shell_quote(&self.testbed.cluster_file());
         self.demo.suggest(format!("{words} --cluster {file}"));
     }
 
     /// Starts a node, with the data that it had.
     pub(crate) fn start_node(&self, node: u64) -> Result<()> {
-        let process = self.demo.serve(node, &self.lines[&node])?;
-        self.running.borrow_mut().insert(node, process);
+        // The path is relative, because the line is split at spaces.
+        let file = layout::node_file(CLUSTER_DIR.as_ref(), node);
+        let line = format!("node --config {}{}", file.display(), self.flags);
+        self.testbed.register(node, self.demo.serve(node, &line)?.child);
         Ok(())
     }
 
     pub(crate) fn kill(&self, node: u64) {
-        self.running.borrow_mut().remove(&node).expect("the node runs").kill();
+        self.testbed.kill(node);
     }
 
     /// Drops all messages between this node and the others. Clients still reach it.
@@ -202,7 +191,7 @@ impl<'a> Cluster<'a> {
 
     /// Waits until every running node is ready, and follows a leader in each service.
     pub(crate) fn wait_until_ready(&self) -> Result<()> {
-        let nodes = Vec::from_iter(self.running.borrow().keys().copied());
+        let nodes = self.testbed.running();
         let is_ready = |status: &Status| {
             let mut services = status.report["services"].as_array().into_iter().flatten();
             status.report["ready"] == true && services.all(|service| service["leader"].is_u64())

@@ -204,7 +204,8 @@ impl Demo {
     /// Closes the input of a command, and waits for its end.
     pub(crate) fn finish(&self, command: &Process) -> Result<Output> {
         command.close_input();
-        let status = self.poll("a command to end", MIN_POLL_INTERVAL, || Ok(command.status()))?;
+        let status =
+            self.poll("a command to end", MIN_POLL_INTERVAL, || Ok(command.child.status()))?;
         self.sandbox.update_watchdog();
         let [text, errors] = command.printed().map(|text| text.trim().to_owned());
         Ok(Output { code: status.code(), text, errors })

@@ -41,5 +41,4 @@ mod scheduler;
 mod stories;
 mod udp_proxy;
 
-#[doc(hidden)]
 pub use command::{DemoArgs, run};

@@ -8,13 +8,13 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, PipeWriter, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 use std::rc::Rc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use synod_cluster::layout::{CLUSTER_FILE, last_line};
-use synod_io::process::{KillOnDrop, Signal, describe_exit, signal_group};
+use synod_io::process::{KillOnDrop, Signal, describe_exit};
 use tempfile::TempDir;
 
 use crate::event::Event;
@@ -84,22 +84,17 @@ impl Sandbox {
         if node.is_some() {
             command.env("SYNOD_LOG", "debug").env("SYNOD_LOG_FORMAT", "json");
         }
-        command.stdin(Stdio::piped());
+        let (stdin, input) = io::pipe()?;
         let open = |file| File::options().append(true).create(true).open(file);
-        command.stdout(open(&files[0])?).stderr(open(&files[1])?);
-        // In a group of its own, the process does not get the terminal's Ctrl-C.
-        let mut child = command.process_group(0).spawn()?;
+        command.stdin(stdin).stdout(open(&files[0])?).stderr(open(&files[1])?);
+        let child = synod_cluster::Process::spawn_group(&mut command)?;
+        if node.is_none() {
+            child.expect_exit();
+        }
 
-        let process = Process(Rc::new(RefCell::new(State {
-            input: child.stdin.take(),
-            child,
-            node,
-            name: words.iter().take(2).copied().collect::<Vec<_>>().join(" "),
-            files,
-            read_bytes: [0; 2],
-            status: None,
-            may_exit: node.is_none(),
-        })));
+        let name = words.iter().take(2).copied().collect::<Vec<_>>().join(" ");
+        let streams = Streams { input: Some(input), node, files, read_bytes: [0; 2] };
+        let process = Process { child, name, streams: Rc::new(RefCell::new(streams)) };
         self.processes.borrow_mut().push(process.clone());
         self.update_watchdog();
         Ok(process)
@@ -107,21 +102,22 @@ impl Sandbox {
 
     /// The id of a group that has ended may be reused, so the watchdog must forget it.
     pub(crate) fn update_watchdog(&self) {
-        let groups = self.running().into_iter().map(|process| format!("-{} ", process.pid()));
+        let groups = self.running().into_iter().map(|child| format!("-{} ", child.pid()));
         let line = String::from_iter(groups) + "\n";
         // Without the watchdog, only the cleanup after SIGKILL is lost.
         (&self.watchdog_input).write_all(line.as_bytes()).ok();
     }
 
-    fn running(&self) -> Vec<Process> {
+    fn running(&self) -> Vec<synod_cluster::Process> {
         let processes = self.processes.borrow();
-        processes.iter().filter(|process| process.status().is_none()).cloned().collect()
+        let children = processes.iter().map(|process| process.child.clone());
+        children.filter(|child| child.status().is_none()).collect()
     }
 
     /// Bounds the space that kept processes take. No events can be read afterwards.
     pub(crate) fn empty_long_logs(&self) {
         for process in self.processes.borrow().iter() {
-            for file in &process.0.borrow().files {
+            for file in &process.streams.borrow().files {
                 if file.metadata().is_ok_and(|file| file.len() > MAX_KEPT_LOG_BYTES) {
                     // The next call tries again.
                     File::create(file).ok();
@@ -133,17 +129,17 @@ impl Sandbox {
     /// Describes a server that has exited although the story did not ask for that.
     pub(crate) fn unexpected_exit(&self) -> Option<String> {
         self.processes.borrow().iter().find_map(|process| {
-            let how = describe_exit(process.status()?);
-            let state = process.0.borrow();
-            let why = || Event::parse(0, &last_line(&state.files[1]).unwrap_or_default()).text;
-            (!state.may_exit).then(|| format!("`synod {}` ended with {how}: {}", state.name, why()))
+            let how = describe_exit(process.child.unexpected_exit()?);
+            let line = last_line(&process.streams.borrow().files[1]).unwrap_or_default();
+            let why = Event::parse(0, &line).text;
+            Some(format!("`synod {}` ended with {how}: {why}", process.name))
         })
     }
 
     /// All complete lines that the servers have written, in the order in which they were read.
     pub(crate) fn events(&self) -> std::cell::Ref<'_, Vec<Event>> {
         for process in self.processes.borrow().iter() {
-            process.0.borrow_mut().read_new_lines(&mut self.events.borrow_mut());
+            process.streams.borrow_mut().read_new_lines(&mut self.events.borrow_mut());
         }
         self.events.borrow()
     }
@@ -152,93 +148,74 @@ impl Sandbox {
 impl Drop for Sandbox {
     fn drop(&mut self) {
         // After SIGINT, a server stops its children, which may be in groups of their own.
-        for process in self.running() {
-            process.resume();
-            process.signal(Signal::INT);
+        for child in self.running() {
+            child.signal(Signal::CONT);
+            child.signal(Signal::INT);
         }
         let begin = Instant::now();
         while !self.running().is_empty() && begin.elapsed() < STOP_TIMEOUT {
             sleep(Duration::from_millis(20));
         }
-        self.running().iter().for_each(Process::kill);
+        self.running().iter().for_each(synod_cluster::Process::kill);
     }
 }
 
 /// A process of the sandbox, with the others in its group. Clones refer to the same process.
 #[derive(Clone)]
-pub(crate) struct Process(Rc<RefCell<State>>);
-
-struct State {
-    child: Child,
-    input: Option<ChildStdin>,
-    /// The id of a server. Other processes are commands, whose lines are no events.
-    node: Option<u64>,
+pub(crate) struct Process {
+    pub(crate) child: synod_cluster::Process,
     /// The first words of its command line.
     name: String,
+    streams: Rc<RefCell<Streams>>,
+}
+
+struct Streams {
+    input: Option<PipeWriter>,
+    /// The id of a server. Other processes are commands, whose lines are no events.
+    node: Option<u64>,
     /// Standard output and standard error.
     files: [PathBuf; 2],
     read_bytes: [i64; 2],
-    status: Option<ExitStatus>,
-    may_exit: bool,
 }
 
 impl Process {
-    pub(crate) fn pid(&self) -> u32 {
-        self.0.borrow().child.id()
-    }
-
-    /// The exit status, once the process has ended.
-    pub(crate) fn status(&self) -> Option<ExitStatus> {
-        let mut state = self.0.borrow_mut();
-        if state.status.is_none() {
-            state.status = state.child.try_wait().ok().flatten();
-        }
-        state.status
-    }
-
     /// Sends SIGKILL, and waits for the end.
     pub(crate) fn kill(&self) {
-        self.signal(Signal::KILL);
-        let mut state = self.0.borrow_mut();
-        state.may_exit = true;
-        state.status = state.child.wait().ok();
+        self.child.kill();
     }
 
     /// Sends SIGSTOP. The sockets stay open, and still collect messages.
     pub(crate) fn freeze(&self) {
-        self.signal(Signal::STOP);
+        self.child.signal(Signal::STOP);
     }
 
     pub(crate) fn resume(&self) {
-        self.signal(Signal::CONT);
-    }
-
-    fn signal(&self, signal: Signal) {
-        // Until the process is reaped, its pid cannot be reused.
-        if self.status().is_none() {
-            signal_group(self.pid(), signal).ok();
-        }
+        self.child.signal(Signal::CONT);
     }
 
     /// Writes a line to the standard input of the process.
     pub(crate) fn type_line(&self, line: &str) -> io::Result<()> {
-        let mut state = self.0.borrow_mut();
-        let input = state.input.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
+        let mut streams = self.streams.borrow_mut();
+        let input = streams.input.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
         input.write_all(format!("{line}\n").as_bytes())
     }
 
     pub(crate) fn close_input(&self) {
-        self.0.borrow_mut().input = None;
+        self.streams.borrow_mut().input = None;
     }
 
     /// Standard output and standard error, as far as they are written.
     pub(crate) fn printed(&self) -> [String; 2] {
         let read = |file| std::fs::read(file).unwrap_or_default();
-        self.0.borrow().files.each_ref().map(|file| String::from_utf8_lossy(&read(file)).into())
+        self.streams
+            .borrow()
+            .files
+            .each_ref()
+            .map(|file| String::from_utf8_lossy(&read(file)).into())
     }
 }
 
-impl State {
+impl Streams {
     fn read_new_lines(&mut self, events: &mut Vec<Event>) {
         let Some(node) = self.node else { return };
         for (file, read_bytes) in self.files.iter().zip(&mut self.read_bytes) {

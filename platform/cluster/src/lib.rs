@@ -1,5 +1,5 @@
-//! A cluster of processes on this machine, as `synod up` runs it. Also for programs, tests and
-//! benchmarks.
+//! A cluster of processes on this machine, as `synod up` runs it. Tests that inject faults
+//! use a [`Testbed`].
 //!
 //! ```no_run
 //! use synod_cluster::{Local, LocalOptions, Program};
@@ -54,5 +54,5 @@ pub mod secured;
 pub use background::Background;
 pub use error::{Error, Kind, Result};
 pub use layout::LocalOptions;
-pub use local::Local;
+pub use local::{Links, Local, Process, Testbed};
 pub use processes::Program;

@@ -17,6 +17,12 @@ use crate::layout::{self, LocalOptions};
 use crate::lock::DirLock;
 use crate::processes::{Processes, Program};
 
+mod process;
+mod testbed;
+
+pub use process::Process;
+pub use testbed::{Links, Testbed};
+
 /// Bounds of the interval between readiness checks. A check's timeout is ten times the interval.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -133,7 +139,7 @@ fn serves(name: &str, nodes: &[Surveyed], is_late: bool) -> bool {
         reports.filter(|service| service.name == name).map(|service| &service.log).collect();
     match logs.iter().find(|log| log.role == Role::Leader) {
         Some(leader) => is_late || logs.iter().all(|log| log.leader == Some(leader.node)),
-        // Nodes of the first release report no services.
+        // A service without a log of its own is in no report.
         None => logs.is_empty(),
     }
 }

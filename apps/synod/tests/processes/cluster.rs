@@ -1,16 +1,15 @@
-//! Nodes as child processes, in a directory of their own, killed when the test ends.
+//! A [`Testbed`] in a temporary directory, with the waits, clients and commands of tests.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
 use synod::engines::EngineName;
 use synod_client::{KvClient, NodeReport, Options, Reads, status_of};
-use synod_cluster::{config, ports};
+use synod_cluster::{Links, Testbed, ports};
 use synod_consensus::Role;
 use tempfile::TempDir;
 
@@ -43,13 +42,10 @@ pub(crate) const STEADY: &str =
 pub(crate) struct Cluster {
     /// The cluster id that is written into new files.
     pub(crate) id: u64,
-    engine: EngineName,
-    dir: TempDir,
     pub(crate) clients: Vec<String>,
     pub(crate) https: Vec<String>,
-    /// The `[[node]]`s of the files.
-    members: String,
-    running: BTreeMap<usize, Child>,
+    testbed: Testbed,
+    dir: TempDir,
     /// The proxy network between the nodes, if links can be cut.
     network: Option<Arc<Network>>,
 }
@@ -71,64 +67,36 @@ impl Cluster {
         nodes: usize,
         settings: &str,
     ) -> Self {
+        allow_many_ports();
         let dir = tempfile::tempdir().unwrap();
-        let (clients, https) = (Vec::new(), Vec::new());
-        let (members, running) = (String::new(), BTreeMap::new());
-        let mut cluster =
-            Self { id: CLUSTER, engine, dir, clients, https, members, running, network };
-        let listen: Vec<_> = (0..nodes).map(|_| cluster.enlist()).collect();
-        cluster.describe();
-        for (id, listen) in (1..).zip(listen) {
-            cluster.write_config(id, settings, &listen);
-        }
-        cluster
+        let links = if network.is_some() { Links::Proxied } else { Links::Direct };
+        let mut testbed = Testbed::new(dir.path(), CLUSTER, engine, links);
+        testbed.found(nodes as u64, settings).unwrap();
+        Self::of(testbed, dir, network)
     }
 
     /// Takes over the files that `synod up` or `synod restore` wrote into `dir`. Starts no node.
     pub(crate) fn adopt(dir: TempDir) -> Self {
-        let file = dir.path().join("cluster.toml");
-        let config::Cluster { cluster: id, engine, nodes, .. } =
-            config::Cluster::read(&file).unwrap();
-        let text = std::fs::read_to_string(file).unwrap();
-        let members = text[text.find("[[node]]").unwrap()..].to_owned();
-        let clients: Vec<_> = nodes.iter().map(|node| node.client.clone()).collect();
-        let https: Vec<_> = nodes.iter().map(|node| node.http.clone().unwrap()).collect();
-        let addresses = nodes.iter().map(|node| &node.peer).chain(&clients).chain(&https);
-        ports::keep(addresses.map(|address| address.parse::<SocketAddr>().unwrap().port()));
-        Self { id, engine, dir, clients, https, members, running: BTreeMap::new(), network: None }
+        Self::of(Testbed::open(dir.path(), Links::Direct).unwrap(), dir, None)
     }
 
-    /// Allocates addresses for one more node. Returns its `[listen]` section.
-    fn enlist(&mut self) -> String {
-        let first = three_ports();
-        let [client, listen, http] =
-            [0, 1, 2].map(|next| SocketAddr::from(([127, 0, 0, 1], first + next)));
-        let id = self.clients.len() + 1;
-        let lead = |network: &Arc<Network>| network.forward_to(id, listen).unwrap();
-        let peer: SocketAddr = self.network.as_ref().map_or(listen, lead);
-        self.members += &format!(
-            "[[node]]\nid = {id}\nclient = \"{client}\"\npeer = \"{peer}\"\nhttp = \"{http}\"\n"
-        );
-        self.clients.push(client.to_string());
-        self.https.push(http.to_string());
-        match self.network {
-            Some(_) => format!("[listen]\npeer = \"{listen}\"\n"),
-            None => String::new(),
+    fn of(testbed: Testbed, dir: TempDir, network: Option<Arc<Network>>) -> Self {
+        let nodes = Vec::from_iter(testbed.nodes());
+        let id = testbed.described.cluster;
+        let mut cluster =
+            Self { id, clients: Vec::new(), https: Vec::new(), testbed, dir, network };
+        nodes.into_iter().for_each(|node| cluster.enlist(node));
+        cluster
+    }
+
+    /// Lists the addresses of a new node, and starts its proxy if there is a network.
+    fn enlist(&mut self, node: u64) {
+        let member = self.testbed.member(node);
+        self.clients.push(member.client.clone());
+        self.https.push(member.http.clone().unwrap());
+        if let Some(network) = &self.network {
+            self.testbed.start_proxy(node, |node, at, to| network.forward(node, at, to)).unwrap();
         }
-    }
-
-    /// Writes down where the nodes are.
-    fn describe(&self) {
-        let text = format!("cluster = \"{:016x}\"\n{}", self.id, self.members);
-        std::fs::write(self.path("cluster.toml"), text).unwrap();
-    }
-
-    fn write_config(&self, id: usize, settings: &str, listen: &str) {
-        let engine = self.engine.name();
-        let head = format!("id = {id}\ndir = \"node{id}\"\nengine = \"{engine}\"\n");
-        let text =
-            format!("{head}cluster = \"{:016x}\"\n{settings}\n{listen}{}", self.id, self.members);
-        std::fs::write(self.config(id), text).unwrap();
     }
 
     /// Starts another node, which waits to be added. Returns its id.
@@ -145,11 +113,10 @@ impl Cluster {
 
     /// Writes the file of one more node, which will wait to be added. Returns its id.
     pub(crate) fn prepare_join(&mut self, settings: &str) -> usize {
-        let listen = self.enlist();
-        let id = self.clients.len();
-        self.describe();
-        self.write_config(id, &format!("join = true\n{settings}"), &listen);
-        id
+        self.testbed.described.cluster = self.id;
+        let node = self.testbed.add_joiner(settings).unwrap();
+        self.enlist(node);
+        node as usize
     }
 
     /// Starts `nodes` nodes and waits until one leads and all are ready.
@@ -189,7 +156,7 @@ impl Cluster {
     }
 
     pub(crate) fn config(&self, node: usize) -> PathBuf {
-        self.path(&format!("node{node}.toml"))
+        self.testbed.file(node as u64)
     }
 
     pub(crate) fn run_all(&mut self) {
@@ -208,7 +175,7 @@ impl Cluster {
 
     /// Starts a node by appending `node --config FILE` to `command`.
     pub(crate) fn run_command(&mut self, node: usize, command: Command) {
-        let log = self.path(&format!("node{node}.log"));
+        let log = self.testbed.log(node as u64);
         let log = std::fs::File::options().create(true).append(true).open(log).unwrap();
         self.spawn(node, command, "info", log.into());
     }
@@ -225,9 +192,8 @@ impl Cluster {
     }
 
     fn spawn(&mut self, node: usize, mut command: Command, level: &str, log: Stdio) {
-        command.env("SYNOD_LOG", level).args(["node", "--config"]).arg(self.config(node));
-        let child = command.stdout(Stdio::null()).stderr(log).spawn().unwrap();
-        assert!(self.running.insert(node, child).is_none(), "node {node} runs already");
+        command.env("SYNOD_LOG", level).stdout(Stdio::null()).stderr(log);
+        self.testbed.spawn(node as u64, &mut command, &[]).unwrap();
     }
 
     /// Nodes that are down get other addresses, which the files of these nodes name, and no others.
@@ -252,7 +218,7 @@ impl Cluster {
     }
 
     pub(crate) fn pid(&self, node: usize) -> u32 {
-        self.running[&node].id()
+        self.testbed.pid(node as u64).expect("the node runs")
     }
 
     pub(crate) fn signal(&self, node: usize, signal: Signal) {
@@ -262,43 +228,39 @@ impl Cluster {
 
     /// kill -9.
     pub(crate) fn kill(&mut self, node: usize) {
-        let mut child = self.running.remove(&node).expect("it runs");
-        child.kill().unwrap();
-        child.wait().unwrap();
+        self.testbed.kill(node as u64);
     }
 
     pub(crate) fn kill_all(&mut self) {
-        let nodes: Vec<_> = self.running.keys().copied().collect();
-        nodes.into_iter().for_each(|node| self.kill(node));
+        self.testbed.running().into_iter().for_each(|node| self.testbed.kill(node));
     }
 
     /// Whether a node that was started has ended by itself.
     pub(crate) fn has_ended(&mut self, node: usize) -> bool {
-        self.running.get_mut(&node).expect("it was started").try_wait().unwrap().is_some()
+        self.testbed.process(node as u64).expect("the node was started").status().is_some()
     }
 
     /// Waits for a node to exit by itself. Returns its exit code.
     pub(crate) async fn ended(&mut self, node: usize) -> Option<i32> {
-        let mut child = self.running.remove(&node).expect("it runs");
-        let status = until("the node ends", async || child.try_wait().unwrap()).await;
-        status.code()
+        let status = tokio::time::timeout(TIMEOUT, self.testbed.ended(node as u64)).await;
+        status.expect("the node ends").expect("the node was started").code()
+    }
+
+    /// The reports of all running nodes, or `None` if one does not answer.
+    async fn reports(&self) -> Option<Vec<NodeReport>> {
+        let mut reports = Vec::new();
+        for node in self.testbed.running() {
+            reports.push(self.status(node as usize).await?);
+        }
+        Some(reports)
     }
 
     /// Waits until all running nodes are ready and one leads. Returns the leader.
     pub(crate) async fn ready(&mut self) -> usize {
-        let mut nodes: Vec<usize> = self.running.keys().copied().collect();
         until("a node leads and all are ready", async || {
-            let mut leader = None;
-            for node in &mut nodes {
-                let report = self.status(*node).await?;
-                if !report.is_ready {
-                    return None;
-                }
-                if report.log.role == Role::Leader {
-                    leader = Some(*node);
-                }
-            }
-            leader
+            let reports = self.reports().await?;
+            let leader = reports.iter().rfind(|report| report.log.role == Role::Leader)?;
+            reports.iter().all(|report| report.is_ready).then_some(leader.log.node.0 as usize)
         })
         .await
     }
@@ -306,8 +268,8 @@ impl Cluster {
     /// Waits until a node leads, ready or not.
     pub(crate) async fn led(&self) {
         until("a node leads", async || {
-            for node in self.running.keys() {
-                if self.status(*node).await?.log.role == Role::Leader {
+            for node in self.testbed.running() {
+                if self.status(node as usize).await?.log.role == Role::Leader {
                     return Some(());
                 }
             }
@@ -319,10 +281,7 @@ impl Cluster {
     /// Waits until a node has applied all committed entries and acknowledged them to its leader.
     pub(crate) async fn caught_up(&self, node: usize) {
         until("the node has all that is committed", async || {
-            let mut logs = Vec::new();
-            for other in self.running.keys() {
-                logs.push(self.status(*other).await?.log);
-            }
+            let logs = Vec::from_iter(self.reports().await?.into_iter().map(|report| report.log));
             let commit = logs.iter().map(|log| log.commit.0).max()?;
             let own = logs.iter().find(|log| log.node.0 == node as u64)?;
             let mut peers = logs.iter().flat_map(|log| &log.peers);
@@ -370,7 +329,7 @@ impl Cluster {
     /// A command about this cluster.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = synod(self.dir.path());
-        command.env("SYNOD_CLUSTER", self.path("cluster.toml")).args(arguments);
+        command.env("SYNOD_CLUSTER", self.testbed.cluster_file()).args(arguments);
         command
     }
 }
@@ -378,8 +337,8 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for node in 1..=self.clients.len() {
-                let log = std::fs::read_to_string(self.path(&format!("node{node}.log")));
+            for node in self.testbed.nodes() {
+                let log = std::fs::read_to_string(self.testbed.log(node));
                 eprintln!("== node {node}\n{}", log.unwrap_or_default());
             }
         }
@@ -406,9 +365,13 @@ pub(crate) struct Ran {
 
 /// The first of three ports in a row that are free, each given out once.
 pub(crate) fn three_ports() -> u16 {
-    // Each is held by an open file until all tests have ended: more than the usual 1,024.
-    synod_cluster::listening::allow_connections(10_000);
+    allow_many_ports();
     ports::free(3).unwrap()[0]
+}
+
+/// Each port is claimed by an open file until all tests have ended: more than the usual 1,024.
+fn allow_many_ports() {
+    synod_cluster::listening::allow_connections(10_000);
 }
 
 /// The program of the nodes: the one under test, unless `SYNOD_TEST_PROGRAM` names another.

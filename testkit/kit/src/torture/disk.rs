@@ -117,9 +117,9 @@ impl Disk {
 
     /// Discards all that was not synced, and fails all further I/O.
     pub(crate) fn cut_power(&self) -> Result<(), ErrorMessage> {
-        // In the other mode, any sync of the running node would save the canary.
+        // In the other mode, any sync of the running node would save this file.
         if self.loses_cached_writes.load(Ordering::Relaxed) {
-            std::fs::write(self.canary(), "not synced").map_err(ErrorMessage::new)?;
+            std::fs::write(self.unsynced_file(), "not synced").map_err(ErrorMessage::new)?;
         }
         // With -I, no variable of the environment can switch assertions off.
         run(
@@ -131,9 +131,9 @@ impl Disk {
     /// Mounts the disk again after a cut, and checks that the cut has lost unsynced data.
     pub(crate) fn restore_power(&self) -> Result<(), ErrorMessage> {
         self.remount()?;
-        let has_survived = self.canary().metadata().is_ok_and(|file| file.len() > 0);
-        // The canary is usually gone.
-        std::fs::remove_file(self.canary()).ok();
+        let has_survived = self.unsynced_file().metadata().is_ok_and(|file| file.len() > 0);
+        // The file is usually gone.
+        std::fs::remove_file(self.unsynced_file()).ok();
         if has_survived { Err("a file that was not synced has survived".into()) } else { Ok(()) }
     }
 
@@ -151,8 +151,8 @@ impl Disk {
         run("mount", &["-o".as_ref(), options.as_ref(), &self.image, &self.mount])
     }
 
-    fn canary(&self) -> PathBuf {
-        self.mount.join("canary")
+    fn unsynced_file(&self) -> PathBuf {
+        self.mount.join("unsynced")
     }
 
     fn ballast(&self) -> PathBuf {
@@ -241,7 +241,7 @@ mod tests {
         assert!(std::fs::read(&segment).unwrap() == [0; 4096], "the direct write has survived");
         assert_eq!(std::fs::read(dir.join("disk/unsynced")).unwrap_or_default(), b"");
 
-        // The guard refuses, so the disk goes on working, and the canary shows that there was no cut.
+        // The guard refuses, so the disk goes on working, and the unsynced file shows that there was no cut.
         let image = std::mem::replace(&mut disk.image, dir.join("another image"));
         assert!(disk.cut_power().is_err());
         disk.image = image;

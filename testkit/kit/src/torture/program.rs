@@ -44,7 +44,7 @@ impl Program {
 
     /// Starts a command whose output is appended to the file `log`.
     pub fn spawn(&self, arguments: &[&str], log: &Path) -> io::Result<Monitor> {
-        let log = File::options().append(true).create(true).open(log)?;
+        let log = open_log(log)?;
         let mut command = self.command(arguments);
         Ok(Child::spawn(command.stdout(log.try_clone()?).stderr(log))?.monitor())
     }
@@ -62,6 +62,10 @@ impl Program {
         let printed = [output.stdout, output.stderr].concat();
         Err(String::from_utf8_lossy(&printed).trim().to_owned())
     }
+}
+
+pub(super) fn open_log(log: &Path) -> io::Result<File> {
+    File::options().append(true).create(true).open(log)
 }
 
 /// Describes the exit of the process called `name`, with the last line of its log.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use synod_client::{operate, status_of};
-use synod_cluster::config::Node;
 use synod_consensus::MemberRole;
 use synod_engine::{NodeId, Random};
 use synod_error::{Context, ErrorMessage};
@@ -75,11 +74,7 @@ fn empty(target: &Target, node: u64) -> Result<(), ErrorMessage> {
         std::fs::remove_dir_all(data)
             .with_context(|| format!("{} cannot be emptied", data.display()))?;
     }
-    let path = cluster.file(node);
-    let file = Node::read(&path).map_err(|error| error.what)?;
-    let file = Node { join: true, ..file };
-    std::fs::write(&path, file.to_toml())
-        .with_context(|| format!("{} cannot be written", path.display()))
+    cluster.configure(node, |config| config.join = true).map_err(ErrorMessage::new)
 }
 
 /// Waits until a node answers status requests. The node need not be a member.
