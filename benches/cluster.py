@@ -1,4 +1,4 @@
-"""What the scripts beside this file share: a local cluster of synod, and how figures are printed."""
+"""What the scripts of benches/ and tests/ share: the launchers of synod's nodes, and how figures are printed."""
 
 import collections
 import contextlib
@@ -15,10 +15,23 @@ import sys
 import tempfile
 import time
 import urllib.request
+from typing import Any
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 # The exit code of a skipped script, as in Automake.
 SKIPPED = 77
+# The words with which a node logs a bug, or a replica that differs from the others.
+ALARMS = ("panicked", "memory allocation of", "differs from")
+
+Table = dict[str, Any]
+
+
+class Failure(Exception):
+    """A check has failed, for the reason in the message."""
+
+
+class NodeExited(Failure):
+    """A node has exited by itself, so no wait can succeed."""
 
 
 def target():
@@ -36,7 +49,7 @@ def synod():
 
 
 class Cluster:
-    """Three nodes of `synod up` in `folder`, on free ports or from `port` on. `raft` are lines of the nodes' `[raft]`.
+    """Three nodes of `synod up` in `folder`, on free ports or from `port` on. `raft` are lines of the nodes' `[log]`.
 
     With `disks`, each node has its data on one of them.
     """
@@ -60,8 +73,14 @@ class Cluster:
                 text = node.read_text()
                 cut = text.index("[[node]]")
                 lines = "".join(f"{key} = {value}\n" for key, value in raft.items())
-                node.write_text(f"{text[:cut]}[raft]\n{lines}\n{text[cut:]}")
+                node.write_text(f"{text[:cut]}[log]\n{lines}\n{text[cut:]}")
             self.start()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.stop()
 
     def start(self):
         up = [self.program, "up", *self.services, "--dir", str(self.folder), "--port", str(self.port), "--json"]
@@ -105,6 +124,99 @@ class Cluster:
                         name, value = line.split()
                         sums[name] += float(value)
         return sums
+
+
+def toml(table: Table, header: str = "") -> str:
+    """Formats strings, numbers, booleans and lists, which TOML writes as JSON does."""
+    return header + "".join(f"\n{key} = {json.dumps(value)}" for key, value in table.items()) + "\n"
+
+
+def member(node: int, host: str, client_port: int = 7101) -> Table:
+    """The `[[node]]` table of a node whose ports have the usual distances."""
+    ports = {"client": client_port, "peer": client_port + 100, "http": client_port + 200}
+    return {"id": node} | {name: f"{host}:{port}" for name, port in ports.items()}
+
+
+def cluster_file(members: list[Table], cluster: str = "541ab5484aa97e54", engine: str = "raft") -> str:
+    """The text of `cluster.toml`."""
+    return toml({"cluster": cluster, "engine": engine}) + "".join(toml(table, "[[node]]") for table in members)
+
+
+def node_file(node: int, data: str, services: list[str], cluster_text: str) -> str:
+    """The text of a node's file, to which further tables may be appended."""
+    return toml({"id": node, "dir": data, "services": services}) + cluster_text
+
+
+class Nodes:
+    """Nodes that are started and killed one by one. Their files are in `folder`, with the names of `synod up`.
+
+    Of the `SYNOD_` variables, they get only those in `variables`: a node takes them as settings, and refuses unknown ones.
+    """
+
+    def __init__(self, program: str, folder: pathlib.Path, variables: dict[str, str] | None = None) -> None:
+        self.program = program
+        self.folder = folder
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("SYNOD_")}
+        self.environment |= variables or {}
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.checked_log_bytes: dict[int, int] = {}
+
+    def file(self, node: int) -> pathlib.Path:
+        return self.folder / f"node{node}.toml"
+
+    def data(self, node: int) -> pathlib.Path:
+        return self.folder / f"node{node}"
+
+    def log(self, node: int) -> pathlib.Path:
+        return self.folder / f"node{node}.log"
+
+    def write(self, node: int, services: list[str], cluster_text: str, tables: str = "") -> None:
+        """Writes a node's file, and `cluster.toml`."""
+        (self.folder / "cluster.toml").write_text(cluster_text)
+        self.file(node).write_text(node_file(node, f"node{node}", services, cluster_text) + tables)
+
+    def command(self, node: int) -> list[str]:
+        return [self.program, "node", "--config", str(self.file(node))]
+
+    def start(self, node: int, *prefix: str, **options: Any) -> None:
+        """Starts a node under the command `prefix`, such as `nsenter`. `options` are those of `Popen`."""
+        with self.log(node).open("ab") as log:
+            self.checked_log_bytes.setdefault(node, 0)
+            self.processes[node] = subprocess.Popen(
+                [*prefix, *self.command(node)], env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **options
+            )
+
+    def stop(self, *nodes: int, signal_number: signal.Signals = signal.SIGKILL, timeout_s: float = 180) -> list[int]:
+        """Signals these nodes together, and returns their exit codes. One that does not exit in time is killed."""
+        processes = [self.processes.pop(node) for node in nodes]
+        for process in processes:
+            process.send_signal(signal_number)
+        for process in processes:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(timeout_s)
+            process.kill()
+        return [process.wait() for process in processes]
+
+    def stop_all(self, signal_number: signal.Signals = signal.SIGKILL) -> None:
+        self.stop(*self.processes, signal_number=signal_number)
+
+    def check_running(self) -> None:
+        for node, process in list(self.processes.items()):
+            if process.poll() is not None:
+                tail = self.log(node).read_text(errors="replace")[-1000:]
+                raise NodeExited(f"node {node} exited by itself with code {process.returncode}; {self.log(node)} ends with:\n{tail}")
+
+    def check_logs(self) -> None:
+        """Fails if a node has logged an alarm since the last check."""
+        for node, checked_bytes in list(self.checked_log_bytes.items()):
+            with self.log(node).open("rb") as file:
+                file.seek(checked_bytes)
+                text = file.read()
+            # An unfinished line is read again.
+            self.checked_log_bytes[node] += text.rfind(b"\n") + 1
+            for line in text.decode(errors="replace").splitlines():
+                if any(alarm in line for alarm in ALARMS):
+                    raise Failure(f"node {node} logged: {line}")
 
 
 def data_folder(usual, disks, number) -> pathlib.Path:

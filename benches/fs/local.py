@@ -1,9 +1,7 @@
 """A file system of three nodes for the scripts beside this file."""
 
 import contextlib
-import json
 import pathlib
-import re
 import subprocess
 import sys
 
@@ -25,8 +23,5 @@ def running(*command, **how):
 @contextlib.contextmanager
 def file_system(program, folder):
     """The HTTP address of one node, and the process ids of all."""
-    with running(program, "up", "fs", "--dir", folder, "--port", "0", "--json", stdout=subprocess.PIPE) as up:
-        events = map(json.loads, cluster.lines_within(up.stdout, 60))
-        pids = [node["pid"] for node in next(events)["nodes"]]
-        next(event for event in events if event["event"] == "ready")
-        yield re.search(r'^http = "(.*)"', (folder / "cluster.toml").read_text(), re.M)[1], pids
+    with cluster.Cluster(program, folder, services=["fs"]) as up:
+        yield up.nodes[0]["http"], [node["pid"] for node in up.nodes]

@@ -107,9 +107,6 @@ def seaweedfs(folder: str, copies: int) -> Iterator[None]:
 @contextlib.contextmanager
 def synod(folder: str, nodes: int, program: str | None = None, client_port: int | None = None) -> Iterator[None]:
     """By default the nodes' ports count up from SYNOD_PORT. A node that is killed restarts."""
-    flags = f"s3 --restart --json --nodes {nodes} --access-key {KEY} --secret-key {SECRET}".split()
-    flags += ["--port", str(client_port)] if client_port else []
-    with running(program or os.environ["SYNOD"], "up", *flags, "--dir", f"{folder}/data", stdout=subprocess.PIPE) as up:
-        events = map(json.loads, cluster.lines_within(up.stdout, 60))
-        next(event for event in events if event["event"] == "ready")
+    flags = f"s3 --nodes {nodes} --access-key {KEY} --secret-key {SECRET}".split()
+    with cluster.Cluster(program or os.environ["SYNOD"], f"{folder}/data", restart=True, services=flags, port=client_port or 7101):
         yield

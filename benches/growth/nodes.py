@@ -3,31 +3,30 @@
 import json
 import shutil
 import signal
-import subprocess
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Self
 
-from cluster import Cluster
+import cluster
 from costs import TIMEOUT_S, Costs, anonymous_mib, idle, output, spend, until
 
 IDS = (1, 2, 3)
 
 
-class Nodes:
+class Nodes(cluster.Nodes):
     """A cluster that hosts `service`, whose state is in the log of `group`."""
 
     def __init__(self, program: str, folder: Path, service: str, group: str | None = None) -> None:
-        self.program, self.folder, self.group = program, folder / "cluster", group or service
+        super().__init__(program, folder / "cluster")
+        self.group = group or service
         # `synod up` only writes the files. The nodes run as children of this script, which kills one of them.
-        cluster = Cluster(program, self.folder, services=(service,))
-        cluster.stop()
+        up = cluster.Cluster(program, self.folder, services=(service,))
+        up.stop()
         # A node that opens an existing log takes memory for a moment, which would count as that of the empty node.
         for node in IDS:
-            shutil.rmtree(self.folder / f"node{node}")
-        self.ports: dict[int, Any] = {node["node"]: node for node in cluster.nodes}
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+            shutil.rmtree(self.data(node))
+        self.ports: dict[int, Any] = {node["node"]: node for node in up.nodes}
         self.at = ("--cluster", self.folder / "cluster.toml")
 
     def __enter__(self) -> Self:
@@ -42,20 +41,7 @@ class Nodes:
 
     def __exit__(self, *_: object) -> None:
         # Only this signal also ends the tasks of a node.
-        for process in self.processes.values():
-            process.send_signal(signal.SIGINT)
-        for process in self.processes.values():
-            process.wait(TIMEOUT_S)
-
-    def start(self, node: int) -> None:
-        with open(self.folder / f"node{node}.log", "ab") as log:
-            command = [self.program, "node", "--config", str(self.folder / f"node{node}.toml")]
-            self.processes[node] = subprocess.Popen(command, stdout=log, stderr=log)
-
-    def kill(self, node: int) -> None:
-        process = self.processes.pop(node)
-        process.kill()
-        process.wait()
+        self.stop_all(signal.SIGINT)
 
     def pids(self) -> list[int]:
         return [process.pid for process in self.processes.values()]
@@ -65,8 +51,7 @@ class Nodes:
 
     def status(self, node: int) -> Any:
         """The node's view of the group; `None` while the node starts."""
-        if self.processes[node].poll() is not None:
-            raise SystemExit(f"node {node} has stopped: {(self.folder / f'node{node}.log').read_text()[-2000:]}")
+        self.check_running()
         try:
             with urllib.request.urlopen(f"http://{self.ports[node]['http']}/status", timeout=TIMEOUT_S) as answer:
                 return json.load(answer)["services"].get(self.group, {})
@@ -104,16 +89,16 @@ class Nodes:
 
         # The loss of a leader would add an election, whose length is random.
         node = max(node for node in IDS if node != self.status(1)["leader"])
-        self.kill(node)
+        self.stop(node)
         costs.restart = spend(self.pids, lambda: self.start(node), lambda: self.wait_for(node), settle)
-        self.kill(node)
-        shutil.rmtree(self.folder / f"node{node}")
+        self.stop(node)
+        shutil.rmtree(self.data(node))
         costs.new_member = spend(self.pids, lambda: self.replace(node), settle)
         return costs
 
     def replace(self, node: int) -> None:
         """Brings back a node whose disk is empty, as docs/operate/members.md describes."""
-        file = self.folder / f"node{node}.toml"
+        file = self.file(node)
         file.write_text(f"join = true\n{file.read_text()}")
         self.start(node)
         until(f"node {node} listened", lambda: self.status(node) is not None)

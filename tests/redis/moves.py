@@ -100,7 +100,7 @@ def cluster(program: str) -> Iterator[Cluster]:
     with tempfile.TemporaryDirectory(prefix="synod-move-") as folder:
         servers = Synod(os.path.abspath(program), Path(folder))
         try:
-            servers.start(list(servers.ports))
+            servers.start_each(list(servers.ports))
             yield Cluster(os.path.abspath(program), servers)
         finally:
-            servers.stop()
+            servers.stop_all()

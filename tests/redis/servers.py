@@ -1,14 +1,16 @@
 """The servers that `jobs` kills and restarts: three nodes of synod's service `redis`, or one Valkey."""
 
 import contextlib
-import os
 import random
 import re
 import secrets
 import socket
-import subprocess
+import sys
 import time
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "benches"))
+from cluster import Nodes, cluster_file, member
 
 # Distance from a node's client port to its durable Redis port.
 REDIS_PORT_OFFSET = 700
@@ -37,43 +39,17 @@ def ask(host: str, port: int, command: str) -> str:
     return ""
 
 
-class Servers:
+class Servers(Nodes):
     """Server processes and their Redis ports, both by node id."""
 
-    def __init__(self, folder: Path, commands: dict[int, list[str]], ports: dict[int, int]) -> None:
-        self.folder = folder
-        self.commands = commands
-        self.ports = ports
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+    ports: dict[int, int]
 
     def reported_leader(self, node: int) -> int | None:
         raise NotImplementedError
 
-    def start(self, nodes: list[int]) -> None:
-        # A node reads settings from SYNOD_ variables, and refuses unknown ones.
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("SYNOD_")}
+    def start_each(self, nodes: list[int]) -> None:
         for node in nodes:
-            with (self.folder / f"node{node}.log").open("a") as log:
-                command = self.commands[node]
-                self.processes[node] = subprocess.Popen(
-                    command, cwd=self.folder, env=environment, stdout=log, stderr=log
-                )
-
-    def kill(self, nodes: list[int]) -> None:
-        killed = [self.processes.pop(node) for node in nodes]
-        for process in killed:
-            process.kill()
-        for process in killed:
-            process.wait()
-
-    def stop(self) -> None:
-        self.kill(list(self.processes))
-
-    def check_running(self) -> None:
-        for node, process in self.processes.items():
-            if process.poll() is not None:
-                output = (self.folder / f"node{node}.log").read_text(errors="replace")[-1000:]
-                raise SystemExit(f"failed: node {node} exited with status {process.returncode}\n{output}")
+            self.start(node, cwd=self.folder)
 
     def leader(self) -> int:
         """Waits until all nodes report the same leader, and returns its id."""
@@ -89,19 +65,13 @@ class Servers:
 
 class Synod(Servers):
     def __init__(self, program: str, folder: Path) -> None:
+        super().__init__(program, folder)
         nodes = [1, 2, 3]
-        base = free_base_port([offset + node for offset in (0, 10, 20, REDIS_PORT_OFFSET) for node in nodes])
-        members = f'cluster = "{secrets.token_hex(8)}"\n'
+        base = free_base_port([offset + node for offset in (0, 100, 200, REDIS_PORT_OFFSET) for node in nodes])
+        shared = cluster_file([member(node, "127.0.0.1", base + node) for node in nodes], secrets.token_hex(8))
         for node in nodes:
-            members += f'[[node]]\nid = {node}\nclient = "127.0.0.1:{base + node}"\n'
-            members += f'peer = "127.0.0.1:{base + 10 + node}"\nhttp = "127.0.0.1:{base + 20 + node}"\n'
-
-        (folder / "cluster.toml").write_text(members)
-        for node in nodes:
-            settings = f'id = {node}\ndir = "node{node}"\nservices = ["kv", "redis"]\n'
-            (folder / f"node{node}.toml").write_text(settings + members)
-        commands = {node: [program, "node", "--config", f"node{node}.toml"] for node in nodes}
-        super().__init__(folder, commands, {node: base + node + REDIS_PORT_OFFSET for node in nodes})
+            self.write(node, ["kv", "redis"], shared)
+        self.ports = {node: base + node + REDIS_PORT_OFFSET for node in nodes}
 
     def reported_leader(self, node: int) -> int | None:
         found = re.search(r"synod_leader:(\d+)", ask("127.0.0.1", self.ports[node], "INFO replication"))
@@ -110,9 +80,12 @@ class Synod(Servers):
 
 class Valkey(Servers):
     def __init__(self, program: str, folder: Path) -> None:
-        port = free_base_port([0])
-        flags = f"--bind 127.0.0.1 --port {port} --appendonly yes --appendfsync always --save"
-        super().__init__(folder, {1: [program, *flags.split(), ""]}, {1: port})
+        super().__init__(program, folder)
+        self.ports = {1: free_base_port([0])}
+
+    def command(self, node: int) -> list[str]:
+        flags = f"--bind 127.0.0.1 --port {self.ports[node]} --appendonly yes --appendfsync always --save"
+        return [self.program, *flags.split(), ""]
 
     def reported_leader(self, node: int) -> int | None:
         return node if "role:master" in ask("127.0.0.1", self.ports[node], "INFO replication") else None

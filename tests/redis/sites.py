@@ -2,14 +2,16 @@
 
 import contextlib
 import re
-import secrets
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "benches"))
 import bridge
 import libraries
+from cluster import cluster_file, member, node_file
 from servers import ask
 
 HAPROXY_FILE = libraries.HERE.parents[1] / "deploy" / "haproxy" / "redis.cfg"
@@ -75,14 +77,10 @@ class Site:
 class Synod(Site):
     port = 7801
     sentinel_port: int | None = 7851
-    cluster = secrets.token_hex(8)
 
     def configure(self, host: bridge.Host) -> None:
-        text = f'id = {host.number}\ndir = "disk/data"\nservices = ["kv", "redis"]\ncluster = "{self.cluster}"\n'
-        for member in self.hosts:
-            text += f'[[node]]\nid = {member.number}\nclient = "{member.ip}:7101"\n'
-            text += f'peer = "{member.ip}:7201"\nhttp = "{member.ip}:7301"\n'
-        (host.folder / "node.toml").write_text(text)
+        shared = cluster_file([member(other.number, other.ip) for other in self.hosts])
+        (host.folder / "node.toml").write_text(node_file(host.number, "disk/data", ["kv", "redis"], shared))
 
     def commands(self, host: bridge.Host) -> list[list[str]]:
         return [["env", "SYNOD_INSECURE=true", self.program, "node", "--config", "node.toml"]]

@@ -1,13 +1,14 @@
 """Three secure nodes with every service, and the faults that the soak injects into them."""
 
 import contextlib
-import json
 import os
 import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+
+from cluster import Failure, Nodes, cluster_file, member
 
 NODES = (1, 2, 3)
 # A restart hides a leak, so this node is paused and cut off, but never killed.
@@ -30,8 +31,6 @@ ADDRESSES = ",".join(f"{HOST}:{PORTS['client'] + node}" for node in NODES)
 SERVICES = ["kv", "auth", "etcd", "zookeeper", "redis", "cache", "queue", "store", "fs", "s3", "tasks", "jobs"]
 # The nodes share an address, so the firewall tells their packets apart by the group of the process.
 FIRST_GROUP_ID = 61_000
-# These words in a node's log mean a crash of a task, or replicas that differ.
-ALARMS = ("panicked", "memory allocation of", "differs from")
 # The time in which the cluster must recover, on a machine that does other work too.
 RECOVERY_SECONDS = 300
 # A workload must succeed within this time before the first fault.
@@ -74,10 +73,6 @@ ZAB_TIMEOUTS = "sync_limit_ms = 2000\ninit_limit_ms = 4000"
 FS_SETTINGS = "trash_ms = 30000\n"
 
 
-class Failure(Exception):
-    """The cluster has broken a promise, and the soak ends."""
-
-
 class Unavailable(Exception):
     """A request has failed, which a fault may cause. It may still take effect."""
 
@@ -100,18 +95,12 @@ def until(what: str, is_true: Callable[[], object], seconds: float = RECOVERY_SE
     raise Failure(f"waited {seconds} s in vain until {what}{last_error}")
 
 
-class Deployment:
+class Deployment(Nodes):
     """The nodes whose files are in `folder`. Only one deployment runs at a time, because all have the same ports."""
 
     def __init__(self, program: str, folder: Path, certs: Path) -> None:
-        self.program = program
-        self.folder = folder
+        super().__init__(program, folder, {"SYNOD_CLUSTER": ADDRESSES, "SYNOD_JOBS": str(folder / "jobs")})
         self.certs = certs
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        self.checked_log_bytes = dict.fromkeys(NODES, 0)
-        # Credentials or settings in the caller's environment must not reach the nodes or the commands.
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("SYNOD_")}
-        self.environment |= {"SYNOD_CLUSTER": ADDRESSES, "SYNOD_JOBS": str(folder / "jobs")}
 
     def synod(self, *arguments: object, stdin: str = "", token: str | None = None) -> str:
         """Runs a command as root, or as the owner of a token. Returns its output."""
@@ -143,19 +132,12 @@ class Deployment:
         self.run([self.program, "certs", "client", "root"])
         self.run([self.program, "certs", "client", USER])
 
-        shared = f'cluster = "{os.urandom(8).hex()}"\nengine = "{engine}"\n'
-        for node in NODES:
-            shared += f"\n[[node]]\nid = {node}\n"
-            shared += "".join(f'{name} = "{HOST}:{port(name, node)}"\n' for name in ("client", "peer", "http"))
-        (self.folder / "cluster.toml").write_text(shared)
-
+        shared = cluster_file([member(node, HOST, port("client", node)) for node in NODES], os.urandom(8).hex(), engine)
         settings = SETTINGS.format(timeouts=ZAB_TIMEOUTS if engine == "zab" else ELECTION_TIMEOUTS)
         settings += f'\n[backup]\ndir = "{backups}"\nevery = "{backup_seconds}s"\nkeep = 3\n'
         for node in NODES:
             self.run([self.program, "certs", "node", f"node{node}", HOST])
-            own = f'id = {node}\ndir = "node{node}"\nservices = {json.dumps(SERVICES)}\n'
-            tls = TLS.format(certs=self.certs, name=f"node{node}")
-            (self.folder / f"node{node}.toml").write_text(own + shared + tls + settings)
+            self.write(node, SERVICES, shared, TLS.format(certs=self.certs, name=f"node{node}") + settings)
             self.data(node).mkdir()
             (self.data(node) / "fs.toml").write_text(FS_SETTINGS)
 
@@ -163,54 +145,19 @@ class Deployment:
         """Creates and starts a cluster from the newest backup, by the steps of the manual."""
         self.run([self.program, "restore", str(backups), "--dir", str(self.folder)])
         for node in NODES:
-            with open(self.folder / f"node{node}.toml", "a") as file:
+            with self.file(node).open("a") as file:
                 file.write(TLS.format(certs=self.certs, name=f"node{node}"))
         self.start_all()
         self.synod("restore", backups, "--into", ADDRESSES, "--timeout", "2m")
 
-    def data(self, node: int) -> Path:
-        return self.folder / f"node{node}"
-
-    def start(self, node: int) -> None:
-        with open(self.folder / f"node{node}.log", "ab") as log:
-            self.processes[node] = subprocess.Popen(
-                [self.program, "node", "--config", str(self.folder / f"node{node}.toml")],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                env=self.environment,
-                group=FIRST_GROUP_ID + node,
-            )
-
     def start_all(self) -> None:
         for node in NODES:
-            self.start(node)
+            self.start(node, group=FIRST_GROUP_ID + node)
         self.wait_until_healthy()
 
-    def stop_all(self) -> None:
-        processes = [self.processes.pop(node) for node in list(self.processes)]
-        for process in processes:
-            process.terminate()
-        for process in processes:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(60)
-            process.kill()
-            process.wait()
-
     def check_nodes(self) -> None:
-        """Fails if a node has ended by itself, or has logged an alarm."""
-        for node in NODES:
-            log = self.folder / f"node{node}.log"
-            if node in self.processes and (code := self.processes[node].poll()) is not None:
-                raise Failure(f"node {node} exited by itself with code {code}; see {log.name}")
-            with open(log, "rb") as file:
-                file.seek(self.checked_log_bytes[node])
-                text = file.read()
-            # An unfinished line is read again.
-            self.checked_log_bytes[node] += text.rfind(b"\n") + 1
-            for line in text.decode(errors="replace").splitlines():
-                if any(alarm in line for alarm in ALARMS):
-                    raise Failure(f"node {node} logged: {line}")
+        self.check_running()
+        self.check_logs()
 
     def wait_until_healthy(self) -> None:
         def is_healthy() -> bool:
@@ -226,14 +173,11 @@ class Deployment:
     def killed(self, node: int, signal_number: signal.Signals) -> Iterator[None]:
         assert node != SURVIVOR
         self.check_nodes()
-        self.processes[node].send_signal(signal_number)
-        try:
-            self.processes[node].wait(RECOVERY_SECONDS)
-        except subprocess.TimeoutExpired as error:
-            raise Failure(f"node {node} did not stop after {signal_number.name}") from error
-        del self.processes[node]
+        codes = self.stop(node, signal_number=signal_number, timeout_s=RECOVERY_SECONDS)
+        if signal_number != signal.SIGKILL and codes == [-signal.SIGKILL]:
+            raise Failure(f"node {node} did not stop after {signal_number.name}")
         yield
-        self.start(node)
+        self.start(node, group=FIRST_GROUP_ID + node)
 
     @contextlib.contextmanager
     def paused(self, node: int) -> Iterator[None]:

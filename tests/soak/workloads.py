@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import connections
+from cluster import Failure
 from connections import ERRORS, Client, Https, Login
 from deployment import (
     FIRST_SUCCESS_SECONDS,
@@ -20,7 +21,6 @@ from deployment import (
     RECOVERY_SECONDS,
     USER,
     Deployment,
-    Failure,
     Unavailable,
     port,
     until,
