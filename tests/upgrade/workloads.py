@@ -8,10 +8,11 @@ import subprocess
 import time
 import tomllib
 
-from mixed import NODES, Failure, Layout, Table, until
+from cluster import Failure, Table
+from mixed import NODES, Layout, until
 
-# The load of each service, as in `synod torture all`. A signal ends the round long before its hour is over.
-FLAGS = ["--clients", "3", "--rate", "30", "--duration", "1h", "--round-seconds", "3600", "--json"]
+# A signal ends the round long before its hour is over.
+FLAGS = ["--clients", "3", "--duration", "1h", "--round-seconds", "3600", "--json"]
 # Time limit for the recovery, the final reads and the check of a history, in seconds.
 END_TIMEOUT_S = 900
 # Time after which torture has connected its clients or given up, in seconds.
@@ -21,11 +22,11 @@ CONNECT_S = 10
 class Workload:
     """A running `synod torture`."""
 
-    def __init__(self, program: str, service: str, folder: pathlib.Path, flags: list[str]):
+    def __init__(self, program: str, service: str, folder: pathlib.Path, rate: int, flags: list[str]):
         self.service = service
         self.folder = folder / f"torture-{service}"
         self.output = folder / f"torture-{service}.out"
-        self.command = [program, "torture", service, "--dir", str(self.folder), *FLAGS, *flags]
+        self.command = [program, "torture", service, "--dir", str(self.folder), "--rate", str(rate), *FLAGS, *flags]
         self.start()
 
     def start(self) -> None:
@@ -67,12 +68,12 @@ class Workload:
         return sum(second["done"] for second in seconds if start <= self.started + second["at"] <= end - 2)
 
 
-def attach(program: str, service: str, folder: pathlib.Path, cluster_file: pathlib.Path) -> Workload:
+def attach(program: str, service: str, folder: pathlib.Path, cluster_file: pathlib.Path, rate: int) -> Workload:
     # Torture leaves the restarts of an attached cluster to its owner, so it injects no fault of its own.
-    return Workload(program, service, folder, ["--attach", str(cluster_file), "--faults", "restart"])
+    return Workload(program, service, folder, rate, ["--attach", str(cluster_file), "--faults", "restart"])
 
 
-def start_s3(program: str, folder: pathlib.Path, engine: str) -> tuple[Workload, Layout]:
+def start_s3(program: str, folder: pathlib.Path, engine: str, rate: int) -> tuple[Workload, Layout]:
     """Starts the workload of S3, and returns the addresses and keys at which it expects the nodes.
 
     This workload cannot attach to a cluster, because it chooses the keys itself. It therefore gets a placeholder
@@ -83,7 +84,7 @@ def start_s3(program: str, folder: pathlib.Path, engine: str) -> tuple[Workload,
         f'#!/bin/sh\n[ "$1" = node ] || exec {shlex.quote(program)} "$@"\nexec tail --pid "$PPID" -f /dev/null\n'
     )
     placeholder.chmod(0o755)
-    workload = Workload(program, "s3", folder, ["--program", str(placeholder), "--engine", engine, "--faults", "lead"])
+    workload = Workload(program, "s3", folder, rate, ["--program", str(placeholder), "--engine", engine, "--faults", "lead"])
     try:
         until(f"torture has written its files; see {workload.output}", (workload.folder / "node1.log").exists)
     except Failure:
