@@ -10,12 +10,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_consensus::{Batch, Epoch, Event, Index, Payload};
 use synod_engine::{Instant, NodeId};
-use synod_lifecycle::FeatureLevel;
 use synod_replica::{Callers, Duties, Effect, Outbox, Replica};
 use synod_tasks_core::agent::PING_MS;
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{
-    AgentInfo, AppSpec, Cluster, Duty, DutyInput, Link, Nodes, Order, Registration, Replicated,
+    AgentInfo, AppSpec, Cluster, Duty, DutyInput, Link, Order, Registration, Replicated,
     Report, Resource, Restart, Source, Standing, State, Status, ToAgent, ToMaster,
 };
 
@@ -75,10 +74,8 @@ impl Master {
         self.epoch.0 += 1;
         self.replica.lead(Some(self.epoch));
         self.commit(<Duty as Duties<Replicated>>::begin(self.epoch).expect("masters have one"));
-        let nodes = Nodes { level: FeatureLevel::SUPPORTED, ..Nodes::default() };
         self.inputs = vec![
             DutyInput::Start { incarnation: self.epoch.0, now_ms: now.as_nanos() / 1_000_000 },
-            DutyInput::Master(Input::Nodes(nodes.into())),
         ];
     }
 
@@ -139,7 +136,7 @@ impl Master {
             attributes: Vec::new(),
             json: "{}".into(),
         };
-        self.inputs.push(DutyInput::Master(Input::Order(OPERATOR, Order::Run(spec.into()))));
+        self.inputs.push(DutyInput::Master(Input::Order(OPERATOR, Order::run(spec.into()))));
     }
 
     /// The addresses that the server sends to every agent if the app has a fixed port.

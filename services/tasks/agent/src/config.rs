@@ -248,7 +248,7 @@ impl Config {
         let of_node = placement.node.zip(placement.incarnation);
         let of_node = of_node
             .map(|(node, incarnation)| node_attributes(NodeId(node), Incarnation(incarnation)));
-        // The master recognises an agent of the first release by the absence of the word "users".
+        // A master of 0.1.5 gives no task with a user to an agent whose isolation lacks the word "users".
         let can_switch = self.agent.switch_user && rustix::process::geteuid().is_root();
         let users = if can_switch { "users" } else { "not users" };
         Ok(AgentInfo {

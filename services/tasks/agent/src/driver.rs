@@ -35,7 +35,7 @@ use crate::founding::OwnFounding;
 use crate::journal::Journal;
 use crate::launch::Launch;
 use crate::uplink::{KnownMasters, LinkEvent, MAX_UNSENT, keep_connected};
-use crate::{Config, Placement, exec, logs, memory, node_fault, process, routes, sandbox, usage};
+use crate::{Config, Placement, exec, logs, memory, node_fault, process, sandbox, usage};
 
 /// Maximum wait of a stopping agent for its executors. They get their grace period plus one second.
 pub(crate) const STOP: Duration = Duration::from_secs(7);
@@ -56,7 +56,7 @@ struct Driver {
     inputs: mpsc::Sender<Input>,
     link: Option<(u64, mpsc::Sender<Up>)>,
     forwarder: Forwarder,
-    /// The number of the last link that has brought routes. Masters of earlier releases send none.
+    /// The number of the last link that has brought routes.
     routed_link: Option<u64>,
     /// The reason for the last disconnect, kept so that it is not logged repeatedly.
     last_disconnect: Option<Text>,
@@ -284,9 +284,7 @@ impl Driver {
                     joined.map(|()| Piece::default()).map_err(ErrorMessage::new)
                 });
             }
-            LinkEvent::Message(number, Down::Routes(bare)) => {
-                self.follow_routes(number, routes::unconfirmed(&bare).into());
-            }
+            LinkEvent::Message(_, Down::UnconfirmedRoutes(_)) => {}
             LinkEvent::Table(number, table) => self.follow_routes(number, table),
             LinkEvent::Message(_, Down::Masters(_)) => {
                 unreachable!("`receive_frames` handles these")

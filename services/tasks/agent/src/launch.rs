@@ -13,14 +13,14 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use serde_json::{Value, json};
-use synod_error::{Context, ErrorMessage, message};
+use synod_error::{Context, ErrorMessage, bail};
 use synod_io::random;
 use synod_io::task::spawn_blocking;
 use synod_sandbox::INHERITED_VARIABLES;
 use synod_tasks_client::app_task::AppTask;
 use synod_tasks_client::read::Field;
 use synod_tasks_core::agent::GRACE_MS;
-use synod_tasks_core::{AgentId, BUILT_IN, Container, ExecutorKind, Json, Resources, TaskId};
+use synod_tasks_core::{AgentId, BUILT_IN, ExecutorKind, Json, Resources, TaskId};
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 
@@ -33,6 +33,8 @@ use crate::secrets::{self, Revealed};
 use crate::uplink::KnownMasters;
 use crate::user::{User, UserNames};
 use crate::{sandbox, volume};
+
+const CANNOT_START: &str = "its executor cannot be started";
 
 /// The agent's knowledge that the start of a container needs.
 pub(crate) struct Launch {
@@ -59,70 +61,72 @@ impl Launch {
         monitor: &Monitor,
         resources: &Resources,
     ) -> Result<Child, ErrorMessage> {
-        let (machine, Container { id, executor, .. }) = (&monitor.machine, &*monitor.container);
-        let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_default();
-        let (info, is_custom) = (parse(&executor.json), executor.kind == ExecutorKind::Custom);
-        let task = self.task.as_deref().filter(|_| !is_custom).map(parse).unwrap_or_default();
-        // Frameworks name users by default. The user of an app is always a person's choice.
-        let is_app = &*monitor.container.framework == BUILT_IN;
-        let user_names = (machine.switch_user || is_app)
-            .then(|| UserNames::read(&parse(&self.framework), &info, &task));
-        let user = match user_names.as_ref().map(|names| names.chosen.clone()) {
-            Some(name) if !name.is_empty() => {
-                spawn_blocking(move || User::find(&name)).await.expect("the lookup does not panic")
-            }
-            _ => Ok(None),
-        };
-        let user = user.and_then(|user| match user {
-            Some(User { name, .. }) if !machine.switch_user => Err(message!(
-                "it cannot run as the user {name}: the agent's tasks.toml has `switch_user = false`"
-            )),
-            user => Ok(user),
-        });
-        let failed = |error| message!("its executor cannot be started: {error}");
-        // A refused task has empty logs too, so that reading them is no error.
-        let owner = user.as_ref().ok().and_then(Option::as_ref);
-        let sandbox = sandbox::path(&machine.home, *id);
+        let (home, id) = (&monitor.machine.home, monitor.container.id);
+        let sandbox = sandbox::path(home, id);
         // After a crash of the agent, the sandbox may exist and belong to the user, though nothing ran.
         fs::remove_dir_all(&sandbox).ok();
-        fs::create_dir_all(&sandbox).map_err(failed)?;
-        let provided = match is_app && user.is_ok() {
-            true => self.provide(machine, &sandbox, &task, owner).await,
-            false => Ok(Provided::default()),
+        fs::create_dir_all(&sandbox).context(CANNOT_START)?;
+
+        // The logs get the owner of the sandbox, so they are created after it has changed hands.
+        let create_logs = || logs::NAMES.map(|name| Log::new(home, id, name).create());
+        let (setup, line) = match self.prepare(monitor, &sandbox, resources).await {
+            Ok(prepared) => prepared,
+            Err(refusal) => {
+                // A refused task has empty logs too, so that reading them is no error.
+                drop(create_logs());
+                return Err(refusal);
+            }
         };
-        hand_over(&sandbox, owner, machine.umask).map_err(failed)?;
-        let files = logs::NAMES.map(|name| Log::new(&machine.home, *id, name).create());
-        let Provided { secrets, volume } = provided?;
+        let [stdout, stderr] = create_logs();
+
+        let mut command = self.command(monitor);
+        command.stdout(stdout.context(CANNOT_START)?).stderr(stderr.context(CANNOT_START)?);
+        spawn(command, monitor, resources, setup, &line).await.context(CANNOT_START)
+    }
+
+    /// Fills the sandbox and gives it to its user. Returns the settings of the first process, and
+    /// the line that lets it run.
+    async fn prepare(
+        &self,
+        monitor: &Monitor,
+        sandbox: &Path,
+        resources: &Resources,
+    ) -> Result<(Setup, Value), ErrorMessage> {
+        let (machine, container) = (&monitor.machine, &monitor.container);
+        let is_app = &*container.framework == BUILT_IN;
+        let is_custom = container.executor.kind == ExecutorKind::Custom;
+        let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_default();
+        let executor = parse(&container.executor.json);
+        let task = self.task.as_deref().filter(|_| !is_custom).map(parse).unwrap_or_default();
+
+        // Frameworks name users by default. The user of an app is always a person's choice.
+        let user_names = (machine.switch_user || is_app)
+            .then(|| UserNames::read(&parse(&self.framework), &executor, &task));
+        let user = find_user(machine, user_names.as_ref()).await?;
+
+        let Provided { secrets, volume } = match is_app {
+            true => self.provide(machine, sandbox, &task, user.as_ref()).await?,
+            false => Provided::default(),
+        };
+        hand_over(sandbox, user.as_ref(), machine.umask).context(CANNOT_START)?;
+
+        let disk_bytes = machine.disk_limit_bytes(resources);
         let setup = Setup {
             token: format!("{:016x}{:016x}", random::u64(), random::u64()),
-            user: user?,
+            user,
             user_names,
             umask: Some(machine.umask),
-            log_bytes: Some(machine.log_bytes.min(machine.disk_limit_bytes(resources) / 2)),
-            disk_bytes: Some(machine.disk_limit_bytes(resources)),
+            log_bytes: Some(machine.log_bytes.min(disk_bytes / 2)),
+            disk_bytes: Some(disk_bytes),
             has_memory_cgroup: machine.cgroups.has_memory(),
             host: is_app.then(|| machine.host.clone()),
             volume,
         };
         let line = match is_custom {
-            true => info["command"].clone(),
+            true => executor["command"].clone(),
             false => json!((!secrets.is_empty()).then_some(secrets)),
         };
-        let start = async {
-            let [stdout, stderr] = files;
-            let mut child = self.command(monitor).stdout(stdout?).stderr(stderr?).spawn()?;
-            let process = child.id().and_then(|pid| Process::of(pid as i32));
-            let process = process.ok_or_else(|| io::Error::other("it exited immediately"))?;
-            machine.cgroups.limit(*id, resources)?;
-            machine.cgroups.enter(*id, process.pid)?;
-            let record = Record { process, setup: Some(setup) };
-            record.write(&machine.home, *id)?;
-            monitor.record.get_or_init(|| record);
-            let mut input = child.stdin.take().expect("standard input is piped");
-            input.write_all(format!("{line}\n").as_bytes()).await?;
-            Ok(child)
-        };
-        start.await.map_err(failed)
+        Ok((setup, line))
     }
 
     /// Puts the secret files and the link to the volume into a sandbox that is still private.
@@ -177,9 +181,53 @@ impl Launch {
     }
 }
 
+/// The user as whom the tasks run, unless it is the agent's.
+async fn find_user(
+    machine: &Machine,
+    names: Option<&UserNames>,
+) -> Result<Option<User>, ErrorMessage> {
+    let name = names.map(|names| names.chosen.clone()).filter(|name| !name.is_empty());
+    let Some(name) = name else { return Ok(None) };
+    let user =
+        spawn_blocking(move || User::find(&name)).await.expect("the lookup does not panic")?;
+    if let Some(User { name, .. }) = &user
+        && !machine.switch_user
+    {
+        bail!("it cannot run as the user {name}: the agent's tasks.toml has `switch_user = false`");
+    }
+    Ok(user)
+}
+
+/// Starts the first process, confines and records it, and only then sends it `line`.
+async fn spawn(
+    mut command: Command,
+    monitor: &Monitor,
+    resources: &Resources,
+    setup: Setup,
+    line: &Value,
+) -> io::Result<Child> {
+    let (machine, id) = (&monitor.machine, monitor.container.id);
+    let mut child = command.spawn()?;
+    let process = child.id().and_then(|pid| Process::of(pid as i32));
+    let process = process.ok_or_else(|| io::Error::other("it exited immediately"))?;
+    machine.cgroups.limit(id, resources)?;
+    machine.cgroups.enter(id, process.pid)?;
+
+    let record = Record { process, setup: Some(setup) };
+    record.write(&machine.home, id)?;
+    monitor.record.get_or_init(|| record);
+
+    let mut input = child.stdin.take().expect("standard input is piped");
+    input.write_all(format!("{line}\n").as_bytes()).await?;
+    Ok(child)
+}
+
 /// The sandbox of another user is private. A task of the agent's user may change its user itself.
 fn hand_over(sandbox: &Path, owner: Option<&User>, umask: u32) -> io::Result<()> {
     let mode = if owner.is_some() { 0o700 } else { 0o777 & !umask };
     fs::set_permissions(sandbox, Permissions::from_mode(mode))?;
-    owner.map_or(Ok(()), |user| chown(sandbox, Some(user.uid), Some(user.gid)))
+    if let Some(user) = owner {
+        chown(sandbox, Some(user.uid), Some(user.gid))?;
+    }
+    Ok(())
 }

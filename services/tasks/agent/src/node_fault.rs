@@ -40,7 +40,6 @@ pub(crate) async fn send(health: &Health, socket: net::UnixStream) -> Infallible
 pub(crate) fn receive() -> watch::Receiver<Option<Text>> {
     let (sender, fault) = watch::channel(None);
     synod_io::task::spawn(async move {
-        // The supervisor of an earlier release passes no socket.
         let socket = io::stdout().as_fd().try_clone_to_owned().and_then(|own| register(own.into()));
         let Ok(socket) = socket else { return };
         let mut lines = BufReader::new(socket).lines();

@@ -5,19 +5,11 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use synod_io::file::write_atomically;
-use synod_tasks_client::link::Routes;
-use synod_tasks_core::routes::{Table, Target};
+use synod_tasks_core::routes::Table;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 const FILE: &str = "routes";
-
-/// The routes of a master below feature level 6, which name no apps.
-pub(crate) fn unconfirmed(routes: &Routes) -> Table {
-    let target = |(host, port): &(String, u16)| Target::unconfirmed(host.as_str().into(), *port);
-    let route = |addresses: &[_]| ("".into(), addresses.iter().map(target).collect());
-    routes.iter().map(|(port, addresses)| (*port, route(addresses))).collect()
-}
 
 /// The saved routes. Without a readable file there are none, and the master sends them again.
 pub(crate) fn load(home: &Path) -> Table {
@@ -27,10 +19,9 @@ pub(crate) fn load(home: &Path) -> Table {
 
 /// The routes that are safe at any age: those whose use needs a confirmation.
 fn lasting(mut table: Table) -> Table {
-    table.retain(|_, (app, targets)| {
+    for (_, targets) in table.values_mut() {
         targets.retain(|target| target.confirm_port.is_some());
-        !app.is_empty()
-    });
+    }
     table
 }
 

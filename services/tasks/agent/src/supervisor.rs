@@ -68,7 +68,6 @@ pub(crate) fn home(dir: &Path) -> PathBuf {
 
 /// The reason for stopping an agent. `keep_tasks` overrides the effect on its tasks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Stop {
     /// The agent will be back. Its tasks keep running, and the next agent takes them over.
     Restart,
@@ -100,7 +99,6 @@ pub struct Supervisor {
     placement: Placement,
     program: PathBuf,
     listener: TcpListener,
-    health: Health,
     _lock: File,
 }
 
@@ -122,34 +120,25 @@ impl Supervisor {
         }
         let listener = listen(&placement.home().join("port")).await?;
         let program = synod_io::process::own_program()?;
-        Ok(Self { placement, program, listener, health: Health::default(), _lock: lock })
-    }
-
-    /// Keeps new tasks off the agent while its node has a fault.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn following(self, health: Health) -> Self {
-        Self { health, ..self }
+        Ok(Self { placement, program, listener, _lock: lock })
     }
 
     /// Runs the agent and restarts it whenever it dies, until `stop` completes; then waits for it
-    /// to exit. The agent dies with the thread that polls this future.
-    pub async fn run(self, stop: impl Future<Output = ()>) {
-        let stop = async {
-            stop.await;
-            Stop::Shutdown
-        };
-        self.run_until(stop, &Failures::default()).await;
-    }
-
-    /// As [`run`](Self::run), with a choice of how to stop and a record of failed starts.
-    pub async fn run_until(self, stop: impl Future<Output = Stop>, failures: &Failures) {
+    /// to exit. The agent dies with the thread that polls this future. The agent of a node takes
+    /// no new tasks while the `health` of that node has a fault.
+    pub async fn run(
+        self,
+        stop: impl Future<Output = Stop>,
+        health: Option<Health>,
+        failures: &Failures,
+    ) {
+        let health = health.unwrap_or_default();
         let (mut stop, mut pause) = (std::pin::pin!(stop), MIN_PAUSE);
         loop {
             let begin = Instant::now();
             let ended = match self.start() {
                 Ok((mut child, socket)) => tokio::select! {
-                    never = node_fault::send(&self.health, socket) => match never {},
+                    never = node_fault::send(&health, socket) => match never {},
                     ended = child.wait() => ended,
                     stop = &mut stop => return self.end(child, stop).await,
                 },

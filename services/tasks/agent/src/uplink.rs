@@ -76,7 +76,7 @@ pub(crate) async fn keep_connected(
     let mut logged = String::new();
     for number in 0.. {
         let begin = Instant::now();
-        match link::connect_named(&mut known.masters).await {
+        match link::connect(&mut known.masters).await {
             Ok(((reader, writer), named)) => {
                 let on_admission = || founding.remember(named.map(FoundingId));
                 let (sender, unsent) = mpsc::channel(MAX_UNSENT);

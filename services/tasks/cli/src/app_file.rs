@@ -109,10 +109,13 @@ impl AppFile {
             Failure::usage(format!("{place}: {what}; nothing was changed"))
         };
         let whole_file = || path.display().to_string();
-        let text = String::from_utf8(read_bytes(path)?).ok().filter(|text| !text.contains('\0'));
-        let text = text.ok_or_else(|| refuse(whole_file(), "save the file as UTF-8"))?;
+        let bytes = read_bytes(path)?;
+        let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+        if is_malformed || text.contains('\0') {
+            return Err(refuse(whole_file(), "save the file as UTF-8"));
+        }
         // A checkout on Windows must give the same definition, also inside multi-line strings.
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let text = text.replace("\r\n", "\n");
         let locate = |offset: usize| {
             let line = text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
             format!("{}:{line}", path.display())

@@ -43,7 +43,7 @@ async fn explanation(master: &mut Master, name: &str) -> Result<String> {
     Ok(list(&master.about("explain", name).await?).iter().map(text).collect::<Vec<_>>().join("\n"))
 }
 
-/// Whether the master has no connection to the task's agent. Older masters send only the state.
+/// Whether the master has no connection to the task's agent.
 fn is_away(task: &Value) -> bool {
     task["is_connected"] == false || task["state"] == "unreachable"
 }
@@ -53,7 +53,7 @@ fn unfinished(overview: &Value, instances: u64) -> Vec<String> {
     let live = list(&overview["tasks"]).iter().filter(|task| task["has_ended"] != true);
     let describe = |task: &Value| {
         let id = text(&task["id"]);
-        let agent = show::text_or(task, "agent_name", "agent");
+        let agent = text(&task["agent_name"]);
         match (is_away(task), is_wanted(task, instances)) {
             (true, true) => Some(format!("{id} may have ended: agent {agent} is not connected")),
             (true, false) => Some(format!(

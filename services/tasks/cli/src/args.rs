@@ -11,7 +11,7 @@ use crate::definition::{Definition, Program};
 
 /// The arguments of `synod tasks`.
 #[derive(Args, Debug)]
-pub struct TasksArgs {
+pub(crate) struct TasksArgs {
     /// A cluster.toml, or any addresses of nodes: `host:port,host:port` [default: the running `synod up`]
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER", global = true)]
     pub(crate) cluster: Option<String>,

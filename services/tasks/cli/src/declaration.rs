@@ -15,7 +15,7 @@ refused; 4: tasks did not start or end in time, and the cluster keeps trying.",
 intercept: || std::env::args_os().skip(1).eq(["tasks", "executor"]).then(crate::execute),
 // An agent may run alone in a container.
 may_be_init: true,
-end_programs: crate::end_tasks,
+end_programs: synod_tasks_agent::end_tasks,
 ..Commands::of::<Command>(&[Heading::Use.at(60, "tasks")])
 };
 

@@ -179,12 +179,7 @@ impl Definition {
     }
 
     /// Refuses settings that would have no effect, and secrets that do not exist. Changes nothing.
-    pub(crate) async fn check_cluster(
-        &self,
-        master: &mut Master,
-        name: &str,
-        program: &Program,
-    ) -> exit::Result<()> {
+    pub(crate) async fn check(&self, master: &Master) -> exit::Result<()> {
         let has_thresholds = self.health_failures.or(self.health_successes).is_some()
             || self.health_timeout.is_some();
         if has_thresholds && self.health_check().is_none() {
@@ -195,28 +190,9 @@ impl Definition {
         if self.time_limit.is_some() && self.schedule.is_none() {
             return Err(Failure::usage("time_limit needs a schedule"));
         }
-        let task = self.app_task();
-        let has_options =
-            self.port.is_some() || self.replace_after.is_some() || self.schedule.is_some();
-        if !has_options && task == AppTask::default() {
-            return Ok(());
-        }
-
-        // An earlier master would ignore the settings. This one passes only if none can follow it.
-        let mut trial = self.body(name, program, Vec::new());
-        trial["dry_run"] = true.into();
-        let plan = master.post("apply", &trial).await?;
-        if self.time_limit.is_some() && plan["knows_time_limit"] != true {
-            let why = "the master is too old for time limits; upgrade the cluster";
-            return Err(Failure::new(Exit::NotDone, why));
-        }
-        if plan["knows_options"] != true {
-            let why = "the master is too old for fixed ports, secrets, volumes and schedules; upgrade the cluster";
-            return Err(Failure::new(Exit::NotDone, why));
-        }
 
         let mut nodes = Masters::new(master.nodes.clone());
-        for secret in &task.secrets {
+        for secret in &self.app_task().secrets {
             // If no node answers just now, the task reports a missing key.
             if let Ok(Err(why)) = secret.fetch(&mut nodes).await {
                 return Err(Failure::new(Exit::NotDone, format!("{why}; nothing was changed")));

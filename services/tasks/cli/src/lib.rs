@@ -32,18 +32,16 @@ use synod_cli::output::start_logging;
 use synod_cli::target::ClusterArgs;
 use synod_cli::{LogFormat, block_on, hosting, note};
 use synod_io::process::die_with_parent;
-use synod_tasks_agent::{Config, Placement, Supervisor};
+use synod_tasks_agent::{Config, Failures, Placement, Supervisor};
 use synod_tls::Connector;
 
 use app_file::AppFile;
-pub use args::TasksArgs;
-use args::{Command, Run};
+use args::{Command, Run, TasksArgs};
 pub use declaration::COMMANDS;
 use master::Master;
-pub use synod_tasks_agent::end_tasks;
 
 /// Runs the command.
-pub fn run(args: TasksArgs, log_format: LogFormat) -> Result<Exit> {
+fn run(args: TasksArgs, log_format: LogFormat) -> Result<Exit> {
     let json = args.json;
     let cluster = args.cluster.clone();
     let explain = |failure| hosting::explain(failure, "tasks", cluster.as_deref());
@@ -52,8 +50,7 @@ pub fn run(args: TasksArgs, log_format: LogFormat) -> Result<Exit> {
 
 /// Runs the first process of a container. Every task starts here, so this is called before the
 /// command line is parsed.
-#[must_use]
-pub fn execute() -> ExitCode {
+fn execute() -> ExitCode {
     synod_cli::oom::yield_to_parent();
     let done = block_on(async {
         synod_tasks_agent::execute().await.map_err(|error| Failure::new(Exit::Fatal, error))
@@ -151,27 +148,15 @@ async fn run_app(mut master: Master, run: Run, json: bool) -> Result<Exit> {
     }
     let (waits, passes_code) = (run.waits(), run.exit_code);
     let (app, program) = run.into_app();
-    app.check_cluster(&mut master, &name, &program).await?;
+    app.check(&master).await?;
     let uris =
         files::submit(&master.nodes, master.timeout, &app.files, Path::new("."), false).await?;
     let body = app.body(&name, &program, uris);
-    if app.user.is_some() {
-        require_users(&mut master, body.clone()).await?;
-    }
     master.post("run", &body).await?;
     match waits {
         true => apps::wait(&mut master, &name, passes_code, json).await,
         false => apps::settle(&mut master, &name, json).await,
     }
-}
-
-/// Fails if a node of the first release is or may become the master, because it would ignore the
-/// app's user. A dry run of `apply` passes only at a feature level that excludes such nodes.
-async fn require_users(master: &mut Master, mut app: serde_json::Value) -> Result<()> {
-    app["dry_run"] = true.into();
-    master.post("apply", &app).await.map(drop).map_err(|failure| {
-        Failure::new(failure.exit, format!("cannot run it with --user: {}", failure.what))
-    })
 }
 
 async fn delete(mut master: Master, name: &str, json: bool) -> Result<Exit> {
@@ -193,6 +178,10 @@ async fn supervise(dir: &Path, masters: Vec<String>, log_format: LogFormat) -> R
     let unusable = |error| {
         Failure::new(Exit::Data, format!("{}: {error}; nothing was changed", dir.display()))
     };
-    supervisor.map_err(unusable)?.run(stop.requested()).await;
+    let shutdown = async {
+        stop.requested().await;
+        synod_tasks_agent::Stop::Shutdown
+    };
+    supervisor.map_err(unusable)?.run(shutdown, None, &Failures::default()).await;
     Ok(Exit::Done)
 }

@@ -87,9 +87,9 @@ impl Master {
         };
         let body = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         Err(match (code.as_u16(), body["error"].as_str()) {
-            (404, None) => Failure::usage(
-                "this cluster runs no tasks, or its master is too old for this command; `synod up tasks` starts one that does",
-            ),
+            (404, None) => {
+                Failure::usage("this cluster runs no tasks; `synod up tasks` starts one that does")
+            }
             (404, Some(why)) => Failure::new(Exit::No, why),
             (400 | 413, Some(why)) => Failure::usage(why),
             (504, why) if matches!(ask, Ask::Post(_)) => {

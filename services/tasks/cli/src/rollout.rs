@@ -26,7 +26,7 @@ pub(crate) async fn apply(
     json: bool,
 ) -> Result<Exit> {
     let AppFile { name, program, definition, update } = file;
-    definition.check_cluster(master, name, program).await?;
+    definition.check(master).await?;
     let folder = args.file.parent().unwrap_or(Path::new(""));
     let uris =
         files::submit(&master.nodes, master.timeout, &definition.files, folder, args.dry_run)

@@ -43,11 +43,6 @@ pub(crate) fn age(seconds: &Value) -> String {
     }
 }
 
-/// The value at `key`, or at `older_key` if the master predates `key`.
-pub(crate) fn text_or(object: &Value, key: &str, older_key: &str) -> String {
-    text(object.get(key).unwrap_or(&object[older_key]))
-}
-
 pub(crate) fn state(task: &Value) -> String {
     match text(&task["state"]) {
         state if state != "running" => state,
@@ -76,7 +71,7 @@ pub(crate) fn tasks(tasks: &[&Value], json: bool) {
             text(&task["id"]),
             state(task),
             age(&task["age_s"]),
-            text_or(task, "agent_name", "agent"),
+            text(&task["agent_name"]),
             text(&task["version"]),
             text(&task["resources"]["cpus"]),
             size(&task["resources"]["mem"]),
@@ -217,7 +212,7 @@ pub(crate) fn agents(overview: &Value, json: bool) -> Exit {
         attributes.as_object_mut().map(|all| all.remove(synod_tasks_core::VOLUMES_ATTRIBUTE));
         let (used, total) = (&agent["used"], &agent["total"]);
         table.add_row([
-            text_or(agent, "name", "id"),
+            text(&agent["name"]),
             text(&agent["hostname"]),
             match (agent["mode"].as_str(), &agent["trouble"]) {
                 (Some(mode), _) if mode != "active" => format!("{}, {mode}", text(&agent["state"])),

@@ -57,7 +57,6 @@ pub(crate) async fn watch(master: &mut Master, name: &str, json: bool) -> Result
 /// The addresses of an old response. A master that this client cannot reach may have given their
 /// ports to other apps. An agent that is silent denies nothing, since its tasks may serve.
 async fn without_denied(response: &Value, connector: &Connector) -> Value {
-    // Below feature level 6, the response has no targets.
     let targets = Vec::<Target>::deserialize(&response["targets"]).unwrap_or_default();
     let denials = targets.iter().map(async |target| {
         let address = Value::from(format!("{}:{}", target.host, target.claim.port));

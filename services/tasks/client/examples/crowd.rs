@@ -14,6 +14,7 @@ use synod_tasks_client::http::Masters;
 use synod_tasks_client::link::{Down, Up, connect};
 use synod_tasks_client::now_ms;
 use synod_tasks_core::agent::PING_MS;
+use synod_tasks_core::routes::CONFIRM_ATTRIBUTE;
 use synod_tasks_core::{
     AgentInfo, ContainerId, Registration, Report, Resource, Resources, Source, State, Status, Task,
     ToAgent, ToMaster,
@@ -47,7 +48,7 @@ fn registration(agent: u64, frameworks: u64, tasks: u64) -> Registration {
         info: Arc::new(AgentInfo {
             hostname,
             resources,
-            attributes: [].into(),
+            attributes: [(CONFIRM_ATTRIBUTE.into(), "1".into())].into(),
             isolation: "".into(),
         }),
         trouble: None,
@@ -62,14 +63,14 @@ async fn attend(
     registration: &mut Arc<Registration>,
     agents: u64,
 ) -> io::Result<()> {
-    let (mut reader, mut writer) = connect(masters).await?;
+    let ((mut reader, mut writer), _) = connect(masters).await?;
     Arc::make_mut(registration).session.1 += 1;
     writer.push(&Up::Message(ToMaster::Register(registration.clone())));
     writer.flush().await?;
     loop {
         match reader.receive().await? {
             Down::Message(ToAgent::Registered { .. }) => break,
-            Down::Masters(_) | Down::Routes(_) | Down::Measure(_) => {}
+            Down::Masters(_) | Down::UnconfirmedRoutes(_) | Down::Measure(_) => {}
             Down::Message(_) | Down::Read(..) | Down::Exec(..) => return Ok(()),
         }
     }
@@ -78,7 +79,7 @@ async fn attend(
     }
     let ended: io::Result<()> = async {
         loop {
-            match timeout(Duration::from_millis(PING_MS), reader.receive::<Down>()).await {
+            match timeout(Duration::from_millis(PING_MS), reader.receive_frame()).await {
                 Ok(received) => drop(received?),
                 Err(_) => {
                     writer.push(&Up::Message(ToMaster::Ping { trouble: None }));

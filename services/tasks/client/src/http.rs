@@ -100,7 +100,7 @@ impl Masters {
     }
 
     /// Forgets the node that last responded, so that the next request tries another.
-    pub fn forget_leader(&mut self) {
+    pub(crate) fn forget_leader(&mut self) {
         self.0.forget_preferred();
     }
 }

@@ -11,12 +11,11 @@
 //! | [`app_task`] | the secrets and the volume of an app's task |
 //! | [`exec`] | the protocol of `synod tasks exec` |
 //! | [`hosts`] | connections to tasks |
-//! | `confirm` | asking an agent which app has a port |
+//! | [`confirm`] | asking an agent which app has a port |
 //! | [`unsupported`] | the parts of that JSON that are refused |
 
 pub mod app_task;
 pub mod command;
-#[doc(hidden)]
 pub mod confirm;
 pub mod exec;
 pub mod files;

@@ -25,14 +25,12 @@ use crate::http::{Ask, Masters, body};
 pub const ROUTE: &str = "/tasks/link";
 /// The name of the upgraded protocol. It changes when the messages change.
 pub const PROTOCOL: &str = "synod-tasks/1";
-/// The query of an agent that understands [`Down::Masters`]. Older masters ignore it.
-pub const FOLLOWS_MASTERS: &str = "follows=masters";
+/// The query without which a master of 0.1.5 sends no [`Down::Masters`].
+const FOLLOWS_MASTERS: &str = "follows=masters";
 const MAX_FRAME_BYTES: usize = 32 << 20;
 /// The kind of a frame with a [`Table`]. All other frames have kind 0.
 const TABLE_KIND: u8 = 1;
 
-/// The ready instances behind each fixed port, as host and port.
-pub type Routes = BTreeMap<u16, Vec<(String, u16)>>;
 /// Each fixed port that an agent knows, with the reason if the agent cannot open it.
 pub type PortStates = BTreeMap<u16, Result<(), String>>;
 
@@ -43,7 +41,7 @@ pub enum Up {
     Message(ToMaster),
     /// The answer to the request with this number.
     Piece(u64, Result<Piece, String>),
-    /// The agent's fixed ports. Sent only on a link that has brought [`Down::Routes`].
+    /// The agent's fixed ports. Sent only on a link that has brought a [`Table`].
     Ports(PortStates),
 }
 
@@ -54,22 +52,22 @@ pub enum Down {
     Message(ToAgent),
     /// A numbered request to read a log.
     Read(u64, Read),
-    /// The HTTP addresses of the members, that of the sender last. Sent only after [`FOLLOWS_MASTERS`].
+    /// The HTTP addresses of the members, that of the sender last.
     Masters(Vec<String>),
-    /// All fixed ports. This frame and those below go only to agents of feature level 5.
-    Routes(Arc<Routes>),
+    /// Ignored. A master of 0.1.5 that has just started may send an empty one before its first [`Table`].
+    UnconfirmedRoutes(BTreeMap<u16, Vec<(String, u16)>>),
     /// A numbered request for the measured use of each container, as JSON.
     Measure(u64),
     /// A numbered request to join the [session](crate::exec) with this ticket to a container.
     Exec(u64, ContainerId, u64),
 }
 
-/// A frame to an agent that confirms its ports.
-#[doc(hidden)]
+/// A frame to the agent, of either kind.
 #[derive(Debug)]
 pub enum AgentFrame {
+    /// Any frame but a table.
     Down(Down),
-    /// Replaces [`Down::Routes`] from feature level 6.
+    /// The routes of all fixed ports.
     Table(Arc<Table>),
 }
 
@@ -106,17 +104,11 @@ pub fn halves(link: Framed<Stream>) -> (Reader, Writer) {
     (Reader(read), Writer(write, Vec::new()))
 }
 
-/// Connects to the master.
+/// Connects to the master. Also returns the id of the master's founding, if it has one.
 ///
 /// # Errors
 /// If no master is found, or the master does not accept agents.
-pub async fn connect(masters: &mut Masters) -> io::Result<(Reader, Writer)> {
-    connect_named(masters).await.map(|(halves, _)| halves)
-}
-
-/// Like [`connect`], and returns the id of the master's founding, if it has one.
-#[doc(hidden)]
-pub async fn connect_named(masters: &mut Masters) -> io::Result<((Reader, Writer), Option<u64>)> {
+pub async fn connect(masters: &mut Masters) -> io::Result<((Reader, Writer), Option<u64>)> {
     let answer = masters.ask(&format!("{ROUTE}?{FOLLOWS_MASTERS}"), Ask::Upgrade(PROTOCOL)).await?;
     // When this link ends, the next attempt should try other nodes first.
     masters.forget_leader();
@@ -152,7 +144,9 @@ impl Reader {
     }
 
     /// The next frame from the master.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the link ends, or a frame is invalid.
     pub async fn receive_frame(&mut self) -> io::Result<AgentFrame> {
         let frame = self.0.receive(|buffer| frame::read(buffer, MAX_FRAME_BYTES)).await?;
         let decoded = match frame.kind {
@@ -170,8 +164,7 @@ impl Writer {
         self.1.len() < 64 << 10
     }
 
-    /// Adds the routes for an agent that confirms its ports.
-    #[doc(hidden)]
+    /// Adds the routes of all fixed ports.
     pub fn push_table(&mut self, table: &Table) {
         frame::write(TABLE_KIND, 0, &mut self.1, |out| encode(table, out));
     }

@@ -186,7 +186,7 @@ impl Cluster {
 
     /// The dominant share of a role over its weight, in billionths.
     #[must_use]
-    pub fn weighted_share(&self, role: &Role) -> u64 {
+    pub(crate) fn weighted_share(&self, role: &Role) -> u64 {
         let share = self.held_by(role).dominant_share(&self.total);
         share.saturating_mul(1_000) / self.registry.weight(role)
     }

@@ -11,7 +11,6 @@ use alloc::sync::Arc;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
-use synod_lifecycle::{ClusterState, FeatureLevel};
 
 use crate::{App, AppName, AppOptions, AppSpec, Cluster, Refusal, Restart, TaskId, Text};
 
@@ -273,15 +272,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The refusal that the order would get.
-    pub fn plan(&self, spec: &AppSpec, settings: &UpdateSettings) -> Result<Plan, Refusal> {
-        self.plan_with(spec, settings, &AppOptions::default())
-    }
-
-    /// The effect of [`Order::Submit`](crate::Order::Submit) with update settings.
-    ///
-    /// # Errors
-    /// The refusal that the order would get.
-    pub fn plan_with(
+    pub fn plan(
         &self,
         spec: &AppSpec,
         settings: &UpdateSettings,
@@ -290,7 +281,6 @@ impl Cluster {
         settings.check()?;
         self.check_app(spec)?;
         self.check_options(spec, options)?;
-        self.require_level_2()?;
         let Some(app) = self.registry.apps.get(&spec.name) else { return Ok(Plan::Create) };
         if app.spec.has_same_tasks(spec) {
             let is_same = (app.instances, app.settings()) == (spec.instances, *settings)
@@ -311,16 +301,6 @@ impl Cluster {
         });
         let version = resumed.map_or(app.highest_version() + 1, |fallback| fallback.version);
         Ok(Plan::Update { version })
-    }
-
-    /// Refuses a request whose log commands some member may be unable to read.
-    pub(crate) fn require_level_2(&self) -> Result<(), Refusal> {
-        if self.registry.is_extended {
-            return Ok(());
-        }
-        let mut cluster = ClusterState::default();
-        cluster.level = self.nodes.level;
-        cluster.require(FeatureLevel::LEASES).map_err(|why| Refusal::Conflict(format!("{why}")))
     }
 
     /// Checks the name of an app, and the limits on apps and instances.

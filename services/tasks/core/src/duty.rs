@@ -19,7 +19,6 @@ use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use synod_engine::{Instant, Sound};
 use synod_replica::{Duties, InteractiveDuties, Orders};
 
-use crate::deprecated::{TurnAnswer, TurnQuery};
 use crate::master::{Input, Master, Output};
 use crate::registry::{AllExtras, AllLimits, Change, Extension};
 use crate::{App, Cluster, FileCommand, FileStore, Link, PieceStorage, Registry, Rules};
@@ -152,9 +151,9 @@ impl Default for Replicated {
 
 impl<R: Rules> StateMachine for Replicated<R> {
     type Response = ();
-    /// `None` asks whether the node keeps up. `Some` is a deprecated way to run the master.
-    type Query = TurnQuery;
-    type Answer = TurnAnswer;
+    /// A query only shows whether the node keeps up. Requests go to the [`Duty`].
+    type Query = ();
+    type Answer = ();
     type Frozen = (Arc<FileStore>, Epoch, Mark, Arc<Registry>);
 
     fn apply(&mut self, _: Index, command: &[u8]) {
@@ -174,9 +173,7 @@ impl<R: Rules> StateMachine for Replicated<R> {
         }
     }
 
-    fn read(&self, _: &Self::Query) -> Self::Answer {
-        None
-    }
+    fn read(&self, (): &()) {}
 
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.files.memory_bytes() + self.registry.memory_bytes()
@@ -260,7 +257,7 @@ pub enum DutyInput {
 /// The leader's duties, which run the master. When a run of the duties ends, the server must close
 /// all links.
 pub struct Duty<R = Sound> {
-    pub(crate) master: Option<Master<R>>,
+    master: Option<Master<R>>,
     /// The master's start on the monotonic clock, and in milliseconds since 1970.
     started: Option<(Instant, u64)>,
     /// The inputs of the current batch.
@@ -298,15 +295,6 @@ impl<R: Rules> Duties<Replicated<R>> for Duty<R> {
 
     fn fired(&mut self, _: &Replicated<R>, (): (), _: &mut Orders<()>) {
         self.timer_ms = None;
-    }
-
-    fn asked(
-        &mut self,
-        state: &Replicated<R>,
-        query: &TurnQuery,
-        orders: &mut Orders<()>,
-    ) -> Option<TurnAnswer> {
-        Some(self.take_turn(state, query.as_ref()?, orders))
     }
 }
 

@@ -10,8 +10,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use crate::{
-    AgentId, AgentInfo, AppName, AppSpec, Cluster, FrameworkId, Resource, Resources, Role, Slot,
-    Text,
+    AgentId, AppName, AppSpec, Cluster, FrameworkId, Resource, Resources, Role, Slot, Text,
 };
 
 /// Maximum outstanding offers per framework.
@@ -44,8 +43,6 @@ pub enum Obstacle {
     Used,
     Draining,
     Deactivated,
-    Outdated,
-    LacksFeatures,
 }
 
 impl fmt::Display for Obstacle {
@@ -59,8 +56,6 @@ impl fmt::Display for Obstacle {
             Self::Disconnected => "the agent is not connected",
             Self::Draining => "the agent is draining",
             Self::Deactivated => "the agent is deactivated",
-            Self::Outdated => "the agent is too old to fetch files or to switch users",
-            Self::LacksFeatures => "the agent is too old for secrets, volumes and health_successes",
             Self::Trouble(what) => what,
             Self::Crowded => "the agent has reached its limit of tasks",
             Self::Attribute(key, value) => return write!(f, "the agent lacks {key}={value}"),
@@ -72,20 +67,6 @@ impl fmt::Display for Obstacle {
             Self::Used => "the required resources are used by tasks",
         })
     }
-}
-
-impl AgentInfo {
-    /// Whether the agent is too old to fetch files, and would ignore users. Later agents list
-    /// either "users" or "not users".
-    pub(crate) fn is_of_first_release(&self) -> bool {
-        !self.isolation.contains("users")
-    }
-}
-
-/// The users that a compact `TaskInfo` or `ExecutorInfo` names.
-pub(crate) fn users_in(json: &str) -> impl Iterator<Item = &str> {
-    let names = json.split("\"user\":\"").skip(1).filter_map(|rest| rest.split('"').next());
-    names.filter(|name| !name.is_empty())
 }
 
 impl Cluster {
@@ -143,14 +124,6 @@ impl Cluster {
     /// Checks that `agent` could run `app` if it were empty.
     pub(crate) fn check_suitable(&self, app: &AppSpec, agent: &AgentId) -> Result<(), Obstacle> {
         let info = &self.admission(agent).info;
-        if info.is_of_first_release()
-            && (users_in(&app.json).next().is_some() || app.json.contains("\"uris\":[{"))
-        {
-            return Err(Obstacle::Outdated);
-        }
-        if !info.has_level_5() && app.needs_level_5() {
-            return Err(Obstacle::LacksFeatures);
-        }
         let lacked =
             app.attributes.iter().find(|(key, value)| info.attributes.get(key) != Some(value));
         if let Some((key, value)) = lacked {

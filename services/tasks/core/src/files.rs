@@ -30,7 +30,7 @@ pub struct Digest(pub [u8; 32]);
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -38,10 +38,8 @@ impl FromStr for Digest {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let digits: Option<Vec<u32>> = text.chars().map(|digit| digit.to_digit(16)).collect();
-        let digits = digits.filter(|digits| digits.len() == 64);
-        let digits = digits.ok_or("a SHA-256 checksum must be 64 hexadecimal digits")?;
-        Ok(Self(core::array::from_fn(|at| (16 * digits[2 * at] + digits[2 * at + 1]) as u8)))
+        let digest = hex::FromHex::from_hex(text).map(Self);
+        digest.map_err(|_| "a SHA-256 checksum must be 64 hexadecimal digits")
     }
 }
 
@@ -226,7 +224,7 @@ impl FileStore {
         }
     }
 
-    /// The chunks of a snapshot. An empty store has none, so older programs can read the snapshot.
+    /// The chunks of a snapshot. An empty store has none.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = Bytes> {
         let files = self.files.iter().map(|(digest, file)| {
             let (pieces, at_ms) = (file.pieces.clone(), file.used_ms);

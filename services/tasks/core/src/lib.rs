@@ -44,7 +44,6 @@ pub mod agent;
 mod app;
 mod cluster;
 mod deployment;
-mod deprecated;
 mod duty;
 mod explain;
 mod files;
@@ -60,7 +59,6 @@ mod options;
 mod penalties;
 mod registry;
 mod resources;
-#[doc(hidden)]
 pub mod routes;
 mod spread;
 mod task;

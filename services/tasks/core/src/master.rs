@@ -39,9 +39,6 @@ use crate::{
     TaskKey, ToAgent, ToMaster,
 };
 
-#[expect(deprecated, reason = "the old names stay importable")]
-pub use crate::deprecated::{Told, Turn};
-
 /// Interval between checks of deadlines.
 pub const TICK_MS: u64 = 100;
 /// Longest interval between checks while only the agents have deadlines.
@@ -186,9 +183,21 @@ impl<R: Rules> Master<R> {
         // be.
         let id = master.cluster.registry.cluster.unwrap_or_else(|| master.random.bits());
         master.record(Change::Found(id));
+        master.raise_flags();
         master.load_agents();
         master.load_penalties();
         master
+    }
+
+    /// Marks the log as one that may have all kinds of changes. The master's first proposal does
+    /// this, before it handles any request.
+    fn raise_flags(&mut self) {
+        if !self.cluster.registry.is_extended {
+            self.record(Change::Extend);
+        }
+        if !self.cluster.registry.has_extras {
+            self.record(Change::AllowExtras);
+        }
     }
 
     /// Processes a batch of inputs. `mark` is the last proposal that the registry has applied.
@@ -236,11 +245,6 @@ impl<R: Rules> Master<R> {
 
     pub(crate) fn cluster(&self) -> &Cluster {
         &self.cluster
-    }
-
-    /// Whether a proposal is not applied yet.
-    pub(crate) fn has_proposals(&self) -> bool {
-        !self.proposals.is_empty()
     }
 
     /// The longest time that may pass between two batches.
@@ -343,12 +347,8 @@ impl<R: Rules> Master<R> {
     }
 
     fn record(&mut self, change: Change) {
-        self.apply_locally(change.clone());
+        Arc::make_mut(&mut self.cluster.registry).apply(change.clone());
         self.changes.push(change);
-    }
-
-    fn apply_locally(&mut self, change: Change) {
-        Arc::make_mut(&mut self.cluster.registry).apply(change);
     }
 
     fn send(&mut self, link: Link, output: Output) {

@@ -41,7 +41,7 @@ pub enum Call {
         operations: Vec<Operation>,
         refuse_ms: u64,
     },
-    /// Tells operators whether the framework can leave agents before their downtime. The question
+    /// Reports to operators whether the framework can leave agents before their downtime. The question
     /// is repeated after `refuse_ms`.
     AnswerInverseOffers {
         offers: Vec<OfferId>,
@@ -128,27 +128,47 @@ pub enum Order {
     Unreserve(AgentId, Resources),
     MarkGone(AgentId),
     Teardown(FrameworkId),
-    Run(Arc<AppSpec>),
+    /// Creates an app, unless one with its name runs.
+    Run {
+        spec: Arc<AppSpec>,
+        options: AppOptions,
+    },
     Scale(AppName, u32),
-    /// Creates an app, or updates it to this definition. Needs feature level 2.
-    Apply(Arc<AppSpec>, UpdateSettings),
-    /// Returns an app to its last good version. Needs feature level 2.
+    /// Creates an app, or updates it to this definition.
+    Apply {
+        spec: Arc<AppSpec>,
+        settings: UpdateSettings,
+        options: AppOptions,
+    },
+    /// Returns an app to its last good version.
     Rollback(AppName),
     /// Removes an app that is over.
     Forget(AppName),
-    /// Deactivates or drains agents, or plans their downtime. Needs feature level 2.
+    /// Deactivates or drains agents, or plans their downtime.
     Maintenance(MaintenanceOrder),
-    /// `Apply` with options, or `Run` if there are no settings. Options need feature level 5.
-    Submit(Arc<AppSpec>, Option<UpdateSettings>, AppOptions),
     /// Starts the run of a periodic app that is scheduled for this time, unless it was started.
     Trigger(AppName, u64),
     /// Replaces the tasks of an app, or runs a periodic one now, if it still has this
-    /// [generation](crate::App::generation). Needs feature level 2.
+    /// [generation](crate::App::generation).
     Restart {
         name: AppName,
         generation: u64,
         abandons_volumes: bool,
     },
+}
+
+impl Order {
+    /// [`Order::Run`] with the default options.
+    #[must_use]
+    pub fn run(spec: Arc<AppSpec>) -> Self {
+        Self::Run { spec, options: AppOptions::default() }
+    }
+
+    /// [`Order::Apply`] with the default options.
+    #[must_use]
+    pub fn apply(spec: Arc<AppSpec>, settings: UpdateSettings) -> Self {
+        Self::Apply { spec, settings, options: AppOptions::default() }
+    }
 }
 
 /// An event for subscribed operators.

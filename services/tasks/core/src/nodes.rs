@@ -1,14 +1,12 @@
 //! The nodes of the cluster, and which agent runs on which.
 //!
-//! An agent names its node in two attributes. Attributes are part of the first format of the registry, so masters and
-//! agents of all releases can exchange them. An agent without them runs on a machine that is no node.
+//! An agent names its node in two attributes. An agent without them runs on a machine that is no node.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::ToString;
 
 use synod_engine::{Incarnation, NodeId};
-use synod_lifecycle::FeatureLevel;
 
 use crate::{AgentId, AgentInfo, Cluster, Text};
 
@@ -34,8 +32,6 @@ pub struct Nodes {
     pub draining: BTreeSet<NodeId>,
     /// Nodes in a planned restart. Their agents do not time out.
     pub restarting: BTreeSet<NodeId>,
-    /// The cluster's feature level.
-    pub level: FeatureLevel,
 }
 
 impl Nodes {

@@ -1,11 +1,9 @@
-//! The parts of an app that came with feature level 5: its options, the state of its schedule, the
-//! places of its volumes, and its history.
+//! An app's options, the state of its schedule, the places of its volumes, and its history.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 
 use serde::{Deserialize, Serialize};
-use synod_lifecycle::{ClusterState, FeatureLevel};
 
 use crate::deployment::Deployment;
 use crate::volumes::Home;
@@ -24,10 +22,10 @@ pub struct AppOptions {
     pub replace_after_ms: Option<u64>,
     /// The times at which a periodic app runs.
     pub schedule: Option<Schedule>,
-    /// Time after which the tasks of a periodic run are stopped. Needs feature level 6.
+    /// Time after which the tasks of a periodic run are stopped.
     #[serde(skip)]
     pub time_limit_ms: Option<u64>,
-    /// The user whose removal stops the app, as the server identifies users. Needs feature level 6.
+    /// The user whose removal stops the app, as the server identifies users.
     #[serde(skip)]
     pub owner: Option<Text>,
 }
@@ -41,7 +39,7 @@ pub(crate) struct TimedRun {
     pub(crate) has_timed_out: bool,
 }
 
-/// The fields of [`Extras`] that came with feature level 6, and that its encoding skips.
+/// The fields of [`Extras`] that its encoding skips. The log and snapshots store them separately.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Limits {
     pub(crate) time_limit_ms: Option<u64>,
@@ -84,7 +82,7 @@ pub struct PastVersion {
     pub reason: Option<Text>,
 }
 
-/// The state of an app that the earlier encodings lack.
+/// The state of an app that the encoding of [`App`] skips.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Extras {
     pub(crate) options: AppOptions,
@@ -129,11 +127,6 @@ impl AppSpec {
             self.json[..at].ends_with('"') && self.json[at + key.len()..].starts_with("\":")
         };
         self.json.match_indices(key).any(is_key)
-    }
-
-    /// Whether the tasks have settings that agents of earlier releases would ignore.
-    pub(crate) fn needs_level_5(&self) -> bool {
-        self.has_key("synod")
     }
 
     /// Whether the app has ports or a health check, so that its instances are expected to keep running.
@@ -190,18 +183,6 @@ impl Cluster {
         spec: &AppSpec,
         options: &AppOptions,
     ) -> Result<(), Refusal> {
-        let mut cluster = ClusterState::default();
-        cluster.level = self.nodes.level;
-        let require =
-            |level| cluster.require(level).map_err(|why| Refusal::Conflict(format!("{why}")));
-        if options.time_limit_ms.is_some() || options.owner.is_some() {
-            require(FeatureLevel::DISCOVERY)?;
-        }
-        if (*options != AppOptions::default() || spec.needs_level_5()) && !self.registry.has_extras
-        {
-            require(FeatureLevel::OBJECTS)?;
-        }
-
         let invalid = |why: &str| Err(Refusal::Invalid(why.into()));
         if options.time_limit_ms.is_some_and(|ms| ms == 0 || options.schedule.is_none()) {
             return invalid("time_limit must be above 0, and needs a schedule");
@@ -231,7 +212,10 @@ impl Cluster {
             let why = format!("stop {} before you add or remove its schedule", spec.name);
             return Err(Refusal::Conflict(why));
         }
-        options.port.map_or(Ok(()), |port| self.check_port(spec, port))
+        if let Some(port) = options.port {
+            self.check_port(spec, port)?;
+        }
+        Ok(())
     }
 
     fn check_port(&self, spec: &AppSpec, port: u16) -> Result<(), Refusal> {
@@ -246,9 +230,11 @@ impl Cluster {
         }
         let gives_it_out =
             |id: &&_| self.admission(id).info.resources.ports().any(|own| own == u32::from(port));
-        self.agents.keys().find(gives_it_out).map_or(Ok(()), |agent| {
+        if let Some(agent) = self.agents.keys().find(gives_it_out) {
             let agent = self.agent_name(agent);
-            Err(Refusal::Conflict(format!("port {port} is one that agent {agent} gives to tasks")))
-        })
+            let why = format!("port {port} is one that agent {agent} gives to tasks");
+            return Err(Refusal::Conflict(why));
+        }
+        Ok(())
     }
 }

@@ -106,10 +106,10 @@ pub struct Registry {
     pub apps: BTreeMap<AppName, Arc<App>>,
     /// Number of tasks launched for apps, used to number the next one.
     pub launches: u64,
-    /// Whether the log may have the changes of feature level 2.
+    /// Whether `Change::Extend` was applied.
     #[serde(skip)]
     pub(crate) is_extended: bool,
-    /// Whether the log may have the changes of feature level 5.
+    /// Whether `Change::AllowExtras` was applied.
     #[serde(skip)]
     pub(crate) has_extras: bool,
     /// The volumes of deleted apps, to which a new app of the same name returns.
@@ -164,16 +164,17 @@ pub(crate) enum Change {
     Quota(Role, Vec<(Text, u64)>),
     Run(Arc<AppSpec>),
     Scale(AppName, u32),
+    /// Only in logs from before `Extend`. `Instance` replaces it.
     Slot(AppName, u32, Slot),
     ForgetApp(AppName),
-    /// Every member can read this change and those below: the cluster is at feature level 2.
+    /// Precedes the first of the changes below.
     Extend,
     /// Sets the version that an existing app should run.
     Define(Arc<AppSpec>, Arc<Deployment>),
     Instance(AppName, u32, Box<Instance>),
     Maintenance(MaintenanceChange),
     Session(AgentId, (u64, u64)),
-    /// Every member can read this change and those below: the cluster is at feature level 5.
+    /// Precedes the first of the changes below. Updates enter the history from here on.
     AllowExtras,
     /// Sets the options at this time, from which a new schedule counts.
     Options(AppName, AppOptions, u64),
@@ -181,7 +182,6 @@ pub(crate) enum Change {
     /// Also forgets the tasks of the last run, which makes each instance due.
     StartRun(AppName, Runs),
     Home(AppName, u32, Option<Home>),
-    /// Needs feature level 6.
     Limits(AppName, Limits),
 }
 
@@ -314,7 +314,7 @@ impl Registry {
         }
     }
 
-    /// `None` below feature level 5, where every member must read the snapshot.
+    /// `None` until `has_extras` is set. A snapshot stores that flag as the presence of this part.
     pub(crate) fn extras(&self) -> Option<AllExtras> {
         let all = self.apps.iter().map(|(name, app)| (name.clone(), app.extras.clone()));
         self.has_extras.then(|| all.chain(self.left_volumes.clone()).collect())
@@ -330,7 +330,7 @@ impl Registry {
         }
     }
 
-    /// `None` if no app has any, as below feature level 6.
+    /// `None` if no app has any.
     pub(crate) fn limits(&self) -> Option<AllLimits> {
         let all = self.apps.iter().map(|(name, app)| (name.clone(), app.extras.limits()));
         let all: Vec<_> = all.filter(|(_, limits)| *limits != Limits::default()).collect();
@@ -338,7 +338,7 @@ impl Registry {
     }
 
     /// The changes that restore the skipped fields of all apps.
-    pub(crate) fn app_changes(&self) -> Vec<Change> {
+    fn app_changes(&self) -> Vec<Change> {
         let mut changes = Vec::new();
         for (name, app) in &self.apps {
             let deployment = app.deployment.clone();
@@ -352,7 +352,7 @@ impl Registry {
         changes
     }
 
-    /// The skipped fields. `None` below feature level 2, where every member must read the snapshot.
+    /// The skipped fields. `None` until `is_extended` is set, as with [`extras`](Self::extras).
     pub(crate) fn extension(&self) -> Option<Extension> {
         let (maintenance, sessions) = (self.maintenance.clone(), self.sessions.clone());
         self.is_extended.then(|| Extension { apps: self.app_changes(), maintenance, sessions })

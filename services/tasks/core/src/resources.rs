@@ -185,7 +185,7 @@ impl Resources {
 
     /// The resources that `role` may use.
     #[must_use]
-    pub fn usable_by(&self, role: &Role) -> Self {
+    pub(crate) fn usable_by(&self, role: &Role) -> Self {
         Self(
             self.iter()
                 .filter(|resource| resource.role.as_ref().is_none_or(|owner| owner == role))

@@ -18,7 +18,7 @@ use crate::{
     Task, Text,
 };
 
-/// The attribute with the port at which an agent confirms claims. Agents of earlier releases lack it.
+/// The attribute with the port at which an agent confirms claims.
 pub const CONFIRM_ATTRIBUTE: &str = "synod.confirm_port";
 /// The attribute with the secret from which an agent derives the keys of its claims.
 pub const SECRET_ATTRIBUTE: &str = "synod.confirm_secret";
@@ -65,7 +65,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// An address that nobody confirms, as below feature level 6.
+    /// An address that nobody confirms.
     #[must_use]
     pub fn unconfirmed(host: Text, port: u16) -> Self {
         let claim = Claim { cluster: None, app: "".into(), port, fixed_port: None };
@@ -127,14 +127,12 @@ impl Holders {
 
 impl AgentInfo {
     /// The port at which the agent confirms claims.
-    #[doc(hidden)]
     #[must_use]
     pub fn confirm_port(&self) -> Option<u16> {
         self.attributes.get(CONFIRM_ATTRIBUTE)?.parse().ok()
     }
 
     /// The attributes that users and frameworks may see.
-    #[doc(hidden)]
     #[must_use]
     pub fn shown_attributes(&self) -> BTreeMap<&Text, &Text> {
         self.attributes.iter().filter(|(name, _)| &***name != SECRET_ATTRIBUTE).collect()
@@ -156,7 +154,6 @@ impl Registry {
     }
 
     /// The first port of each ready task of an app.
-    #[doc(hidden)]
     pub fn ready_targets(&self, app: &App) -> impl Iterator<Item = Target> {
         // A task that is being stopped is not ready. It is killed only `unlist_ms` after the log
         // has that change, which leaves time for the new list to reach the agents.
@@ -178,7 +175,6 @@ impl Registry {
     }
 
     /// The routes of all fixed ports.
-    #[doc(hidden)]
     #[must_use]
     pub fn routes(&self) -> Table {
         let row = |app: &App| {
@@ -197,7 +193,6 @@ impl Registry {
     }
 
     /// The hosts and claims of an app that the master confirms in place of a silent agent.
-    #[doc(hidden)]
     #[must_use]
     pub fn vouched_claims(&self, app: &App) -> Vec<(Text, Claim)> {
         let mut hosts = BTreeMap::<_, Vec<_>>::new();
@@ -223,7 +218,6 @@ impl Registry {
 impl Cluster {
     /// Whether another agent of the same host has given the first port of `task` to another app, as
     /// one does that has replaced `agent` after the loss of its directory.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_port_reused(&self, agent: &AgentId, task: &Task) -> bool {
         let Some(port) = task.resources.ports().next() else { return false };
@@ -241,7 +235,6 @@ impl Cluster {
     }
 
     /// The tasks in the address list of an app.
-    #[doc(hidden)]
     pub fn listed_targets(&self, app: &str) -> impl Iterator<Item = Target> {
         let tasks = self.tasks().filter(move |(_, report)| *report.task.name == *app);
         let listed = tasks.filter(|(agent, report)| self.is_listed(agent, report));

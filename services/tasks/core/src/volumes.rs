@@ -11,7 +11,7 @@ use synod_lifecycle::Problem;
 use crate::{AgentId, AgentInfo, App, AppSpec, Cluster, Obstacle, Text};
 
 /// The attribute with the random id of an agent's folder of volumes. Unlike the agent's id, it stays
-/// when the agent is declared gone. Agents of earlier releases lack it.
+/// when the agent is declared gone.
 pub const VOLUMES_ATTRIBUTE: &str = "synod.volumes";
 
 /// The place of a volume.
@@ -23,12 +23,6 @@ pub(crate) struct Home {
 }
 
 impl AgentInfo {
-    /// Whether the agent knows volumes, secrets, fixed ports and the requests that came with them.
-    #[must_use]
-    pub fn has_level_5(&self) -> bool {
-        self.attributes.contains_key(VOLUMES_ATTRIBUTE)
-    }
-
     /// The place of the volumes that this agent makes.
     pub(crate) fn home(&self) -> Option<Home> {
         let volumes = self.attributes.get(VOLUMES_ATTRIBUTE)?.clone();

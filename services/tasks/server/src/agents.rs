@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,16 +15,12 @@ use synod_error::ErrorMessage;
 use synod_http::{Caller, refuse, serve_upgraded};
 use synod_io::random;
 use synod_io::sync::lock;
-use synod_lifecycle::FeatureLevel;
-use synod_tasks_client::link::{
-    Down, FOLLOWS_MASTERS, PROTOCOL, Piece, Read, Reader, Up, Writer, halves,
-};
+use synod_tasks_client::link::{Down, PROTOCOL, Piece, Read, Reader, Up, Writer, halves};
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{AgentId, ContainerId, Link, ToAgent, ToMaster};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::forwarding::bare_addresses;
 use crate::pump::{Front, Session};
 use crate::request::AtMaster;
 
@@ -36,10 +31,11 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum requests in flight per agent. Further ones wait.
 const MAX_READS: usize = 8;
 const READ_TIMEOUT: Duration = Duration::from_secs(4);
+const TOO_OLD: &str = "the agent is too old for this master; upgrade it to 0.1.5 or later";
 
 type Reply = oneshot::Sender<Result<Piece, ErrorMessage>>;
 
-/// A request that an agent answers with a [`Piece`]. Only agents of feature level 5 know more than `Read`.
+/// A request that an agent answers with a [`Piece`].
 #[derive(Clone, Copy)]
 pub(crate) enum AgentRequest {
     Read(Read),
@@ -167,7 +163,6 @@ pub(crate) async fn upgrade(
     let Ok(permit) = front.links.clone().try_acquire_owned() else {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "the master has too many agents");
     };
-    let follows = request.uri().query() == Some(FOLLOWS_MASTERS);
     let stopping = visit.stopping();
     let named = visit.server().founding_named();
     serve_upgraded(request, move |upgraded| async move {
@@ -176,10 +171,9 @@ pub(crate) async fn upgrade(
         let (link, pending, (sender, reads)) =
             (session.link, PendingReads::default(), mpsc::channel(1));
         let _registration = front.readers.register(link, sender);
-        let wants = Wants { masters: follows, ..Wants::default() };
         let ended = tokio::select! {
-            ended = receive_frames(&front, link, caller.address(), reader, &pending, &wants) => ended,
-            ended = send_frames(&front, &mut session, writer, reads, &pending, &wants) => ended,
+            ended = receive_frames(&front, link, caller.address(), reader, &pending) => ended,
+            ended = send_frames(&front, &mut session, writer, reads, &pending) => ended,
             () = stopping => Ok(()),
             _ = named => Ok(()),
         };
@@ -189,32 +183,25 @@ pub(crate) async fn upgrade(
     (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
 }
 
-/// The lists that an agent understands.
-#[derive(Default)]
-struct Wants {
-    masters: bool,
-    /// Known from the agent's registration.
-    routes: AtomicBool,
-    /// Whether the agent has addresses confirmed before it uses them.
-    table: AtomicBool,
-}
-
 async fn receive_frames(
     front: &Arc<Front>,
     link: Link,
     ip: IpAddr,
     mut reader: Reader,
     pending: &PendingReads,
-    wants: &Wants,
 ) -> io::Result<()> {
     let mut recorded_ip = None;
     loop {
         match timeout(IDLE_TIMEOUT, reader.receive()).await?? {
             Up::Message(message) => {
                 if let ToMaster::Register(agent) = &message {
+                    // Every supported agent confirms its ports, and the routes rely on that.
+                    if agent.info.confirm_port().is_none() {
+                        let refusal = Output::Agent(ToAgent::Refused(TOO_OLD.into()));
+                        front.deliver(vec![(link, refusal), (link, Output::Close)]);
+                        continue;
+                    }
                     recorded_ip.get_or_insert_with(|| front.agent_ips.record(&agent.id, link, ip));
-                    wants.routes.store(agent.info.has_level_5(), Relaxed);
-                    wants.table.store(agent.info.confirm_port().is_some(), Relaxed);
                 }
                 front.send(Input::Agent(link, message)).await;
             }
@@ -230,14 +217,11 @@ async fn send_frames(
     mut writer: Writer,
     mut reads: mpsc::Receiver<(AgentRequest, Reply)>,
     pending: &PendingReads,
-    wants: &Wants,
 ) -> io::Result<()> {
     let (mut masters, mut routes) =
         (front.masters.subscribe(), front.forwarding.routes.subscribe());
     masters.mark_changed();
     routes.mark_changed();
-    let mut cluster = front.cluster.subscribe();
-    let mut has_level_6 = cluster.borrow_and_update().level >= FeatureLevel::DISCOVERY;
     // An agent that is refused, as one of another cluster is, must open no port.
     let mut is_admitted = false;
     loop {
@@ -250,25 +234,11 @@ async fn send_frames(
                 _ => return Ok(()),
             },
             Some((number, read)) = pending.next(&mut reads) => read.numbered(number),
-            Ok(()) = masters.changed(), if wants.masters => Down::Masters(masters.borrow().clone()),
-            Ok(()) = routes.changed(), if is_admitted && wants.routes.load(Relaxed) => {
+            Ok(()) = masters.changed() => Down::Masters(masters.borrow().clone()),
+            Ok(()) = routes.changed(), if is_admitted => {
                 let Some(routes) = routes.borrow().clone() else { continue };
-                let level = cluster.borrow().level;
-                if level >= FeatureLevel::DISCOVERY && wants.table.load(Relaxed) {
-                    writer.push_table(&routes);
-                    writer.flush().await?;
-                    continue;
-                }
-                // Fixed ports need level 5, so a lower level means that this node has just started.
-                // Bare addresses would replace the agent's confirmed routes, also on its disk.
-                if level < FeatureLevel::OBJECTS && wants.table.load(Relaxed) && !routes.is_empty() {
-                    continue;
-                }
-                Down::Routes(bare_addresses(&routes).into())
-            }
-            Ok(()) = cluster.changed(), if !has_level_6 => {
-                has_level_6 = cluster.borrow().level >= FeatureLevel::DISCOVERY;
-                routes.mark_changed();
+                writer.push_table(&routes);
+                writer.flush().await?;
                 continue;
             }
         };

@@ -120,9 +120,6 @@ fn find(cluster: &Cluster, name: &str) -> Result<Target, (StatusCode, String)> {
         best.ok_or_else(|| (StatusCode::NOT_FOUND, format!("no task of {name} is running")))?;
 
     let conflict = |why: &str| (StatusCode::CONFLICT, format!("{}: {why}", report.task.key.1));
-    if !cluster.admission(agent).info.has_level_5() {
-        return Err(conflict("its agent is too old for this command"));
-    }
     let link = cluster.agents[agent].link.ok_or_else(|| conflict("its agent is not connected"))?;
     // The secrets of a version that the registry has forgotten cannot be checked.
     let app = cluster.registry.apps.get(&(*report.task.name).into());

@@ -19,7 +19,6 @@ use synod_consensus::Outcome;
 use synod_http::{refuse, refuse_over_quota};
 use synod_io::task::spawn_blocking;
 use synod_io::{clock, size};
-use synod_lifecycle::FeatureLevel;
 use synod_tasks_agent::FileSettings;
 use synod_tasks_client::files::{
     DECLARE_ROUTE, DOWNLOAD_ROUTE, Hasher, MAX_FILE_BYTES, MAX_PIECE_BYTES, MIN_PIECE_BYTES,
@@ -69,8 +68,6 @@ async fn store(front: &Front) -> Answer<Arc<FileStore>> {
 }
 
 async fn write(front: &Front, command: &FileCommand, contents: &[u8]) -> Answer<()> {
-    let level = front.cluster.borrow().require(FeatureLevel::LEASES);
-    level.map_err(|why| unavailable(format!("files cannot be submitted: {why}")))?;
     match front.group.write(command.encoded(contents)).await {
         Outcome::Done(()) => Ok(()),
         Outcome::Refused(why) => Err(unavailable(why)),

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::join_all;
 use synod_io::sync::lock;
 use synod_lifecycle::Problem;
-use synod_tasks_client::link::{PortStates, Routes};
+use synod_tasks_client::link::PortStates;
 use synod_tasks_core::routes::{Table, Target};
 use synod_tasks_core::{App, Cluster, Link, Registry};
 use tokio::sync::watch;
@@ -34,16 +34,7 @@ pub(crate) struct PortReport {
     pub(crate) failures: Vec<String>,
 }
 
-/// The routes in the form of feature level 5.
-pub(crate) fn bare_addresses(table: &Table) -> Routes {
-    let address = |target: &Target| (target.host.to_string(), target.claim.port);
-    table
-        .iter()
-        .map(|(port, (_, targets))| (*port, targets.iter().map(address).collect()))
-        .collect()
-}
-
-/// One instance behind a fixed port for each connected agent that confirms addresses.
+/// One instance behind a fixed port for each connected agent.
 pub(crate) fn sample_targets(cluster: &Cluster) -> Vec<Target> {
     let connected =
         cluster.agents.iter().filter(|(_, view)| view.link.is_some() && !view.is_silent);
@@ -95,7 +86,6 @@ impl Forwarding {
             let Some(link) = agent.link else { continue };
             let info = &cluster.admission(id).info;
             let why = match states.get(&link.0).and_then(|states| states.get(&port)) {
-                _ if !info.has_level_5() => "its agent is too old",
                 Some(Err(why)) => why,
                 Some(Ok(())) => continue,
                 None => {

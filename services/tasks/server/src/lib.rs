@@ -59,9 +59,8 @@ use synod_tasks_client::exec::{AGENT_ROUTE, ROUTE as EXEC_ROUTE};
 use synod_tasks_client::link;
 use synod_tasks_core::Replicated;
 
-pub use lifecycle::TasksLifecycle;
-use pump::Front;
-pub use pump::MasterHandle;
+use lifecycle::TasksLifecycle;
+use pump::{Front, MasterHandle};
 pub use service::DECLARATION;
 
 /// The Mesos API version. Clients parse it, so it contains only numbers.
@@ -72,8 +71,7 @@ const VERSION: &str = "1.11.0";
 ///
 /// `addresses` has the configured HTTP addresses of the nodes. `master` comes from
 /// [`connect_duties`](synod_runtime::AnySeed::connect_duties) on the seed of `group`.
-#[must_use]
-pub fn start(
+fn start(
     me: NodeId,
     addresses: BTreeMap<NodeId, String>,
     group: Handle<Replicated, Oneshot<Replicated>>,
@@ -129,7 +127,7 @@ fn routes(front: Arc<Front>) -> JsonService<Replicated> {
         json!({ "agents": registry.agents.len(), "frameworks": registry.frameworks.len(), "apps": registry.apps.len() })
     };
     let service =
-        JsonService::new("tasks", front.group.clone(), None).shows(shows).running_programs();
+        JsonService::new("tasks", front.group.clone(), ()).shows(shows).running_programs();
     let service =
         access::BY_NAME.iter().fold(service, |service, path| service.needs(path, Needs::User));
     let service =

@@ -25,7 +25,7 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
 const MEASURE_PAUSE_FACTOR: u32 = 50;
 
 /// The [`Lifecycle`] of the master and the agent on one node.
-pub struct TasksLifecycle {
+pub(crate) struct TasksLifecycle {
     pub(crate) front: Arc<Front>,
     dir: PathBuf,
     failures: Failures,
@@ -47,8 +47,7 @@ impl TasksLifecycle {
     }
 
     /// The record in which the node's supervisor notes why the agent does not run.
-    #[must_use]
-    pub fn failures(&self) -> Failures {
+    pub(crate) fn failures(&self) -> Failures {
         self.failures.clone()
     }
 

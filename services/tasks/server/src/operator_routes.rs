@@ -91,7 +91,7 @@ pub(crate) async fn log(master: AtMaster, access: Access, uri: Uri) -> Answer {
 pub(crate) async fn run(master: AtMaster, access: Access, request: Request) -> Answer {
     let Submission { spec, options, .. } = Submission::read(&master, &access, request).await?;
     let _memory = master.reserve(&spec.json)?;
-    master.change(|reply| Input::Order(reply, Order::Submit(spec, None, options))).await?;
+    master.change(|reply| Input::Order(reply, Order::Run { spec, options })).await?;
     Ok(json(&json!({})))
 }
 
@@ -135,7 +135,7 @@ impl Submission {
         let app = Field("app", &body);
         let (spec, mut options) = (read_app(app).map_err(bad)?, read_options(app).map_err(bad)?);
         access.require_secrets(&AppTask::read(app.at("task")).map_err(bad)?)?;
-        options.owner = master.app_owner(access).await;
+        options.owner = master.0.owner(access);
         Ok(Self { body, spec: spec.into(), options })
     }
 }
@@ -154,7 +154,9 @@ fn read_options(app: Field<'_>) -> Result<AppOptions> {
                 time_zone: zone.unwrap_or_else(|| "UTC".into()),
             }),
         };
-    options.schedule.as_ref().map_or(Ok(()), Times::check)?;
+    if let Some(schedule) = &options.schedule {
+        Times::check(schedule)?;
+    }
     Ok(options)
 }
 

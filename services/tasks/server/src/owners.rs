@@ -9,14 +9,12 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use synod_http::Security;
-use synod_lifecycle::FeatureLevel;
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{AppName, AppSpec, Cluster, FrameworkInfo, Order, Replicated, Text};
 
 use crate::access::Access;
 use crate::pump::Front;
 use crate::request::{Answer, AtMaster};
-use crate::updates::await_level;
 
 /// The label of a `FrameworkInfo` with its owner.
 const LABEL: &str = "synod.owner";
@@ -39,7 +37,7 @@ impl Front {
     }
 
     /// The caller as an owner; `None` if the caller cannot be removed.
-    fn owner(&self, access: &Access) -> Option<Text> {
+    pub(crate) fn owner(&self, access: &Access) -> Option<Text> {
         let name = access.removable_user()?;
         let record =
             self.users()?.owner_mark(name).map(|mark| Text::from(format!("{name}:{mark}")));
@@ -103,13 +101,6 @@ impl Front {
 }
 
 impl AtMaster {
-    /// The caller as the owner of an app. Members below feature level 6 could not read that.
-    pub(crate) async fn app_owner(&self, access: &Access) -> Option<Text> {
-        let owner = self.0.owner(access)?;
-        await_level(self).await;
-        self.0.cluster.borrow().require(FeatureLevel::DISCOVERY).is_ok().then_some(owner)
-    }
-
     /// Makes the caller the owner of an app whose owner was removed. Otherwise an order that starts
     /// the app would be undone a moment later.
     pub(crate) async fn adopt(&self, access: &Access, name: &AppName) -> Answer<()> {
@@ -123,9 +114,9 @@ impl AtMaster {
         if !options.owner.as_ref().is_some_and(|owner| self.0.is_removed(owner)) {
             return Ok(());
         }
-        options.owner = self.app_owner(access).await;
+        options.owner = self.0.owner(access);
         let spec = AppSpec { instances: app.instances, ..(*app.spec).clone() };
-        let order = Order::Submit(spec.into(), Some(app.settings()), options);
+        let order = Order::Apply { spec: spec.into(), settings: app.settings(), options };
         self.change(|reply| Input::Order(reply, order)).await
     }
 }

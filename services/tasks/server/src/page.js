@@ -8,7 +8,7 @@ import { Log } from "./tasks-log.js";
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {{cpus?: number, mem?: number}} Resources */
 /** @typedef {{state: string, version: number, updated: number, reason: string | null, failed_task: string | null, can_roll_back: boolean}} Rollout */
-/** @typedef {{name: string, role: string, instances: number, tasks: number, running?: number, is_over: boolean, version: number, rollout: Rollout | null} & Extras} App */
+/** @typedef {{name: string, role: string, instances: number, tasks: number, running: number, is_over: boolean, version: number, rollout: Rollout | null} & Extras} App */
 /** @typedef {{generation?: number, port?: {number: number, failures: string[]} | null, schedule?: {next: string | null, is_idle: boolean} | null}} Extras */
 /** @typedef {{version: number, state: string, age_s: number, reason: string | null, is_current: boolean}} Version */
 /**
@@ -93,9 +93,6 @@ function taskBadge({ state, is_stopping, is_connected, healthy }) {
   return stateBadge(is_stopping ? "stopping" : healthy === false ? "unhealthy" : state);
 }
 
-/** A master of an earlier release counts only tasks, also unreachable ones. @param {App} app */
-const running = (app) => app.running ?? app.tasks;
-
 /**
  * The newest failed task of an app whose tasks keep failing.
  * @param {App} app
@@ -121,7 +118,7 @@ function appState(app, allTasks) {
     return stack(stateBadge(rollout.state), `${rollout.updated} of ${instances} ready on version ${version}`);
   const failure = lastFailure(app, allTasks);
   if (failure) return stack(stateBadge("failing"), failure.message);
-  return stateBadge(tasks < instances ? "waiting" : running(app) < instances ? "degraded" : "running");
+  return stateBadge(tasks < instances ? "waiting" : app.running < instances ? "degraded" : "running");
 }
 
 /** The reason why an update was given up. @param {Page} page @param {Rollout | null} rollout */
@@ -165,7 +162,7 @@ async function showAll(page) {
     h("a", { href: page.link({ app: app.name }) }, app.name),
     appState(app, tasks),
     app.version,
-    `${running(app)} of ${app.instances}`,
+    `${app.running} of ${app.instances}`,
     h("div", { class: "row end" }, appActions(page, app, "quiet")),
   ];
   const noApps = empty(
@@ -295,14 +292,13 @@ async function showApp(page, name) {
   const title = crumbs([["Tasks", page.link()], [name]]);
   const [app] = selection.apps;
   if (!app) return page.show(header(title), card(null, empty("No such app")));
-  // A master of an earlier release has no generations, and cannot show more.
-  /** @type {(Selection & {definition: Record<string, string>, versions: Version[]}) | null} */
-  const shown = app.generation === undefined ? null : await page.json(`/tasks/show?name=${encodeURIComponent(name)}`);
-  const lacksTasks = !app.is_over && !app.schedule && running(app) < app.instances;
+  /** @type {Selection & {definition: Record<string, string>, versions: Version[]}} */
+  const shown = await page.json(`/tasks/show?name=${encodeURIComponent(name)}`);
+  const lacksTasks = !app.is_over && !app.schedule && app.running < app.instances;
   /** @type {string[]} */
   const reasons = lacksTasks ? await page.json(`/tasks/explain?${query}`) : [];
   reasons.push(...(app.port?.failures ?? []).map((failure) => `Cannot serve ${failure}`));
-  const definition = Object.entries(shown?.definition ?? {}).map(([key, value]) => `${key} = ${value}`);
+  const definition = Object.entries(shown.definition).map(([key, value]) => `${key} = ${value}`);
   page.show(
     header(title, appActions(page, app)),
     card(
@@ -310,7 +306,7 @@ async function showApp(page, name) {
       facts([
         ["State", appState(app, selection.tasks)],
         ["Version", app.version],
-        ["Instances", `${running(app)} of ${app.instances}`],
+        ["Instances", `${app.running} of ${app.instances}`],
         ["Role", app.role],
         ["Port", app.port?.number ?? "–"],
       ]),
@@ -324,9 +320,9 @@ async function showApp(page, name) {
         reasons.map((reason) => h("p", null, reason)),
       ),
     ),
-    taskCard(page, shown ?? selection),
-    shown && card("Definition", output("Definition", definition.join("\n"))),
-    shown && shown.versions.length > 0 && versionCard(shown.versions),
+    taskCard(page, shown),
+    card("Definition", output("Definition", definition.join("\n"))),
+    shown.versions.length > 0 && versionCard(shown.versions),
     hint(`synod tasks logs ${shellQuote(name)} --follow`),
   );
 }

@@ -36,7 +36,7 @@ const MAX_MESSAGE_QUEUED_BYTES: usize = 8 << 20;
 const MAX_STREAMS: usize = 512;
 
 /// The server's connection to the duties that run the master.
-pub type MasterHandle = DutiesHandle<DutyInput, (Link, Output)>;
+pub(crate) type MasterHandle = DutiesHandle<DutyInput, (Link, Output)>;
 
 /// State shared by all routes.
 pub(crate) struct Front {
@@ -148,7 +148,6 @@ impl Front {
         Nodes {
             members: members.collect(),
             draining: cluster.draining.clone(),
-            level: cluster.level,
             restarting: restarting.filter(|node| cluster.is_restarting(*node)).collect(),
         }
     }

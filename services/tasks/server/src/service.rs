@@ -121,7 +121,7 @@ async fn run_agent(
         master.changes().wait_for(|_| !founding.is_pending()).await.ok();
         loop {
             match Supervisor::take(agent_config.clone()).await {
-                Ok(supervisor) => return supervisor.following(master.health().clone()),
+                Ok(supervisor) => return supervisor,
                 Err(error) => {
                     tracing::error!(%error, "this node runs no agent");
                     failures.record(error.to_string(), RETRY_PAUSE);
@@ -134,8 +134,9 @@ async fn run_agent(
         supervisor = take => supervisor,
         _ = &mut stop => return,
     };
+    let stop = async { stop.await.unwrap_or(Stop::Restart) };
     tokio::select! {
-        () = supervisor.run_until(async { stop.await.unwrap_or(Stop::Restart) }, &failures) => {}
+        () = supervisor.run(stop, Some(master.health().clone()), &failures) => {}
         () = share_reserve(&agent_config, &reserve) => {}
     }
 }

@@ -65,13 +65,12 @@ fn versions(cluster: &Cluster, app: &App) -> Value {
     versions.collect()
 }
 
-/// The links of the agents that run the app's tasks, and can measure them.
+/// The links of the agents that run the app's tasks.
 fn measuring_links(cluster: &Cluster, app: &App) -> Vec<Link> {
     let agents: BTreeSet<_> =
         (0..app.instances).flat_map(|n| app.tasks_of(n)).map(|slot| &slot.agent).collect();
-    let links = agents.into_iter().filter_map(|id| {
-        let agent = cluster.agents.get(id).filter(|agent| !agent.is_silent)?;
-        agent.link.filter(|_| cluster.admission(id).info.has_level_5())
-    });
+    let links = agents
+        .into_iter()
+        .filter_map(|id| cluster.agents.get(id).filter(|agent| !agent.is_silent)?.link);
     links.take(MAX_MEASURED).collect()
 }

@@ -1,33 +1,19 @@
 //! The routes that update apps and drain agents.
 
-use std::time::Duration;
-
 use axum::extract::Request;
 use axum::http::Uri;
 use serde_json::json;
-use synod_lifecycle::FeatureLevel;
 use synod_tasks_client::read::{Field, Result};
 use synod_tasks_core::master::Input;
 use synod_tasks_core::{
     AgentId, App, AppName, Cluster, DrainConfig, DrainState, MaintenanceOrder, Order, Plan,
     Refusal, UpdateSettings,
 };
-use tokio::time::timeout;
 
 use crate::access::Access;
 use crate::changes::changes;
 use crate::operator_routes::{Submission, needed, posted_app, posted_name};
 use crate::request::{Answer, AtMaster, bad, json, refused};
-
-/// Maximum wait for the feature level. A new cluster reaches it shortly after its first election.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Waits until the cluster can store updates and drains. If it cannot, the master refuses them.
-pub(crate) async fn await_level(master: &AtMaster) {
-    let mut cluster = master.0.cluster.subscribe();
-    let reached = cluster.wait_for(|cluster| cluster.require(FeatureLevel::LEASES).is_ok());
-    timeout(LEVEL_TIMEOUT, reached).await.ok();
-}
 
 fn read_settings(update: Field<'_>) -> Result<UpdateSettings> {
     let mut settings = UpdateSettings::default();
@@ -52,12 +38,11 @@ pub(crate) async fn apply(master: AtMaster, access: Access, request: Request) ->
     let body = Field("app", &body);
     let settings = read_settings(body.at("update")).map_err(bad)?;
     let is_dry_run = body.at("dry_run").flag(false).map_err(bad)?;
-    await_level(&master).await;
     let (planned, planned_options) = (spec.clone(), options.clone());
     let plan = move |cluster: &Cluster| {
         let app = cluster.registry.apps.get(&planned.name).map(|app| &**app);
         let current = app.map_or(1, App::version);
-        let (action, version) = match cluster.plan_with(&planned, &settings, &planned_options)? {
+        let (action, version) = match cluster.plan(&planned, &settings, &planned_options)? {
             Plan::Create => ("create", current),
             Plan::Unchanged => ("none", current),
             Plan::Adjust => ("adjust", current),
@@ -68,6 +53,7 @@ pub(crate) async fn apply(master: AtMaster, access: Access, request: Request) ->
             "action": action,
             "version": version,
             "changes": changes(app, &planned, settings, &planned_options),
+            // The command of 0.1.5 refuses a master without these two.
             "knows_options": true,
             "knows_time_limit": true,
             "dry_run": is_dry_run,
@@ -79,7 +65,7 @@ pub(crate) async fn apply(master: AtMaster, access: Access, request: Request) ->
         let is_new = matches!(plan["action"].as_str(), Some("create" | "update"));
         let _memory = if is_new { Some(master.reserve(&spec.json)?) } else { None };
         master
-            .change(|reply| Input::Order(reply, Order::Submit(spec, Some(settings), options)))
+            .change(|reply| Input::Order(reply, Order::Apply { spec, settings, options }))
             .await?;
     }
     Ok(json(&plan))
@@ -122,7 +108,6 @@ async fn outcome(master: &AtMaster, name: AppName, action: &'static str) -> Answ
 
 pub(crate) async fn drain(master: AtMaster, request: Request) -> Answer {
     let name: String = posted_name(request, "agent").await?;
-    await_level(&master).await;
     let id = master
         .look(move |cluster| cluster.find_agent(&name))
         .await?

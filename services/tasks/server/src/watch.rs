@@ -8,7 +8,6 @@ use std::time::Duration;
 use axum::http::Uri;
 use futures_util::future::join_all;
 use serde_json::json;
-use synod_lifecycle::FeatureLevel;
 use synod_rights::Kind;
 use synod_tasks_client::confirm::narrow_key;
 use synod_tasks_core::Cluster;
@@ -79,9 +78,7 @@ pub(crate) async fn addresses(
 async fn vouch(master: &AtMaster, access: &Access, name: &str) -> Answer {
     access.require(Kind::Read, name)?;
     let cluster = view_after(master, Instant::now()).await?;
-    // Below feature level 6, a freed port does not rest.
-    let has_level_6 = cluster.nodes.level >= FeatureLevel::DISCOVERY;
-    let app = cluster.registry.apps.get(&name.into()).filter(|_| has_level_6);
+    let app = cluster.registry.apps.get(&name.into());
     let vouched = app.map(|app| cluster.registry.vouched_claims(app));
     Ok(json(&json!({ "vouched": vouched.unwrap_or_default() })))
 }
@@ -104,8 +101,7 @@ pub(crate) async fn watch(master: AtMaster, access: Access, uri: Uri) -> Answer 
         let digest = format!("{:016x}", hasher.finish());
         if seen.as_ref() != Some(&digest) || permit.is_err() || begin.elapsed() >= HOLD {
             // With these, a client that loses the master can ask the agents about its list.
-            let has_level_6 = cluster.nodes.level >= FeatureLevel::DISCOVERY;
-            let targets = cluster.listed_targets(&name).filter(|_| has_level_6);
+            let targets = cluster.listed_targets(&name);
             return Ok(json(&json!({
                 "addresses": addresses,
                 "digest": digest,

@@ -36,9 +36,6 @@ pub(crate) struct Checker {
     /// The latest stream of each framework.
     streams: BTreeMap<FrameworkId, Link>,
     gone: BTreeSet<AgentId>,
-    /// Machines that have been draining below feature level 2, where the log does not show which
-    /// tasks overlap with their replacements.
-    pub(crate) drained: BTreeSet<usize>,
     pub(crate) availability: Availability,
     pub(crate) unattended: Unattended,
 }
@@ -116,9 +113,7 @@ impl Checker {
         let instance = |key: &TaskKey| key.1.rsplit_once('.').map(|(name, _)| name.to_owned());
         let copies = machines
             .iter()
-            .enumerate()
-            .filter(|(number, _)| !self.drained.contains(number))
-            .flat_map(|(_, machine)| machine.running())
+            .flat_map(Machine::running)
             .filter(|task| instance(&task.key) == instance(key))
             .filter(|task| !self.availability.overlapping.contains(&task.key))
             .filter(|task| !self.gone.contains(&self.launched[&task.key]));

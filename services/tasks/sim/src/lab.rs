@@ -255,7 +255,7 @@ impl Manager {
         leading(sim, &world.borrow()).ok_or("no master leads")?;
         self.builds += 1;
         let order =
-            Order::Apply(program.app(APP, APP_INSTANCES, self.builds).into(), settings(1, 0));
+            Order::apply(program.app(APP, APP_INSTANCES, self.builds).into(), settings(1, 0));
         sim.with_app(leader, |_, context| {
             let mut host = Host { context, world: &mut world.borrow_mut() };
             host.send_to_master(vec![Input::Order(Link(0), order)]);

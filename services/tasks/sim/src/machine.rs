@@ -101,11 +101,6 @@ impl Machine {
         }
     }
 
-    /// Makes the agent describe itself as the first release does, before it starts.
-    pub(crate) fn downgrade(&mut self) {
-        Arc::make_mut(&mut self.info).isolation = "disk".into();
-    }
-
     /// Sets the rack and the host name, before the agent starts.
     pub(crate) fn move_to(&mut self, rack: &str, host: &str) {
         let info = Arc::make_mut(&mut self.info);

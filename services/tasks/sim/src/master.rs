@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Event, Index, Payload, StateMachine};
 use synod_engine::{Instant, NodeId, Without};
-use synod_lifecycle::FeatureLevel;
 use synod_replica::{Callers, Effect, Outbox, Replica, Round, Run};
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{Cluster, Duty, DutyInput, Link, Nodes, Order, Replicated};
@@ -99,9 +98,6 @@ impl World {
 
     /// Makes exactly these nodes drain.
     pub(crate) fn set_draining(&mut self, nodes: &[u64]) {
-        if self.nodes.level < FeatureLevel::LEASES {
-            self.checker.drained.extend(nodes.iter().map(|node| *node as usize - 1));
-        }
         Arc::make_mut(&mut self.nodes).draining = nodes.iter().copied().map(NodeId).collect();
     }
 }
@@ -171,7 +167,7 @@ impl Host<'_, '_> {
         }
         if self.chance(2) {
             let instances = self.context.rng().below(4) as u32;
-            inputs.push(Input::Order(Link(0), Order::Run(app(APP, INSTANCES).into())));
+            inputs.push(Input::Order(Link(0), Order::run(app(APP, INSTANCES).into())));
             inputs.push(Input::Order(Link(0), Order::Scale(APP.into(), instances)));
         }
         if self.world.nodes.draining.is_empty() && self.chance(1) && self.chance(40) {

@@ -59,7 +59,7 @@ impl Host<'_, '_> {
         let instances = if self.chance(80) { SERVICE_INSTANCES } else { 1 + self.below(4) };
         // Few builds, so that some definitions are applied again.
         let spec = service(program, instances, self.below(3).into(), self.chance(40));
-        Order::Apply(spec.into(), settings(1 + self.below(3), self.below(2)))
+        Order::apply(spec.into(), settings(1 + self.below(3), self.below(2)))
     }
 
     /// Drains one agent, or reactivates it.

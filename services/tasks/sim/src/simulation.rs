@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::Index;
 use synod_engine::{NodeId, Token, Unchecked, Without};
-use synod_lifecycle::FeatureLevel;
 use synod_sim::{ClientId, Mix, Plan, Sim, Span};
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{
@@ -75,7 +74,6 @@ impl Simulation {
         masters: u64,
         machines: &[Resources],
     ) -> Self {
-        let level = FeatureLevel::SUPPORTED;
         let masters: Vec<_> = (FIRST_MASTER..FIRST_MASTER + masters).map(NodeId).collect();
         let members = (0..machines.len()).map(|number| (Machine::node(number), Some(INCARNATION)));
         let world = World {
@@ -87,7 +85,7 @@ impl Simulation {
                 .map(|_| MasterNode::new(Replicated::new(policy, rules), Index::ZERO))
                 .collect(),
             log: Log::new(masters[0]),
-            nodes: Arc::new(Nodes { members: members.collect(), level, ..Nodes::default() }),
+            nodes: Arc::new(Nodes { members: members.collect(), ..Nodes::default() }),
             checker: Checker::default(),
             is_random: false,
             replies: BTreeMap::new(),
@@ -118,20 +116,6 @@ impl Simulation {
         Self::scripted(&vec![resources(4, 4_000); places.len()], &[], |world| {
             let machines = world.machines.iter_mut().zip(places);
             machines.for_each(|(machine, (rack, host))| machine.move_to(rack, host));
-        })
-    }
-
-    /// One machine of four cores, whose agent describes itself as the first release does.
-    #[must_use]
-    pub fn with_old_agent() -> Self {
-        Self::scripted(&[resources(4, 4_000)], &[], |world| world.machines[0].downgrade())
-    }
-
-    /// Like [`new`](Self::new), in a cluster that still has members of an earlier release.
-    #[must_use]
-    pub fn with_old_members(machines: &[Resources]) -> Self {
-        Self::scripted(machines, &[], |world| {
-            Arc::make_mut(&mut world.nodes).level = FeatureLevel::LIFECYCLE;
         })
     }
 

@@ -179,7 +179,7 @@ impl Simulation {
             self.start_agent(0);
         }
         let stops = [DATABASE, PERIODIC].map(|name| Order::Scale(name.into(), 0));
-        let starts = [Order::Run(app(APP, INSTANCES).into()), Order::Scale(APP.into(), INSTANCES)];
+        let starts = [Order::run(app(APP, INSTANCES).into()), Order::Scale(APP.into(), INSTANCES)];
         for order in stops.into_iter().chain(starts) {
             self.ask(&|link| Input::Order(link, order.clone()));
         }
@@ -206,7 +206,7 @@ impl Simulation {
                 Some([Program::Crashing, Program::Hanging][draw % 2]);
         });
         let spec = service(Program::Good, SERVICE_INSTANCES, u64::MAX, false);
-        let order = Order::Apply(spec.into(), settings(2, 0));
+        let order = Order::apply(spec.into(), settings(2, 0));
         self.ask(&|link| Input::Order(link, order.clone()));
         let mut missing = String::new();
         for _ in 0..UPDATE_SECONDS {

@@ -38,7 +38,7 @@ fn database(build: u64) -> Order {
     let spec = AppSpec { role: DATABASE.into(), resources: small(), json, ..spec };
     let mut options = AppOptions::default();
     options.port = Some(5_432);
-    Order::Submit(spec.into(), Some(settings(1, 0)), options)
+    Order::Apply { spec: spec.into(), settings: settings(1, 0), options }
 }
 
 fn periodic() -> Order {
@@ -50,7 +50,7 @@ fn periodic() -> Order {
     };
     let mut options = AppOptions::default();
     options.schedule = Some(Schedule { cron: "*/3 * * * * *".into(), time_zone: "UTC".into() });
-    Order::Submit(spec.into(), Some(settings(1, 0)), options)
+    Order::Apply { spec: spec.into(), settings: settings(1, 0), options }
 }
 
 impl Host<'_, '_> {

@@ -236,19 +236,6 @@ async fn an_agent_that_does_not_switch_refuses_apps_of_other_users() {
     assert!(ran.err.contains(&format!("cannot run as the user {other}")), "{ran:?}");
 }
 
-#[test]
-#[ignore = "ci: starts real processes"]
-fn a_user_is_not_sent_to_a_master_that_would_ignore_it() {
-    // Like a master of the first release, this server has no route for `apply`.
-    let dir = tempfile::tempdir().unwrap();
-    let old = files::web::Web::start(dir.path().into(), None);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command.args(["tasks", "--cluster", old.url.trim_start_matches("http://")]);
-    let ran = run(command.args("--timeout-ms 60000 run --user nobody -- true".split(' ')));
-    assert!(ran.err.contains("--user") && ran.err.contains("too old"), "{ran:?}");
-    assert_eq!(old.count("/tasks/run"), 0);
-}
-
 #[tokio::test]
 #[ignore = "ci: needs root and namespaces"]
 async fn only_its_own_user_may_call_the_agent_as_an_executor() {

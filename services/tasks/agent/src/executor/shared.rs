@@ -155,7 +155,7 @@ impl Shared {
         self.stderr.flush();
     }
 
-    /// Tells the agent how the container has ended. Call this when all descendants have exited.
+    /// Reports to the agent how the container has ended. Call this when all descendants have exited.
     pub(super) fn finish(&self, end: &End) {
         self.flush_logs();
         // Without the file, the agent looks for remaining processes itself.

@@ -36,7 +36,7 @@ pub(super) enum Change {
     Acknowledged(TaskKey),
     Killed(TaskKey, Option<u64>),
     Exited(ContainerId),
-    /// Freed ports rest from now on, and these do now. This record and those below need feature level 6.
+    /// Freed ports rest from now on, and these do now.
     StartResting(Vec<u32>),
     /// The rest of these ports is over.
     Rested(Vec<u32>),
@@ -77,7 +77,7 @@ pub(super) struct DurableState {
     /// The containers, each with its `FrameworkInfo`.
     pub(super) containers: BTreeMap<ContainerId, (Arc<Container>, Json)>,
     pub(super) tasks: BTreeMap<TaskKey, TaskState>,
-    /// `None` below feature level 6.
+    /// `None` until a master has asked for rests.
     #[serde(skip)]
     pub(super) resting: Option<Resting>,
 }

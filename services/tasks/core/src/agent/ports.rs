@@ -11,8 +11,7 @@ use super::{Agent, Cause, PING_MS};
 use crate::routes::{Holders, REST_MS};
 use crate::{AppName, BUILT_IN, ContainerId, Launch, Rules, State, TaskKey, ToMaster};
 
-/// The address of the master's message that the cluster has feature level 6. Ports rest from then on.
-/// The messages between masters and agents are released types, which cannot gain variants.
+/// The address of the master's message from which on freed ports rest. No container has this id.
 pub(crate) const START_RESTING: ContainerId = ContainerId(0);
 
 /// The text of that message if an earlier agent had some of the same ports, perhaps a moment ago.
@@ -32,7 +31,6 @@ impl TaskState {
 
 impl<R: Rules> Agent<R> {
     /// The state from which claims are confirmed. The driver takes a new one before the next tick.
-    #[doc(hidden)]
     pub fn holders(&self) -> Holders {
         let serving = self.state.tasks.values().filter(|entry| entry.report().is_healthy());
         let apps = serving

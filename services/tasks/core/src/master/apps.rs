@@ -6,8 +6,6 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use synod_lifecycle::FeatureLevel;
-
 use super::Master;
 use crate::app::Phase;
 use crate::options::Limits;
@@ -73,10 +71,6 @@ impl<R: Rules> Master<R> {
         if limits != app.extras.limits() {
             self.record(Change::Limits(name.clone(), limits));
         }
-        self.send_permits(&app);
-    }
-
-    pub(super) fn send_permits(&mut self, app: &App) {
         for slot in (0..app.instances).flat_map(|instance| app.tasks_of(instance)) {
             self.send_permit(&slot.agent, &slot.task.key);
         }
@@ -87,9 +81,7 @@ impl<R: Rules> Master<R> {
     fn send_permit(&mut self, agent: &AgentId, key: &TaskKey) {
         let cluster = &self.cluster;
         let report = cluster.agents.get(agent).and_then(|view| view.tasks.get(key));
-        let Some(report) = report.filter(|_| cluster.nodes.level >= FeatureLevel::DISCOVERY) else {
-            return;
-        };
+        let Some(report) = report else { return };
         let app = cluster.wanted_slot(key).and(cluster.instance_of(key)).map(|(app, _)| app);
         // Only a master enforces the time limit of a run, so no agent may prolong that run.
         let app = app.filter(|app| app.options().time_limit_ms.is_none());
@@ -148,8 +140,7 @@ impl<R: Rules> Master<R> {
     ) {
         self.bind_to_volume(name, instance, agent);
         let session = self.cluster.agents[agent].session.expect("the agent is connected");
-        let registry = &self.cluster.registry;
-        if registry.is_extended && registry.sessions.get(agent) != Some(&session) {
+        if self.cluster.registry.sessions.get(agent) != Some(&session) {
             self.record(Change::Session(agent.clone(), session));
         }
         let registry = &self.cluster.registry;
@@ -184,10 +175,7 @@ impl<R: Rules> Master<R> {
             self.send_permit(agent, key);
         }
         if !is_over && self.cluster.wanted_slot(key).is_none() {
-            if !self.adopt(agent, key) {
-                self.stop_task(agent, key);
-            }
-            return;
+            return self.stop_task(agent, key);
         }
         let Some((app, instance)) = self.cluster.instance_of(key) else { return };
         let Some(slot) = app.slots.get(&instance).cloned() else { return };

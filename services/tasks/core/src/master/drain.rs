@@ -7,27 +7,12 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use synod_lifecycle::FeatureLevel;
-
 use super::Master;
-use crate::registry::Change;
 use crate::{BUILT_IN, Nodes, Rules, Standing, ToAgent};
 
 impl<R: Rules> Master<R> {
     pub(super) fn follow_nodes(&mut self, nodes: &Arc<Nodes>) {
-        if core::mem::replace(&mut self.cluster.nodes, nodes.clone()).level < nodes.level {
-            let agents: Vec<_> = self.cluster.agents.keys().cloned().collect();
-            agents.iter().for_each(|id| self.start_resting(id));
-            self.cluster.registry.apps.clone().values().for_each(|app| self.send_permits(app));
-        }
-        if nodes.level >= FeatureLevel::LEASES && !self.cluster.registry.is_extended {
-            self.record(Change::Extend);
-            // Until now, only this master knew the phases and previous tasks of instances.
-            self.changes.extend(self.cluster.registry.app_changes());
-        }
-        if nodes.level >= FeatureLevel::OBJECTS && !self.cluster.registry.has_extras {
-            self.record(Change::AllowExtras);
-        }
+        self.cluster.nodes = nodes.clone();
         let agents = self.cluster.agents.keys();
         let left = agents.filter(|id| nodes.has_left(&self.cluster.admission(id).info));
         for id in left.cloned().collect::<Vec<_>>() {

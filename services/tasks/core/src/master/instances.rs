@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use super::Master;
 use crate::app::{OVERDUE, Phase};
 use crate::registry::{Change, Instance};
-use crate::{AgentId, App, AppName, Obstacle, Restart, RolloutState, Rules, Slot, State, TaskKey};
+use crate::{AgentId, App, AppName, Obstacle, Restart, RolloutState, Rules, Slot, State};
 
 enum Step {
     /// The latest task has been healthy for long enough. The previous one stops.
@@ -39,44 +39,15 @@ impl<R: Rules> Master<R> {
     ) {
         let app = &self.cluster.registry.apps[name];
         let before = app.slots.get(&instance);
-        let is_news = before.is_none_or(|old| (&old.task, &old.end) != (&latest.task, &latest.end));
         let tasks = before.into_iter().chain(app.previous.get(&instance));
         let tasks: Vec<_> = tasks.map(|slot| (slot.agent.clone(), slot.task.key.clone())).collect();
         let change = Instance::new(&latest, previous);
-        let change = Change::Instance(name.clone(), instance, change.into());
-        if self.cluster.registry.is_extended {
-            self.record(change);
-        } else {
-            // Members of an earlier release read only slots. The rest stays with this master.
-            self.apply_locally(change);
-            self.changes.extend(is_news.then(|| Change::Slot(name.clone(), instance, latest)));
-        }
+        self.record(Change::Instance(name.clone(), instance, change.into()));
         for (agent, key) in tasks {
             if self.cluster.wanted_slot(&key).is_none() {
                 self.stop_task(&agent, &key);
             }
         }
-    }
-
-    /// Makes a task on a draining agent the previous task of its instance, and returns whether it
-    /// did. Below feature level 2, a new master learns of such tasks only from their agents.
-    pub(super) fn adopt(&mut self, agent: &AgentId, key: &TaskKey) -> bool {
-        let cluster = &self.cluster;
-        let Some((app, instance)) = cluster.instance_of(key) else { return false };
-        let Some(latest) = app.slots.get(&instance).cloned() else { return false };
-        let is_needed = !cluster.registry.is_extended
-            && cluster.is_draining(agent)
-            && !cluster.is_stopping(agent, key)
-            && instance < app.instances
-            && latest.task.key != *key
-            && latest.phase == Phase::Starting
-            && !app.previous.contains_key(&instance);
-        if is_needed {
-            let task = cluster.agents[agent].tasks[key].task.clone();
-            let previous = Slot { task, agent: agent.clone(), end: None, ..latest.clone() };
-            self.set_instance(&app.spec.name.clone(), instance, latest, Some(&previous));
-        }
-        is_needed
     }
 
     /// Takes the next step of each instance of an app.

@@ -9,7 +9,7 @@ use core::slice;
 use synod_error::{ErrorMessage, bail, message};
 
 use super::{Master, TICK_MS};
-use crate::explain::{MAX_TASKS, users_in};
+use crate::explain::MAX_TASKS;
 use crate::{
     AgentId, Container, ContainerId, ExecutorKind, ExecutorSpec, FrameworkId, Launch, Offer,
     OfferId, Operation, Report, Resources, Role, Rules, Source, State, Status, Task, TaskSpec,
@@ -106,26 +106,25 @@ impl<R: Rules> Master<R> {
         executor: Option<&ExecutorSpec>,
         tasks: &[TaskSpec],
     ) -> Result<(), ErrorMessage> {
-        let (view, mut ids, mut rest) =
-            (&self.cluster.agents[agent], BTreeSet::new(), pool.clone());
+        let view = &self.cluster.agents[agent];
+        let mut ids = BTreeSet::new();
+        // The pool stays unchanged unless all tasks fit.
+        let mut rest = pool.clone();
         let mut take = |needed: &Resources| match rest.take(needed) {
             true => Ok(()),
             false => Err(message!("it needs {needed}, and the offer has {rest} left")),
         };
+
         // Ends that are not acknowledged count against their own framework only.
         let counts = |report: &&Report| report.is_live() || report.task.key.0 == *framework;
         if view.tasks.values().filter(counts).count() + tasks.len() > MAX_TASKS {
             bail!("an agent takes {MAX_TASKS} tasks, with those not acknowledged");
         }
-        if self.cluster.admission(agent).info.is_of_first_release() {
-            let infos = tasks.iter().map(|task| &task.json).chain(executor.map(|spec| &spec.json));
-            // Many frameworks name root by default, and the agent's user has no more rights.
-            if let Some(user) = infos.flat_map(|json| users_in(json)).find(|user| *user != "root") {
-                bail!("the agent is too old to run it as the user {user:.64}");
-            }
-        }
+
         for task in tasks {
-            task.flaw.as_ref().map_or(Ok(()), |flaw| Err(flaw.to_string()))?;
+            if let Some(flaw) = &task.flaw {
+                bail!("{flaw}");
+            }
             if task.agent != *agent {
                 bail!("it names agent {}, and the offer is of {agent}", task.agent);
             }
@@ -137,6 +136,8 @@ impl<R: Rules> Master<R> {
             }
             take(&task.resources)?;
         }
+
+        // A running executor already has its resources.
         if let Some(executor) = executor {
             match self.container(agent, framework, &executor.id) {
                 Some(running) if view.containers[&running].executor != *executor => {

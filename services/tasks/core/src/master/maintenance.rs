@@ -18,7 +18,6 @@ const MAX_MACHINES: usize = 1_000;
 
 impl<R: Rules> Master<R> {
     pub(super) fn order_maintenance(&mut self, order: &MaintenanceOrder) -> Result<(), Refusal> {
-        self.cluster.require_level_2()?;
         let change = self.validate_maintenance(order)?;
         let mode = |master: &Self, id: &AgentId| {
             let cluster = &master.cluster;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::Master;
 use crate::registry::Change;
-use crate::{Admission, AgentId, AppOptions, Order, Refusal, Resources, Rules, Standing};
+use crate::{Admission, AgentId, Order, Refusal, Resources, Rules, Standing};
 
 /// Maximum roles with a weight, and maximum roles with a quota.
 const MAX_ROLES: usize = 1_000;
@@ -68,11 +68,9 @@ impl<R: Rules> Master<R> {
             Order::Teardown(id) => {
                 return Err(Refusal::Unknown(format!("there is no framework {id}")));
             }
-            Order::Run(spec) => self.run(spec, &AppOptions::default())?,
+            Order::Run { spec, options } => self.run(spec, options)?,
             Order::Scale(name, instances) => self.scale(name, *instances)?,
-            Order::Apply(spec, settings) => self.apply(spec, *settings, &AppOptions::default())?,
-            Order::Submit(spec, None, options) => self.run(spec, options)?,
-            Order::Submit(spec, Some(settings), options) => self.apply(spec, *settings, options)?,
+            Order::Apply { spec, settings, options } => self.apply(spec, *settings, options)?,
             Order::Trigger(name, at_ms) => self.trigger(name, *at_ms)?,
             Order::Restart { name, generation, abandons_volumes } => {
                 self.restart(name, *generation, *abandons_volumes)?;

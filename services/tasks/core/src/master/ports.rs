@@ -3,22 +3,16 @@
 
 use alloc::vec::Vec;
 
-use synod_lifecycle::FeatureLevel;
-
 use super::Master;
 use crate::agent::{AFTER_ANOTHER, START_RESTING};
 use crate::routes::REST_MS;
 use crate::{Admission, AgentId, AgentInfo, Rules, ToAgent};
 
 impl<R: Rules> Master<R> {
-    /// Makes the freed ports of an agent rest, once no master can follow that would not avoid them.
+    /// Makes the freed ports of an agent rest from now on.
     pub(super) fn start_resting(&mut self, id: &AgentId) {
-        if self.cluster.nodes.level >= FeatureLevel::DISCOVERY
-            && self.cluster.admission(id).info.confirm_port().is_some()
-        {
-            let data = if self.has_predecessor(id) { AFTER_ANOTHER } else { "" }.into();
-            self.send_to_agent(id, ToAgent::Message { container: START_RESTING, data });
-        }
+        let data = if self.has_predecessor(id) { AFTER_ANOTHER } else { "" }.into();
+        self.send_to_agent(id, ToAgent::Message { container: START_RESTING, data });
     }
 
     /// Whether this agent has just taken over addresses from another one.

@@ -86,7 +86,6 @@ impl<R: Rules> Master<R> {
         generation: u64,
         abandons_volumes: bool,
     ) -> Result<(), Refusal> {
-        self.cluster.require_level_2()?;
         let app = self.app(name)?;
         if app.generation() != generation {
             // The request was repeated, or another one has already replaced the tasks.
@@ -130,7 +129,7 @@ impl<R: Rules> Master<R> {
         let finished: Vec<_> = self.cluster.registry.apps[name].finished_instances().collect();
         for instance in finished {
             let slot = self.cluster.registry.apps[name].slots[&instance].clone();
-            // A dropped task is due under every policy, also for masters of earlier releases.
+            // A dropped task is due under every policy.
             let dropped = |end: &Arc<Status>| Status { state: State::Dropped, ..(**end).clone() };
             let end = slot.end.as_ref().map(dropped).map(Arc::new);
             self.set_instance(name, instance, Slot { end, ..slot }, None);

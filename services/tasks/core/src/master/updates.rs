@@ -28,7 +28,7 @@ impl<R: Rules> Master<R> {
         options: &AppOptions,
     ) -> Result<(), Refusal> {
         let name = &spec.name;
-        let version = match self.cluster.plan_with(spec, &settings, options)? {
+        let version = match self.cluster.plan(spec, &settings, options)? {
             Plan::Unchanged => return Ok(()),
             Plan::Adjust => {
                 self.set_options(name, options);
@@ -129,7 +129,6 @@ impl<R: Rules> Master<R> {
 
     pub(super) fn roll_back(&mut self, name: &AppName) -> Result<(), Refusal> {
         let app = self.app(name)?;
-        self.cluster.require_level_2()?;
         if app.is_in(RolloutState::RollingBack) {
             return Ok(());
         }

@@ -66,8 +66,8 @@ fn what_is_reserved_is_for_one_role_under_any_master() {
         Err(Refusal::Conflict(_))
     ));
     sim.change_master();
-    sim.order(&Order::Run(app("web", 2).into())).unwrap();
-    sim.order(&Order::Run(AppSpec { role: "db".into(), ..app("db", 1) }.into())).unwrap();
+    sim.order(&Order::run(app("web", 2).into())).unwrap();
+    sim.order(&Order::run(AppSpec { role: "db".into(), ..app("db", 1) }.into())).unwrap();
     sim.pass(1_000);
     assert_eq!(sim.running().len(), 2);
     assert!(sim.explain("web").contains("reserved for another role"));
@@ -85,7 +85,7 @@ fn what_is_reserved_is_for_one_role_under_any_master() {
 fn a_framework_that_never_answers_keeps_nobody_waiting_for_long() {
     let mut sim = Simulation::with_framework(3);
     assert_eq!(sim.world().schedulers[0].offers.len(), 3);
-    sim.order(&Order::Run(app("web", 1).into())).unwrap();
+    sim.order(&Order::run(app("web", 1).into())).unwrap();
     assert!(
         sim.explain("web")
             .contains("3 of 3 agents: the required resources are offered to a framework")
@@ -124,7 +124,7 @@ fn an_app_that_fits_nowhere_gets_a_reason_for_each_agent() {
         attributes: vec![("rack".into(), "1".into())],
         ..app("web", 1)
     };
-    sim.order(&Order::Run(spec.into())).unwrap();
+    sim.order(&Order::run(spec.into())).unwrap();
     let why = sim.explain("web");
     assert!(
         why.contains("1 of 2 agents: the agent lacks rack=1")
@@ -149,7 +149,7 @@ fn ranges_are_united_and_cut() {
 
 /// Runs an app with this many ports, and stops it.
 fn free_ports(sim: &mut Simulation, ports: u32) {
-    sim.order(&Order::Run(AppSpec { ports, ..app("shop", 1) }.into())).unwrap();
+    sim.order(&Order::run(AppSpec { ports, ..app("shop", 1) }.into())).unwrap();
     sim.pass(2_000);
     sim.order(&Order::Scale("shop".into(), 0)).unwrap();
     while !sim.running().is_empty() {
@@ -166,7 +166,7 @@ fn first_ports(sim: &Simulation) -> Vec<u32> {
 fn scarce_ports_rest_in_full_through_a_change_of_master_and_a_restart_of_the_agent() {
     let mut sim = Simulation::new(&[resources(4, 4_000)]);
     free_ports(&mut sim, 100);
-    sim.order(&Order::Run(app("internal", 1).into())).unwrap();
+    sim.order(&Order::run(app("internal", 1).into())).unwrap();
     assert!(sim.explain("internal").contains("the free ports still rest"));
 
     sim.change_master();
@@ -191,7 +191,7 @@ fn an_agent_with_a_new_directory_rests_the_ports_of_the_earlier_one() {
             true => sim.start_agent_in_place_of(1, 0),
             false => sim.start_agent(1),
         }
-        sim.order(&Order::Run(app("internal", 1).into())).unwrap();
+        sim.order(&Order::run(app("internal", 1).into())).unwrap();
         sim.pass(REST_MS - 1_000);
         assert_eq!(sim.running().is_empty(), has_predecessor);
         sim.pass(5_000);
@@ -202,7 +202,7 @@ fn an_agent_with_a_new_directory_rests_the_ports_of_the_earlier_one() {
 #[test]
 fn the_master_does_not_vouch_for_a_port_that_has_a_new_agent() {
     let mut sim = Simulation::with_stopped_agents(&vec![resources(4, 4_000); 2], &[1]);
-    sim.order(&Order::Run(app("shop", 1).into())).unwrap();
+    sim.order(&Order::run(app("shop", 1).into())).unwrap();
     sim.pass(5_000);
     let counts = |sim: &mut Simulation| {
         let registry = sim.view().registry.clone();
@@ -227,7 +227,7 @@ fn the_master_does_not_vouch_for_a_port_that_has_a_new_agent() {
         sim.change_master();
         sim.pass(1_000);
     }
-    sim.order(&Order::Run(app("internal", 1).into())).unwrap();
+    sim.order(&Order::run(app("internal", 1).into())).unwrap();
     sim.pass(1_000);
     assert_eq!(counts(&mut sim), (1, 0));
     assert!(sim.view().is_port_reused(&earlier, &task));
@@ -239,7 +239,7 @@ fn a_resting_port_delays_neither_its_own_app_nor_one_that_can_get_another() {
     free_ports(&mut sim, 99);
     sim.change_master();
     sim.pass(1_000);
-    sim.order(&Order::Run(app("internal", 1).into())).unwrap();
+    sim.order(&Order::run(app("internal", 1).into())).unwrap();
     sim.pass(1_000);
     assert_eq!(first_ports(&sim), [100]);
     sim.order(&Order::Scale("shop".into(), 1)).unwrap();
@@ -262,13 +262,4 @@ fn frameworks_are_offered_a_port_only_after_its_rest() {
         sim.pass(250);
         is_offered(&sim)
     }));
-}
-
-#[test]
-fn no_port_rests_while_a_master_of_an_earlier_release_may_follow() {
-    let mut sim = Simulation::with_old_members(&[resources(4, 4_000)]);
-    free_ports(&mut sim, 100);
-    sim.order(&Order::Run(app("internal", 1).into())).unwrap();
-    sim.pass(1_000);
-    assert_eq!(first_ports(&sim), [1]);
 }

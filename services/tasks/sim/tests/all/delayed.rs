@@ -18,7 +18,7 @@ fn change_master_unseen(sim: &mut Simulation) {
 fn a_delayed_registration_does_not_drop_a_later_task_of_an_app() {
     let mut sim = Simulation::new(&[resources(4, 4_000)]);
     let delayed = sim.registration(0);
-    sim.order(&Order::Run(app("web", 1).into())).unwrap();
+    sim.order(&Order::run(app("web", 1).into())).unwrap();
     sim.pass(1_000);
     change_master_unseen(&mut sim);
     sim.deliver(delayed);

@@ -1,6 +1,5 @@
 //! The master's duties on a replica, and an agent, each without a cluster.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -66,7 +65,7 @@ fn a_master_wakes_once_a_second_until_it_has_an_app() {
     assert_eq!(next_timer(&mut leader, 100), Some(at(1_100)));
     assert_eq!(next_timer(&mut leader, 1_100), Some(at(2_100)));
 
-    let order = Order::Run(synod_tasks_sim::app("web", 1).into());
+    let order = Order::run(synod_tasks_sim::app("web", 1).into());
     leader.receive(run, DutyInput::Master(Input::Order(Link(1), order))).unwrap();
     assert_eq!(next_timer(&mut leader, 1_150), Some(at(1_250)));
     assert_eq!(next_timer(&mut leader, 1_250), Some(at(1_350)));
@@ -95,21 +94,4 @@ fn an_agent_without_containers_needs_ticks_only_for_pings_and_a_silent_master() 
         }
     }
     assert_eq!(ticks_ms, [1_700, 2_700, 3_700, 4_700, 5_700, 6_700, 7_700, 8_500]);
-}
-
-#[test]
-#[expect(deprecated, reason = "programs of earlier releases send turns")]
-fn turns_still_run_the_master() {
-    let mut leader = leader();
-    let turn = |is_first, inputs| {
-        Some(Arc::new(synod_tasks_core::master::Turn { life: 1, is_first, now_ms: 0, inputs }))
-    };
-    assert!(leader.read(&turn(false, Vec::new())).is_none(), "no master has started");
-    let first = leader.read(&turn(true, vec![Input::Look(Link(1))])).unwrap();
-    assert!(first.is_holding && first.outputs.is_empty());
-    let mut commands = Vec::new();
-    leader.attend(Instant::START, |command| commands.push(command));
-    commands.into_iter().for_each(|command| commit(&mut leader, command));
-    let second = leader.read(&turn(false, Vec::new())).unwrap();
-    assert!(matches!(second.outputs[..], [(Link(1), Output::View(_))]));
 }

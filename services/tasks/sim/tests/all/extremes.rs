@@ -4,13 +4,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use synod_extremes::{Extremes, Leader, Unconfirmed};
-use synod_lifecycle::FeatureLevel;
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{
     AgentId, AgentInfo, AppOptions, AppSpec, Call, Duty, DutyInput, Event, ExecutorSpec,
-    FileCommand, FrameworkId, FrameworkInfo, Link, MaintenanceOrder, Nodes, Offer, Operation,
-    Order, Registration, Replicated, Report, Resource, Resources, State, Status, Subscription,
-    TaskSpec, ToAgent, ToMaster,
+    FileCommand, FrameworkId, FrameworkInfo, Link, MaintenanceOrder, Offer, Operation, Order,
+    Registration, Replicated, Report, Resource, Resources, State, Status, Subscription, TaskSpec,
+    ToAgent, ToMaster,
 };
 
 const AGENTS: [&str; 2] = ["a", "b"];
@@ -55,12 +54,13 @@ fn order(extremes: &mut Extremes) -> Order {
         2 => Order::Reserve(agent, resources(extremes).reserved_for(Some(&extremes.value()))),
         3 => Order::Unreserve(agent, resources(extremes).reserved_for(Some(&extremes.value()))),
         4 if extremes.one_in(10) => Order::MarkGone(agent),
-        4..6 => Order::Run(spec(extremes)),
+        4..6 => Order::run(spec(extremes)),
         6..8 => Order::Scale(name, extremes.pick(&[0, 1, 4, u32::MAX])),
-        8..11 => Order::Apply(spec(extremes), extremes.value()),
+        8..11 => Order::apply(spec(extremes), extremes.value()),
         11 => Order::Rollback(name),
         12 => Order::Forget(name),
-        13..15 => Order::Submit(spec(extremes), extremes.value(), options),
+        13 => Order::Run { spec: spec(extremes), options },
+        14 => Order::Apply { spec: spec(extremes), settings: extremes.value(), options },
         15 => Order::Trigger(name, extremes.value()),
         16 => Order::Restart {
             name,
@@ -131,8 +131,6 @@ impl Run<'_> {
         let now_ms = 1_700_000_000_000 + self.master.now.as_nanos() / 1_000_000;
         self.master
             .exchange(DutyInput::Start { incarnation: self.extremes.below(u64::MAX), now_ms });
-        let nodes = Nodes { level: FeatureLevel::SUPPORTED, ..Nodes::default() };
-        self.send(Input::Nodes(nodes.into()));
         self.connect();
     }
 

@@ -11,7 +11,7 @@ const FIRST: NodeId = NodeId(1);
 fn running(spec: AppSpec) -> Simulation {
     let mut sim = Simulation::new(&vec![resources(4, 4_000); 2]);
     sim.drain(&[2]);
-    sim.order(&Order::Run(spec.into())).unwrap();
+    sim.order(&Order::run(spec.into())).unwrap();
     sim.drain(&[]);
     sim.pass(1_000);
     sim

@@ -27,7 +27,7 @@ fn schedule(machines: Vec<MachineId>) -> MaintenanceOrder {
 /// The hosts `a` and `b`, with one instance of an app on each.
 fn two_hosts() -> Simulation {
     let mut sim = Simulation::with_topology(&[("rack", "a"), ("rack", "b")]);
-    sim.order(&Order::Run(app("web", 2).into())).unwrap();
+    sim.order(&Order::run(app("web", 2).into())).unwrap();
     sim.pass(MOVE_MS);
     assert_eq!(sim.tasks_per_machine(), [1, 1]);
     sim

@@ -8,7 +8,12 @@ use synod_tasks_sim::{POLICY, Simulation, app, resources, settings};
 const TASK: &str = "web.0.1";
 
 fn submit(sim: &mut Simulation, spec: AppSpec, options: &AppOptions) {
-    sim.order(&Order::Submit(spec.into(), Some(settings(1, 0)), options.clone())).unwrap();
+    sim.order(&Order::Apply {
+        spec: spec.into(),
+        settings: settings(1, 0),
+        options: options.clone(),
+    })
+    .unwrap();
 }
 
 /// Runs [`TASK`] on the first of two machines.
@@ -113,7 +118,7 @@ fn an_agent_that_a_master_refuses_restarts_nothing() {
 
 #[test]
 fn a_stop_or_an_update_during_the_outage_wins() {
-    let update = Order::Apply(Good.app("web", 1, 2).into(), settings(1, 0));
+    let update = Order::apply(Good.app("web", 1, 2).into(), settings(1, 0));
     for (order, expected) in [(Order::Scale("web".into(), 0), vec![]), (update, vec!["web.0.2"])] {
         let mut sim = start(Restart::Always, &AppOptions::default());
         sim.isolate(0);
@@ -133,7 +138,7 @@ fn a_run_ends_at_its_time_limit_whichever_masters_watch_it() {
     let (mut sim, mut options) = (Simulation::new(&[resources(4, 4_000)]), AppOptions::default());
     let report = AppSpec { restart: Restart::OnFailure, ports: 0, ..app("report", 1) };
     options.time_limit_ms = Some(10_000);
-    let refused = sim.order(&Order::Submit(report.clone().into(), None, options.clone()));
+    let refused = sim.order(&Order::Run { spec: report.clone().into(), options: options.clone() });
     assert!(refused.unwrap_err().to_string().contains("needs a schedule"));
     options.schedule = Some(Schedule { cron: "* * * * *".into(), time_zone: "UTC".into() });
     options.owner = Some("ann:1".into());

@@ -98,7 +98,7 @@ fn an_agent_that_is_gone_ends_its_tasks_and_comes_back_as_another() {
 fn an_instance_is_replaced_when_its_agent_is_gone_and_not_before() {
     let mut sim = Simulation::with_framework(2);
     sim.kill_scheduler(0);
-    sim.order(&Order::Run(app("web", 2).into())).unwrap();
+    sim.order(&Order::run(app("web", 2).into())).unwrap();
     sim.pass(1_000);
     assert!(
         sim.world().machines.iter().all(|machine| machine.running().count() == 1),

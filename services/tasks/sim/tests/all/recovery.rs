@@ -219,7 +219,7 @@ fn invalid_tasks_are_refused_and_the_others_run() {
 fn an_app_is_started_again_ever_more_slowly_and_stays_stopped() {
     let mut sim = Simulation::with_framework(1);
     sim.kill_scheduler(0);
-    sim.order(&Order::Run(app("web", 1).into())).unwrap();
+    sim.order(&Order::run(app("web", 1).into())).unwrap();
     for _ in 0..6 {
         while sim.running().is_empty() {
             sim.pass(250);

@@ -12,7 +12,11 @@ fn machines(count: usize) -> Simulation {
 }
 
 fn submit(sim: &mut Simulation, spec: AppSpec, options: &AppOptions) -> Result<(), Refusal> {
-    sim.order(&Order::Submit(spec.into(), Some(settings(1, 0)), options.clone()))
+    sim.order(&Order::Apply {
+        spec: spec.into(),
+        settings: settings(1, 0),
+        options: options.clone(),
+    })
 }
 
 fn problems(sim: &mut Simulation) -> Vec<String> {
@@ -81,7 +85,7 @@ fn options_wait_for_the_feature_level_and_ports_are_not_shared() {
     let mut sim = Simulation::with_old_members(&[resources(4, 4_000)]);
     let report = AppSpec { restart: Restart::Never, ..app("report", 1) };
     assert!(matches!(
-        sim.order(&Order::Submit(report.into(), None, periodic())),
+        sim.order(&Order::Run { spec: report.into(), options: periodic() }),
         Err(Refusal::Conflict(_))
     ));
 
@@ -104,7 +108,7 @@ fn options_wait_for_the_feature_level_and_ports_are_not_shared() {
 fn a_service_that_has_finished_is_reported_and_started_again_by_apply_and_scale() {
     let mut sim = machines(1);
     let web = AppSpec { restart: Restart::OnFailure, ..Good.app("web", 2, 1) };
-    let apply = Order::Apply(web.into(), settings(1, 0));
+    let apply = Order::apply(web.into(), settings(1, 0));
     sim.order(&apply).unwrap();
     for order in [apply, Order::Scale("web".into(), 2)] {
         sim.pass(40_000);
@@ -190,7 +194,7 @@ fn an_instance_stays_with_its_volume_until_the_operator_gives_it_up() {
     sim.order(&Order::Forget("db".into())).unwrap();
     sim.change_master();
     // Without their volumes, the instances would now avoid the busier machine.
-    sim.order(&Order::Run(app("busy", 1).into())).unwrap();
+    sim.order(&Order::run(app("busy", 1).into())).unwrap();
     sim.pass(3_000);
     submit(&mut sim, with_volume(Good, 4), &AppOptions::default()).unwrap();
     sim.pass(1_000);

@@ -3,14 +3,14 @@
 
 use synod_tasks_core::RolloutState::{Done, Failed, Paused, RolledBack, Updating};
 use synod_tasks_core::{
-    AppSpec, DrainConfig, DrainState, MaintenanceOrder, Order, Plan, Refusal, Restart, Rollout,
-    RolloutState, UpdateSettings,
+    AppOptions, AppSpec, DrainConfig, DrainState, MaintenanceOrder, Order, Plan, Refusal, Restart,
+    Rollout, RolloutState, UpdateSettings,
 };
 use synod_tasks_sim::Program::{Crashing, Good, Hanging};
 use synod_tasks_sim::{Program, Simulation, app, resources, settings};
 
 fn apply(sim: &mut Simulation, spec: AppSpec, settings: UpdateSettings) {
-    sim.order(&Order::Apply(spec.into(), settings)).unwrap();
+    sim.order(&Order::apply(spec.into(), settings)).unwrap();
 }
 
 fn update(sim: &mut Simulation, program: Program, build: u64) {
@@ -60,14 +60,17 @@ fn versions(sim: &mut Simulation) -> Vec<Option<u32>> {
 #[test]
 fn repeating_an_apply_or_a_run_changes_nothing() {
     let mut sim = deployed(&[4, 4, 4]);
-    sim.order(&Order::Run(app("job", 1).into())).unwrap();
+    sim.order(&Order::run(app("job", 1).into())).unwrap();
     sim.pass(5_000);
     let commands = sim.commands().len();
     let again = AppSpec { request: 7, ..Good.app("web", 3, 1) };
-    assert_eq!(sim.view().plan(&again, &settings(1, 0)), Ok(Plan::Unchanged));
+    assert_eq!(
+        sim.view().plan(&again, &settings(1, 0), &AppOptions::default()),
+        Ok(Plan::Unchanged)
+    );
     apply(&mut sim, again, settings(1, 0));
-    sim.order(&Order::Run(AppSpec { request: 7, ..app("job", 1) }.into())).unwrap();
-    let other = Order::Run(AppSpec { ports: 2, ..app("job", 1) }.into());
+    sim.order(&Order::run(AppSpec { request: 7, ..app("job", 1) }.into())).unwrap();
+    let other = Order::run(AppSpec { ports: 2, ..app("job", 1) }.into());
     assert!(matches!(sim.order(&other), Err(Refusal::Conflict(_))));
     assert_eq!(sim.commands().len(), commands);
 }
@@ -104,7 +107,7 @@ fn an_update_replaces_a_few_instances_at_a_time_and_stays_spread() {
 #[test]
 fn a_task_without_a_check_must_run_for_the_minimum_time() {
     let mut sim = Simulation::new(&[resources(4, 4_000)]);
-    sim.order(&Order::Run(app("web", 1).into())).unwrap();
+    sim.order(&Order::run(app("web", 1).into())).unwrap();
     sim.pass(1_000);
     apply(&mut sim, AppSpec { ports: 2, ..app("web", 1) }, UpdateSettings::default());
     sim.pass(1_700);
@@ -127,7 +130,10 @@ fn a_bad_version_rolls_back_without_touching_the_old_tasks() {
         assert!(rollout.reason.unwrap().contains(why) && rollout.failed_task.is_some());
         assert_eq!((rollout.version, rollout.fallback, sim.running()), (2, Some(1), before));
         assert!(sim.explain("web").contains("version 2 was given up"));
-        assert_eq!(sim.view().plan(&Good.app("web", 3, 1), &settings(1, 0)), Ok(Plan::Unchanged));
+        assert_eq!(
+            sim.view().plan(&Good.app("web", 3, 1), &settings(1, 0), &AppOptions::default()),
+            Ok(Plan::Unchanged)
+        );
     }
 }
 
@@ -310,7 +316,7 @@ fn no_task_stops_for_a_version_that_would_not_fit_anyway() {
 #[test]
 fn a_stopped_task_stays_unlisted_and_gets_term_late_under_a_new_master() {
     let mut sim = Simulation::new(&[resources(4, 4_000)]);
-    sim.order(&Order::Run(app("web", 1).into())).unwrap();
+    sim.order(&Order::run(app("web", 1).into())).unwrap();
     sim.pass(3_000);
     sim.order(&Order::Scale("web".into(), 0)).unwrap();
     sim.order(&Order::Scale("web".into(), 1)).unwrap();
@@ -328,11 +334,11 @@ fn bad_settings_and_updates_of_tasks_that_must_run_once_are_refused() {
     let mut late = settings(1, 0);
     late.min_healthy_ms = late.deadline_ms;
     for bad in [settings(0, 0), late] {
-        let order = Order::Apply(Good.app("web", 3, 2).into(), bad);
+        let order = Order::apply(Good.app("web", 3, 2).into(), bad);
         assert!(matches!(sim.order(&order), Err(Refusal::Invalid(_))));
     }
     let once = AppSpec { restart: Restart::Never, ..Good.app("web", 3, 2) };
-    for order in [Order::Apply(once.into(), settings(1, 0)), Order::Forget("web".into())] {
+    for order in [Order::apply(once.into(), settings(1, 0)), Order::Forget("web".into())] {
         assert!(matches!(sim.order(&order), Err(Refusal::Conflict(_))));
     }
     assert_eq!(sim.commands().len(), commands);
