@@ -119,11 +119,6 @@ pub enum Vm {
 pub struct StopArgs {
     /// The machine's name
     pub(crate) name: String,
-    /// As for `kill`, of which `stop` was an alias
-    #[arg(long, hide = true, conflicts_with = "backup")]
-    pub(crate) primary: bool,
-    #[arg(long, hide = true)]
-    pub(crate) backup: bool,
     #[command(flatten)]
     pub(crate) absent: AbsentArgs,
     /// Print JSON

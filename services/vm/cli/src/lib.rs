@@ -22,7 +22,8 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_vm_server::control::Command;
 use synod_vm_server::{Error, HAS_ENGINE, replica};
 
-pub use args::{RelayArgs, ReplayArgs, RestartArgs, RunArgs, StopArgs, UpArgs, Vm};
+pub use args::Vm;
+use args::{RelayArgs, ReplayArgs, RestartArgs, RunArgs, StopArgs, UpArgs};
 pub use declaration::COMMANDS;
 
 /// Runs `synod vm`. `prefix` holds the arguments between the program's name and these subcommands.
@@ -52,8 +53,13 @@ pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {
                 .map_err(|failure| failure.in_json(json))
         }
         Vm::Stop(args) => stop::run(&args, Command::StopAndKeep),
-        Vm::Kill { name, primary, backup, absent, json } => {
-            stop::run(&StopArgs { name, primary, backup, absent, json }, Command::Stop)
+        Vm::Kill { name, primary: false, backup: false, absent, json } => {
+            stop::run(&StopArgs { name, absent, json }, Command::Stop)
+        }
+        Vm::Kill { name, primary, absent, json, .. } => {
+            let command = if primary { Command::KillPrimary } else { Command::KillBackup };
+            let done = block_on(operate::fail_over(&name, command, json));
+            absent.apply(done, json).map_err(|failure| failure.in_json(json))
         }
         Vm::Replay(args) => show::replay(&args).map_err(|failure| failure.in_json(args.json)),
         Vm::Join { ticket, log, interface, cluster } => {

@@ -10,7 +10,7 @@ use synod_vm_server::relay::{Ports, Relay, Settings};
 use synod_vm_server::{Home, Ticket};
 use tokio::time::{Instant, sleep};
 
-use crate::operate::{POLL, TIMEOUT, fail_over, find, print_state};
+use crate::operate::{POLL, TIMEOUT, find, print_state};
 use crate::show::{ending, unsaved};
 use crate::{StopArgs, failure};
 
@@ -18,17 +18,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// `command` is one of the two that switch a machine off.
 pub(crate) fn run(args: &StopArgs, command: Command) -> Result<Exit> {
-    let StopArgs { ref name, primary, backup, absent, json } = *args;
+    let StopArgs { ref name, absent, json } = *args;
     let done = block_on(async {
-        match (primary, backup) {
-            (true, _) => fail_over(name, Command::KillPrimary, json).await,
-            (_, true) => fail_over(name, Command::KillBackup, json).await,
-            _ => Ok(print_state(
-                name,
-                &switch_off_while_relays_change(&find(name)?, command).await?,
-                json,
-            )),
-        }
+        let state = switch_off_while_relays_change(&find(name)?, command).await?;
+        Ok(print_state(name, &state, json))
     });
     absent.apply(done, json).map_err(|failure| failure.in_json(json))
 }

@@ -10,7 +10,7 @@ use crate::{Standing, Status};
 /// Ticks of silence after which a node is forgotten.
 const FORGET_TICKS: u32 = 4 * TICKS_PER_TIMEOUT;
 
-/// The last status of each node, and the number of ticks since the node was heard.
+/// The last status of each node, and the number of ticks since its last message.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Members(BTreeMap<NodeId, (Status, u32)>);
 
@@ -44,7 +44,7 @@ impl Members {
         self.0.contains_key(&id)
     }
 
-    /// The nodes that were heard within the failure timeout, by ascending id.
+    /// The nodes that sent a message within the failure timeout, by ascending id.
     pub(crate) fn responsive(&self) -> impl Iterator<Item = (NodeId, Status)> {
         let members = self.0.iter().filter(|(_, (_, silent))| *silent <= TICKS_PER_TIMEOUT);
         members.map(|(id, (status, _))| (*id, *status))

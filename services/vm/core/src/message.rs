@@ -150,12 +150,6 @@ pub enum Event {
     Output(Outbound),
     /// At the relay: a replica's notice for the user.
     Notice(NodeId, Notice),
-    /// Never emitted.
-    #[deprecated(note = "a primary replaces its own backup; see `Vm::replicas`")]
-    Retired(NodeId),
-    /// Never emitted.
-    #[deprecated(note = "a guest outlives its links to a relay; see `Vm::replicas`")]
-    Lost,
     /// At a primary: this many of its own [inputs](Request::Input) survive a failover.
     Stable(u64),
     /// At a replica: for the guest's [`Buffer`](crate::Buffer).

@@ -66,7 +66,7 @@ impl Vm {
 }
 
 impl<R: Rules> Vm<R> {
-    /// The other nodes that this node has heard within the failure timeout, each with its last
+    /// The other nodes that sent a message within the failure timeout, each with its last
     /// status.
     pub fn members(&self) -> impl Iterator<Item = (NodeId, Status)> {
         self.core.members.responsive()

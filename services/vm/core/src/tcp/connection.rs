@@ -53,7 +53,7 @@ enum Stage {
     Logging,
     /// The SYN-ACK was sent.
     Offered,
-    /// The socket was restored, and the client has not been heard since.
+    /// The socket was restored, and the client has sent nothing since.
     Restored,
     Open,
 }
