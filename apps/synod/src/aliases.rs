@@ -1,6 +1,6 @@
 //! Gives every command the other usual names of its verb, so that no service has to list them.
 
-use clap::{Arg, Command};
+use clap::Command;
 
 /// Names that mean the same. A command that has one of them gets the others as hidden aliases.
 pub(crate) const SYNONYMS: &[&[&str]] = &[
@@ -17,7 +17,7 @@ pub(crate) const SYNONYMS: &[&[&str]] = &[
     &["completions", "completion"],
 ];
 
-/// Adds the synonyms, and `--json-objects` for `--json`, to `command` and all commands below it.
+/// Adds the synonyms to `command` and all commands below it.
 pub(crate) fn add(command: Command) -> Command {
     // A name that a neighbouring command has keeps its meaning.
     let is_free = |name: &&str| command.find_subcommand(name).is_none();
@@ -30,9 +30,7 @@ pub(crate) fn add(command: Command) -> Command {
         additions.push((owner, Vec::from_iter(names.iter().copied().filter(is_free))));
     }
 
-    let add_json_objects =
-        |flag: Arg| if flag.get_long() == Some("json") { flag.alias("json-objects") } else { flag };
-    command.mut_args(add_json_objects).mut_subcommands(|inner| {
+    command.mut_subcommands(|inner| {
         let own = additions.iter().filter(|(owner, _)| owner == inner.get_name());
         let aliases = Vec::from_iter(own.flat_map(|(_, names)| names).copied());
         add(inner.aliases(aliases))

@@ -8,13 +8,8 @@ use crate::hints::is_similar;
 
 /// Flags that may also precede the command's name, as with etcdctl and kubectl. The second field
 /// says whether a value follows.
-const MOVABLE_FLAGS: [(&str, bool); 5] = [
-    ("--cluster", true),
-    ("--timeout", true),
-    ("--timeout-ms", true),
-    ("--json", false),
-    ("--json-objects", false),
-];
+const MOVABLE_FLAGS: [(&str, bool); 4] =
+    [("--cluster", true), ("--timeout", true), ("--timeout-ms", true), ("--json", false)];
 
 /// Whether `flag` is among the words before `--`.
 pub(crate) fn has_flag(words: &[OsString], flag: &str) -> bool {

@@ -67,9 +67,6 @@ fn run() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return wrong_usage(&hints::improve(error, &args), &args),
     };
-    if arguments::has_flag(&args, "--json-objects") {
-        output::use_json_objects();
-    }
     match commands::run(cli) {
         Ok(exit) if output::is_lost() => {
             let what = "the output could not be written (is the device full?)";
@@ -108,8 +105,7 @@ fn parse(mut command: clap::Command, args: &[OsString]) -> Result<cli::Cli, clap
 
 /// Prints a usage error or the help text. With `--json`, an error is printed as JSON.
 fn wrong_usage(error: &clap::Error, args: &[OsString]) -> ExitCode {
-    let json = ["--json", "--json-objects"].iter().any(|flag| arguments::has_flag(args, flag));
-    if error.use_stderr() && json {
+    if error.use_stderr() && arguments::has_flag(args, "--json") {
         exit::Failure::report_usage(&error.render().to_string());
     } else {
         // The output may be closed.

@@ -79,26 +79,6 @@ pub fn print_json(value: &Value) {
     write_line(format_args!("{}", as_text(value)));
 }
 
-/// Whether the command line has `--json-objects`.
-static JSON_OBJECTS: AtomicBool = AtomicBool::new(false);
-
-/// Makes [`print_json_list`] print one object per line.
-pub fn use_json_objects() {
-    JSON_OBJECTS.store(true, Ordering::Relaxed);
-}
-
-/// Prints a list that release 0.1.1 printed as one array, which `--json` must therefore keep. With
-/// `--json-objects`, each item gets a line, and an item that is not an object becomes the value of `field`.
-pub fn print_json_list(items: &Value, field: &str) {
-    match items.as_array().filter(|_| JSON_OBJECTS.load(Ordering::Relaxed)) {
-        Some(items) => items.iter().for_each(|item| match item.is_object() {
-            true => print_json(item),
-            false => print_json(&json!({ field: item })),
-        }),
-        None => print_json(items),
-    }
-}
-
 /// Serializes JSON, and also escapes the control characters that JSON allows but terminals
 /// interpret.
 pub fn as_text(value: &Value) -> String {

@@ -34,7 +34,7 @@ pub struct ClusterArgs {
     /// Maximum time to wait for the cluster, in milliseconds [default: 5000]
     #[arg(long, global = true, value_parser = clap::value_parser!(u64).range(1..))]
     pub timeout_ms: Option<u64>,
-    /// Print JSON, for programs; --json-objects prints one object per line, never an array
+    /// Print JSON, for programs: one object per line
     #[arg(long, global = true)]
     pub json: bool,
 }

@@ -174,8 +174,7 @@ fn master_among(demo: &Demo, cluster: &Cluster<'_>, nodes: &[u64]) -> Result<(u6
 /// The tasks that run according to the master, in order.
 fn running_tasks(demo: &Demo, via: &str) -> Result<Vec<String>> {
     let all = demo.run(&format!("tasks ps --json {via}"))?.json_lines();
-    let tasks = all.iter().filter_map(Value::as_array).flatten();
-    let running = tasks.filter(|task| task["state"] == "running");
+    let running = all.iter().filter(|task| task["state"] == "running");
     let mut names =
         Vec::from_iter(running.filter_map(|task| Some(task["id"].as_str()?.to_owned())));
     names.sort();

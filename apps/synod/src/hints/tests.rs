@@ -49,6 +49,8 @@ fn a_guess_is_answered_with_the_right_command() {
 fn a_guessed_flag_is_answered_with_one_that_the_command_has() {
     for (typed, expected) in [
         ("kv get k -o json", "use `--json`"),
+        ("tasks ps --json-objects", "use `--json`"),
+        ("--json-objects store keyspace ls", "use `--json`"),
         ("--endpoints a:1 kv get k", "use `--cluster"),
         ("kv put -http-addr=a:1 k v", "use `--cluster"),
         ("kv get -recurse k", "use `--prefix`"),

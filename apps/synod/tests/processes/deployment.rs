@@ -76,7 +76,7 @@ async fn founding_members_still_lead_once_all_are_set_to_join() {
     crate::verbs::expect(&cluster, "kv put k v", 0);
     // A node that joins hosts every service, and must not found those that its cluster lacks.
     let status = until("a node leads, and both answer", async || {
-        let ran = cluster.synod(&["status", "--json-objects"]);
+        let ran = cluster.synod(&["status", "--json"]);
         (ran.code == Some(0) && ran.out.matches("\"reachable\":true").count() == 2).then_some(ran)
     });
     for line in status.await.out.lines() {

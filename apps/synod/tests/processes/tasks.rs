@@ -74,7 +74,8 @@ fn done(cluster: &Cluster, words: &str, script: &str) -> String {
 }
 
 fn json(cluster: &Cluster, words: &str) -> Vec<Value> {
-    serde_json::from_str(&done(cluster, &format!("{words} --json"), "")).unwrap()
+    let printed = done(cluster, &format!("{words} --json"), "");
+    printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// Whether the journal of the first node's agent contains this text.

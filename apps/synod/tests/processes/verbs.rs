@@ -25,9 +25,9 @@ pub(crate) fn expect_all(cluster: &Cluster, rows: &[(&str, i32, &str)]) {
     }
 }
 
-/// Runs a command with `--json-objects`, and checks that each line of its output is an object.
+/// Runs a command with `--json`, and checks that each line of its output is an object.
 pub(crate) fn objects(cluster: &Cluster, words: &str, code: i32) -> Vec<Value> {
-    let out = expect(cluster, &format!("--json-objects {words}"), code).out;
+    let out = expect(cluster, &format!("--json {words}"), code).out;
     let objects: Vec<Value> = out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(objects.iter().all(Value::is_object), "{words}: {out}");
     objects

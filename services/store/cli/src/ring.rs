@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure};
 use synod_cli::outln;
-use synod_cli::output::{print_json, print_json_list, table};
+use synod_cli::output::{print_json, table};
 use synod_cli::target::Target;
 use synod_store_client::Client;
 use synod_store_core::{Conflicts, Error, Keyspace, Layout, NodeView, View};
@@ -147,14 +147,13 @@ async fn list_keyspaces(store: &Client, json: bool) -> Result<Exit, Error> {
     let ring = store.until(|view| view.ring.epoch > 0).await?.ring;
     let ttls = store.default_ttls(ring.epoch).await?;
     if json {
-        let keyspaces = ring.keyspaces.iter().map(|keyspace| {
+        for keyspace in &ring.keyspaces {
             let mut fields = json!(keyspace);
             if let Some(ttl) = ttls.get(&keyspace.name) {
                 fields["ttl_ms"] = json!(ttl.as_millis() as u64);
             }
-            fields
-        });
-        print_json_list(&keyspaces.collect(), "keyspace");
+            print_json(&fields);
+        }
         return Ok(Exit::Done);
     }
 

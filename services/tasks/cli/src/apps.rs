@@ -100,9 +100,8 @@ pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Resul
         let instances = overview["apps"][0]["instances"].as_u64().unwrap_or(0);
         if instances > 0 && overview["apps"][0]["schedule"].is_object() {
             // No task is expected before the next run.
-            match json {
-                true => show::tasks(&[], json),
-                false => synod_cli::outln!("{}", show::rollout(&overview["apps"][0])),
+            if !json {
+                synod_cli::outln!("{}", show::rollout(&overview["apps"][0]));
             }
             return Ok(Exit::Done);
         }
@@ -182,7 +181,7 @@ pub(crate) async fn wait(
         is_lost();
         std::process::exit(code.into());
     }
-    // The list of tasks is the last line of JSON, and already has the reason.
+    // The tasks were printed as JSON, each with its reason.
     if json { Ok(Exit::No) } else { Err(failure) }
 }
 

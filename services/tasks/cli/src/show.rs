@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{print_json_list, table};
+use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
 
 use crate::master::Master;
@@ -62,7 +62,7 @@ pub(crate) fn message(task: &Value) -> String {
 
 pub(crate) fn tasks(tasks: &[&Value], json: bool) {
     if json {
-        return print_json_list(&json!(tasks), "task");
+        return tasks.iter().copied().for_each(print_json);
     }
     let mut table =
         table(&["task", "state", "for", "agent", "version", "cpus", "mem", "address", "message"]);
@@ -199,7 +199,7 @@ pub(crate) fn agents(overview: &Value, json: bool) -> Exit {
         return Exit::NotDone;
     }
     if json {
-        print_json_list(&overview["agents"], "agent");
+        list(&overview["agents"]).iter().for_each(print_json);
         return Exit::Done;
     }
     let mut table =
@@ -231,10 +231,10 @@ pub(crate) fn agents(overview: &Value, json: bool) -> Exit {
     Exit::Done
 }
 
-/// Prints each line, with `--json-objects` as an object with this `field`. Exit code 1 if there are none.
+/// Prints each line, with `--json` as an object with this `field`. Exit code 1 if there are none.
 pub(crate) fn lines(lines: &Value, field: &str, json: bool) -> Exit {
     match json {
-        true => print_json_list(lines, field),
+        true => list(lines).iter().for_each(|line| print_json(&json!({ field: line }))),
         false => list(lines).iter().for_each(|line| outln!("{}", text(line))),
     }
     if list(lines).is_empty() { Exit::No } else { Exit::Done }

@@ -113,8 +113,8 @@ async fn start_executor(node: &Node, name: &str) -> (String, String) {
     node.secure.done(&format!("tasks run --name {name} -- sleep 600"));
     until("the task has an executor", async || {
         let tasks = node.secure.done(&format!("tasks ps {name} --json"));
-        let tasks: Value = serde_json::from_str(&tasks).unwrap();
-        let id = tasks[0]["container"].as_str().filter(|_| tasks[0]["state"] == "running")?;
+        let task: Value = serde_json::from_str(tasks.lines().next()?).unwrap();
+        let id = task["container"].as_str().filter(|_| task["state"] == "running")?;
         let record = std::fs::read(node.secure.0.path(&format!("node1/agent/pids/{id}"))).ok()?;
         let record: Value = serde_json::from_slice(&record).ok()?;
         Some((id.to_owned(), record["setup"]["token"].as_str()?.to_owned()))

@@ -95,7 +95,7 @@ impl Machines {
     }
 
     fn objects(&self, machine: u8, words: &str) -> Vec<Value> {
-        let printed = self.done(machine, &format!("{words} --json-objects"));
+        let printed = self.done(machine, &format!("{words} --json"));
         printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 

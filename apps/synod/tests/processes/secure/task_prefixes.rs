@@ -47,7 +47,7 @@ async fn a_prefix_covers_its_apps_and_secrets_need_the_right_to_read_them() {
     assert!(listed.contains("team-admin") && !listed.contains("other"), "{listed}");
     let other: serde_json::Value =
         serde_json::from_str(&secure.done("tasks ps other --json")).unwrap();
-    let [agent, container] = ["agent", "container"].map(|key| other[0][key].as_str().unwrap());
+    let [agent, container] = ["agent", "container"].map(|key| other[key].as_str().unwrap());
     let log = format!("GET /tasks/log?agent={agent}&container={container}");
     assert_eq!(secure.http(&secure.user("nobody"), &log, "").await.0, 404);
 
