@@ -136,7 +136,7 @@ class Data:
         hosts = self.hosts
         expect("keys", self.pairs("kv range"), self.keys)
         expect("rows", self.pairs("store scan"), self.rows)
-        expect("the queue", hosts.synod("queue status"), f"{len(self.queue)} waiting, 0 taken")
+        expect("the queue", hosts.synod("queue status"), f"{len(self.queue)} waiting, 0 taken, 0 delayed, 0 dead")
 
         hosts.run("rm -rf copy; synod fs get -r /tree copy")
         files = {file.name: file.read_bytes() for file in (hosts.home(OPERATOR) / "copy").iterdir()}

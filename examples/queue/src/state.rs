@@ -94,18 +94,6 @@ impl Queue {
         self.taken.get(&attempt)
     }
 
-    /// The number and the log index of a client's last request, unless the client was evicted.
-    #[must_use]
-    pub fn last_request(&self, client: u64) -> Option<(u64, Index)> {
-        self.clients.get(&client).map(|last| (last.number, last.index))
-    }
-
-    /// Prepares a restored queue for a new cluster, whose attempts are numbered above `attempt`. A
-    /// worker that got its task after the backup then cannot end another worker's attempt.
-    pub fn resume_beyond(&mut self, attempt: u64) {
-        self.counters.attempts = attempt.max(self.counters.attempts);
-    }
-
     /// Applies a request once. A repeated request gets the stored response while that is still true.
     fn once(
         &mut self,

@@ -40,7 +40,7 @@ export default async function ({ page, cluster }) {
   await page.getByRole("dialog", { name: "Purge all tasks of mail?" }).waitFor();
   await press(page, "Purge");
   await page.getByText("This queue is empty").waitFor();
-  assert.equal(await cluster.run("queue", "status", "--queue", "mail"), "0 waiting, 0 taken\n");
+  assert.equal(await cluster.run("queue", "status", "--queue", "mail"), "0 waiting, 0 taken, 0 delayed, 0 dead\n");
 
   await page.getByRole("link", { name: "Overview" }).click();
   await until("the charts show writes and their latency", async () => {

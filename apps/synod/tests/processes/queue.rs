@@ -83,7 +83,7 @@ async fn tasks_are_given_back_listed_retried_and_purged_and_survive_a_restore() 
             ("queue purge --dead -q mail", 0, "0 purged"),
             ("queue purge 3 -q mail", 1, "there is no task 3"),
             ("queue purge -q mail", 0, "2 purged"),
-            ("queue status", 0, "1 waiting, 0 taken\n"),
+            ("queue status", 0, "1 waiting, 0 taken, 0 delayed, 0 dead\n"),
         ],
     );
 }
@@ -132,17 +132,23 @@ async fn bad_input_changes_nothing_and_names_the_right_form() {
         ],
     );
     for (route, body, why) in [
-        ("default/push", json!({ "work": "w", "delay": 5 }), "unknown field `delay`"),
-        ("default/purge", json!({ "tasks": 7 }), "unknown field `tasks`"),
-        ("default/take", json!({ "silence_ms": 0 }), "above 0"),
-        ("default/fail", json!({ "attempt": 1, "reason": "r".repeat(1_001) }), "longer"),
-        ("default/ack", json!({}), "push, take, done"),
-        ("a%2Fb/purge", json!({}), "a queue's name"),
+        ("named/default/push", json!({ "work": "w", "delay": 5 }), "unknown field `delay`"),
+        ("named/default/purge", json!({ "tasks": 7 }), "unknown field `tasks`"),
+        ("named/default/take", json!({ "silence_ms": 0 }), "above 0"),
+        ("named/default/fail", json!({ "attempt": 1, "reason": "r".repeat(1_001) }), "longer"),
+        ("named/default/ack", json!({}), "push, take, done"),
+        ("named/a%2Fb/purge", json!({}), "a queue's name"),
+        ("push", json!({ "work": "w", "delay_ms": 5 }), "`delay_ms` needs the route"),
+        ("push", json!({ "work": "w", "queue": "mail" }), "unknown field `queue`"),
+        ("take", json!({ "silence_ms": 9, "queue": "mail" }), "unknown field `queue`"),
+        ("working", json!({ "attempt": 1, "silence_ms": 9 }), "unknown field `silence_ms`"),
+        ("done", json!({ "attempt": 1, "reason": "r" }), "unknown field `reason`"),
+        ("size", json!({ "queue": "mail" }), "unknown field `queue`"),
     ] {
-        let page = posted(&cluster.https[0], &format!("/queue/named/{route}"), &body);
+        let page = posted(&cluster.https[0], &format!("/queue/{route}"), &body);
         assert!(page.starts_with("HTTP/1.1 400") && page.contains(why), "{route}: {page}");
     }
-    assert_eq!(expect(&cluster, "queue status", 0).out, "1 waiting, 0 taken\n");
+    assert_eq!(expect(&cluster, "queue status", 0).out, "1 waiting, 0 taken, 0 delayed, 0 dead\n");
 }
 
 #[tokio::test]
@@ -161,18 +167,6 @@ async fn a_full_node_refuses_pushes_and_still_takes_tasks_back() {
     expect(&cluster, &format!("queue fail {attempt} --reason broken"), 0);
     expect(&cluster, "queue purge -q mail", 0);
     until("there is room", async || push().starts_with("HTTP/1.1 200").then_some(())).await;
-}
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
-async fn only_the_default_queue_changes_while_a_member_is_older() {
-    let cluster = Cluster::start_with(1, &format!("{SERVICES}\n[limits]\npeer_version = 8")).await;
-    expect(&cluster, "queue push kept", 0);
-    for route in ["mail/limit", "default/purge"] {
-        let page = posted(&cluster.https[0], &format!("/queue/named/{route}"), &json!({}));
-        assert!(page.starts_with("HTTP/1.1 503") && page.contains("feature level 5"), "{page}");
-    }
-    expect_all(&cluster, &[("queue ls -q default", 0, "kept"), ("queue take", 0, "kept")]);
 }
 
 #[tokio::test]
@@ -320,7 +314,7 @@ async fn a_worker_keeps_its_task_through_a_failover() {
     for node in 1..=3 {
         cluster.kill(node);
         let status: Vec<Value> = objects(&cluster, "queue status -q mail", 0);
-        assert_eq!(status, [json!({ "waiting": 0, "taken": 1 })]);
+        assert_eq!(status, [json!({ "waiting": 0, "taken": 1, "delayed": 0, "dead": 0 })]);
         cluster.run(node);
         cluster.ready().await;
     }

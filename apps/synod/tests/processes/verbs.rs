@@ -137,7 +137,7 @@ async fn the_queue_has_a_command_for_each_request() {
             ("queue push first", 0, "task 1\n"),
             ("queue put two\nlines", 0, "task 2\n"),
             ("queue take --silence 10m", 0, "1000000000001\tfirst\n"),
-            ("queue status", 0, "1 waiting, 1 taken\n"),
+            ("queue status", 0, "1 waiting, 1 taken, 0 delayed, 0 dead\n"),
             ("queue working 1000000000001", 0, "extended"),
             ("queue done 1000000000001", 0, "done"),
             ("queue done 1000000000001", 1, "there is no attempt 1"),
@@ -155,7 +155,10 @@ async fn the_queue_has_a_command_for_each_request() {
         run(cluster.command(&["queue", "push", "-"]).args(AMPLE).stdin(input)).out,
         "task 3\n"
     );
-    assert_eq!(objects(&cluster, "queue size", 0), [json!({ "waiting": 1, "taken": 1 })]);
+    assert_eq!(
+        objects(&cluster, "queue size", 0),
+        [json!({ "waiting": 1, "taken": 1, "delayed": 0, "dead": 0 })]
+    );
     assert_eq!(expect(&cluster, "queue take", 0).out, "1000000000004\tfrom a file\n");
 }
 
@@ -185,13 +188,7 @@ async fn the_number_of_a_task_is_refused_by_a_later_leader_that_misses_a_member(
         expect(cluster, "queue push work", 0);
         objects(cluster, "queue take --silence 10m", 0).remove(0)
     };
-    // Attempts are short until the leader has met all members.
-    let first = until("the leader refuses a task's number", async || {
-        let offer = take(&cluster);
-        let ran = cluster.synod_with_long_timeout(&["queue", "done", &offer["task"].to_string()]);
-        (ran.code == Some(1)).then_some(offer)
-    })
-    .await;
+    let first = take(&cluster);
 
     cluster.kill_all();
     cluster.run(1);
@@ -207,26 +204,22 @@ async fn the_number_of_a_task_is_refused_by_a_later_leader_that_misses_a_member(
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn a_task_that_was_taken_before_an_upgrade_is_finished_after_it() {
-    let older = "peer_version = 8";
-    let settings = format!("services = [\"kv\", \"queue\"]\n[limits]\n{older}");
-    let mut cluster = Cluster::start_with(2, &settings).await;
+async fn a_short_attempt_number_is_accepted_up_to_the_stored_boundary() {
+    // This request stores the boundary 1, as after an upgrade during the first attempt.
+    let cluster = start("queue").await;
+    let recorder = u64::from_be_bytes(*b"boundary");
+    let record = json!({ "client": recorder, "number": 1 << 24, "attempt": 0 });
+    crate::serving::queue(&cluster.https[0], "done", record).await;
     expect(&cluster, "queue push first", 0);
     expect(&cluster, "queue push second", 0);
-    assert_eq!(expect(&cluster, "queue take --silence 10m", 0).out, "1\tfirst\n");
-
-    cluster.kill_all();
-    for file in [cluster.config(1), cluster.config(2)] {
-        fs::write(&file, fs::read_to_string(&file).unwrap().replace(older, "")).unwrap();
-    }
-    cluster.run_all();
-    cluster.ready().await;
+    expect(&cluster, "queue take --silence 10m", 0);
     expect_all(
         &cluster,
         &[
             ("queue take --silence 10m", 0, "1000000000002\tsecond"),
             ("queue working 1", 0, "extended"),
             ("queue done 1", 0, "done"),
+            ("queue done 2", 1, "no attempt 2"),
             ("queue done 1000000000002", 0, "done"),
         ],
     );

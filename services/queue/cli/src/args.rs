@@ -99,7 +99,7 @@ pub(super) enum Command {
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },
-    /// Print the numbers of waiting and of taken tasks, and of delayed and dead ones if there are any
+    /// Print the numbers of waiting, taken, delayed and dead tasks
     #[command(visible_alias = "size")]
     Status(MisplacedName),
     /// List the queues; with --queue or any of the flags below, list the tasks of one queue

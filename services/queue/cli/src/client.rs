@@ -44,15 +44,6 @@ impl Call {
         Self { wait, ..self }
     }
 
-    /// Moves a request to the default queue to the route that older nodes serve too. That route
-    /// ignores the fields that those nodes do not know.
-    pub(super) fn for_any_release(self) -> Self {
-        match self.path.strip_prefix(&format!("{NAMED}/{}/", Name::default())) {
-            Some(verb) => Self { path: format!("/queue/{verb}"), ..self },
-            None => self,
-        }
-    }
-
     /// Converts the error of a request that changes the queue.
     pub(super) fn failure(&self, error: &Error) -> Failure {
         let what = match error.outcome {
@@ -121,9 +112,7 @@ impl Client {
         let attempt = |address: String| async move {
             let response = client.send(&address, request).await?;
             if response.status() == StatusCode::NOT_FOUND {
-                let or_old =
-                    if call.path.starts_with(NAMED) { ", or is older than 0.1.3" } else { "" };
-                let why = format!("this node hosts no queue{or_old}; `synod up queue` starts one");
+                let why = "this node hosts no queue; `synod up queue` starts one";
                 return Err(Error::new(Outcome::Refused, &address, why));
             }
             let is_denied =

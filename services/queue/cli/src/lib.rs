@@ -72,10 +72,7 @@ async fn dispatch(cluster: &ClusterArgs, queue: Option<Name>, command: Command) 
 type Printed = (String, Value);
 
 async fn push(mut client: Client, work: &str, delay: Duration) -> Result<Printed> {
-    let push = match millis(delay) {
-        0 => client.change("push", json!({ "work": work })).for_any_release(),
-        delay_ms => client.change("push", json!({ "work": work, "delay_ms": delay_ms })),
-    };
+    let push = client.change("push", json!({ "work": work, "delay_ms": millis(delay) }));
     match client.write(&push).await? {
         Response::Pushed(task) => Ok((format!("task {task}"), json!({ "task": task }))),
         Response::Full => Err(full()),
@@ -94,7 +91,7 @@ async fn take(
     let offer = loop {
         let poll = wait.saturating_sub(begin.elapsed()).min(POLL);
         let take = client.change("take", json!({ "silence_ms": millis(silence) }));
-        match client.write(&take.waiting(poll).for_any_release()).await? {
+        match client.write(&take.waiting(poll)).await? {
             Response::Offered(offer) => break offer,
             Response::Empty if begin.elapsed() < wait => {}
             Response::Empty => return Err(Failure::new(Exit::No, "no task is waiting")),
@@ -112,7 +109,7 @@ async fn take(
 
 async fn working(client: &Client, attempt: u64) -> Result<Printed> {
     let working = client.question("working", json!({ "attempt": attempt }));
-    match client.read(&working.for_any_release()).await? {
+    match client.read(&working).await? {
         Answer::GoOn => Ok(("extended".into(), json!({ "attempt": attempt, "state": "working" }))),
         Answer::Stop => Err(ended(client, attempt)),
         other => Err(unexpected(other)),
@@ -121,7 +118,7 @@ async fn working(client: &Client, attempt: u64) -> Result<Printed> {
 
 async fn done(mut client: Client, attempt: u64) -> Result<Printed> {
     let done = client.change("done", json!({ "attempt": attempt }));
-    match client.write(&done.for_any_release()).await? {
+    match client.write(&done).await? {
         Response::Done => Ok(("done".into(), json!({ "attempt": attempt, "state": "done" }))),
         Response::Over => Err(ended(&client, attempt)),
         other => Err(unexpected(other)),

@@ -4,11 +4,10 @@ use serde_json::{Value, json};
 use synod_cli::exit::Result;
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
-use synod_net::Outcome;
 use synod_queue_core::{Answer, Listed, Summary};
 
 use super::args::ListArgs;
-use super::client::{Call, Client, NAMED, not_done, unexpected};
+use super::client::{Call, Client, NAMED, unexpected};
 
 /// The default of `--limit`.
 const LIMIT: usize = 100;
@@ -16,25 +15,12 @@ const LIMIT: usize = 100;
 const MAX_CELL_CHARS: usize = 80;
 
 pub(super) async fn status(client: &Client, json: bool) -> Result<()> {
-    let answer = match client.post(&client.question("status", json!({})), client.timeout).await {
-        // Nodes of older releases know only the size.
-        Err(error) if error.outcome == Outcome::Refused && client.queue.is_default() => {
-            client.read(&client.question("size", Value::Null).for_any_release()).await?
-        }
-        answer => answer.map_err(|error| not_done(&error))?,
-    };
-    let (waiting, taken, delayed, dead) = match answer {
-        Answer::Status(Summary { waiting, taken, delayed, dead, .. }) => {
-            (waiting, taken, delayed, dead)
-        }
-        Answer::Size(waiting, taken) => (waiting, taken, 0, 0),
+    let summary = match client.read(&client.question("status", json!({}))).await? {
+        Answer::Status(summary) => summary,
         other => return Err(unexpected(other)),
     };
-
-    // Scripts for older releases expect only the first two numbers.
-    let mut counts = vec![("waiting", waiting), ("taken", taken)];
-    counts
-        .extend([("delayed", delayed), ("dead", dead)].into_iter().filter(|(_, tasks)| *tasks > 0));
+    let Summary { waiting, taken, delayed, dead, .. } = summary;
+    let counts = [("waiting", waiting), ("taken", taken), ("delayed", delayed), ("dead", dead)];
     if json {
         print_json(&Value::from_iter(counts));
     } else {

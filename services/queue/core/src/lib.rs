@@ -19,8 +19,7 @@
 //!    when the worker sent its request, unless that worker gives the task back.
 //! 4. A delayed task is not offered before its delay has passed. Once the replicated clock is started, a new
 //!    leader continues delays and silences. Before that, it starts them again.
-//! 5. Releases up to 0.1.2 ran `synod_queue`. Until the first [`Request`] is applied, both crates give the
-//!    same responses and write the same snapshots, so their nodes can form one cluster.
+//! 5. The logs and snapshots of `synod_queue`, which releases up to 0.1.2 ran, fill the default queue.
 
 #![no_std]
 
@@ -41,6 +40,6 @@ mod tests;
 pub use duties::{Timer, Watch};
 pub use message::{Action, Command, Failed, MAX_REASON_BYTES, Request, Response, State};
 pub use name::{InvalidName, Name};
-pub use query::{Answer, Listed, MAX_PAGE_TASKS, Query, Question, Summary};
+pub use query::{Answer, Listed, Query, Question, Summary};
 pub use state::{MAX_QUEUES, Queues};
 pub use synod_queue::{Done, MAX_CLIENTS, MAX_TASKS, Offer, Push, Take};

@@ -17,9 +17,9 @@ pub const MAX_REASON_BYTES: usize = 1_000;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Command {
-    /// A client adds a task to the default queue.
+    /// A client adds a task to the default queue. Only earlier releases propose this.
     Push(Push),
-    /// A worker asks for a task of the default queue.
+    /// A worker asks for a task of the default queue. Only earlier releases propose this.
     Take(Take),
     /// A worker has finished a task of any queue.
     Done(Done),
@@ -27,11 +27,11 @@ pub enum Command {
     Begin(Epoch),
     /// The duties of this epoch end this attempt, because its worker is silent.
     Expire(Epoch, u64),
-    /// A request to a named queue. It needs feature level 5.
+    /// A request to a named queue.
     Request(Request),
     /// The duties of this epoch end the delays with these numbers.
     EndDelays(Epoch, Vec<u64>),
-    /// Starts the replicated clock. It needs feature level 6, and the commands below follow it.
+    /// Starts the replicated clock. The commands below follow it.
     StartClock,
     /// The duties of this epoch advance the clock to this number of seconds.
     Tick(Epoch, u64),

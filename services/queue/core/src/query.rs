@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Name, Queues, State};
 
 /// Maximum number of tasks in a page.
-pub const MAX_PAGE_TASKS: usize = 1_000;
+const MAX_PAGE_TASKS: usize = 1_000;
 /// Maximum size of the texts in a page. A larger task gets a page of its own.
 const MAX_PAGE_BYTES: usize = 256 << 10;
 

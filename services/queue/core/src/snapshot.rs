@@ -1,7 +1,8 @@
 //! The three formats of snapshots and backups.
 //!
-//! The *plain* format is that of `synod_queue`. It is written until the state is extended, so that nodes
-//! of older releases can install it. The *extended* format begins with a mark that those nodes refuse.
+//! The *plain* format is that of `synod_queue`, and the *extended* one begins with a mark. The format is the
+//! only record of `is_extended`, which changes how a command is applied. A node that takes a snapshot before
+//! its log has started the clock, as while it catches up on an old log, must therefore write the plain one.
 //! Once the clock is started, the *clocked* format adds the clock and the starts of all timeouts to that.
 
 use alloc::string::ToString;
@@ -17,7 +18,7 @@ use synod_consensus::RestoreError;
 use crate::clients::{Client, Last};
 use crate::state::Counters;
 use crate::tasks::Task;
-use crate::{Name, Offer, Queues, Response, State};
+use crate::{Name, Offer, Queues, State};
 
 /// A plain snapshot begins with a number, and no number has ten bytes with the top bit set.
 const EXTENDED: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffqueues 1";
@@ -119,17 +120,7 @@ fn encode_plain(state: &Queues, bytes: &mut Vec<u8>) {
     let tasks = state.tasks.queues().values().flat_map(|queue| queue.range(State::Waiting, 0));
     let waiting = Vec::from_iter(tasks.map(|(number, task)| (number, &task.work)));
     let offers = state.attempts().filter_map(|attempt| Some((attempt, state.offer(attempt)?)));
-
-    // Release 0.1.1 repeats a stored offer as it is, so the offer needs its description.
-    let clients = state.clients.requests().iter().map(|((_, id), last)| {
-        let mut last = last.clone();
-        if let Response::Offered(stored) = &mut last.response
-            && let Some(running) = state.offer(stored.attempt)
-        {
-            *stored = running;
-        }
-        (*id, last)
-    });
+    let clients = state.clients.requests().iter().map(|((_, id), last)| (id, last));
     let lists = (state.counters, waiting, Vec::from_iter(offers), Vec::from_iter(clients));
     synod_codec::encode(&lists, bytes);
 }

@@ -25,7 +25,7 @@ pub struct Queues {
     pub(crate) counters: Counters,
     /// The number of the newest delay.
     pub(crate) delays: u64,
-    /// Whether a [`Request`] was applied or the clock started, which shows that no member runs release 0.1.2 or older.
+    /// Whether a [`Request`] was applied or the clock started.
     pub(crate) is_extended: bool,
     /// The replicated clock, once it is started.
     pub(crate) clock_s: Option<u64>,
@@ -208,8 +208,8 @@ impl Queues {
     }
 
     fn expire(&mut self, attempt: u64) {
-        // The snapshots of older releases have no failures. A node that counted them beside such a
-        // release would disagree with a node that was restored from a snapshot.
+        // A plain snapshot has no failures. A node that counted them while it replays such a log
+        // would disagree with a node that was restored from a snapshot.
         let uncounted = !self.is_extended;
         let failed = Failed { attempt, delay_ms: 0, reason: Some(SILENT.into()), uncounted };
         self.fail(&Name::default(), failed);

@@ -1,4 +1,4 @@
-//! Starts the queues' replicated clock once every member can apply its commands.
+//! Starts the queues' replicated clock, which also extends their state.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub(super) struct ClockStarter(pub(super) Handle<Queues, Oneshot<Queues>>);
 
 impl Lifecycle for ClockStarter {
     async fn follow(&self, cluster: &ClusterState) {
-        if cluster.level >= FeatureLevel::DISCOVERY
+        if cluster.level >= FeatureLevel::FOUNDING
             && self.0.status().log.role == Role::Leader
             && self.0.look(Queues::has_clock).await == Some(false)
         {

@@ -78,9 +78,7 @@ export default async function (page) {
  * @param {object} json
  */
 async function post(page, queue, verb, json) {
-  // The routes that older nodes serve work during an upgrade too.
-  const isPlain = queue === DEFAULT && ["push", "take", "done"].includes(verb);
-  const path = isPlain ? `/queue/${verb}` : `/queue/named/${encodeURIComponent(queue)}/${verb}`;
+  const path = `/queue/named/${encodeURIComponent(queue)}/${verb}`;
   const answer = await page.json(path, { json });
   if (answer === "Full") throw new Error("there are too many tasks or queues; nothing was changed");
   return answer;

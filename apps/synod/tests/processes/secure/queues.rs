@@ -43,5 +43,8 @@ async fn a_user_of_one_queue_sees_and_changes_no_other() {
             assert!(ran.code == Some(3) && ran.err.contains("ann lacks"), "{words}: {ran:?}");
         }
     }
-    assert_eq!(secure.done("queue status --queue vault"), "0 waiting, 1 taken\n");
+    assert_eq!(
+        secure.done("queue status --queue vault"),
+        "0 waiting, 1 taken, 0 delayed, 0 dead\n"
+    );
 }

@@ -1,4 +1,4 @@
-//! The data of releases up to 0.1.2, and clusters in which some nodes still run them.
+//! The data of releases up to 0.1.2.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -58,7 +58,7 @@ fn draw(random: &mut Random, index: u64, newest_attempt: u64) -> OldCommand {
 }
 
 #[test]
-fn old_and_new_nodes_give_the_same_responses_and_exchange_snapshots() {
+fn an_old_log_gives_the_same_responses_also_after_a_snapshot() {
     for seed in 0..20 {
         let mut random = Random::new(seed);
         let mut old = OldQueue::default();
@@ -73,12 +73,12 @@ fn old_and_new_nodes_give_the_same_responses_and_exchange_snapshots() {
             }
 
             if index % 50 == 0 {
-                let bytes = snapshot(&old);
-                assert_eq!(snapshot(&new), bytes, "seed {seed}");
-                let restored = new.restore([bytes].into_iter()).unwrap();
-                // Equal memory shows that the snapshot has left out no reason for a failure.
-                assert_eq!(restored.memory_bytes(), new.memory_bytes(), "seed {seed}");
-                new = restored;
+                for bytes in [snapshot(&old), snapshot(&new)] {
+                    let restored = new.restore([bytes].into_iter()).unwrap();
+                    let digest = Queues::digest_chunks;
+                    assert!(digest(&restored).eq(digest(&new)), "seed {seed}");
+                    new = restored;
+                }
             }
         }
         assert!(newest_attempt > 20, "seed {seed}");
@@ -86,7 +86,7 @@ fn old_and_new_nodes_give_the_same_responses_and_exchange_snapshots() {
 }
 
 #[test]
-fn old_and_new_nodes_evict_the_same_clients() {
+fn an_old_log_evicts_the_same_clients() {
     let mut old = OldQueue::default();
     let mut new = Queues::default();
     for (index, client) in (1..).zip((0..MAX_CLIENTS as u64).chain([0, 20_000, 1, 20_001])) {

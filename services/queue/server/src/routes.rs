@@ -1,7 +1,5 @@
-//! The routes of named queues: `/queue/named` lists them, and `/queue/named/NAME/VERB` acts on one.
-//!
-//! The name is in the path because older releases ignore unknown fields of a body. They would put a
-//! task into the default queue, whereas they refuse an unknown path.
+//! The routes: `/queue/named` lists the queues, and `/queue/named/NAME/VERB` acts on one. The default
+//! queue also has a few short routes, `/queue/VERB`.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -12,25 +10,24 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::routing::post;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use synod_consensus::Refusal;
 use synod_error::{Context, ErrorMessage, bail};
-use synod_http::{Caller, Calls, JsonRequest, JsonService, Needs, RequestContext};
+use synod_http::{Caller, Calls, JsonRequest, JsonService, Needs};
 use synod_http::{parse_json, refuse, refuse_over_quota};
 use synod_io::sync::lock;
-use synod_lifecycle::FeatureLevel;
 use synod_queue_core::{Action, Answer, Command, Failed, MAX_REASON_BYTES, Name, Query};
 use synod_queue_core::{Question, Queues, Request, Response};
 use synod_rights::{Kind, Names, Need};
 use synod_runtime::{Handle, Oneshot, Outcome};
 
-use super::WAIT_MS;
 use super::attempts::Attempts;
 
 const SERVICE: &str = "queue";
-/// The level from which all members can apply a [`Request`].
-const LEVEL: FeatureLevel = FeatureLevel::OBJECTS;
+/// The default of `wait_ms`.
+const WAIT_MS: u64 = 10_000;
 const QUESTIONS: [&str; 3] = ["working", "status", "list"];
 const ACTIONS: [&str; 7] = ["push", "take", "done", "fail", "retry", "purge", "limit"];
 
@@ -51,21 +48,31 @@ enum Call {
     Change { request: Request, wait_ms: u64 },
 }
 
-pub(super) fn add_routes(
-    service: JsonService<Queues>,
-    handle: Handle<Queues, Oneshot<Queues>>,
-    attempts: Arc<Attempts>,
-) -> JsonService<Queues> {
+/// The body of `/queue/size`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NoFields {}
+
+pub(super) fn service(handle: Handle<Queues, Oneshot<Queues>>) -> JsonService<Queues> {
     let calls = Calls::new(handle.clone());
-    let routes = Arc::new(Routes { handle, calls, attempts, takers: Mutex::default() });
-    service
+    let size = calls.read(|_: Option<NoFields>| Query::Size);
+    let attempts = Attempts::start(handle.clone());
+    let routes =
+        Arc::new(Routes { handle: handle.clone(), calls, attempts, takers: Mutex::default() });
+    let short = |verb| post(serve_short).with_state((routes.clone(), verb));
+    JsonService::new(SERVICE, handle, Query::Size)
         .route("/named", post(list_queues).with_state(routes.clone()))
-        .route("/named/{name}/{verb}", post(serve).with_state(routes))
+        .route("/named/{name}/{verb}", post(serve_named).with_state(routes.clone()))
+        .route("/push", short("push"))
+        .route("/take", short("take"))
+        .route("/working", short("working"))
+        .route("/done", short("done"))
+        .route("/size", size)
         .needs("/queue/named", Needs::User)
+        .needs("/queue/size", Needs::Right(Kind::Read))
 }
 
-/// The right to one queue. The default queue needs a right to all: its requests may name any attempt,
-/// and a grant on a prefix of all services did not cover it in earlier releases.
+/// The right to one queue. The default queue needs a right to all: its requests may name any attempt.
 fn right(kind: Kind, queue: &Name) -> Need<'_> {
     let names = if queue.is_default() { Names::All } else { Names::One(queue.as_str().as_bytes()) };
     kind.on(SERVICE, names)
@@ -96,52 +103,58 @@ async fn list_queues(
     routes.calls.answer(&request, list).await
 }
 
-async fn serve(
+async fn serve_named(
     State(routes): State<Arc<Routes>>,
     Path((name, verb)): Path<(String, String)>,
     Extension(caller): Extension<Caller>,
-    Extension(context): Extension<RequestContext>,
     request: JsonRequest,
 ) -> Reply {
     let queue: Name = name.parse().map_err(invalid)?;
     let kind = if matches!(&*verb, "status" | "list") { Kind::Read } else { Kind::Write };
     caller.may(right(kind, &queue)).map_err(IntoResponse::into_response)?;
     let call = parse(queue, &verb, request.body()).map_err(invalid)?;
+    routes.answer(&request, call).await
+}
 
-    // A new cluster reaches the level moments after its start, so clients should try again.
-    if kind == Kind::Write
-        && let Err(error) = context.server().cluster().require(LEVEL)
+/// Serves a short route of the default queue. The HTTP server has checked the caller's rights.
+async fn serve_short(
+    State((routes, verb)): State<(Arc<Routes>, &'static str)>,
+    request: JsonRequest,
+) -> Reply {
+    let call = parse(Name::default(), verb, request.body()).map_err(invalid)?;
+    // The request may be forwarded to a leader of 0.1.5, whose route would ignore the delay.
+    if let Call::Change { request: push, .. } = &call
+        && matches!(push.action, Action::Push { delay_ms: 1.., .. })
     {
-        let why = format!("{error}; nothing was changed");
-        return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, why));
+        return Err(invalid("`delay_ms` needs the route /queue/named/default/push"));
     }
-
-    match call {
-        Call::Ask(queue, Question::Working { attempt }) => {
-            let working = || routes.attempts.clone().working(queue.clone(), attempt);
-            routes.calls.answer(&request, working).await
-        }
-        Call::Ask(queue, question) => {
-            let query = Query::About(queue, question);
-            routes.calls.answer(&request, || routes.handle.query(query.clone())).await
-        }
-        Call::Change { request: take, wait_ms } if matches!(take.action, Action::Take { .. }) => {
-            routes.take(&request, take, wait_ms).await
-        }
-        Call::Change { request: change, .. } => routes.write(&request, change).await,
-    }
+    routes.answer(&request, call).await
 }
 
 impl Routes {
+    async fn answer(&self, request: &JsonRequest, call: Call) -> Reply {
+        match call {
+            Call::Ask(queue, Question::Working { attempt }) => {
+                self.calls.answer(request, || self.attempts.working(queue.clone(), attempt)).await
+            }
+            Call::Ask(queue, question) => {
+                let query = Query::About(queue, question);
+                self.calls.answer(request, || self.handle.query(query.clone())).await
+            }
+            Call::Change { request: change, wait_ms } => match change.action {
+                Action::Take { .. } => self.take(request, change, wait_ms).await,
+                _ => self.write(request, change).await,
+            },
+        }
+    }
+
     async fn write(&self, request: &JsonRequest, change: Request) -> Reply {
         // A busy node decides by the estimate alone. Workers must be able to drain a full queue.
-        let may_grow = change.action.may_grow();
-        let command = Command::Request(change);
-        let encoded = command.encode();
-        let estimate_bytes = if may_grow { 2 * encoded.len() } else { 0 };
+        let encoded = Command::Request(change.clone()).encode();
+        let estimate_bytes = if change.action.may_grow() { 2 * encoded.len() } else { 0 };
         let admitted = self.handle.admit(&encoded, estimate_bytes).await;
         let _memory = admitted.map_err(refuse_over_quota)?;
-        self.calls.answer(request, || self.attempts.clone().write(command.clone())).await
+        self.calls.answer(request, || self.attempts.write(change.clone())).await
     }
 
     async fn take(&self, request: &JsonRequest, take: Request, wait_ms: u64) -> Reply {
@@ -150,7 +163,7 @@ impl Routes {
         let command = Command::Request(take).encode();
         let is_empty = |response: &Response| *response == Response::Empty;
         let has_waiting = move |queues: &Queues| queues.has_waiting(&queue);
-        let present = |response| self.attempts.clone().present(response);
+        let present = |response| self.attempts.present(response);
         takers.answer_when(request, command, wait_ms, is_empty, has_waiting, present).await
     }
 
