@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_io::clock;
 use synod_kit::torture::{Driver, NextRound, Outcome, Pending, Result, Subject};
 
-use crate::kit::named::NamedTasks;
+use crate::kit::workload::Tasks;
 
 /// Timeout of the queue's workers. Longer than a leader election takes.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,7 +21,7 @@ struct Run;
 
 impl Driver for Run {
     fn round<'a>(&self, round: &'a NextRound<'a>) -> Pending<'a, Result<Outcome>> {
-        round.run(NamedTasks::new(clock::now_ms(), WORKER_TIMEOUT, 100))
+        round.run(Tasks::new(clock::now_ms(), WORKER_TIMEOUT, 100))
     }
 }
 

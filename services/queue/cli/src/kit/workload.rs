@@ -1,100 +1,114 @@
-//! The workload for the replicated work queue. Each client both pushes tasks and works on them.
+//! The workload. Each client pushes tasks, works on them, gives some back, and retries
+//! or purges those that it lists.
 
-use std::collections::BTreeSet;
-use std::fmt;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use synod_check::Operation;
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::{Value, json};
 use synod_harness::workload::http::Posted;
-use synod_harness::workload::objects::{Object, Objects, proven};
+use synod_harness::workload::objects::Objects;
 use synod_harness::workload::{Calls, CheckedWorkload, History, Outcome, Workload};
-use synod_queue::{
-    Answer as QueryAnswer, Client as Requests, Done, Model, Offer, Push, Response, Step, Take,
-};
+use synod_queue_core::{Action, Answer as QueryAnswer, Failed, Listed, Name, Offer};
+use synod_queue_core::{Question, Request, Response, State};
 use synod_sim::Rng;
 
+mod history;
+pub(crate) mod model;
+mod sim;
 #[cfg(test)]
 mod tests;
 
-/// The prefix of all test tasks. Other tasks are not completed, so the queue offers them again.
-const OURS: &str = "workbench/";
+pub(crate) const MODEL_NAME: &str = "named-tasks";
 
+/// The prefix of all test tasks. Other tasks are left alone, so the queue offers them again.
+const OURS: &str = "workbench/";
+/// The queue that has a limit. The other one is the default queue.
+const LIMITED: &str = "workbench";
+const MAX_ATTEMPTS: u32 = 2;
 /// Maximum time that a take waits for a task.
-const WAIT_MS: u64 = 1_000;
+const WAIT_MS: u64 = 200;
+/// Long enough for a new leader to find that a part has passed.
+const DELAY_MS: u64 = 5_000;
 
 /// The workload.
-#[derive(Clone, Debug)]
-pub struct Tasks {
+pub(crate) struct Tasks {
     round: u64,
     silence: Duration,
-    relied_on: Duration,
+    /// The part of a silence or a delay that clients can rely on, although clocks drift.
+    relied_on_percent: u64,
+    /// The delay of some pushes and failures.
+    pub(super) delay_ms: u64,
+    /// The default queue, and the limited one unless the workload is steady.
+    queues: Vec<Name>,
     is_steady: bool,
 }
 
-/// A request to the queue, as sent over HTTP. `work` names the task where the request does not.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-#[allow(missing_docs, reason = "`synod_queue` documents the fields")]
-pub enum Call {
-    Push(Push),
-    Take {
-        #[serde(flatten)]
-        take: Take,
-        wait_ms: u64,
-    },
-    Done {
-        #[serde(flatten)]
-        done: Done,
-        #[serde(skip)]
-        work: Arc<str>,
-    },
-    Working {
-        attempt: u64,
-        #[serde(skip)]
-        work: Arc<str>,
-    },
-    Size,
+/// A request to a queue.
+#[derive(Clone, Debug)]
+pub(crate) struct Call {
+    queue: Name,
+    body: Body,
+    /// The description of the task that the request names, if it names one.
+    work: Option<Arc<str>>,
 }
 
-/// A response of the queue.
+#[derive(Clone, Debug)]
+enum Body {
+    Change(Request),
+    Ask(Question),
+}
+
+/// A response of a queue.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[serde(untagged)]
-pub enum Answer {
-    /// The response to a request that is written to the log.
+pub(crate) enum Answer {
     Written(Response),
-    /// The response to a request that is not written to the log.
     Read(QueryAnswer),
 }
 
-const NOTHING_IS_LEFT: Answer = Answer::Read(QueryAnswer::Size(0, 0));
-
 /// The state of one client.
-pub struct Worker {
+#[derive(Default)]
+pub(crate) struct Worker {
+    id: u64,
+    /// The number of the last request that changes a queue.
     number: u64,
-    requests: Requests,
-    pushed: u64,
-    taken: u64,
-    holds: Option<Offer>,
-    /// The latest queue size received. Used by the final client.
-    left: Option<Answer>,
+    /// Whether the limit is known to be set. The model assumes it for each task that is pushed.
+    has_set_limit: bool,
+    holds: Option<(Name, Offer)>,
+    listed: Option<(Name, Listed)>,
+    /// Whether a steady client has pushed a task since its last take.
+    has_pushed: bool,
+    /// Whether the last take found no task. It is set at first, so that the final client lists the
+    /// tasks before it takes one: the benchmark must leave a queue unchanged that is in use.
+    is_idle: bool,
+    is_final: bool,
+    /// Number of queues that the final client has emptied.
+    emptied: usize,
+    has_removed_limit: bool,
+}
+
+impl Worker {
+    fn change(&mut self, queue: Name, action: Action, work: Option<Arc<str>>) -> Call {
+        self.number += 1;
+        let request =
+            Request { queue: queue.clone(), client: Some(self.id), number: self.number, action };
+        Call { queue, body: Body::Change(request), work }
+    }
 }
 
 impl Tasks {
-    /// Creates the workload. `silence` is the queue's timeout for a worker. `relied_on` is how long
-    /// a worker assumes that it holds its task, which may differ because clocks drift. `round` must
-    /// be unique per queue.
-    #[must_use]
-    pub fn new(round: u64, silence: Duration, relied_on: Duration) -> Self {
-        Self { round, silence, relied_on, is_steady: false }
+    /// `silence` is the queue's timeout for a worker. `round` must be unique per cluster.
+    pub(crate) fn new(round: u64, silence: Duration, relied_on_percent: u64) -> Self {
+        let queues = vec![Name::default(), LIMITED.parse().expect("the name is valid")];
+        Self { round, silence, relied_on_percent, delay_ms: DELAY_MS, queues, is_steady: false }
     }
 
-    /// Creates a benchmark workload. Each client repeats push, take and done, and never abandons a
-    /// task.
-    #[must_use]
-    pub fn steady(round: u64) -> Self {
-        Self { is_steady: true, ..Self::new(round, Duration::from_secs(3), Duration::ZERO) }
+    /// The load of the benchmark. Each client repeats push, take and done in the default queue.
+    pub(crate) fn steady(round: u64) -> Self {
+        let queues = vec![Name::default()];
+        Self { queues, is_steady: true, ..Self::new(round, Duration::from_secs(3), 0) }
     }
 
     /// The prefix of this round's tasks.
@@ -102,14 +116,39 @@ impl Tasks {
         format!("{OURS}{:x}-", self.round)
     }
 
-    fn take(&self, client: &mut Worker) -> Call {
-        client.taken += 1;
-        Call::Take { take: client.requests.take(self.silence), wait_ms: WAIT_MS }
+    fn push(&self, client: &mut Worker, queue: Name, delay_ms: u64) -> Call {
+        let work = Arc::from(format!("{}{:x}-{}", self.prefix(), client.id, client.number));
+        client.change(queue, Action::Push { work: Arc::clone(&work), delay_ms }, Some(work))
+    }
+
+    fn take(&self, client: &mut Worker, queue: Name) -> Call {
+        client.change(queue, Action::Take { silence_ms: self.silence.as_millis() as u64 }, None)
+    }
+
+    fn limit(&self, client: &mut Worker, max_attempts: Option<NonZeroU32>) -> Call {
+        client.change(self.queues[1].clone(), Action::Limit { max_attempts }, None)
+    }
+
+    fn draw_delay_ms(&self, rng: &mut Rng) -> u64 {
+        if rng.below(4) == 0 { self.delay_ms } else { 0 }
+    }
+
+    fn draw_steady(&self, client: &mut Worker) -> Call {
+        if let Some((queue, Offer { attempt, work, .. })) = client.holds.take() {
+            return client.change(queue, Action::Done { attempt }, Some(work));
+        }
+        client.has_pushed = !client.has_pushed;
+        match client.has_pushed {
+            true => self.push(client, Name::default(), 0),
+            false => self.take(client, Name::default()),
+        }
     }
 }
 
-fn done(requests: &mut Requests, Offer { attempt, work, .. }: &Offer) -> Call {
-    Call::Done { done: requests.done(*attempt), work: work.clone() }
+/// Asks for the oldest task.
+fn list(queue: Name, state: Option<State>) -> Call {
+    let question = Question::List { state, after: 0, limit: Some(NonZeroUsize::MIN) };
+    Call { queue, body: Body::Ask(question), work: None }
 }
 
 impl Workload for Tasks {
@@ -118,55 +157,88 @@ impl Workload for Tasks {
     type Client = Worker;
 
     fn client(&self, number: u64) -> Worker {
-        let requests = Requests::new((self.round << 20).wrapping_add(number));
-        Worker { number, requests, pushed: 0, taken: 0, holds: None, left: None }
+        Worker { id: (self.round << 20).wrapping_add(number), is_idle: true, ..Worker::default() }
     }
 
     fn draw(&self, client: &mut Worker, rng: &mut Rng) -> Call {
-        let chance = if self.is_steady { 9 } else { rng.below(10) };
-        match &client.holds {
-            Some(_) if chance == 0 => {
-                client.holds = None;
-                Call::Size
-            }
-            Some(Offer { attempt, work, .. }) if chance < 4 => {
-                Call::Working { attempt: *attempt, work: work.clone() }
-            }
-            Some(offer) => done(&mut client.requests, offer),
-            None if chance < 5 || self.is_steady && client.pushed == client.taken => {
-                client.pushed += 1;
-                let work = format!("{}{}-{}", self.prefix(), client.number, client.pushed);
-                Call::Push(client.requests.push(work))
-            }
-            None => self.take(client),
+        if self.is_steady {
+            return self.draw_steady(client);
+        }
+        if !client.has_set_limit {
+            return self.limit(client, NonZeroU32::new(MAX_ATTEMPTS));
+        }
+        if let Some((queue, Listed { task, state, work, .. })) = client.listed.take() {
+            let action = match state {
+                State::Dead if rng.below(3) > 0 => Action::Retry { task: Some(task) },
+                _ => Action::Purge { state: None, task: Some(task) },
+            };
+            return client.change(queue, action, Some(work));
+        }
+
+        // A worker abandons its task one time in ten, and reports on it only once.
+        if let Some((queue, offer)) = client.holds.take().filter(|_| rng.below(10) > 0) {
+            let Offer { attempt, work, .. } = offer.clone();
+            let action = match rng.below(9) {
+                0..3 => {
+                    client.holds = Some((queue.clone(), offer));
+                    let body = Body::Ask(Question::Working { attempt });
+                    return Call { queue, body, work: Some(work) };
+                }
+                3..6 => Action::Done { attempt },
+                _ => Action::Fail(Failed {
+                    attempt,
+                    delay_ms: self.draw_delay_ms(rng),
+                    ..Failed::default()
+                }),
+            };
+            return client.change(queue, action, Some(work));
+        }
+
+        let queue = self.queues[rng.below(2) as usize].clone();
+        match rng.below(20) {
+            0 => list(queue, None),
+            1..3 => list(queue, Some(State::Dead)),
+            3..9 => self.push(client, queue, self.draw_delay_ms(rng)),
+            _ => self.take(client, queue),
         }
     }
 
     fn ended(&self, client: &mut Worker, call: &Call, outcome: &Outcome<Answer>) {
-        match (call, outcome) {
-            (Call::Done { .. }, _) | (_, Outcome::Done(Answer::Read(QueryAnswer::Stop))) => {
-                client.holds = None;
+        let Outcome::Done(answer) = outcome else { return };
+        client.is_idle = *answer == Answer::Written(Response::Empty);
+        match answer {
+            Answer::Written(Response::Offered(offer)) if offer.work.starts_with(OURS) => {
+                client.holds = Some((call.queue.clone(), offer.clone()));
             }
-            (_, Outcome::Done(Answer::Written(Response::Offered(offer)))) => {
-                client.holds = offer.work.starts_with(OURS).then(|| offer.clone());
+            Answer::Written(Response::Limited) => {
+                client.has_set_limit = true;
+                client.has_removed_limit = client.emptied == self.queues.len();
             }
-            (Call::Size, Outcome::Done(left)) => client.left = Some(left.clone()),
-            _ => {}
+            Answer::Read(QueryAnswer::Stop) => client.holds = None,
+            Answer::Read(QueryAnswer::Page { tasks, .. }) => {
+                let ours = tasks.first().filter(|listed| listed.work.starts_with(OURS));
+                client.listed = ours.map(|listed| (call.queue.clone(), listed.clone()));
+                client.emptied += usize::from(client.is_final && tasks.is_empty());
+            }
+            Answer::Written(_) | Answer::Read(_) => {}
         }
     }
 
     fn is_read(&self, call: &Call) -> bool {
-        matches!(call, Call::Working { .. } | Call::Size)
+        matches!(call.body, Body::Ask(_))
     }
 
     fn kind(&self, call: &Call) -> &'static str {
-        match call {
-            Call::Push(_) => "push",
-            Call::Take { .. } => "take",
-            Call::Done { .. } => "done",
-            Call::Working { .. } => "working",
-            Call::Size => "size",
+        match &call.body {
+            Body::Change(Request { action: Action::Push { .. }, .. }) => "push",
+            Body::Change(Request { action: Action::Take { .. }, .. }) => "take",
+            Body::Change(Request { action: Action::Done { .. }, .. }) => "done",
+            Body::Change(_) | Body::Ask(_) => "other",
         }
+    }
+
+    fn is_stored(&self, _: &Call, answer: &Answer) -> bool {
+        matches!(answer, Answer::Written(Response::Pushed(_)))
     }
 
     /// Requests are numbered, so the queue deduplicates them.
@@ -175,93 +247,60 @@ impl Workload for Tasks {
     }
 }
 
+impl CheckedWorkload for Tasks {
+    type Model = Objects<model::Task>;
+
+    fn name(&self) -> Option<&'static str> {
+        Some(MODEL_NAME)
+    }
+
+    /// Completes the tasks of each queue, also the dead ones, until it is empty.
+    fn last(&self, client: &mut Worker) -> Option<Call> {
+        client.is_final = true;
+        let Some(queue) = self.queues.get(client.emptied).cloned() else {
+            // The limit would keep the queue in an attached cluster.
+            let has_limit = !self.is_steady && !client.has_removed_limit;
+            return has_limit.then(|| self.limit(client, None));
+        };
+        Some(match (client.holds.take(), client.listed.take()) {
+            (Some((_, Offer { attempt, work, .. })), _) => {
+                client.change(queue, Action::Done { attempt }, Some(work))
+            }
+            (_, Some((_, Listed { task, state: State::Dead, work, .. }))) => {
+                client.change(queue, Action::Retry { task: Some(task) }, Some(work))
+            }
+            _ if client.is_idle => list(queue, None),
+            _ => self.take(client, queue),
+        })
+    }
+
+    fn history(&self, calls: Calls<Self>) -> History<Self> {
+        history::of(self, &calls)
+    }
+}
+
 impl Posted for Tasks {
     const SERVICE: &'static str = "queue";
 }
 
-/// The model of one task.
-#[derive(Clone, Default, PartialEq, Hash)]
-pub struct Task(Model);
+/// A map from the route to the body, as [`Posted`] expects it.
+impl Serialize for Call {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let tagged = match &self.body {
+            Body::Change(request) => json!(request.action),
+            Body::Ask(question) => json!(question),
+        };
+        let variant = tagged.as_object().and_then(|variant| variant.iter().next());
+        let (verb, body) = variant.expect("each variant is an object with one field");
 
-impl fmt::Debug for Task {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl Object for Task {
-    type Step = Step;
-
-    fn after(&self, step: &Step) -> Option<Self> {
-        self.0.after(*step).map(Self)
-    }
-}
-
-impl CheckedWorkload for Tasks {
-    type Model = Objects<Task>;
-
-    fn name(&self) -> Option<&'static str> {
-        Some("tasks")
-    }
-
-    /// Completes the remaining tasks until the queue is empty.
-    fn last(&self, client: &mut Worker) -> Option<Call> {
-        match (&client.holds, client.left.take()) {
-            (Some(offer), _) => Some(done(&mut client.requests, offer)),
-            (None, Some(NOTHING_IS_LEFT)) => None,
-            (None, Some(_)) => Some(self.take(client)),
-            (None, None) => Some(Call::Size),
-        }
-    }
-
-    fn history(&self, calls: Calls<Self>) -> History<Self> {
-        let (ours, mut history) = (self.prefix(), Vec::new());
-        for call in &calls {
-            let about = proves(call).filter(|(task, _)| task.starts_with(&ours));
-            let Some((task, step)) = about else { continue };
-            history.push(proven(call, task, step));
-            // The worker must hold the task for `relied_on` from the invocation, unless the
-            // response came later.
-            let until = call.invoked + self.relied_on.as_nanos() as u64;
-            if let Step::Offered(attempt) | Step::Held(attempt) = step
-                && call.returned.as_ref().is_some_and(|returned| returned.at < until)
-            {
-                let relied_on = Operation::returned(call.client, until..=until, (), ());
-                history.push(proven(&relied_on, task, Step::Held(attempt)));
+        let mut body: Value = body.clone();
+        if let Body::Change(Request { client, number, action, .. }) = &self.body {
+            body["client"] = json!(client);
+            body["number"] = json!(number);
+            if let Action::Take { .. } = action {
+                body["wait_ms"] = json!(WAIT_MS);
             }
         }
-        // An empty queue proves that every task is gone.
-        let empty = calls.iter().filter(|call| call.output() == Some(&NOTHING_IS_LEFT));
-        if let Some(empty) = empty.max_by_key(|call| call.invoked) {
-            let tasks: BTreeSet<String> =
-                history.iter().map(|operation| operation.input.key.clone()).collect();
-            history.extend(tasks.iter().map(|task| proven(empty, task, Step::Gone)));
-        }
-        history
+        serializer.collect_map([(format!("named/{}/{verb}", self.queue), body)])
     }
-}
-
-/// Returns the task and the step that a call proves, if any.
-fn proves(call: &Operation<Call, Answer>) -> Option<(&str, Step)> {
-    Some(match (&call.input, call.output()) {
-        (Call::Push(push), Some(Answer::Written(Response::Pushed(_))) | None) => {
-            (&push.work, Step::Pushed)
-        }
-        (_, Some(Answer::Written(Response::Offered(offer)))) => {
-            (&offer.work, Step::Offered(offer.attempt))
-        }
-        (Call::Done { done, work }, Some(Answer::Written(Response::Done)) | None) => {
-            (work, Step::Done(done.attempt))
-        }
-        (Call::Done { done, work }, Some(Answer::Written(Response::Over))) => {
-            (work, Step::Over(done.attempt))
-        }
-        (Call::Working { attempt, work }, Some(Answer::Read(QueryAnswer::GoOn))) => {
-            (work, Step::Held(*attempt))
-        }
-        (Call::Working { attempt, work }, Some(Answer::Read(QueryAnswer::Stop))) => {
-            (work, Step::Over(*attempt))
-        }
-        _ => return None,
-    })
 }

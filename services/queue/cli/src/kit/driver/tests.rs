@@ -17,7 +17,8 @@ use synod_check::recorded::Recording;
 use synod_consensus::{Epoch, Index, StateMachine};
 use synod_harness::workload::{CheckedWorkload, Server};
 use synod_kit::torture::{Load, LoadConfig, Record, Service, Timeline, Verdict, check_history};
-use synod_queue::{Answer as WorkerAnswer, Command, Query, Queue, Response};
+use synod_queue_core::{Action, Answer as QueryAnswer, Command, Query, Question, Queues};
+use synod_queue_core::{Request as Change, Response};
 use tokio::net::TcpListener;
 
 use crate::kit::KIT;
@@ -36,7 +37,7 @@ enum Fault {
 
 struct Node {
     fault: Option<Fault>,
-    queue: Queue,
+    queues: Queues,
     commands: u64,
     pushes: u64,
     /// The time of the last contact with the worker of each attempt.
@@ -46,10 +47,10 @@ struct Node {
 impl Node {
     fn apply(&mut self, command: &Command) -> Response {
         self.commands += 1;
-        self.queue.apply(Index(self.commands), &command.encode())
+        self.queues.apply(Index(self.commands), &command.encode())
     }
 
-    fn answer(&mut self, path: &str, request: Value) -> Value {
+    fn answer(&mut self, path: &str, mut body: Value) -> Value {
         let expiry = if self.fault == Some(Fault::ExpiresEarly) {
             WORKER_TIMEOUT / 100
         } else {
@@ -59,40 +60,45 @@ impl Node {
         for (attempt, _) in silent.collect::<Vec<_>>() {
             self.apply(&Command::Expire(Epoch::default(), attempt));
         }
-        let command = match path {
-            "/queue/push" => Command::Push(from_value(request).unwrap()),
-            "/queue/take" => Command::Take(from_value(request).unwrap()),
-            "/queue/done" => Command::Done(from_value(request).unwrap()),
-            "/queue/size" => return json!(self.queue.read(&Query::Size)),
-            "/queue/working" => {
-                let time = self.last_contact.get_mut(&request["attempt"].as_u64().unwrap());
-                let time = time.map(|time| *time = Instant::now());
-                return json!(time.map_or(WorkerAnswer::Stop, |()| WorkerAnswer::GoOn));
-            }
-            "/status" => {
-                let queue = json!({ "ready": true, "term": 1, "applied": 1, "waiting": self.queue.waiting() });
-                return json!({ "services": { "queue": queue } });
-            }
-            _ => panic!("{path} is no route"),
+
+        if path == "/status" {
+            let queue = json!({ "ready": true, "term": 1, "applied": 1 });
+            return json!({ "services": { "queue": queue } });
+        }
+        let (queue, verb) = path.strip_prefix("/queue/named/").unwrap().split_once('/').unwrap();
+        let queue = queue.parse().unwrap();
+        let [client, number, _] = ["client", "number", "wait_ms"]
+            .map(|field| body.as_object_mut().unwrap().remove(field)?.as_u64());
+        let tagged = json!({ verb: body });
+        let Some(number) = number else {
+            return json!(match from_value(tagged).unwrap() {
+                Question::Working { attempt } => self.report(attempt),
+                question => self.queues.read(&Query::About(queue, question)),
+            });
         };
-        self.pushes += u64::from(matches!(command, Command::Push(_)));
-        if matches!(command, Command::Push(_))
-            && self.pushes == 50
-            && self.fault == Some(Fault::LosesTask)
-        {
-            return json!(Response::Pushed(50));
+        json!(self.change(Change { queue, client, number, action: from_value(tagged).unwrap() }))
+    }
+
+    fn report(&mut self, attempt: u64) -> QueryAnswer {
+        if !self.queues.attempts().any(|running| running == attempt) {
+            return QueryAnswer::Stop;
         }
-        let response = self.apply(&command);
-        match (&command, &response) {
-            (_, Response::Offered(offer)) => {
-                self.last_contact.insert(offer.attempt, Instant::now());
+        self.last_contact.insert(attempt, Instant::now());
+        QueryAnswer::GoOn
+    }
+
+    fn change(&mut self, change: Change) -> Response {
+        if let Action::Push { .. } = change.action {
+            self.pushes += 1;
+            if self.pushes == 50 && self.fault == Some(Fault::LosesTask) {
+                return Response::Pushed(50);
             }
-            (Command::Done(done), _) => {
-                self.last_contact.remove(&done.attempt);
-            }
-            _ => {}
         }
-        json!(response)
+        let response = self.apply(&Command::Request(change));
+        if let Response::Offered(offer) = &response {
+            self.last_contact.insert(offer.attempt, Instant::now());
+        }
+        response
     }
 }
 
@@ -123,10 +129,13 @@ async fn serve(node: Arc<Mutex<Node>>) -> Server {
 /// Runs clients against a mock node. Returns the round's verdict, and the verdict of `synod check`
 /// on the saved history.
 async fn run_clients(fault: Option<Fault>) -> (Verdict, Option<synod_check::Verdict>) {
-    let (queue, last_contact) = (Queue::default(), BTreeMap::new());
-    let node = Arc::new(Mutex::new(Node { fault, queue, commands: 0, pushes: 0, last_contact }));
+    let (queues, last_contact) = (Queues::default(), BTreeMap::new());
+    let node = Arc::new(Mutex::new(Node { fault, queues, commands: 0, pushes: 0, last_contact }));
     let servers = vec![serve(node.clone()).await];
-    let tasks = Arc::new(Tasks::new(1, WORKER_TIMEOUT, WORKER_TIMEOUT));
+    let mut tasks = Tasks::new(1, WORKER_TIMEOUT, 100);
+    // The mock node ends no delays.
+    tasks.delay_ms = 0;
+    let tasks = Arc::new(tasks);
     let config = LoadConfig { clients: 4, rate: 800, seed: 7 };
     let timeline = Timeline::resume(Record::default(), Duration::ZERO);
     let mut load = Load::start(&tasks, servers.clone(), &config, &timeline).await.unwrap();

@@ -1,106 +1,148 @@
-//! Tests that the queue's model accepts correct responses and rejects incorrect ones.
+//! Tests that the checker accepts the responses of a correct queue, and rejects those of faulty ones.
 
-use synod_check::{DEFAULT_MAX_STEPS, Verdict, check};
+use synod_check::{DEFAULT_MAX_STEPS, Operation, Verdict, check};
 
 use super::*;
 
-const SILENCE: Duration = Duration::from_secs(3);
-const SECOND: u64 = 1_000_000_000;
+const MILLISECOND: u64 = 1_000_000;
 
-type Recorded = Operation<Call, Answer>;
+/// The time in milliseconds, a request about the only task, and its response.
+type Row = (u64, Action, Response);
 
-/// A call that was answered at once.
-fn at(second: u64, input: Call, output: Answer) -> Recorded {
-    Operation::returned(1, second * SECOND..=second * SECOND + 1, input, output)
-}
-
-fn tasks() -> Tasks {
-    Tasks::new(7, SILENCE, SILENCE)
+fn workload() -> Tasks {
+    Tasks::new(7, Duration::from_secs(3), 100)
 }
 
 fn work() -> Arc<str> {
-    format!("{}1-1", tasks().prefix()).into()
+    format!("{}1", workload().prefix()).into()
 }
 
-fn push(second: u64) -> Recorded {
-    let push = Requests::new(1).push(work());
-    at(second, Call::Push(push), Answer::Written(Response::Pushed(1)))
+fn push(at_ms: u64, delay_ms: u64) -> Row {
+    (at_ms, Action::Push { work: work(), delay_ms }, Response::Pushed(1))
 }
 
-fn take(second: u64, attempt: u64) -> Recorded {
-    let take = Requests::new(1).take(SILENCE);
+fn take(at_ms: u64, attempt: u64) -> Row {
     let offer = Offer { task: 1, attempt, work: work(), silence_ms: 3_000 };
-    at(second, Call::Take { take, wait_ms: 0 }, Answer::Written(Response::Offered(offer)))
+    (at_ms, Action::Take { silence_ms: 3_000 }, Response::Offered(offer))
 }
 
-fn done(second: u64, attempt: u64, response: Response) -> Recorded {
-    let done = Requests::new(1).done(attempt);
-    at(second, Call::Done { done, work: work() }, Answer::Written(response))
+fn fail(at_ms: u64, attempt: u64, state: State) -> Row {
+    let delay_ms = if state == State::Delayed { DELAY_MS } else { 0 };
+    let failed = Failed { attempt, delay_ms, ..Failed::default() };
+    (at_ms, Action::Fail(failed), Response::Failed(state))
 }
 
-fn working(second: u64, attempt: u64, answer: QueryAnswer) -> Recorded {
-    at(second, Call::Working { attempt, work: work() }, Answer::Read(answer))
+fn done(at_ms: u64, attempt: u64, response: Response) -> Row {
+    (at_ms, Action::Done { attempt }, response)
 }
 
-fn size(second: u64) -> Recorded {
-    at(second, Call::Size, NOTHING_IS_LEFT)
+fn retry(at_ms: u64, tasks: u64) -> Row {
+    (at_ms, Action::Retry { task: Some(1) }, Response::Retried(tasks))
 }
 
-fn is_legal(tasks: &Tasks, calls: &[Recorded]) -> bool {
-    let history = tasks.history(calls.to_vec());
-    check(&Objects::<Task>::default(), &history, DEFAULT_MAX_STEPS) == Verdict::Ok
+fn purge(at_ms: u64, tasks: u64) -> Row {
+    (at_ms, Action::Purge { state: None, task: Some(1) }, Response::Purged(tasks))
+}
+
+fn recorded(queue: &str, rows: Vec<Row>) -> Calls<Tasks> {
+    let record = |(at_ms, action, response): Row| {
+        let call = workload().client(1).change(queue.parse().unwrap(), action, Some(work()));
+        let at = at_ms * MILLISECOND;
+        Operation::returned(1, at..=at + 1, call, Answer::Written(response))
+    };
+    rows.into_iter().map(record).collect()
+}
+
+fn is_legal(calls: Calls<Tasks>) -> bool {
+    is_legal_for(&workload(), calls)
+}
+
+fn is_legal_for(workload: &Tasks, calls: Calls<Tasks>) -> bool {
+    let history = workload.history(calls);
+    check(&Objects::<model::Task>::default(), &history, DEFAULT_MAX_STEPS) == Verdict::Ok
 }
 
 #[test]
-fn a_task_that_is_lost_or_done_twice_is_found() {
-    let is_legal = |calls: &[Recorded]| is_legal(&tasks(), calls);
-    assert!(is_legal(&[push(1), take(2, 1), done(3, 1, Response::Done), size(4)]));
-    assert!(is_legal(&[push(1), take(2, 1), take(6, 2), done(7, 2, Response::Done), size(8)]));
-    assert!(!is_legal(&[push(1), take(2, 1), size(9)]), "nobody has done it");
-    assert!(!is_legal(&[push(1), size(4)]));
-    assert!(is_legal(&[size(1), push(2)]), "it was not there yet");
-    let twice = [done(7, 2, Response::Done), done(8, 1, Response::Done)];
-    assert!(!is_legal(&[&[push(1), take(2, 1), take(6, 2)], &twice[..]].concat()));
-    assert!(!is_legal(&[push(1), take(2, 1), done(3, 1, Response::Done), take(9, 2)]));
-}
-
-#[test]
-fn a_worker_in_time_keeps_its_task() {
-    for (is_sound, later_calls) in [
-        (true, vec![take(6, 2)]),
-        (false, vec![take(4, 2)]),
-        (false, vec![done(4, 1, Response::Over)]),
-        (true, vec![working(4, 1, QueryAnswer::GoOn), take(8, 2)]),
-        (false, vec![working(4, 1, QueryAnswer::GoOn), take(6, 2)]),
-        (false, vec![working(4, 1, QueryAnswer::Stop)]),
+fn a_task_is_dead_at_its_limit_until_it_is_retried() {
+    for (is_sound, rows) in [
+        (true, vec![fail(5, 2, State::Dead), retry(6, 1), take(7, 3)]),
+        (true, vec![retry(4_000, 1), take(4_001, 3)]),
+        (false, vec![fail(5, 2, State::Waiting)]),
+        (false, vec![fail(5, 2, State::Dead), take(7, 3)]),
+        (false, vec![fail(5, 2, State::Dead), retry(6, 0)]),
+        (false, vec![take(4_000, 3)]),
     ] {
-        let calls = [vec![push(1), take(2, 1)], later_calls].concat();
-        assert_eq!(is_legal(&tasks(), &calls), is_sound, "{calls:?}");
-        let no_clock_is_trusted = Tasks { relied_on: Duration::ZERO, ..tasks() };
-        assert!(is_legal(&no_clock_is_trusted, &calls), "{calls:?}");
+        let start = vec![push(1, 0), take(2, 1), fail(3, 1, State::Waiting), take(4, 2)];
+        let rows = [start, rows].concat();
+        assert_eq!(is_legal(recorded(LIMITED, rows.clone())), is_sound, "{rows:?}");
+    }
+    let without_limit = vec![push(1, 0), take(2, 1), fail(3, 1, State::Dead)];
+    assert!(!is_legal(recorded("default", without_limit)));
+}
+
+#[test]
+fn an_early_offer_and_the_offer_of_a_purged_task_are_found() {
+    for (is_sound, rows) in [
+        (true, vec![push(0, DELAY_MS), take(5_001, 1), take(8_002, 2)]),
+        (false, vec![push(0, DELAY_MS), take(4_999, 1)]),
+        (false, vec![push(0, 0), take(1, 1), take(3_000, 2)]),
+        (true, vec![push(0, 0), take(1, 1), fail(2, 1, State::Delayed), take(5_003, 2)]),
+        (false, vec![push(0, 0), take(1, 1), fail(2, 1, State::Delayed), take(5_001, 2)]),
+        (true, vec![push(0, 0), take(1, 1), purge(2, 1), purge(3, 0)]),
+        (false, vec![push(0, 0), purge(1, 1), take(2, 1)]),
+        (false, vec![push(0, 0), purge(1, 0)]),
+    ] {
+        assert_eq!(is_legal(recorded("default", rows.clone())), is_sound, "{rows:?}");
     }
 }
 
 #[test]
-fn who_was_answered_too_late_relies_on_nothing() {
-    let mut late = take(9, 1);
-    late.invoked = 0;
-    assert!(is_legal(&tasks(), &[push(8), late, take(10, 2)]));
+fn a_task_that_is_lost_or_changes_its_queue_is_found() {
+    let pushed = || recorded("default", vec![push(1, 0)]);
+    assert!(!is_legal([pushed(), recorded(LIMITED, vec![take(2, 1)])].concat()));
+
+    for (queue, is_sound) in [("default", false), (LIMITED, true)] {
+        let empty = Answer::Read(QueryAnswer::Page { tasks: Vec::new(), more: false });
+        let call = list(queue.parse().unwrap(), None);
+        let listed = Operation::returned(1, 5 * MILLISECOND..=6 * MILLISECOND, call, empty);
+        assert_eq!(is_legal([pushed(), vec![listed]].concat()), is_sound, "{queue}");
+    }
 }
 
 #[test]
-fn calls_are_what_nodes_read_and_answers_what_they_write() {
-    let Recorded { input, .. } = done(1, 4, Response::Done);
-    let body = serde_json::json!({ "done": { "client": 1, "number": 1, "attempt": 4 } });
-    assert_eq!(serde_json::to_value(input).unwrap(), body);
-    assert_eq!(serde_json::to_value(Call::Size).unwrap(), "size");
-    for answer in
-        [Answer::Written(Response::Over), Answer::Read(QueryAnswer::GoOn), NOTHING_IS_LEFT]
-    {
-        let written = match &answer {
-            Answer::Written(response) => serde_json::to_string(response),
-            Answer::Read(answer) => serde_json::to_string(answer),
-        };
-        assert_eq!(serde_json::from_str::<Answer>(&written.unwrap()).unwrap(), answer);
+fn a_task_that_is_done_twice_or_taken_from_a_worker_in_time_is_found() {
+    use Response::{Done, Over};
+    for (is_sound, rows) in [
+        (true, vec![take(4_000, 2), done(4_001, 2, Done), done(4_002, 1, Over)]),
+        (false, vec![take(4_000, 2), done(4_001, 2, Done), done(4_002, 1, Done)]),
+        (false, vec![done(2, 1, Done), take(4_000, 2)]),
+        (false, vec![done(2, 1, Over)]),
+    ] {
+        let rows = [vec![push(0, 0), take(1, 1)], rows].concat();
+        assert_eq!(is_legal(recorded("default", rows.clone())), is_sound, "{rows:?}");
     }
+}
+
+#[test]
+fn a_report_extends_an_attempt_unless_no_clock_is_trusted() {
+    for (answer, next_offer_ms, is_sound) in [
+        (QueryAnswer::GoOn, 5_001, true),
+        (QueryAnswer::GoOn, 4_000, false),
+        (QueryAnswer::Stop, 5_001, false),
+    ] {
+        let body = Body::Ask(Question::Working { attempt: 1 });
+        let report = Call { queue: Name::default(), body, work: Some(work()) };
+        let at = 2_000 * MILLISECOND;
+        let mut calls = recorded("default", vec![push(0, 0), take(1, 1), take(next_offer_ms, 2)]);
+        calls.push(Operation::returned(1, at..=at + 1, report, Answer::Read(answer)));
+        assert_eq!(is_legal(calls.clone()), is_sound, "{calls:?}");
+        assert!(is_legal_for(&Tasks { relied_on_percent: 0, ..workload() }, calls));
+    }
+}
+
+#[test]
+fn a_worker_whose_offer_came_too_late_relies_on_nothing() {
+    let mut calls = recorded("default", vec![push(8_000, 0), take(9_000, 1), take(10_000, 2)]);
+    calls[1].invoked = 0;
+    assert!(is_legal(calls));
 }

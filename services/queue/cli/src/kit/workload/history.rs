@@ -8,11 +8,11 @@ use synod_harness::workload::objects::proven;
 use synod_queue_core::{Action, Answer as QueryAnswer, Name, Question, Response, State};
 
 use super::model::Step;
-use super::{Answer, Body, Call, MAX_ATTEMPTS, NamedTasks};
+use super::{Answer, Body, Call, MAX_ATTEMPTS, Tasks};
 
 type Recorded = Operation<Call, Answer>;
 
-pub(super) fn of(workload: &NamedTasks, calls: &[Recorded]) -> History<NamedTasks> {
+pub(super) fn of(workload: &Tasks, calls: &[Recorded]) -> History<Tasks> {
     // The key has the queue's name, so a task that appears in another queue was never pushed.
     let key_of = |queue: &Name, work: &str| format!("{queue}:{work}");
     let ours = workload.prefix();

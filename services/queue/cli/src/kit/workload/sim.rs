@@ -4,17 +4,16 @@ use std::time::Duration;
 
 use synod_consensus::{Index, StateMachine};
 use synod_harness::sim::{Simulated, WRITE_ACKNOWLEDGED};
-use synod_queue_core::{Action, Answer as QueryAnswer, Command, Done, Push, Query, Queues};
-use synod_queue_core::{Request, Response, State, Take, Watch};
+use synod_queue_core::{Answer as QueryAnswer, Command, Query, Queues, Response, State, Watch};
 use synod_sim::Plan;
 use synod_sim::replicated::Call as ReplicaCall;
 
-use super::{Answer, Body, Call, NamedTasks};
+use super::{Answer, Body, Call, Tasks};
 
 /// Worker timeout. Longer than a leader takes to step down and be replaced.
 const SILENCE: Duration = Duration::from_secs(4);
 
-impl Simulated for NamedTasks {
+impl Simulated for Tasks {
     type State = Queues;
     type Duties = Watch;
 
@@ -53,7 +52,7 @@ impl Simulated for NamedTasks {
 
     fn request(&self, call: &Call) -> ReplicaCall<Query> {
         match call.body.clone() {
-            Body::Change(request) => ReplicaCall::Write(command_of(request).encode()),
+            Body::Change(request) => ReplicaCall::Write(Command::Request(request).encode()),
             Body::Ask(question) => ReplicaCall::Read(Query::About(call.queue.clone(), question)),
         }
     }
@@ -79,17 +78,5 @@ impl Simulated for NamedTasks {
             Answer::Read(QueryAnswer::GoOn) => "worker goes on",
             Answer::Written(_) | Answer::Read(_) => return None,
         })
-    }
-}
-
-/// Uses the commands of older releases where they suffice, as `synod queue` does.
-fn command_of(request: Request) -> Command {
-    let Request { client, number, .. } = request;
-    match request.action.clone() {
-        _ if !request.queue.is_default() => Command::Request(request),
-        Action::Push { work, delay_ms: 0 } => Command::Push(Push { client, number, work }),
-        Action::Take { silence_ms } => Command::Take(Take { client, number, silence_ms }),
-        Action::Done { attempt } => Command::Done(Done { client, number, attempt }),
-        _ => Command::Request(request),
     }
 }
