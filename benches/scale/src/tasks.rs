@@ -14,8 +14,8 @@ use synod_replica::{Callers, Duties, Effect, Outbox, Replica};
 use synod_tasks_core::agent::PING_MS;
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{
-    AgentInfo, AppSpec, Cluster, Duty, DutyInput, Link, Order, Registration, Replicated,
-    Report, Resource, Restart, Source, Standing, State, Status, ToAgent, ToMaster,
+    AgentInfo, AppSpec, Cluster, Duty, DutyInput, Link, Order, Registration, Replicated, Report,
+    Resource, Restart, Source, Standing, State, Status, ToAgent, ToMaster,
 };
 
 use crate::network::{Mail, Network, Node, encoded, print_memory};
@@ -74,9 +74,10 @@ impl Master {
         self.epoch.0 += 1;
         self.replica.lead(Some(self.epoch));
         self.commit(<Duty as Duties<Replicated>>::begin(self.epoch).expect("masters have one"));
-        self.inputs = vec![
-            DutyInput::Start { incarnation: self.epoch.0, now_ms: now.as_nanos() / 1_000_000 },
-        ];
+        self.inputs = vec![DutyInput::Start {
+            incarnation: self.epoch.0,
+            now_ms: now.as_nanos() / 1_000_000,
+        }];
     }
 
     fn commit(&mut self, command: Bytes) {

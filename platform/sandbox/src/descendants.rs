@@ -3,34 +3,111 @@
 //! The caller adopts orphans, with [`adopt_orphans`](crate::system::adopt_orphans) or as the first
 //! process of a PID namespace. Neither `setsid` nor a double fork then takes a process out of its tree.
 
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
 use std::thread::sleep;
 use std::time::Duration;
 
-use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, wait, waitid, waitpid,
-};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitOptions};
+use rustix::process::{getpid, test_kill_process, wait, waitid, waitpid};
 
-use crate::process::{Table, walk};
+use crate::process::{Stat, Table, listed_children};
 use crate::{memory, system};
 
 /// Pause between rounds of killing.
-const KILL_PAUSE: Duration = Duration::from_millis(2);
+pub const KILL_PAUSE: Duration = Duration::from_millis(2);
 /// Rounds without a process that can be signalled, after which the others are left running.
 const MAX_IDLE_ROUNDS: u32 = 100;
 /// Delay before an excess is confirmed. Pages count twice while a `vfork` child shares them.
 const CONFIRM_PAUSE: Duration = Duration::from_millis(20);
+/// Options of `waitid` that check for an exit without reaping.
+const PEEK: WaitIdOptions =
+    WaitIdOptions::EXITED.union(WaitIdOptions::NOHANG).union(WaitIdOptions::NOWAIT);
+
+/// The children of this process, also those that have exited and are not reaped.
+#[must_use]
+pub fn children() -> Vec<Pid> {
+    listed_children(getpid().as_raw_pid()).filter_map(Pid::from_raw).collect()
+}
+
+/// Whether this process has a child that is not reaped.
+#[must_use]
+pub fn has_children() -> bool {
+    waitid(WaitId::All, PEEK).is_ok()
+}
+
+/// Whether a child has exited. It is not reaped, so its id stays reserved.
+#[must_use]
+pub fn has_exited(child: Pid) -> bool {
+    matches!(waitid(WaitId::Pid(child), PEEK), Ok(Some(_)))
+}
+
+/// Reaps the children that have exited, and yields the status of each.
+pub fn reap_all() -> impl Iterator<Item = (Pid, ExitStatus)> {
+    let exited = std::iter::from_fn(|| wait(WaitOptions::NOHANG).ok()?);
+    exited.map(|(pid, status)| (pid, ExitStatus::from_raw(status.as_raw())))
+}
+
+/// Reaps the children that have exited, except the `awaited` ones, whose status the caller needs.
+pub fn reap_except(awaited: &[Pid]) {
+    for child in children().into_iter().filter(|child| !awaited.contains(child)) {
+        reap(child);
+    }
+}
+
+/// Returns whether `child` had exited.
+fn reap(child: Pid) -> bool {
+    matches!(waitpid(Some(child), WaitOptions::NOHANG), Ok(Some(_)))
+}
+
+/// The result of one round of killing.
+#[derive(Debug, Default)]
+pub struct Round {
+    /// Whether a process was sent the signal.
+    pub has_killed: bool,
+    /// Whether a child was reaped. Its own children are adopted, and need another round.
+    pub has_reaped: bool,
+    /// The children that have not exited yet. One that hangs in the kernel may never do so.
+    pub dying: Vec<Pid>,
+    /// Whether a child of another user has refused the signal.
+    pub is_refused: bool,
+}
+
+/// Sends KILL to all children but the `spared` ones, and to their descendants. Reaps those that have
+/// exited, whose status is lost.
+pub fn kill_except(spared: &[Pid]) -> Round {
+    let own = getpid().as_raw_pid();
+    let table = Table::read_below(own);
+    let is_spared = |stat: &Stat| spared.iter().any(|pid| pid.as_raw_pid() == stat.pid);
+    let mut roots = table.children(own);
+    roots.retain(|root| !is_spared(root));
+    let mut round = Round::default();
+    for stat in table.with_descendants(roots) {
+        round.has_killed |= stat.signal(Signal::KILL);
+    }
+
+    for child in children().into_iter().filter(|child| !spared.contains(child)) {
+        // This comes first, because the id of a reaped child may be reused.
+        let is_refused = test_kill_process(child) == Err(Errno::PERM);
+        if reap(child) {
+            round.has_reaped = true;
+        } else if is_refused {
+            round.is_refused = true;
+        } else {
+            round.dying.push(child);
+        }
+    }
+    round
+}
 
 /// Kills all descendants, and waits until they are gone. Their exit status is lost.
 pub fn end() {
-    let own = getpid().as_raw_pid();
     let mut idle_rounds = 0;
     while has_children() && idle_rounds < MAX_IDLE_ROUNDS {
-        let found = Table::read_below(own).descendants(own);
-        let killed = found.iter().filter(|stat| stat.signal(Signal::KILL)).count();
-        idle_rounds = if killed == 0 { idle_rounds + 1 } else { 0 };
-
+        idle_rounds = if kill_except(&[]).has_killed { 0 } else { idle_rounds + 1 };
         sleep(KILL_PAUSE);
-        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+        reap_all().for_each(drop);
     }
 }
 
@@ -60,28 +137,13 @@ impl Drop for KillOnDrop {
     }
 }
 
-fn has_children() -> bool {
-    let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-    waitid(WaitId::All, peek).is_ok()
-}
-
-/// Reaps the children that have exited, except `awaited`, whose status the caller needs.
-pub fn reap_orphans(awaited: u32) {
-    let tree = walk(getpid().as_raw_pid()).unwrap_or_default();
-    let exited = tree.into_iter().filter(|(pid, stat)| stat.is_none() && *pid as u32 != awaited);
-    for pid in exited.filter_map(|(pid, _)| Pid::from_raw(pid)) {
-        // The call fails for a process that has another parent.
-        waitpid(Some(pid), WaitOptions::NOHANG).ok();
-    }
-}
-
 /// The memory that this process and its descendants use, if it exceeds `max_bytes`.
 #[must_use]
 pub fn excess_memory_bytes(max_bytes: u64) -> Option<u64> {
     let own = getpid().as_raw_pid();
     let sample = || {
         let mut processes = Table::read_below(own).descendants(own);
-        processes.extend(crate::process::Stat::read(own));
+        processes.extend(Stat::read(own));
         // The resident sizes are cheap to read, and their sum is an upper bound.
         let resident_pages: u64 = processes.iter().map(|stat| stat.resident_pages).sum();
         (resident_pages * system::page_bytes() > max_bytes)

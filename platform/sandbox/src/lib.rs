@@ -4,7 +4,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`isolation`] | runs a program as a user of its own, in namespaces of its own |
-//! | [`descendants`] | measures and ends all that this process has started |
+//! | [`descendants`] | measures, ends and reaps all that this process has started |
 //! | [`cgroups`], [`memory`] | limits by the kernel; the memory of a process, for limits by sampling |
 //! | [`process`], [`system`] | the machine's processes; system calls that std lacks |
 

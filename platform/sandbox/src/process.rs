@@ -153,9 +153,13 @@ impl Table {
         Self { children }
     }
 
+    pub(crate) fn children(&self, pid: i32) -> Vec<Stat> {
+        self.children.get(&pid).cloned().unwrap_or_default()
+    }
+
     /// The processes below `pid`.
     pub fn descendants(&self, pid: i32) -> Vec<Stat> {
-        self.with_descendants(self.children.get(&pid).cloned().unwrap_or_default())
+        self.with_descendants(self.children(pid))
     }
 
     /// The processes in `roots` and their descendants, each once.
@@ -173,20 +177,27 @@ impl Table {
 
 /// The descendants of `root` by pid, each with its state unless it has exited. Returns `None` if the
 /// kernel does not list children (`CONFIG_PROC_CHILDREN`).
-pub(crate) fn walk(root: i32) -> Option<BTreeMap<i32, Option<Stat>>> {
+fn walk(root: i32) -> Option<BTreeMap<i32, Option<Stat>>> {
     fs::metadata(format!("/proc/{root}/task/{root}/children")).ok()?;
     let (mut found, mut parents) = (BTreeMap::new(), vec![root]);
     while let Some(parent) = parents.pop() {
-        for thread in fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten() {
-            let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
-            for pid in children.split_whitespace().filter_map(|pid| pid.parse().ok()) {
-                if found.insert(pid, Stat::read(pid)).is_none() {
-                    parents.push(pid);
-                }
+        for pid in listed_children(parent) {
+            if found.insert(pid, Stat::read(pid)).is_none() {
+                parents.push(pid);
             }
         }
     }
     Some(found)
+}
+
+/// The children of `parent`, as the kernel lists them.
+pub(crate) fn listed_children(parent: i32) -> impl Iterator<Item = i32> {
+    let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
+    threads.flat_map(|thread| {
+        // The file is missing for a thread that has just ended.
+        let listed = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+        Vec::from_iter(listed.split_whitespace().filter_map(|pid| pid.parse::<i32>().ok()))
+    })
 }
 
 #[cfg(all(test, target_os = "linux"))]

@@ -106,7 +106,7 @@ impl RunningCommand {
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             // Ctrl-C must reach only the node, which then stops the command in an orderly way.
             .process_group(0);
-        let unrelated = orphans::children();
+        let unrelated = synod_sandbox::descendants::children();
         let spawned = orphans::spawn_owned(|| command.spawn(), Child::id);
         let (watchdog, owned) = spawned.map_err(|error| {
             let what = format!("its watchdog {} did not start: {error}", what.synod.display());

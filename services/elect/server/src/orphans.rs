@@ -5,16 +5,12 @@
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use rustix::process::Pid;
 use synod_io::sync::lock;
-use synod_sandbox::descendants::KillOnDrop;
+use synod_sandbox::descendants::{KILL_PAUSE, Round, kill_except, reap_except};
 use tracing::warn;
-
-/// Interval between checks for remaining processes.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 static ARE_ADOPTED: AtomicBool = AtomicBool::new(false);
 
@@ -43,18 +39,10 @@ pub(crate) fn spawn_owned<C>(
     Ok((child, Owned(pid)))
 }
 
-/// The children that this crate does not wait for.
-fn unowned() -> Vec<Pid> {
-    let owned = lock(&OWNED);
-    children().into_iter().filter(|pid| !owned.contains(pid)).collect()
-}
-
 /// Reaps adopted processes that have exited. A check that is killed leaves its children behind.
 pub(crate) fn reap() {
     if ARE_ADOPTED.load(Ordering::Relaxed) {
-        for orphan in unowned() {
-            waitpid(Some(orphan), WaitOptions::NOHANG).ok();
-        }
+        reap_except(&lock(&OWNED));
     }
 }
 
@@ -69,56 +57,34 @@ pub(crate) fn reap() {
 /// If the system refuses.
 pub fn adopt_orphans() -> std::io::Result<()> {
     #[cfg(target_os = "linux")]
-    rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
+    synod_sandbox::system::adopt_orphans()?;
     ARE_ADOPTED.store(true, Ordering::Relaxed);
     Ok(())
-}
-
-/// The children of this process. Empty on other systems than Linux.
-pub(crate) fn children() -> Vec<Pid> {
-    let mut children = Vec::new();
-    for thread in std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {
-        // The file is missing for a thread that has just ended.
-        let listed = std::fs::read_to_string(thread.path().join("children")).unwrap_or_default();
-        children.extend(listed.split(' ').filter_map(|pid| Pid::from_raw(pid.parse().ok()?)));
-    }
-    children
 }
 
 /// Kills and reaps all children except the `unrelated` ones, if orphans are adopted. Stops waiting
 /// for them at `give_up`. Returns false if one belongs to another user and survives. Safe to cancel.
 pub(crate) async fn kill_all(unrelated: &[Pid], give_up: Instant) -> bool {
-    let orphans = || unowned().into_iter().filter(|pid| !unrelated.contains(pid)).collect();
-    !ARE_ADOPTED.load(Ordering::Relaxed) || kill_listed(orphans, give_up).await
+    let round = || {
+        // The lock keeps a child that another thread is starting out of this round.
+        let owned = lock(&OWNED);
+        kill_except(&[&owned[..], unrelated].concat())
+    };
+    !ARE_ADOPTED.load(Ordering::Relaxed) || repeat(round, give_up).await
 }
 
-async fn kill_listed(list: impl Fn() -> Vec<Pid>, give_up: Instant) -> bool {
-    // The children of each killed process are adopted in turn, so one pass is not enough.
+async fn repeat(round: impl Fn() -> Round, give_up: Instant) -> bool {
     loop {
-        let orphans = list();
-        let mut survivors = 0;
-        let mut has_reaped = false;
-        for &orphan in &orphans {
-            let is_refused = kill_process(orphan, Signal::KILL) == Err(Errno::PERM);
-            let is_reaped = matches!(waitpid(Some(orphan), WaitOptions::NOHANG), Ok(Some(_)));
-            survivors += usize::from(is_refused && !is_reaped);
-            has_reaped |= is_reaped;
-        }
-        if survivors == orphans.len() {
-            return survivors == 0;
-        }
-
+        let Round { has_reaped, dying, is_refused, .. } = round();
         // A killed process can hang in the kernel, but never runs its program again. Waiting for it
         // would keep all other nodes from working.
-        if !has_reaped && Instant::now() >= give_up {
-            for orphan in orphans {
-                // The children of a hung process are not adopted, so they are killed here.
-                drop(KillOnDrop::below(orphan.as_raw_pid().unsigned_abs()));
+        if !has_reaped && (dying.is_empty() || Instant::now() >= give_up) {
+            for orphan in dying {
                 warn!("process {orphan} of the command was killed, but does not exit: going on");
             }
-            return survivors == 0;
+            return !is_refused;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(KILL_PAUSE).await;
     }
 }
 
@@ -128,8 +94,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_killed_process_that_never_exits_is_given_up() {
-        // No process can have this id.
-        let hung = || vec![Pid::from_raw(i32::MAX).unwrap()];
-        assert!(kill_listed(hung, Instant::now() + 5 * POLL_INTERVAL).await);
+        let hung = || Round { dying: vec![Pid::from_raw(i32::MAX).unwrap()], ..Round::default() };
+        assert!(repeat(hung, Instant::now() + 5 * KILL_PAUSE).await);
     }
 }

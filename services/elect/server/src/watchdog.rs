@@ -26,12 +26,12 @@ use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, kill_process, kill_process_group, test_kill_process_group, wait,
 };
+use synod_sandbox::descendants::children;
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until};
 
 use crate::address::HeldAddresses;
-use crate::orphans::children;
 use crate::protocol::{MonotonicTime, Notice, Order, Receiver, Sender, split};
 
 /// Time reserved before the deadline for signal delivery.
@@ -248,7 +248,7 @@ impl Supervision {
     async fn start(&mut self, words: &[OsString]) -> std::io::Result<()> {
         // Orphaned descendants of the command become children of this process.
         #[cfg(target_os = "linux")]
-        rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
+        synod_sandbox::system::adopt_orphans()?;
         let mut command = Command::new(this_program()?);
         command.arg0("synod");
         command.args(["watchdog", "--parent", &std::process::id().to_string(), "--"]);

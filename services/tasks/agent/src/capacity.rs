@@ -5,9 +5,9 @@ use std::io;
 use std::path::Path;
 
 use synod_io::capacity;
+use synod_sandbox::system;
 
 use crate::cgroups::Cgroups;
-use crate::system;
 
 pub(crate) struct Capacity {
     /// Thousandths of a core.

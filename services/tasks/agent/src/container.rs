@@ -11,6 +11,7 @@ use rustix::process::Signal;
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_runtime::DiskReserve;
+use synod_sandbox::process::{Process, Stat, Table};
 use synod_tasks_core::agent::{Cause, Input};
 use synod_tasks_core::{Container, ExecutorKind, Resources};
 use tokio::process::Child;
@@ -20,7 +21,6 @@ use tokio::time::sleep;
 use crate::cgroups::{Cgroups, EXECUTOR_BYTES};
 use crate::launch::Launch;
 use crate::logs::Log;
-use crate::process::{Process, Stat, Table};
 use crate::record::{self, End, Record};
 use crate::{Placement, sandbox};
 

@@ -13,6 +13,7 @@ use synod_engine::Sound;
 use synod_error::{Context, ErrorMessage};
 use synod_io::file::write_durably;
 use synod_io::random;
+use synod_sandbox::process;
 use synod_tasks_client::link::{Down, Piece, Up};
 use synod_tasks_client::now_ms;
 use synod_tasks_core::agent::{Agent, Effect, ExecutorCall, Input, PING_MS};
@@ -35,7 +36,7 @@ use crate::founding::OwnFounding;
 use crate::journal::Journal;
 use crate::launch::Launch;
 use crate::uplink::{KnownMasters, LinkEvent, MAX_UNSENT, keep_connected};
-use crate::{Config, Placement, exec, logs, memory, node_fault, process, sandbox, usage};
+use crate::{Config, Placement, exec, logs, memory, node_fault, sandbox, usage};
 
 /// Maximum wait of a stopping agent for its executors. They get their grace period plus one second.
 pub(crate) const STOP: Duration = Duration::from_secs(7);

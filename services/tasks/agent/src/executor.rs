@@ -300,8 +300,8 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::process::Process;
     use crate::record::Record;
+    use synod_sandbox::process::Process;
 
     #[tokio::test]
     async fn an_unacknowledged_update_is_resent_despite_other_traffic() {

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use synod_lifecycle::DiskUsage;
+use synod_sandbox::process::{Stat, Table};
 use synod_tasks_core::agent::GRACE_MS;
 
-use crate::process::{Stat, Table};
 use crate::record::{self, Record};
 use crate::{Config, sandbox, supervisor};
 
@@ -102,8 +102,8 @@ mod tests {
     use synod_tasks_core::ContainerId;
 
     use super::*;
-    use crate::process::Process;
     use crate::record::Setup;
+    use synod_sandbox::process::Process;
 
     #[test]
     #[ignore = "ci: needs `setsid` of util-linux"]

@@ -14,10 +14,11 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
+use synod_sandbox::system;
 use synod_tasks_client::link::{Piece, Read};
 use synod_tasks_core::ContainerId;
 
-use crate::{record, sandbox, system};
+use crate::{record, sandbox};
 
 pub(crate) const NAMES: [&str; 2] = ["stdout", "stderr"];
 /// The names of all log files, including the rotated ones.

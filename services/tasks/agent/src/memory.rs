@@ -9,14 +9,14 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 use synod_io::task::spawn_blocking;
 use synod_sandbox::memory::used_bytes;
+use synod_sandbox::process::Table;
+use synod_sandbox::system;
 use synod_tasks_core::agent::Input;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use crate::access::Containers;
 use crate::container::Monitor;
-use crate::process::Table;
-use crate::system;
 
 const MIN_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(10);

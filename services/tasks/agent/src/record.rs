@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use synod_sandbox::process::Process;
 use synod_tasks_core::ContainerId;
 
 use crate::logs;
-use crate::process::Process;
 use crate::user::{User, UserNames};
 
 const END: &str = "end";

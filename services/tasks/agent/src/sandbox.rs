@@ -115,7 +115,7 @@ mod tests {
     use synod_tasks_client::link::Read;
 
     use super::*;
-    use crate::process::Process;
+    use synod_sandbox::process::Process;
 
     const MIB: usize = 1 << 20;
 

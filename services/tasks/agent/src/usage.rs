@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use synod_sandbox::memory::used_bytes;
+use synod_sandbox::process::{Stat, Table};
 
 use crate::container::Monitor;
-use crate::process::{Stat, Table};
 
 /// Time between the two samples. The kernel counts in hundredths of a second, so the result is exact to 0.02 cores.
 const WINDOW: Duration = Duration::from_millis(500);

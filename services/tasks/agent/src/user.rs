@@ -12,8 +12,7 @@ use rustix::process::{Gid, Uid, chdir, geteuid};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use synod_error::{ErrorMessage, message};
-
-use crate::system;
+use synod_sandbox::system;
 
 /// The user names that were requested for a container. An empty name means the agent's user.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -157,7 +157,8 @@ impl Unpacked {
     pub(crate) fn reap_orphans(&self) {
         // The lock keeps the next program from starting, whose status must not be taken.
         if let Some(program) = *synod_io::sync::lock(&self.progress.program) {
-            synod_sandbox::descendants::reap_orphans(program);
+            let program = rustix::process::Pid::from_raw(program.cast_signed());
+            synod_sandbox::descendants::reap_except(program.as_slice());
         }
     }
 

@@ -5,30 +5,25 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitStatus};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, kill_process_group, wait, waitid,
-};
+use rustix::process::{Pid, Signal, kill_process_group};
 use synod_io::sync::lock;
+use synod_sandbox::descendants::{has_children, has_exited, reap_all};
+use synod_sandbox::process::{Process, Stat, Table};
+use synod_sandbox::system;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::timeout;
-
-use crate::process::{Process, Stat, Table};
-use crate::system;
 
 /// Pause between rounds of killing.
 const KILL_PAUSE: Duration = Duration::from_millis(20);
 /// Rounds without a process that can be signalled, after which the others are left running.
 const MAX_IDLE_ROUNDS: u32 = 10;
-/// Options of `waitid` that check for an exit without reaping.
-const PEEK: WaitIdOptions =
-    WaitIdOptions::EXITED.union(WaitIdOptions::NOHANG).union(WaitIdOptions::NOWAIT);
 
 #[derive(Default)]
 pub(crate) struct Children {
@@ -52,7 +47,7 @@ pub(super) struct Group {
     children: Arc<Children>,
     pid: Pid,
     exit: watch::Receiver<Option<ExitStatus>>,
-    /// For a task, the `NAME=value` in the environment that tells its orphans from other tasks'.
+    /// For a task, the `NAME=value` in the environment that distinguishes its orphans from other tasks'.
     variable: Option<String>,
 }
 
@@ -74,13 +69,13 @@ impl Children {
         // Processes that a health check leaves behind are killed while the group id is reserved.
         let checks = leaders.iter().filter(|(_, leader)| !leader.is_task);
         for pid in checks.filter_map(|(pid, _)| Pid::from_raw(*pid)) {
-            if matches!(waitid(WaitId::Pid(pid), PEEK), Ok(Some(_))) {
+            if has_exited(pid) {
                 kill_process_group(pid, Signal::KILL).ok();
             }
         }
-        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+        for (pid, status) in reap_all() {
             if let Some(leader) = leaders.remove(&pid.as_raw_pid()) {
-                leader.exit.send_replace(Some(ExitStatus::from_raw(status.as_raw())));
+                leader.exit.send_replace(Some(status));
             }
         }
         self.reaped.send_replace(());
@@ -166,10 +161,6 @@ impl Children {
         });
         table.with_descendants(members)
     }
-}
-
-fn has_children() -> bool {
-    waitid(WaitId::All, PEEK).is_ok()
 }
 
 impl Group {

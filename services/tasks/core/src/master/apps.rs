@@ -164,7 +164,7 @@ impl<R: Rules> Master<R> {
             (launch.tasks[0].0.clone(), agent.clone(), self.cluster.now_ms);
         let phase = Phase::Starting;
         let slot = Slot { task, agent, since_ms, failures, end: None, version, phase };
-        self.set_instance(name, instance, slot, previous.as_ref());
+        self.set_instance(name, instance, &slot, previous.as_ref());
     }
 
     /// Handles the status of an app's task: records its end or its failing health check, or stops it
@@ -182,7 +182,7 @@ impl<R: Rules> Master<R> {
         let (name, previous) = (app.spec.name.clone(), app.previous.get(&instance).cloned());
         if slot.task.key != *key || slot.end.is_some() {
             if is_over && previous.is_some_and(|previous| previous.task.key == *key) {
-                self.set_instance(&name, instance, slot, None);
+                self.set_instance(&name, instance, &slot, None);
             }
         } else if is_over {
             self.end_task(&name, instance, status);
@@ -190,7 +190,7 @@ impl<R: Rules> Master<R> {
             self.set_instance(
                 &name,
                 instance,
-                Slot { phase: Phase::Unhealthy, ..slot },
+                &Slot { phase: Phase::Unhealthy, ..slot },
                 previous.as_ref(),
             );
         }
@@ -203,7 +203,7 @@ impl<R: Rules> Master<R> {
         let end = Some(Arc::new(Status { at_ms: self.cluster.now_ms, ..status.brief() }));
         let slot = Slot { end, ..app.slots[&instance].clone() };
         let (phase, previous) = (slot.phase, app.previous.get(&instance).cloned());
-        self.set_instance(name, instance, slot, previous.as_ref());
+        self.set_instance(name, instance, &slot, previous.as_ref());
         if phase == Phase::Stopping {
             self.note_progress(name);
         } else if self.penalize(name, instance) {

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use super::Master;
 use crate::app::{OVERDUE, Phase};
 use crate::registry::{Change, Instance};
-use crate::{AgentId, App, AppName, Obstacle, Restart, RolloutState, Rules, Slot, State};
+use crate::{App, AppName, Obstacle, Restart, RolloutState, Rules, Slot, State};
 
 enum Step {
     /// The latest task has been healthy for long enough. The previous one stops.
@@ -34,14 +34,14 @@ impl<R: Rules> Master<R> {
         &mut self,
         name: &AppName,
         instance: u32,
-        latest: Slot,
+        latest: &Slot,
         previous: Option<&Slot>,
     ) {
         let app = &self.cluster.registry.apps[name];
         let before = app.slots.get(&instance);
         let tasks = before.into_iter().chain(app.previous.get(&instance));
         let tasks: Vec<_> = tasks.map(|slot| (slot.agent.clone(), slot.task.key.clone())).collect();
-        let change = Instance::new(&latest, previous);
+        let change = Instance::new(latest, previous);
         self.record(Change::Instance(name.clone(), instance, change.into()));
         for (agent, key) in tasks {
             if self.cluster.wanted_slot(&key).is_none() {
@@ -124,7 +124,7 @@ impl<R: Rules> Master<R> {
                 return self.end_task(name, instance, &status);
             }
         };
-        self.set_instance(name, instance, latest, None);
+        self.set_instance(name, instance, &latest, None);
     }
 
     /// Whether a replacement has become pointless: the update or the drain was cancelled, or the

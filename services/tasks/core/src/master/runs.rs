@@ -63,7 +63,7 @@ impl<R: Rules> Master<R> {
         }
         for (instance, slot) in app.slots.iter().filter(|(_, slot)| slot.is_wanted()) {
             let stopping = Slot { phase: Phase::Stopping, ..slot.clone() };
-            self.set_instance(name, *instance, stopping, None);
+            self.set_instance(name, *instance, &stopping, None);
         }
     }
 
@@ -132,7 +132,7 @@ impl<R: Rules> Master<R> {
             // A dropped task is due under every policy.
             let dropped = |end: &Arc<Status>| Status { state: State::Dropped, ..(**end).clone() };
             let end = slot.end.as_ref().map(dropped).map(Arc::new);
-            self.set_instance(name, instance, Slot { end, ..slot }, None);
+            self.set_instance(name, instance, &Slot { end, ..slot }, None);
         }
     }
 }

@@ -34,7 +34,7 @@ impl<R: Rules> Master<R> {
                 }
                 // Two tasks must not use one folder, so the old one stops first.
                 let old = Slot { phase: Phase::Stopping, ..old.clone() };
-                self.set_instance(name, instance, old, None);
+                self.set_instance(name, instance, &old, None);
                 continue;
             }
 

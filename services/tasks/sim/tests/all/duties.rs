@@ -7,7 +7,7 @@ use synod_consensus::{Batch, Epoch, Index, Payload};
 use synod_engine::{Instant, Sound};
 use synod_replica::{Duties, Effect, Outbox, Replica};
 use synod_tasks_core::agent::{self, Agent};
-use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::master::Input;
 use synod_tasks_core::{AgentInfo, Duty, DutyInput, Link, Order, Replicated, Resources, ToMaster};
 
 type Leader = Replica<Replicated, Duty>;

@@ -101,10 +101,7 @@ fn a_machine_that_is_down_keeps_its_instance_until_the_replacement_runs() {
 }
 
 #[test]
-fn maintenance_is_refused_during_an_upgrade_and_beyond_its_limit() {
-    let mut sim = Simulation::with_old_members(&[resources(1, 100)]);
-    let refusal = order(&mut sim, schedule(vec![machine("a")]));
-    assert!(matches!(refusal, Err(Refusal::Conflict(_))), "{refusal:?}");
+fn maintenance_is_refused_beyond_its_limit() {
     let mut sim = Simulation::new(&[resources(1, 100)]);
     let many = (0..=1_000).map(|number| machine(&number.to_string())).collect();
     let refusal = order(&mut sim, schedule(many)).unwrap_err();

@@ -81,14 +81,7 @@ fn a_scheduled_time_starts_one_run_whichever_masters_receive_it() {
 }
 
 #[test]
-fn options_wait_for_the_feature_level_and_ports_are_not_shared() {
-    let mut sim = Simulation::with_old_members(&[resources(4, 4_000)]);
-    let report = AppSpec { restart: Restart::Never, ..app("report", 1) };
-    assert!(matches!(
-        sim.order(&Order::Run { spec: report.into(), options: periodic() }),
-        Err(Refusal::Conflict(_))
-    ));
-
+fn ports_are_not_shared() {
     let (mut sim, mut options) = (machines(1), AppOptions::default());
     options.port = Some(8_080);
     submit(&mut sim, app("web", 1), &options).unwrap();
