@@ -3,7 +3,6 @@
 use std::fs;
 
 use rustix::process::{Pid, test_kill_process};
-use serde_json::Value;
 use synod_cli::exit::Result;
 use synod_cli::program::shell_quote;
 use synod_cluster::layout::node_dir;
