@@ -64,7 +64,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("apps/console", &["apps/ops"]),
     ("apps/synod", &["apps/console", "apps/lab-cli", "apps/lab-systems", "apps/host", "apps/ops"]),
     ("sdk", LIBRARIES),
-    ("apps/synod", &["apps/demo", "apps/simulations"]),
+    ("apps/synod", &["apps/demo"]),
     ("tests/smoke", &["apps/synod"]),
     ("xtask", &[]),
 ];

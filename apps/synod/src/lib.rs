@@ -22,12 +22,6 @@ mod timeout;
 mod tools;
 mod units;
 
-pub use synod_engines as engines;
-#[cfg(feature = "tools")]
-pub use synod_network as network;
-#[cfg(feature = "tools")]
-pub use synod_simulations::{compare, lab_tests, sim};
-
 use std::ffi::OsString;
 use std::process::ExitCode;
 

@@ -20,10 +20,10 @@ use synod_cluster::layout::CLUSTER_FILE;
 use synod_cluster::lock::holder;
 use synod_cluster::processes::{Ended, Program};
 use synod_cluster::{Local, LocalOptions};
+use synod_engines::EngineName;
 use synod_host::SERVICES;
 use synod_tls::{PlainAccess, PlainSettings};
 
-use crate::engines::EngineName;
 use flags::ServiceFlags;
 
 mod background;

@@ -7,10 +7,9 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, write_raw};
 use synod_engine::Without;
+use synod_engines::{EngineName, with_engine};
 use synod_script::{Played, ScriptError};
 use synod_trials::models::Model;
-
-use crate::engines::{EngineName, with_engine};
 
 mod history;
 

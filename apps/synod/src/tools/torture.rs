@@ -16,6 +16,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{block_on, outln};
 use synod_cluster::config::Cluster;
+use synod_engines::EngineName;
 use synod_harness::workload::Server;
 use synod_io::duration;
 use synod_kit::command::{named, server};
@@ -27,7 +28,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::VERSION;
-use crate::engines::EngineName;
 use subjects::ServiceFlags;
 
 /// Interval between redraws of the progress line.

@@ -18,10 +18,10 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use synod::engines::EngineName;
 use synod_client::{Entry, KvClient, Options, WatchError, WatchOptions};
 use synod_cluster::{Local, LocalOptions, Program};
 use synod_engine::ClusterId;
+use synod_engines::EngineName;
 use synod_kv_core::message::{Command, Rejected, Response};
 use synod_kv_core::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command};
 

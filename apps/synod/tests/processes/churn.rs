@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod::engines::EngineName;
 use synod_engine::Random;
+use synod_engines::EngineName;
 
 use crate::cluster::{Cluster, until};
 use crate::members::{members, up, voters};
 use crate::partitions::{ends_well, load};
-use synod::network::{LinkState, Network};
+use synod_network::{LinkState, Network};
 
 /// Cuts that come and go. Each leaves a majority that can talk to each other.
 struct Weather {

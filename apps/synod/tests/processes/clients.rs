@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 
 use crate::cluster::{Cluster, Ran, run, steady, until};
 use crate::serving::take_places;

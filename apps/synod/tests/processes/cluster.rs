@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
-use synod::engines::EngineName;
 use synod_client::{KvClient, NodeReport, Options, Reads, status_of};
 use synod_cluster::{Links, Testbed, ports};
 use synod_consensus::Role;
+use synod_engines::EngineName;
 use tempfile::TempDir;
 
 use crate::signals;
-use synod::network::Network;
+use synod_network::Network;
 
 /// Longest wait for anything; far beyond what any of it takes.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);

@@ -6,8 +6,8 @@ use std::os::unix::fs::FileExt;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use synod::engines::EngineName;
 use synod_client::{WatchError, WatchOptions};
+use synod_engines::EngineName;
 use synod_kv_etcd::client::Client as EtcdClient;
 use synod_kv_etcd::messages::{AlarmRequest, AlarmType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

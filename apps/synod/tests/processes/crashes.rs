@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use synod::engines::EngineName;
 use synod_client::{Reads, WatchOptions};
+use synod_engines::EngineName;
 
 use crate::cluster::{Cluster, until};
 use crate::history::Load;

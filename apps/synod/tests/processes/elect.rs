@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use synod::network::{LinkState, Network};
+use synod_network::{LinkState, Network};
 use tempfile::TempDir;
 
 use crate::cluster::{run, synod, three_ports, until};

@@ -2,8 +2,8 @@
 //! another engine.
 
 use rustix::process::Signal;
-use synod::engines::EngineName;
 use synod_consensus::Role;
+use synod_engines::EngineName;
 
 use crate::cluster::{Cluster, until};
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 use synod_kv_etcd::client::{Client, Receiver, Sender};
 use synod_kv_etcd::messages::{
     CompactionRequest, DeleteRangeRequest, EventType, LeaseGrantRequest, LeaseKeepAliveRequest,

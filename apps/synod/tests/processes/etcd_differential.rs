@@ -31,7 +31,7 @@ use tempfile::TempDir;
 use crate::cluster::{Cluster, steady, three_ports, until};
 use normalize::Normalize;
 use requests::Generator;
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 use watches::Watches;
 
 /// The description of the first difference.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 use synod_kv_etcd::client::Client as EtcdClient;
 use synod_kv_etcd::messages::{HealthCheckRequest, ServingStatus};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 use serde_json::Value;
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 
 use crate::cluster::{Cluster, steady, until};
 use crate::serving::get;

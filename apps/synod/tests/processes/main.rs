@@ -1,6 +1,6 @@
 //! Tests of the binary with real processes, sockets, disks and signals.
 //!
-//! [`cluster`] starts and stops nodes, [`synod::network`] connects them, and [`history`] puts load
+//! [`cluster`] starts and stops nodes, [`synod_network`] connects them, and [`history`] puts load
 //! on them and checks their responses. The other modules are scenarios.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

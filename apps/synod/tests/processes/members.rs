@@ -5,11 +5,11 @@ mod guards;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod::engines::EngineName;
-use synod::network::LinkState;
 use synod_client::{Operator, Options, Reads};
 use synod_consensus::Role;
 use synod_engine::NodeId;
+use synod_engines::EngineName;
+use synod_network::LinkState;
 
 use crate::cluster::{Cluster, steady, until};
 use crate::history::Load;

@@ -6,8 +6,8 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use synod::engines::EngineName;
 use synod_consensus::Role;
+use synod_engines::EngineName;
 use synod_kv_core::message::{Command, Response};
 use synod_kv_core::wire::{FromServer, Hello, OLDEST_PROTOCOL, Outcome, Reply, write_command};
 

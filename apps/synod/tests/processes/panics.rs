@@ -14,10 +14,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::process::{Pid, Signal};
-use synod::engines::EngineName;
 use synod_cli::LogFormat;
 use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_engine::{ClusterId, NodeId};
+use synod_engines::EngineName;
 use synod_io::sync::lock;
 use synod_raft::Raft;
 use synod_runtime::{NodeConfig, Oneshot, Outcome, Seed};

@@ -5,12 +5,12 @@
 use std::time::Duration;
 
 use rustix::process::Signal;
-use synod::engines::EngineName;
 use synod_consensus::Role;
+use synod_engines::EngineName;
 
 use crate::cluster::{Cluster, steady, until};
 use crate::history::Load;
-use synod::network::LinkState;
+use synod_network::LinkState;
 
 const CALL: Duration = Duration::from_secs(20);
 

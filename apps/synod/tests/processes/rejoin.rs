@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::Signal;
-use synod::engines::EngineName;
 use synod_consensus::MemberRole;
 use synod_engine::NodeId;
+use synod_engines::EngineName;
 
 use crate::cluster::{Cluster, TIMEOUT, until};
 use crate::serving::get;

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 
 use crate::cluster::{Cluster, Ran, TIMEOUT, run, synod, until};
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 
 use crate::cluster::{Cluster, TIMEOUT, steady, until};
 

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use serde_json::Value;
-use synod::engines::EngineName;
 use synod_client::{Options, status_of};
+use synod_engines::EngineName;
 use synod_harness::workload::http::health;
 
 use crate::cluster::{Cluster, Ran, TIMEOUT, run, synod, until};

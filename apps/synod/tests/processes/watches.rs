@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod::engines::EngineName;
 use synod_check::watch::{self as check, Batch, Watched, Write, check_history, check_watch};
 use synod_client::{Changes, Event, KvClient, Span, WatchOptions, Watcher};
+use synod_engines::EngineName;
 
 use crate::cluster::{Cluster, until};
 

@@ -19,7 +19,7 @@ mod stores;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 use synod_tls::Connector;
 use synod_zookeeper_client::{Client, Error, Event, EventKind, Options, Request, Response, Stat};
 use synod_zookeeper_core::Handshake;

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use synod::compare::{SEEDS, Table, tables};
+use synod_harness::compare::{SEEDS, Table, tables};
 
 /// The only row that starts with `begins` in the table with this title.
 #[track_caller]

@@ -25,12 +25,6 @@ mod service;
 mod snapshots;
 mod store;
 
-/// The former name of [`report`].
-#[deprecated(note = "renamed to `report`")]
-pub mod told {
-    pub use super::report::*;
-}
-
 use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
 use synod_harness::sim::Injected;
@@ -182,8 +176,7 @@ impl Scenario {
 
     /// Runs the scenario once. Returns the report, and the trace if requested.
     #[must_use]
-    pub fn run(&self, setting: impl Into<Setting>) -> (Report, Option<String>) {
-        let setting = setting.into();
+    pub fn run(&self, setting: Setting) -> (Report, Option<String>) {
         let plan = Plan {
             seed: setting.seed,
             mix: self.network.mix(self.name),

@@ -7,8 +7,7 @@ use synod_cli::access::AccessArgs;
 use synod_cli::exit::{Failure, Result};
 use synod_cli::input::read_text;
 use synod_cluster::config::{Node, Settings, WITHOUT_FILE};
-
-use crate::engines::EngineName;
+use synod_engines::EngineName;
 
 const SETTINGS: &str = "\
 Every setting of the file is also a flag and an environment variable:

@@ -1,6 +1,6 @@
 //! Backups from the directory of a stopped node.
 
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 use synod_fs_client::Layout;
 use synod_store_client::{Conflicts, Keyspace, View};
 

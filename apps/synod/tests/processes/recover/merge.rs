@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::Value;
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 use synod_store_client::{Client, View};
 
 use super::OLD;

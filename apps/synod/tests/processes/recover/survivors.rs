@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 use synod_store_client::{Client, View};
 
 use super::OLD;

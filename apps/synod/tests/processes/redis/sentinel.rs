@@ -3,8 +3,8 @@
 use std::net::TcpListener;
 
 use serde_json::Value;
-use synod::engines::EngineName;
-use synod::network::LinkState;
+use synod_engines::EngineName;
+use synod_network::LinkState;
 
 use super::{connect, http_get, locate, start};
 use crate::cache_clients::resp::Client;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod::engines::EngineName;
+use synod_engines::EngineName;
 use synod_zookeeper_client::{Request, Response};
 use synod_zookeeper_core::Handshake;
 use synod_zookeeper_core::client::{Client, Received};
