@@ -44,7 +44,6 @@ enum LabCommand {
 }
 
 /// The parts that the program around the commands supplies.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Host {
     /// The systems that the lab can open.
@@ -54,8 +53,8 @@ pub struct Host {
 }
 
 /// The exit codes of the commands. They have the numbers and names of `synod_cli::exit::Exit`.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "`synod_cli::exit::Exit` describes each code")]
 pub enum Exit {
     Done = 0,
     No = 1,
@@ -70,9 +69,9 @@ pub enum Exit {
 }
 
 /// A command that failed.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Failure {
+    /// The exit code.
     pub exit: Exit,
     /// The cause, whether anything changed, and the remedy.
     pub message: String,
@@ -90,7 +89,6 @@ type Result<T> = std::result::Result<T, Failure>;
 ///
 /// # Errors
 /// The command could not do its work. A student's program that fails its test is no error.
-#[doc(hidden)]
 pub async fn run(args: LabArgs, host: Host) -> Result<Exit> {
     match args.command {
         Some(LabCommand::Program(command)) => return program::test(command, host).await,

@@ -11,7 +11,6 @@ use synod_error::message;
 use synod_lab::{Catalogue, Spec};
 
 /// The catalogue of the classic systems, as the lab uses it.
-#[doc(hidden)]
 pub static CATALOGUE: Catalogue = Catalogue {
     resolve: |typed, names| {
         let name = synod_catalogue::resolve(typed, names, System::lab_system);

@@ -68,7 +68,6 @@ impl Server {
     }
 
     /// Adds the systems' other names, and the facts about them that the start page shows.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_catalogue(self, catalogue: Catalogue) -> Self {
         Self { catalogue, ..self }

@@ -76,7 +76,6 @@ where
 
     /// Crashes a node, and keeps it down until [`repair`](Self::repair) or [`calm`](Self::calm).
     /// Returns the incarnation that the node gets if it is then repaired.
-    #[doc(hidden)]
     pub fn hold_down(&mut self, node: NodeId) -> Option<Incarnation> {
         let node = self.world.index(node)?;
         self.driver().crash_now(node, "held down");
@@ -88,7 +87,6 @@ where
 
     /// Erases the data of a node as [`Wipe::Repaired`], and lets it start again. Needs
     /// [`with_wipes`](Self::with_wipes).
-    #[doc(hidden)]
     pub fn repair(&mut self, node: NodeId) {
         if let Some(node) = self.world.index(node) {
             self.nodes[node as usize].is_gone = false;

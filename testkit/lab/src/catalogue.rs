@@ -5,7 +5,6 @@ use synod_error::{ErrorMessage, message};
 
 /// Other names of the systems, and facts for the start page. The program supplies these, because
 /// the catalogue names services, which this crate must not know.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Catalogue {
     /// Returns the one of the lab's system names that a typed name means.

@@ -39,7 +39,6 @@ impl Lab {
     }
 
     /// Lets `open` accept the names in `catalogue`, and adds its facts to the answer to `systems`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_catalogue(self, catalogue: Catalogue) -> Self {
         Self { catalogue, ..self }

@@ -57,7 +57,6 @@ mod session;
 mod shell;
 mod spec;
 mod system;
-#[doc(hidden)]
 pub mod testing;
 mod textbook;
 mod verify;

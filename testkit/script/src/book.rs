@@ -19,15 +19,6 @@ const RULE: &str = "----";
 /// The output of a block that produced none.
 const NOTHING: &str = "ok";
 
-/// Phrases that only the narration of release 0.1.1 has. Every election or commit has one.
-const OLD_WORDING: [&str; 5] = [
-    " heard no leader, and ",
-    " looked for a leader, and ",
-    ", a majority, and led ",
-    " learned of the ",
-    " crashed, and lost ",
-];
-
 /// The result of running a script.
 #[derive(Debug)]
 pub struct Played {
@@ -49,8 +40,7 @@ pub fn check<L: Scripted<Rules: Default>>(path: impl AsRef<Path>) -> Result<(), 
     }
 }
 
-/// Runs a script and compares its output with the output in the file. Sentences in the wording of
-/// release 0.1.1 are not compared; [`rewrite`] replaces them.
+/// Runs a script and compares its output with the output in the file.
 ///
 /// # Errors
 /// [`ScriptError`], with file and line.
@@ -60,13 +50,6 @@ pub fn compare<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(
     let played = run(path, &text, Run::<L>::new(rules, false), false);
     played.ended?;
     if played.text == text {
-        return Ok(());
-    }
-    let is_old = |text: &str| {
-        let mut output = text.lines().filter(|line| !line.starts_with('#'));
-        output.any(|line| OLD_WORDING.iter().any(|phrase| line.contains(phrase)))
-    };
-    if is_old(&text) && without_sentences(&text).eq(without_sentences(&played.text)) {
         return Ok(());
     }
     let (line, diff) = difference(&text, &played.text);
@@ -208,10 +191,6 @@ fn blocks(text: &str) -> Vec<Vec<(usize, &str)>> {
         block.iter().copied().take_while(|(_, line)| *line != RULE).collect()
     };
     blocks.map(head).collect()
-}
-
-fn without_sentences(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().filter(|line| !line.ends_with('.') && *line != NOTHING)
 }
 
 /// Returns the first line that differs, and a diff of the rest of its block.

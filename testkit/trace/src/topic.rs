@@ -82,8 +82,7 @@ impl Topic {
         match module.split("::").last().unwrap_or_default() {
             "recovery" | "disk" | "sync" | "old_log" => Self::Disk,
             "replica" | "send" | "receive" | "store" => Self::Snapshots,
-            // Older releases log the stop of a node under `plant`.
-            "assembly" | "plant" | "node" | "timeline" => Self::Faults,
+            "assembly" | "node" | "timeline" => Self::Faults,
             "server" | "connection" => Self::Clients,
             "outlets" | "links" | "session" | "dial" | "listen" => Self::Links,
             _ => Self::Other,

@@ -20,7 +20,6 @@ mod lanes;
 pub mod lease_checker;
 mod leases;
 mod operation;
-#[doc(hidden)]
 pub mod rejoin;
 mod stale;
 mod trial;

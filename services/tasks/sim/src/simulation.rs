@@ -251,7 +251,6 @@ impl Simulation {
     }
 
     /// Starts a stopped agent on the host of `earlier`, as if that one had lost its directory.
-    #[doc(hidden)]
     pub fn start_agent_in_place_of(&mut self, machine: usize, earlier: usize) {
         let host = self.world().machines[earlier].info.hostname.clone();
         self.world_mut().machines[machine].move_to(&earlier.to_string(), &host);
