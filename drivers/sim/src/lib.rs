@@ -165,7 +165,7 @@ pub use faults::{Mix, Odds, Often, Recurring, Span};
 pub use journal::{Entry, EntryKind, TextEntry, timer_name};
 pub use manual::{InFlight, PendingTask, PendingTimer};
 pub use plan::{Chance, Plan, Transport};
-pub use recording::{Frame, NodeFrame, Recording, narrated, recorded};
+pub use recording::{Frame, NodeFrame, Observer, Recording, narrated, recorded};
 pub use report::{Counts, Kind, Report, Verdict};
 pub use restart::Wipe;
 pub use rng::Rng;

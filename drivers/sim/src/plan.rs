@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{Decisions, Mix};
+use crate::{Decisions, Mix, Observer};
 
 /// All parameters of a run except the engines.
 #[derive(Clone, Debug)]
@@ -29,6 +29,8 @@ pub struct Plan {
     pub keep_steps: bool,
     /// The source of random draws.
     pub chance: Chance,
+    /// The observer of a run that is [narrated](crate::narrated) or [recorded](crate::recorded).
+    pub observer: Option<Observer>,
 }
 
 impl Default for Plan {
@@ -44,6 +46,7 @@ impl Default for Plan {
             trace: false,
             keep_steps: false,
             chance: Chance::Drawn,
+            observer: None,
         }
     }
 }

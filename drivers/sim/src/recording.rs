@@ -1,10 +1,10 @@
 //! Narrates or records a seeded run that other code builds and drives.
 //!
-//! A trial is a function from a [`Plan`](crate::Plan) to a report, and `Plan` cannot gain a field
-//! without breaking its users. The observer is therefore passed in a thread-local variable, which
-//! [`Sim::new`] reads. Observing a run changes neither its draws nor its trace hash.
+//! A trial is a function from a [`Plan`] to a report, so the plan carries the [`Observer`].
+//! Observing a run changes neither its draws nor its trace hash.
 
 use std::cell::RefCell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use synod_engine::{Engine, Invariants, Narrative, NodeId};
@@ -12,16 +12,16 @@ use synod_engine::{Engine, Invariants, Narrative, NodeId};
 use crate::app::App;
 use crate::driver::Driver;
 use crate::journal::TextEntry;
+use crate::plan::Plan;
 use crate::sim::Sim;
 use crate::workload::Workload;
-use crate::world::World;
 
-thread_local! {
-    static OBSERVER: RefCell<Option<Observer>> = const { RefCell::new(None) };
-}
+/// Collects the narrative or the frames of a run. [`narrated`] and [`recorded`] create one.
+#[derive(Clone, Debug)]
+pub struct Observer(Rc<RefCell<Observed>>);
 
-#[derive(Default)]
-struct Observer {
+#[derive(Debug, Default)]
+struct Observed {
     narrative: Narrative,
     recording: Option<Recording>,
     max_frames: usize,
@@ -29,7 +29,6 @@ struct Observer {
 
 /// A run as a sequence of changes.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Recording {
     /// All nodes.
     pub nodes: Vec<NodeId>,
@@ -41,7 +40,6 @@ pub struct Recording {
 
 /// One step of a [`Recording`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Frame {
     /// The virtual time.
     pub at: Duration,
@@ -61,7 +59,6 @@ pub struct Frame {
 
 /// The state of a node after a step.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct NodeFrame {
     /// The node.
     pub id: NodeId,
@@ -73,59 +70,49 @@ pub struct NodeFrame {
     pub timers: Vec<(String, Duration)>,
 }
 
-/// Calls `run`, and returns the narrative of the simulation that it creates on this thread.
-pub fn narrated<T>(run: impl FnOnce() -> T) -> (T, Narrative) {
-    let (result, observer) = observed(Observer::default(), run);
-    (result, observer.narrative)
+/// Calls `run` with the plan, and returns the narrative of its simulation.
+pub fn narrated<T>(plan: Plan, run: impl FnOnce(Plan) -> T) -> (T, Narrative) {
+    let (result, observed) = Observed::default().collect(plan, run);
+    (result, observed.narrative)
 }
 
-/// Calls `run`, and returns up to `max_frames` of the simulation that it creates on this thread.
-pub fn recorded<T>(max_frames: usize, run: impl FnOnce() -> T) -> (T, Recording) {
-    let recording = Some(Recording::default());
-    let (result, observer) =
-        observed(Observer { recording, max_frames, ..Observer::default() }, run);
-    (result, observer.recording.unwrap_or_default())
+/// Calls `run` with the plan, and returns up to `max_frames` of its simulation.
+pub fn recorded<T>(plan: Plan, max_frames: usize, run: impl FnOnce(Plan) -> T) -> (T, Recording) {
+    let empty =
+        Observed { recording: Some(Recording::default()), max_frames, ..Observed::default() };
+    let (result, observed) = empty.collect(plan, run);
+    (result, observed.recording.unwrap_or_default())
 }
 
-fn observed<T>(observer: Observer, run: impl FnOnce() -> T) -> (T, Observer) {
-    /// Removes the observer even if the run panics.
-    struct Guard;
-    impl Drop for Guard {
-        fn drop(&mut self) {
-            OBSERVER.take();
-        }
+impl Observed {
+    fn collect<T>(self, plan: Plan, run: impl FnOnce(Plan) -> T) -> (T, Self) {
+        let observer = Observer(Rc::new(RefCell::new(self)));
+        let result = run(Plan { observer: Some(observer.clone()), ..plan });
+        (result, observer.0.take())
     }
-    let _guard = Guard;
-    OBSERVER.set(Some(observer));
-    let result = run();
-    (result, OBSERVER.take().unwrap_or_default())
 }
 
-/// Calls `add` with the observer's narrative. A recording has its own times.
-pub(crate) fn with_shared_narrative(now: Duration, add: &mut dyn FnMut(&mut Narrative)) {
-    OBSERVER.with_borrow_mut(|observer| {
-        if let Some(Observer { narrative, recording, .. }) = observer {
-            if recording.is_none() {
-                narrative.at(now);
-            }
-            add(narrative);
+impl Observer {
+    /// Sets the nodes of the run. Returns whether the observer records frames.
+    pub(crate) fn attach(&self, nodes: &[NodeId]) -> bool {
+        let Some(recording) = &mut self.0.borrow_mut().recording else { return false };
+        recording.nodes = nodes.to_vec();
+        true
+    }
+
+    /// Calls `add` with the narrative.
+    pub(crate) fn narrate(&self, now: Duration, add: &mut dyn FnMut(&mut Narrative)) {
+        let Observed { narrative, recording, .. } = &mut *self.0.borrow_mut();
+        // The frames of a recording have their own times.
+        if recording.is_none() {
+            narrative.at(now);
         }
-    });
-}
+        add(narrative);
+    }
 
-/// Returns `None` without an observer, and otherwise whether it records.
-fn attach(nodes: &[NodeId]) -> Option<bool> {
-    OBSERVER.with_borrow_mut(|observer| {
-        let recording = observer.as_mut()?.recording.as_mut();
-        Some(recording.map(|recording| recording.nodes = nodes.to_vec()).is_some())
-    })
-}
-
-fn add_frame(mut frame: Frame) {
-    OBSERVER.with_borrow_mut(|observer| {
-        let Some(Observer { narrative, recording: Some(recording), max_frames }) = observer else {
-            return;
-        };
+    fn add_frame(&self, mut frame: Frame) {
+        let Observed { narrative, recording, max_frames } = &mut *self.0.borrow_mut();
+        let Some(recording) = recording else { return };
         frame.has_news = narrative.has_news();
         frame.sentences = narrative.take();
         if recording.frames.len() < *max_frames {
@@ -133,7 +120,7 @@ fn add_frame(mut frame: Frame) {
         } else {
             recording.is_truncated = true;
         }
-    });
+    }
 }
 
 impl<E, A, I, W> Sim<E, A, I, W>
@@ -148,19 +135,6 @@ where
     pub fn with_details(mut self, details: fn(&E) -> String) -> Self {
         self.typed.details = Some(details);
         self
-    }
-}
-
-impl World {
-    /// Connects the run to this thread's observer. Returns whether there is one.
-    pub(crate) fn attach_observer(&mut self) -> bool {
-        let Some(records) = attach(&self.ids) else { return false };
-        self.trace.share_narrative();
-        if records {
-            self.journal.enable();
-            self.changed_nodes = Some(Vec::new());
-        }
-        true
     }
 }
 
@@ -185,7 +159,8 @@ impl Driver<'_> {
         }
         let changed = self.world.changed_nodes.replace(Vec::new()).unwrap_or_default();
         let nodes = changed.into_iter().map(|node| self.subject.frame(&self.nodes[node as usize]));
-        add_frame(Frame {
+        let Some(observer) = &self.world.plan.observer else { return };
+        observer.add_frame(Frame {
             at: Duration::from_nanos(self.world.now),
             hash: self.world.trace.hash(),
             entries,

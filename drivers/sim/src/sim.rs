@@ -71,8 +71,8 @@ where
             nodes.insert(position, TypedNode::new(id, config));
         }
 
-        let mut world = World::new(plan, ids);
-        let narrator = world.attach_observer().then_some(E::narrate_step as Narrator<E>);
+        let narrator = plan.observer.is_some().then_some(E::narrate_step as Narrator<E>);
+        let world = World::new(plan, ids);
         let typed = Typed {
             nodes,
             payloads: Payloads::new(),

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use synod_engine::{Narrative, NodeId};
 
-use crate::recording::with_shared_narrative;
+use crate::plan::Plan;
+use crate::recording::Observer;
 use crate::rng::mix;
 
 /// The trace of a run.
@@ -15,8 +16,8 @@ pub(crate) struct Trace {
     steps: Option<Vec<(u64, u32, u64)>>,
     /// The narrative of the run, if enabled.
     narrative: Option<Narrative>,
-    /// Whether sentences go to the observer of `recording.rs` instead.
-    is_narrative_shared: bool,
+    /// Receives the sentences while the run has no narrative of its own.
+    observer: Option<Observer>,
     /// Whether sentences begin with their time.
     has_times: bool,
 }
@@ -50,9 +51,15 @@ pub fn parting(one: &[Step], two: &[Step]) -> Option<String> {
 }
 
 impl Trace {
-    pub(crate) fn new(with_text: bool, with_steps: bool) -> Self {
-        let (text, steps) = (with_text.then(String::new), with_steps.then(Vec::new));
-        Self { hash: 0, text, steps, narrative: None, is_narrative_shared: false, has_times: true }
+    pub(crate) fn new(plan: &Plan) -> Self {
+        Self {
+            hash: 0,
+            text: plan.trace.then(String::new),
+            steps: plan.keep_steps.then(Vec::new),
+            narrative: None,
+            observer: plan.observer.clone(),
+            has_times: true,
+        }
     }
 
     /// Adds an event to the hash.
@@ -80,7 +87,7 @@ impl Trace {
     }
 
     pub(crate) fn is_narrated(&self) -> bool {
-        self.narrative.is_some() || self.is_narrative_shared
+        self.narrative.is_some() || self.observer.is_some()
     }
 
     pub(crate) fn text(&self) -> Option<&str> {
@@ -101,10 +108,6 @@ impl Trace {
         self.narrative = is_kept.then(|| self.narrative.take().unwrap_or_default());
     }
 
-    pub(crate) fn share_narrative(&mut self) {
-        self.is_narrative_shared = true;
-    }
-
     pub(crate) fn omit_times(&mut self) {
         self.has_times = false;
     }
@@ -121,8 +124,8 @@ impl Trace {
                 narrative.at(now);
             }
             add(narrative);
-        } else if self.is_narrative_shared {
-            with_shared_narrative(now, add);
+        } else if let Some(observer) = &self.observer {
+            observer.narrate(now, add);
         }
     }
 

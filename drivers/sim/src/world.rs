@@ -103,7 +103,12 @@ impl World {
         assert!(!ids.is_empty(), "a cluster has nodes");
         let (mut rng, seed) = Streams::of(&plan.chance, plan.seed);
         let faults = plan.mix.draw(&mut rng.setup);
-        let trace = Trace::new(plan.trace, plan.keep_steps);
+        let trace = Trace::new(&plan);
+        let is_recorded = plan.observer.as_ref().is_some_and(|observer| observer.attach(&ids));
+        let mut journal = Journal::disabled();
+        if is_recorded {
+            journal.enable();
+        }
         let transport = plan.transport;
         let links = match transport {
             Transport::Sessions => Links::between(ids.len() as u32),
@@ -116,7 +121,7 @@ impl World {
             verdict: Verdict::Sound,
             turns: 0,
             effects: Vec::new(),
-            changed_nodes: None,
+            changed_nodes: is_recorded.then(Vec::new),
             now: 0,
             events: 0,
             queue: Queue::default(),
@@ -133,7 +138,7 @@ impl World {
             sometimes: Sometimes::default(),
             counts: Counts::default(),
             violation: None,
-            journal: Journal::disabled(),
+            journal,
             manual: None,
             calls: 0,
         }

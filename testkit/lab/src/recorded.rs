@@ -6,20 +6,24 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_engine::{NodeId, Violation};
-use synod_sim::{EntryKind, Frame, PendingTask, Recording, Report, TextEntry, Verdict};
+use synod_sim::{EntryKind, Frame, PendingTask, Plan, Recording, Report, TextEntry, Verdict};
 
 use crate::cluster::{Cluster, Event, Flight, NodeStatus, Outcome, Timer};
 use crate::moves::Move;
 use crate::session::MAX_STEPS;
 use crate::words::first_word;
 
-/// Records the simulation that `run` creates. The last step shows the report's verdict.
+/// Records the simulation that `run` creates from `plan`. The last step shows the report's verdict.
 /// `overview` is the same at every step.
 ///
 /// # Errors
 /// A message for the user, if the run is too long for the lab.
-pub fn record(overview: Value, run: impl FnOnce() -> Report) -> Result<Box<dyn Cluster>, String> {
-    let (report, recording) = synod_sim::recorded(MAX_STEPS - 1, run);
+pub fn record(
+    overview: Value,
+    plan: Plan,
+    run: impl FnOnce(Plan) -> Report,
+) -> Result<Box<dyn Cluster>, String> {
+    let (report, recording) = synod_sim::recorded(plan, MAX_STEPS - 1, run);
     if recording.is_truncated {
         return Err(format!("the run has more than the {MAX_STEPS} steps that the lab can show"));
     }

@@ -33,7 +33,8 @@ pub fn broken(state: &Value) -> Vec<&str> {
 #[track_caller]
 pub fn assert_narrates(run: fn(Plan, Without) -> Run, mix: &Mix, phrase: &str) {
     let plan = || Plan { seed: 1, mix: mix.clone(), max_events: 3_000, ..Plan::default() };
-    let (narrated, mut narrative) = synod_sim::narrated(|| run(plan(), Without::default()));
+    let (narrated, mut narrative) =
+        synod_sim::narrated(plan(), |plan| run(plan, Without::default()));
     assert_eq!(narrated.report, run(plan(), Without::default()).report);
 
     let story = narrative.take().join("\n");

@@ -106,10 +106,7 @@ fn one(args: &SimArgs, runs: &Runs) -> Result<Exit> {
 }
 
 fn play(args: &SimArgs, runs: &Runs, plan: Plan) -> Run {
-    if !args.narrate {
-        return runs.make(plan);
-    }
-    runs.narrate(plan).expect("every subject can be narrated")
+    if args.narrate { runs.narrate(plan) } else { runs.make(plan) }
 }
 
 fn replay(args: &SimArgs, file: &Path) -> Result<Exit> {

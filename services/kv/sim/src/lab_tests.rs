@@ -27,7 +27,7 @@ mod store;
 
 use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
-use synod_harness::sim::Injected;
+use synod_harness::sim::{Injected, narrated};
 use synod_sim::{Plan, Report, Transport, Verdict};
 
 use network::Network;
@@ -177,13 +177,28 @@ impl Scenario {
     /// Runs the scenario once. Returns the report, and the trace if requested.
     #[must_use]
     pub fn run(&self, setting: Setting) -> (Report, Option<String>) {
-        let plan = Plan {
+        self.run_plan(setting, self.plan(setting))
+    }
+
+    /// Like `run`, with a narration in place of the trace.
+    #[must_use]
+    pub fn narrate(&self, setting: Setting) -> (Report, Option<String>) {
+        let (report, narration) =
+            narrated(self.plan(setting), |plan| self.run_plan(setting, plan).0);
+        (report, Some(narration))
+    }
+
+    fn plan(&self, setting: Setting) -> Plan {
+        Plan {
             seed: setting.seed,
             mix: self.network.mix(self.name),
             transport: Transport::Datagrams,
             trace: setting.trace,
             ..Plan::default()
-        };
+        }
+    }
+
+    fn run_plan(&self, setting: Setting, plan: Plan) -> (Report, Option<String>) {
         let (count, default_log, short) = (self.nodes, LogSettings::default(), short_log());
         match self.script {
             Log(script) => run_script(Peers::new(setting, plan, count, &default_log), script),

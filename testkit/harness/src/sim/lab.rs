@@ -39,5 +39,5 @@ pub fn open_in_lab(setup: &Setup, subjects: &[Subject]) -> Opened {
     let words = format!("{name} {seed} {mix} {transport} {events} {bug}");
     let unknown = || format!("{name} has no mix {mix:?}, or no rule {bug:?}");
     let (runs, seed) = Runs::from_words(&words, subjects).ok_or_else(unknown)?;
-    synod_lab::record(synod_lab::log::overview(name), || runs.run(seed))
+    synod_lab::record(synod_lab::log::overview(name), runs.plan(seed), |plan| runs.report(plan))
 }

@@ -55,17 +55,22 @@ impl Runs {
         run
     }
 
-    /// Like `make`, with a narration in place of the trace. Never `None`.
+    /// Like `make`, with a narration in place of the trace.
     #[must_use]
-    pub fn narrate(&self, plan: Plan) -> Option<Run> {
-        let (run, narration) = narrated(|| self.make(plan));
-        Some(Run { trace: Some(narration), ..run })
+    pub fn narrate(&self, plan: Plan) -> Run {
+        let (run, narration) = narrated(plan, |plan| self.make(plan));
+        Run { trace: Some(narration), ..run }
     }
 
     /// The run of one seed.
     #[must_use]
     pub fn run(&self, seed: u64) -> Report {
-        self.guarded(seed, || self.make(self.plan(seed)).report)
+        self.report(self.plan(seed))
+    }
+
+    /// The report of one of these plans.
+    pub(super) fn report(&self, plan: Plan) -> Report {
+        self.guarded(plan.seed, || self.make(plan).report)
     }
 
     /// Runs one seed twice. Any divergence becomes the verdict.
@@ -141,10 +146,10 @@ impl Runs {
     }
 }
 
-/// Calls `run`, and returns the narration of its simulation. A long one omits the details.
-pub fn narrated<T>(run: impl FnOnce() -> T) -> (T, String) {
+/// Calls `run` with the plan, and returns the narration of its simulation. A long one omits the details.
+pub fn narrated<T>(plan: Plan, run: impl FnOnce(Plan) -> T) -> (T, String) {
     const MAX_DETAILED_LINES: usize = 100;
-    let (result, mut narrative) = synod_sim::narrated(run);
+    let (result, mut narrative) = synod_sim::narrated(plan, run);
     (result, narrative.outline(MAX_DETAILED_LINES).join("\n"))
 }
 

@@ -21,9 +21,9 @@ const KEY_EVENTS: [(&str, &str); 10] = [
 fn every_trial_is_narrated_and_runs_as_it_does_without_narration() {
     assert!(Trial::all().map(|trial| trial.name).eq(KEY_EVENTS.map(|(name, _)| name)));
     for (trial, (name, words)) in Trial::all().zip(KEY_EVENTS) {
-        let run = || trial.run(trial.plan(2)).report;
-        let (report, mut narrative) = narrated(run);
-        assert_eq!(report, run(), "{name}");
+        let run = |plan| trial.run(plan).report;
+        let (report, mut narrative) = narrated(trial.plan(2), run);
+        assert_eq!(report, run(trial.plan(2)), "{name}");
         let sentences = narrative.take();
         assert!(
             sentences.iter().any(|sentence| sentence.contains(words)),

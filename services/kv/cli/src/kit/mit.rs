@@ -12,7 +12,6 @@ use synod_cli::{interrupt, outln};
 use synod_engines::EngineName;
 use synod_error::{ErrorMessage, message};
 use synod_harness::report::as_json;
-use synod_harness::sim::narrated;
 use synod_kit::command::{exit, injected, rows};
 use synod_kv_sim::lab_tests::report::{self, Batch, failures};
 use synod_kv_sim::lab_tests::{SCENARIOS, Scenario, Setting};
@@ -106,12 +105,8 @@ fn trace(args: &MitArgs, scenarios: &[&Scenario], engine: EngineName) -> Result<
         return Err(Failure::usage(format!("{flag} needs exactly one scenario; nothing was run")));
     };
     let setting = setting(args, engine, args.seed)?;
-    let (report, trace) = if args.narrate {
-        let ((report, _), narration) = narrated(|| scenario.run(setting));
-        (report, Some(narration))
-    } else {
-        scenario.run(setting)
-    };
+    let (report, trace) =
+        if args.narrate { scenario.narrate(setting) } else { scenario.run(setting) };
     write_bytes(trace.unwrap_or_default().as_bytes());
     if args.json {
         print_json(&as_json(&report));

@@ -19,7 +19,8 @@ fn a_seeded_run_is_narrated_and_stays_the_same() {
 fn the_workers_of_a_cluster_are_narrated() {
     let plan =
         Plan { seed: 1, mix: cluster::MIXES[0].clone(), max_events: 3_000, ..Plan::default() };
-    let (_, mut narrative) = synod_sim::narrated(|| cluster::run(plan, Without::default()));
+    let (_, mut narrative) =
+        synod_sim::narrated(plan, |plan| cluster::run(plan, Without::default()));
     assert!(narrative.take().iter().any(|line| line.contains("finished map-0 of job")));
 }
 
