@@ -2,14 +2,12 @@
 
 use std::fmt;
 
+use encoding_rs::Encoding;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::problem::{Problem, clip};
 use crate::services::ServiceName;
-
-/// Editors on Windows put this character at the start of a file, and .NET at the start of output.
-pub(crate) const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Address {
@@ -73,7 +71,8 @@ impl Message {
 
     /// Parses a line that `node` printed, in a cluster of `nodes` nodes.
     pub(crate) fn parse(line: &[u8], node: usize, nodes: usize) -> Result<Self, Box<Problem>> {
-        let line = line.strip_prefix(BYTE_ORDER_MARK.as_bytes()).unwrap_or(line);
+        // .NET starts its output with a byte order mark.
+        let line = Encoding::for_bom(line).map_or(line, |(_, length)| &line[length..]);
         let refuse = |why: String| {
             let line = clip(&String::from_utf8_lossy(line), 200);
             Problem::program("invalid output", format!("n{node} printed `{line}`. {why}"))

@@ -19,7 +19,6 @@ use synod_io::process::{BlockingGroup, describe_exit};
 use self::polled_pipes as pipes;
 #[cfg(not(unix))]
 use self::threaded_pipes as pipes;
-use crate::message::BYTE_ORDER_MARK;
 use crate::problem::{Problem, clip};
 
 const MAX_LINE_BYTES: usize = 4 << 20;
@@ -54,7 +53,7 @@ impl Program {
         let file = File::open(Some(&self.path).filter(|path| path.is_file())?).ok()?;
         file.take(MAX_FIRST_LINE_BYTES).read_to_end(&mut start).ok()?;
         let line = start.split(|byte| *byte == b'\n').next()?;
-        if line.starts_with(BYTE_ORDER_MARK.as_bytes()) {
+        if encoding_rs::Encoding::for_bom(line).is_some() {
             Some("it starts with a byte order mark; save it as UTF-8 without BOM")
         } else if line.starts_with(b"#!") && line.ends_with(b"\r") {
             Some("it has the line ends of Windows (CRLF); save it with LF")

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use synod_io::file::Replacement;
 
 use crate::Error;
-use crate::message::BYTE_ORDER_MARK;
 use crate::options::Options;
 use crate::plan::Plan;
 use crate::problem::Problem;
@@ -112,8 +111,8 @@ pub fn read_recording(path: &Path) -> Result<String, Error> {
 }
 
 pub(crate) fn read(path: &Path) -> Result<(String, Recording), Error> {
-    let text = fs::read_to_string(path).map_err(|error| Error::file("read", path, error))?;
-    let text = text.strip_prefix(BYTE_ORDER_MARK).map(str::to_owned).unwrap_or(text);
+    let bytes = fs::read(path).map_err(|error| Error::file("read", path, error))?;
+    let text = encoding_rs::UTF_8.decode(&bytes).0.into_owned();
     let refuse = |why: &dyn std::fmt::Display| {
         Error::Usage(format!(
             "{} is not a run that `synod lab test` recorded: {why}",

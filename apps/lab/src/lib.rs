@@ -23,11 +23,15 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use synod_lab::{Catalogue, Course, Spec};
 use tokio::net::TcpListener;
 
 const MAX_CONNECTIONS: usize = 64;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The characters that are escaped in a link's commands. A space becomes `+` instead.
+const ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b' ').remove(b'-').remove(b'_').remove(b'.').remove(b'=');
 
 /// The path and the contents of each file below `web/`.
 pub const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
@@ -76,13 +80,9 @@ impl Server {
     /// The address of the page, with `commands` as its fragment.
     #[must_use]
     pub fn url(&self, commands: &str) -> String {
-        let fragment = commands.bytes().map(|byte| match byte {
-            b' ' => "+".into(),
-            _ if byte.is_ascii_alphanumeric() || b"-_.=".contains(&byte) => char::from(byte).into(),
-            _ => format!("%{byte:02X}"),
-        });
+        let fragment = utf8_percent_encode(commands, ESCAPED).to_string().replace(' ', "+");
         let mark = if commands.is_empty() { "" } else { "#" };
-        format!("http://{}/{mark}{}", self.address, fragment.collect::<String>())
+        format!("http://{}/{mark}{fragment}", self.address)
     }
 
     /// Answers requests. Never returns.

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
+use encoding_rs::UTF_8;
 use serde::Serialize;
 use synod_lab::{Course, CourseError, Grade, Lab, MAX_REQUEST_BYTES, Spec};
 
@@ -173,10 +174,7 @@ fn read_answers(path: &Path) -> Result<String, Error> {
     let file = fs::File::open(path);
     let read = file.and_then(|file| file.take(MAX_REQUEST_BYTES as u64).read_to_end(&mut bytes));
     read.map_err(|error| Error::Read(path.into(), error))?;
-
-    // Windows may save text as UTF-16. An address is ASCII, so it survives without the zero bytes.
-    bytes.retain(|byte| *byte != 0);
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(UTF_8.decode(&bytes).0.into_owned())
 }
 
 impl Grades {

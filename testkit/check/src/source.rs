@@ -4,6 +4,7 @@
 
 use std::io::{Cursor, Read};
 
+use encoding_rs::UTF_8;
 use flate2::read::MultiGzDecoder;
 
 use crate::file::ReadError;
@@ -45,7 +46,7 @@ impl Source {
             );
             return Err(ReadError::at(lines(&bytes), why));
         }
-        Ok(Self { text: decode(bytes)? })
+        Ok(Self { text: decode(&bytes)? })
     }
 
     pub(crate) fn text(&self) -> &str {
@@ -63,25 +64,18 @@ fn lines(bytes: &[u8]) -> u64 {
     1 + bytes.iter().filter(|byte| **byte == b'\n').count() as u64
 }
 
-fn decode(mut bytes: Vec<u8>) -> Result<String, ReadError> {
-    let wide = |from: fn([u8; 2]) -> u16| {
-        let units: Vec<_> = bytes[2..].chunks_exact(2).map(|it| from([it[0], it[1]])).collect();
-        String::from_utf16(&units).map_err(|error| ReadError::at(1, error))
-    };
-    match &bytes[..] {
-        [0xff, 0xfe, ..] => return wide(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => return wide(u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, ..] => drop(bytes.drain(..3)),
-        [b'J', b'E', b'P', b'S', b'E', b'N', ..] => {
-            let why = "this is Jepsen's binary store; take the history.edn beside it";
-            return Err(ReadError::at(1, why));
-        }
-        _ => {}
+fn decode(bytes: &[u8]) -> Result<String, ReadError> {
+    if bytes.starts_with(b"JEPSEN") {
+        let why = "this is Jepsen's binary store; take the history.edn beside it";
+        return Err(ReadError::at(1, why));
     }
-    String::from_utf8(bytes).map_err(|error| {
-        let good = error.utf8_error().valid_up_to();
-        ReadError::at(lines(&error.as_bytes()[..good]), "this is not UTF-8 text")
-    })
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    if is_malformed {
+        let valid = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+        let why = format!("this is not {} text", encoding.name());
+        return Err(ReadError::at(lines(valid.as_bytes()), why));
+    }
+    Ok(text.into_owned())
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ impl Lab {
 
 /// The commands of each link in a line.
 fn links(line: &str) -> Vec<String> {
-    let line = line.trim_start_matches('\u{feff}').trim();
+    let line = line.trim();
     if line.starts_with("open ") {
         return vec![line.into()];
     }

@@ -6,8 +6,6 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-use crate::message::BYTE_ORDER_MARK;
-
 const MAX_BYTES: u64 = 256 << 20;
 const MAX_FILES: usize = 10_000;
 /// Folders that builds and archivers leave behind.
@@ -139,8 +137,8 @@ fn is_exercise(path: &Path) -> bool {
 
 /// Removes the byte order mark and the line ends of Windows from a script, which would not start with them.
 fn for_unix(contents: Vec<u8>) -> Vec<u8> {
-    match str::from_utf8(&contents).map(|text| text.trim_start_matches(BYTE_ORDER_MARK)) {
-        Ok(script) if script.starts_with("#!") => script.replace("\r\n", "\n").into_bytes(),
+    match encoding_rs::UTF_8.decode(&contents) {
+        (script, _, false) if script.starts_with("#!") => script.replace("\r\n", "\n").into_bytes(),
         _ => contents,
     }
 }
