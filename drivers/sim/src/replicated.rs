@@ -1,9 +1,9 @@
 //! The local user of a replicated log: a state machine, and the clients that wait for it.
 //!
-//! A [`Replica`] runs both halves of `synod_replica` on one node, with a delay between them, so the
-//! simulator tests the production code. The run ends if the log breaks a guarantee to its user.
-//!
-//! [`Fronted`] adds a simulated server for duties that have inputs and outputs.
+//! A [`LogHost`] runs both halves of `synod_replica` on one node, so the simulator tests the
+//! production code. A service with its own server builds its app on that. [`Replica`] is the app for
+//! all others: it adds clients, and a delay between the halves. [`Fronted`] adds a simulated server
+//! for duties that have inputs and outputs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use synod_consensus::{
     Event, Index, LogRecord, MemberRole, Membership, Outcome, Output, Refusal, Request, Role,
     StateMachine, Task,
 };
-use synod_engine::{Blob, Engine, Instant, TaskId, Token, Violation};
-use synod_replica::{Action, Answer as Ended, Asked, Callers, Duties, Leadership, Work};
+use synod_engine::{Blob, Engine, Instant, TaskId, Token};
+use synod_replica::{Action, Answer as Ended, Asked, Duties, Leadership, Work};
 
 use crate::{App, AppContext, Caller, Pieces};
 
@@ -23,11 +23,15 @@ mod calls;
 mod digests;
 mod front;
 mod host;
+mod log_host;
 
 use calls::Requester;
 pub use calls::{Answer, Call};
 pub use front::{Front, Fronted, FrontedAnswer, FrontedCall, Port};
-use host::Host;
+use host::ClientHost;
+pub use host::Host;
+pub use log_host::LogHost;
+use log_host::broken;
 
 /// The configuration of a [`Replica`].
 #[derive(Clone, Debug)]
@@ -49,14 +53,11 @@ impl<S> Replicated<S> {
 
 /// One node's copy of a replicated state machine, with the duties `D` that it has while it leads.
 pub struct Replica<S: StateMachine, D: Duties<S> = ()> {
-    machine: synod_replica::Replica<S, D>,
-    callers: Callers<S, Requester>,
-    leadership: Leadership,
+    log: LogHost<S, D, Requester>,
     members: Arc<Membership>,
     /// The tokens of requests that will be cancelled unless answered first, by call number.
     cancellations: BTreeMap<u64, Token>,
-    /// Work that waits for the apply delay. A snapshot's bytes are kept with it, because a newer
-    /// snapshot may delete its blob in the meantime.
+    /// Work that waits for the apply delay, with the bytes of a snapshot to install.
     delayed: VecDeque<(Work<S, Requester>, Option<Pieces>)>,
     /// The number of pieces of work that are done.
     performed: usize,
@@ -64,8 +65,6 @@ pub struct Replica<S: StateMachine, D: Duties<S> = ()> {
     cancel_ppm: u32,
     /// The next scheduled run of the duties.
     attended: Option<Instant>,
-    /// The snapshot that is being written.
-    writing: Option<(TaskId, Index, Blob)>,
 }
 
 /// The timer tag for the next delayed work.
@@ -92,17 +91,17 @@ impl<E> Log for E where
 impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     /// The current state.
     pub fn state(&self) -> &S {
-        self.machine.state()
+        self.log.replica.state()
     }
 
     /// The last entry that was applied.
     pub fn applied(&self) -> Index {
-        self.machine.applied()
+        self.log.replica.applied()
     }
 
     /// This node's role in its group.
     pub fn role(&self) -> Role {
-        self.leadership.role
+        self.log.leadership.role
     }
 }
 
@@ -130,11 +129,11 @@ where
     }
 
     fn abort(&mut self, _: &mut AppContext<'_, E, Self>, id: TaskId) {
-        self.on_abort(id);
+        self.log.abort(id);
     }
 
     fn written(&mut self, context: &mut AppContext<'_, E, Self>, blob: Blob) {
-        self.on_written(context, blob);
+        self.log.written(context, blob);
     }
 
     fn call(&mut self, context: &mut AppContext<'_, E, Self>, caller: Caller, call: Self::Call) {
@@ -147,7 +146,7 @@ where
     }
 
     fn leads(&self) -> bool {
-        self.role() == Role::Leader
+        self.log.leads()
     }
 }
 
@@ -155,9 +154,7 @@ where
 impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
     fn new(config: &Replicated<S>) -> Self {
         Self {
-            machine: synod_replica::Replica::new(config.empty.clone(), Index::ZERO),
-            callers: Callers::default(),
-            leadership: Leadership::default(),
+            log: LogHost::new(config.empty.clone()),
             members: Arc::default(),
             cancellations: BTreeMap::new(),
             delayed: VecDeque::new(),
@@ -165,51 +162,39 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
             lag: config.lag,
             cancel_ppm: config.cancel_ppm,
             attended: None,
-            writing: None,
         }
     }
 
-    fn on_event(&mut self, context: &mut dyn Host<S>, event: Event) {
-        match self.callers.handle_event(event) {
-            Ok(Action::Work(Work::Install(snapshot))) => match context.blob(snapshot.blob).cloned()
-            {
-                Some(pieces) => self.schedule(context, Work::Install(snapshot), Some(pieces)),
-                None => {
-                    let detail = format!("{}: {snapshot} in {}", context.node(), snapshot.blob);
-                    context.violated("the bytes of a snapshot are durable before it is", detail);
-                }
-            },
-            Ok(Action::Work(work)) => self.schedule(context, work, None),
-            Ok(Action::Answer(requester, answer)) => self.answer(context, requester, answer),
-            Ok(Action::Members(members)) => {
+    fn on_event(&mut self, context: &mut dyn ClientHost<S>, event: Event) {
+        let (action, pieces) = self.log.accept(context, event);
+        match action {
+            Action::Work(work) => self.schedule(context, work, pieces),
+            Action::Answer(requester, answer) => self.answer(context, requester, answer),
+            Action::Members(members) => {
                 context.contacts(&mut members.iter().filter_map(|member| {
                     Some((member.node, member.contact.as_ref()?.incarnation))
                 }));
                 self.members = members;
             }
-            Ok(Action::Leadership(leadership)) => {
-                self.leadership = leadership;
-                if D::EXIST {
-                    self.schedule(context, Work::Lead(leadership.leading_epoch()), None);
-                }
+            Action::Leadership(leadership) if D::EXIST => {
+                self.schedule(context, Work::Lead(leadership.leading_epoch()), None);
             }
-            Ok(Action::Nothing) => {}
-            Err(violation) => broken(context, violation),
+            Action::Leadership(_) | Action::Nothing => {}
         }
     }
 
-    fn on_task(&mut self, context: &mut dyn Host<S>, id: TaskId, task: Task) {
+    fn on_task(&mut self, context: &mut dyn ClientHost<S>, id: TaskId, task: Task) {
         match task {
-            Task::Snapshot if self.applied() == Index::ZERO || context.disk_is_full() => {
-                context.finish_task(id, Output::SnapshotFailed);
+            Task::Snapshot if context.disk_is_full() => {
+                context.finish_task(id, Output::SnapshotFailed)
             }
             Task::Snapshot => {
-                let frozen = self.state().freeze();
-                let chunks = Vec::from_iter(S::chunks(&frozen));
-                digests::check(self.state(), self.applied(), &chunks)
-                    .unwrap_or_else(|violation| broken(context, violation));
-                let blob = context.write_blob(chunks);
-                self.writing = Some((id, self.applied(), blob));
+                if self.log.task(context, id, task) {
+                    let chunks = Vec::from_iter(S::chunks(&self.state().freeze()));
+                    digests::check(self.state(), self.applied(), &chunks)
+                        .unwrap_or_else(|violation| broken(context, violation));
+                    self.log.write_snapshot(context, chunks);
+                }
             }
             Task::ReadLog { first, last } => {
                 let fails = context.rng().chance(READ_FAILS_PPM);
@@ -222,18 +207,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn on_abort(&mut self, id: TaskId) {
-        self.writing.take_if(|(writing, ..)| *writing == id);
-    }
-
-    fn on_written(&mut self, context: &mut dyn Host<S>, blob: Blob) {
-        if let Some((id, index, blob)) = self.writing.take_if(|(.., writing)| *writing == blob) {
-            context.reached("snapshot taken");
-            context.finish_task(id, Output::Snapshot { index, blob });
-        }
-    }
-
-    fn on_call(&mut self, context: &mut dyn Host<S>, caller: Caller, call: Call<S::Query>) {
+    fn on_call(&mut self, context: &mut dyn ClientHost<S>, caller: Caller, call: Call<S::Query>) {
         let (asked, transfers) = match call {
             Call::Write(command) if context.disk_is_full() && !S::uses_disk_reserve(&command) => {
                 context.reached("write refused by a full disk");
@@ -250,14 +224,13 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
                 return context.answer(caller, Answer::Stale { life, applied, answer });
             }
             Call::Ask => {
-                let Leadership { role, leader, epoch } = self.leadership;
+                let Leadership { role, leader, epoch } = self.log.leadership;
                 let members = self.members.clone();
                 return context.answer(caller, Answer::Told { role, leader, epoch, members });
             }
         };
-        let (token, request) =
-            self.callers.ask(asked, Requester { caller, since: context.now(), transfers });
-        context.request(token, request);
+        let requester = Requester { caller, since: context.now(), transfers };
+        let token = self.log.ask(context, asked, requester);
         if context.rng().chance(self.cancel_ppm) {
             let after = context.rng().duration(Duration::ZERO, MAX_CANCEL_DELAY);
             self.cancellations.insert(caller.call, token);
@@ -265,7 +238,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn on_alarm(&mut self, context: &mut dyn Host<S>, tag: u64) {
+    fn on_alarm(&mut self, context: &mut dyn ClientHost<S>, tag: u64) {
         match tag {
             DELAYED => {
                 if let Some((work, pieces)) = self.delayed.pop_front() {
@@ -284,7 +257,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn schedule_delayed(&mut self, context: &mut dyn Host<S>) {
+    fn schedule_delayed(&mut self, context: &mut dyn ClientHost<S>) {
         let after = context.rng().duration(Duration::ZERO, self.lag);
         context.alarm(after, DELAYED);
     }
@@ -292,7 +265,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
     /// Performs work now, or queues it behind earlier work if there is an apply delay.
     fn schedule(
         &mut self,
-        context: &mut dyn Host<S>,
+        context: &mut dyn ClientHost<S>,
         work: Work<S, Requester>,
         pieces: Option<Pieces>,
     ) {
@@ -307,75 +280,41 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
 
     fn perform(
         &mut self,
-        context: &mut dyn Host<S>,
+        context: &mut dyn ClientHost<S>,
         work: Work<S, Requester>,
         pieces: Option<Pieces>,
     ) {
         self.performed += 1;
-        self.machine.set_time(Instant::START + context.now());
-        let done = match work {
-            Work::Commit { batch, own } => {
-                let mut answers = Vec::with_capacity(own.len());
-                let done = self
-                    .machine
-                    .commit(&batch, own, |requester, ended| answers.push((requester, ended)));
-                for (requester, answer) in answers {
-                    if self.role() != Role::Leader && matches!(answer, Ended::Written(_)) {
-                        context.reached("forwarded write committed");
-                    }
-                    self.answer(context, requester, answer);
+        for (requester, answer) in self.log.perform(context, work, pieces) {
+            match answer {
+                Ended::Written(_) if !self.log.leads() => {
+                    context.reached("forwarded write committed")
                 }
-                done.map(|()| context.report_applied(self.applied()))
+                Ended::Read(_) => self.reach_reader(context, requester.since),
+                Ended::Written(_) | Ended::Operated(_) => {}
             }
-            Work::Read { index, reads } => {
-                let done = self.machine.reaches(index);
-                for (query, requester) in reads {
-                    self.reach_reader(context, requester.since);
-                    let answer = self.machine.read(&query);
-                    self.answer(context, requester, Ended::Read(Outcome::Done(answer)));
-                }
-                done
-            }
-            Work::Install(snapshot) => {
-                let pieces = pieces.expect("a snapshot waits with its bytes");
-                let restored = self.state().restore(pieces.iter().cloned());
-                let restored = restored.map_err(|error| Violation {
-                    invariant: "a snapshot can be restored",
-                    detail: format!("{snapshot}: {error}"),
-                });
-                let done = restored.and_then(|state| self.machine.install(snapshot, state));
-                done.map(|()| {
-                    context.reached("snapshot installed");
-                    context.report_applied(self.applied());
-                })
-            }
-            Work::Lead(epoch) => {
-                self.machine.lead(epoch);
-                Ok(())
-            }
-        };
-        done.unwrap_or_else(|violation| broken(context, violation));
+            self.answer(context, requester, answer);
+        }
     }
 
     /// Runs the due work of the leader duties.
-    fn attend(&mut self, context: &mut dyn Host<S>) {
+    fn attend(&mut self, context: &mut dyn ClientHost<S>) {
         let now = Instant::START + context.now();
         let mut commands = Vec::new();
-        let next = self.machine.attend(now, |command| commands.push(command));
+        let next = self.log.replica.attend(now, |command| commands.push(command));
         commands.into_iter().for_each(|command| self.propose(context, command));
         self.attend_at(context, next);
     }
 
     /// Passes a proposal of the duties to the log.
-    fn propose(&mut self, context: &mut dyn Host<S>, command: Bytes) {
+    fn propose(&mut self, context: &mut dyn ClientHost<S>, command: Bytes) {
         if D::USES_DISK_RESERVE || !context.disk_is_full() || S::uses_disk_reserve(&command) {
-            let (token, request) = self.callers.propose(command);
-            context.request(token, request);
+            self.log.propose(context, command);
         }
     }
 
     /// Sets a timer for the duties at `next`, unless an earlier one is set.
-    fn attend_at(&mut self, context: &mut dyn Host<S>, next: Option<Instant>) {
+    fn attend_at(&mut self, context: &mut dyn ClientHost<S>, next: Option<Instant>) {
         if let Some(next) = next
             && self.attended.is_none_or(|at| next < at)
         {
@@ -384,14 +323,14 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn answer(&mut self, context: &mut dyn Host<S>, requester: Requester, answer: Ended<S>) {
+    fn answer(&mut self, context: &mut dyn ClientHost<S>, requester: Requester, answer: Ended<S>) {
         self.cancellations.remove(&requester.caller.call);
         context.answer(requester.caller, requester.convert(answer));
     }
 
     /// Counts coverage points for a read that arrived at `asked`. A leader of several voters that
     /// answers in the same instant must have used a lease.
-    fn reach_reader(&self, context: &mut dyn Host<S>, asked: Duration) {
+    fn reach_reader(&self, context: &mut dyn ClientHost<S>, asked: Duration) {
         let seat = self.members.member(context.node()).map(|member| member.seat);
         match (self.role(), seat) {
             (Role::Leader, _) if asked < context.now() => {}
@@ -404,11 +343,4 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
             (_, _) => context.reached("read answered by a follower"),
         }
     }
-}
-
-/// Ends the run because the log broke a guarantee to its user.
-fn broken<S: StateMachine>(context: &mut dyn Host<S>, violation: Violation) {
-    let Violation { invariant, detail } = violation;
-    let detail = format!("{}: {detail}", context.node());
-    context.violated(invariant, detail);
 }

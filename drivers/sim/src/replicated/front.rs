@@ -174,7 +174,7 @@ where
         let changes_members = matches!(event, Event::Members(_));
         self.replica.on_event(context, event);
         let work = self.replica.performed + self.replica.delayed.len();
-        let ended = self.replica.callers.confirmations();
+        let ended = self.replica.log.callers.confirmations();
         self.confirmations.extend(ended.map(|confirmation| (work, confirmation)));
         if changes_members {
             self.with_front(context, F::members_changed);
@@ -187,11 +187,11 @@ where
     }
 
     fn abort(&mut self, _: &mut AppContext<'_, E, Self>, id: TaskId) {
-        self.replica.on_abort(id);
+        self.replica.log.abort(id);
     }
 
     fn written(&mut self, context: &mut AppContext<'_, E, Self>, blob: Blob) {
-        self.replica.on_written(context, blob);
+        self.replica.log.written(context, blob);
     }
 
     fn call(&mut self, context: &mut AppContext<'_, E, Self>, caller: Caller, call: Self::Call) {
@@ -210,7 +210,7 @@ where
     }
 
     fn leads(&self) -> bool {
-        self.replica.leadership.leading_epoch().is_some()
+        self.replica.log.leadership.leading_epoch().is_some()
     }
 }
 
@@ -229,7 +229,7 @@ where
         let mut port = Port {
             node: context.node(),
             now: context.now(),
-            leadership: self.replica.leadership,
+            leadership: self.replica.log.leadership,
             members: &self.replica.members,
             rng: context.rng(),
             run: self.run,
@@ -252,7 +252,7 @@ where
             self.outbox.confirmed(now, confirmation);
         }
         loop {
-            let machine = &mut self.replica.machine;
+            let machine = &mut self.replica.log.replica;
             machine.set_time(now);
             for (run, input) in self.inputs.drain(..) {
                 // A refusal means that the run has ended, which is reported below.
@@ -287,7 +287,7 @@ where
             }
             Effect::Propose(command) => self.replica.propose(context, command),
             Effect::Confirm(round) => {
-                let (token, request) = self.replica.callers.confirm(round);
+                let (token, request) = self.replica.log.callers.confirm(round);
                 context.request(token, request);
             }
         }

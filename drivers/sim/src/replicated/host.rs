@@ -9,8 +9,9 @@ use synod_engine::{Blob, Incarnation, Input, NodeId, TaskId, Token};
 use super::{Answer, Log};
 use crate::{App, AppContext, Caller, Pieces, Rng};
 
-/// The [`AppContext`] of an app that contains a replica of `S` and passes on its answers.
-pub(super) trait Host<S: StateMachine> {
+/// The [`AppContext`] of an app above a replicated log.
+#[expect(missing_docs, reason = "the methods of `AppContext`, and the inputs that it submits")]
+pub trait Host {
     fn node(&self) -> NodeId;
     fn start_count(&self) -> u32;
     fn now(&self) -> Duration;
@@ -23,7 +24,6 @@ pub(super) trait Host<S: StateMachine> {
     fn alarm(&mut self, after: Duration, tag: u64);
     fn reached(&mut self, point: &'static str);
     fn violated(&mut self, invariant: &'static str, detail: String);
-    fn answer(&mut self, caller: Caller, answer: Answer<S::Response, S::Answer>);
     fn cancel(&mut self, token: Token);
     fn report_applied(&mut self, index: Index);
     fn finish_task(&mut self, id: TaskId, output: Output);
@@ -31,12 +31,23 @@ pub(super) trait Host<S: StateMachine> {
     fn read_log(&self, first: u64, last: u64) -> Output;
 }
 
-impl<S, E, A> Host<S> for AppContext<'_, E, A>
+/// The [`AppContext`] of an app that contains a replica of `S` and passes on its answers.
+pub(super) trait ClientHost<S: StateMachine>: Host {
+    fn answer(&mut self, caller: Caller, answer: Answer<S::Response, S::Answer>);
+}
+
+impl<S, E, A> ClientHost<S> for AppContext<'_, E, A>
 where
     S: StateMachine,
     E: Log,
     A: App<E, Answer: From<Answer<S::Response, S::Answer>>>,
 {
+    fn answer(&mut self, caller: Caller, answer: Answer<S::Response, S::Answer>) {
+        self.answer(caller, answer.into());
+    }
+}
+
+impl<E: Log, A: App<E>> Host for AppContext<'_, E, A> {
     fn node(&self) -> NodeId {
         self.node()
     }
@@ -83,10 +94,6 @@ where
 
     fn violated(&mut self, invariant: &'static str, detail: String) {
         self.violated(invariant, detail);
-    }
-
-    fn answer(&mut self, caller: Caller, answer: Answer<S::Response, S::Answer>) {
-        self.answer(caller, answer.into());
     }
 
     fn cancel(&mut self, token: Token) {

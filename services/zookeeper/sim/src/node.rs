@@ -6,11 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_consensus::{
-    Event, Index, Outcome, Output, ReplicatedLog, RestoreError, Role, StateMachine, Task,
-};
-use synod_engine::{Blob, Instant, NodeId, TaskId, Violation, Without};
-use synod_replica::{Action, Answer, Asked, Callers, Replica, Work};
+use synod_consensus::{Event, Index, Outcome, ReplicatedLog, RestoreError, StateMachine, Task};
+use synod_engine::{Blob, Input, Instant, NodeId, TaskId, Without};
+use synod_replica::{Answer, Asked};
+use synod_sim::replicated::LogHost;
 use synod_sim::{App, AppContext, Caller, ClientId};
 use synod_zookeeper_core::{
     Applied, Command, Config, ConnectionId, Effects, Expiry, Failure, Handshake, Mode, Replicated,
@@ -101,13 +100,9 @@ struct Accepted {
 
 pub(crate) struct Node {
     server: Shared,
-    replica: Replica<Shared, Expiry>,
-    callers: Callers<Shared, Purpose>,
-    role: Role,
+    log: LogHost<Shared, Expiry, Purpose>,
     next_read: Duration,
     sockets: BTreeMap<(ClientId, u64), Accepted>,
-    /// The snapshot that is being written.
-    writing: Option<(TaskId, Index, Blob)>,
 }
 
 impl Node {
@@ -116,11 +111,11 @@ impl Node {
     }
 
     pub(crate) fn applied(&self) -> Index {
-        self.replica.applied()
+        self.log.replica.applied()
     }
 
     pub(crate) fn is_leader(&self) -> bool {
-        self.role == Role::Leader
+        self.log.leads()
     }
 
     /// Asks the log to transfer the leadership to `successor`.
@@ -129,70 +124,37 @@ impl Node {
         context: &mut Context<'_, impl ReplicatedLog>,
         successor: NodeId,
     ) {
-        let (token, request) =
-            self.callers.ask(Asked::Transfer(Some(successor)), Purpose::Transfer);
-        context.request(token, request);
+        self.log.ask(context, Asked::Transfer(Some(successor)), Purpose::Transfer);
     }
 
-    fn set_time(&mut self, context: &Context<'_, impl ReplicatedLog>) {
+    fn set_time(&self, context: &Context<'_, impl ReplicatedLog>) {
         let elapsed_ms = context.now().as_millis() as u64;
         self.server.0.borrow_mut().set_time(Time { elapsed_ms, wall_ms: elapsed_ms as i64 });
-        self.replica.set_time(Instant::START + context.now());
     }
 
-    fn perform(
-        &mut self,
+    /// Passes the outcome of a request to the server.
+    fn end_request(
+        &self,
         context: &mut Context<'_, impl ReplicatedLog>,
-        work: Work<Shared, Purpose>,
-    ) -> Result<(), Violation> {
-        match work {
-            Work::Commit { batch, own } => self.replica.commit(&batch, own, |_, _| ())?,
-            Work::Install(snapshot) => {
-                let pieces = context.blob(snapshot.blob).expect("a snapshot is durable").clone();
-                let restored =
-                    self.server.restore(pieces.iter().cloned()).expect("a snapshot is intact");
-                self.replica.install(snapshot, restored)?;
-                context.reached("snapshot installed");
+        purpose: &Purpose,
+        answer: &Answer<Shared>,
+    ) {
+        let mut server = self.server.0.borrow_mut();
+        match (purpose, answer) {
+            (Purpose::Proposal(ticket), Answer::Written(Outcome::Unknown)) => {
+                context.reached("proposal of unknown fate");
+                server.failed(*ticket, Failure::Unknown);
             }
-            Work::Read { index, reads } => {
-                self.replica.reaches(index)?;
-                for ((), purpose) in reads {
-                    let Purpose::Confirmation { started_ms } = purpose else { continue };
-                    self.server.0.borrow_mut().confirm(started_ms);
-                }
+            (Purpose::Proposal(ticket), Answer::Written(Outcome::Refused(_))) => {
+                context.reached("proposal refused");
+                server.failed(*ticket, Failure::Unavailable);
             }
-            Work::Lead(_) => unreachable!("the log does not report this on its own"),
+            (Purpose::Confirmation { started_ms }, Answer::Read(Outcome::Done(()))) => {
+                server.confirm(*started_ms);
+            }
+            // The server answers a committed proposal when it applies it.
+            _ => {}
         }
-        context.submit(synod_engine::Input::Applied(self.replica.applied().0));
-        Ok(())
-    }
-
-    fn handle(
-        &mut self,
-        context: &mut Context<'_, impl ReplicatedLog>,
-        event: Event,
-    ) -> Result<(), Violation> {
-        match self.callers.handle_event(event)? {
-            Action::Work(work) => self.perform(context, work)?,
-            Action::Answer(Purpose::Proposal(ticket), answer) => {
-                let is_unknown = matches!(answer, Answer::Written(Outcome::Unknown));
-                context.reached(if is_unknown {
-                    "proposal of unknown fate"
-                } else {
-                    "proposal refused"
-                });
-                let failure = if is_unknown { Failure::Unknown } else { Failure::Unavailable };
-                self.server.0.borrow_mut().failed(ticket, failure);
-            }
-            Action::Leadership(leadership) => {
-                self.role = leadership.role;
-                self.replica.lead(leadership.leading_epoch());
-            }
-            Action::Answer(Purpose::Confirmation { .. } | Purpose::Transfer, _)
-            | Action::Members(_)
-            | Action::Nothing => {}
-        }
-        Ok(())
     }
 
     fn check_connections(&self, context: &mut Context<'_, impl ReplicatedLog>) {
@@ -218,10 +180,11 @@ impl Node {
                     server.failed(proposal.ticket, Failure::DiskFull);
                     continue;
                 }
-                let (token, request) = self
-                    .callers
-                    .ask(Asked::Write(proposal.command), Purpose::Proposal(proposal.ticket));
-                context.request(token, request);
+                self.log.ask(
+                    context,
+                    Asked::Write(proposal.command),
+                    Purpose::Proposal(proposal.ticket),
+                );
             }
             self.sockets.retain(|(_, connection), Accepted { caller, socket, id }| {
                 let Some(id) = id.filter(|id| due.contains(id)) else { return true };
@@ -260,49 +223,39 @@ impl<L: ReplicatedLog> App<L> for Node {
         let server = Shared(Rc::new(RefCell::new(server)), witness.clone());
         context.alarm(TICK, 0);
         Self {
-            replica: Replica::new(server.clone(), Index::ZERO),
+            log: LogHost::new(server.clone()),
             server,
-            callers: Callers::default(),
-            role: Role::Follower,
             next_read: Duration::ZERO,
             sockets: BTreeMap::new(),
-            writing: None,
         }
     }
 
     fn event(&mut self, context: &mut Context<'_, L>, event: Event) {
         self.set_time(context);
-        if let Err(Violation { invariant, detail }) = self.handle(context, event) {
-            context.violated(invariant, detail);
+        let is_read = matches!(event, Event::ReadReady { .. });
+        for (purpose, answer) in self.log.event(context, event) {
+            self.end_request(context, &purpose, &answer);
+        }
+        if is_read {
+            // The log must accept a report of an index that it knows already.
+            context.submit(Input::Applied(self.applied().0));
         }
         self.flush(context, Vec::new());
     }
 
     fn task(&mut self, context: &mut Context<'_, L>, id: TaskId, task: Task) {
-        let output = match task {
-            Task::Snapshot if self.applied() == Index::ZERO => Output::SnapshotFailed,
-            Task::Snapshot => {
-                self.writing =
-                    Some((id, self.applied(), context.write_blob(self.state().chunks())));
-                return;
-            }
-            // The leader sends a snapshot instead.
-            Task::ReadLog { .. } => Output::LogFailed,
-        };
-        context.submit(synod_engine::Input::TaskDone { id, output });
+        if self.log.task(context, id, task) {
+            let chunks = self.state().chunks().collect();
+            self.log.write_snapshot(context, chunks);
+        }
     }
 
     fn abort(&mut self, _: &mut Context<'_, L>, id: TaskId) {
-        self.writing.take_if(|(writing, ..)| *writing == id);
+        self.log.abort(id);
     }
 
     fn written(&mut self, context: &mut Context<'_, L>, blob: Blob) {
-        if let Some((id, index, blob)) = self.writing.take_if(|(.., writing)| *writing == blob) {
-            context.submit(synod_engine::Input::TaskDone {
-                id,
-                output: Output::Snapshot { index, blob },
-            });
-        }
+        self.log.written(context, blob);
     }
 
     fn call(&mut self, context: &mut Context<'_, L>, caller: Caller, packet: Packet) {
@@ -329,27 +282,26 @@ impl<L: ReplicatedLog> App<L> for Node {
     fn alarm(&mut self, context: &mut Context<'_, L>, _: u64) {
         self.set_time(context);
         context.alarm(TICK, 0);
-        self.server.0.borrow_mut().tick(self.role == Role::Leader);
-        self.replica.attend(Instant::START + context.now(), |command| {
+        self.server.0.borrow_mut().tick(self.log.leads());
+        let mut commands = Vec::new();
+        self.log.replica.attend(Instant::START + context.now(), |command| commands.push(command));
+        for command in commands {
             if !context.disk_is_full() || Command::uses_disk_reserve(&command) {
                 self.server.1.borrow_mut().duties.insert(command.clone());
-                let (token, request) = self.callers.propose(command);
-                context.request(token, request);
+                self.log.propose(context, command);
             }
-        });
-        let needs_reads = !self.sockets.is_empty() || self.role == Role::Leader;
+        }
+        let needs_reads = !self.sockets.is_empty() || self.log.leads();
         if needs_reads && context.now() >= self.next_read {
             self.next_read = context.now() + READ_INTERVAL;
             let started_ms = context.now().as_millis() as u64;
-            let (token, request) =
-                self.callers.ask(Asked::Read(()), Purpose::Confirmation { started_ms });
-            context.request(token, request);
+            self.log.ask(context, Asked::Read(()), Purpose::Confirmation { started_ms });
         }
         self.flush(context, Vec::new());
         self.check_connections(context);
     }
 
     fn leads(&self) -> bool {
-        self.role == Role::Leader
+        self.log.leads()
     }
 }

@@ -11,12 +11,11 @@ use synod_cache_durable::{
 };
 use synod_cache_scripts::{Limits, Scripts};
 use synod_check::Operation;
-use synod_consensus::{
-    Event, Index, Outcome, Output as TaskOutput, RestoreError, Role, StateMachine, Task,
-};
-use synod_engine::{Blob, Input, TaskId, Violation, Without};
+use synod_consensus::{Event, Index, Outcome, RestoreError, Role, StateMachine, Task};
+use synod_engine::{Blob, TaskId, Without};
 use synod_engines::Wired;
-use synod_replica::{Action, Answer as Logged, Asked, Callers, Replica, Work as LogWork};
+use synod_replica::{Answer as Logged, Asked};
+use synod_sim::replicated::LogHost;
 use synod_sim::{App, AppContext, Caller};
 
 use super::history::{Answer, Call};
@@ -80,26 +79,17 @@ impl StateMachine for Machine {
     }
 }
 
-/// A snapshot that is being written.
-struct Writing {
-    task: TaskId,
-    index: Index,
-    snapshot: SnapshotId,
-    chunks: Vec<Bytes>,
-    /// Set once the chunks are complete.
-    blob: Option<Blob>,
-}
-
 pub(super) struct Node {
     pub shared: Rc<Shared>,
     pub server: Rc<RefCell<Server>>,
     scripts: Scripts,
-    replica: Replica<Machine, ()>,
-    callers: Callers<Machine, Ticket>,
+    log: LogHost<Machine, (), Ticket>,
     links: Links,
-    role: Role,
     pub observer: Observer,
-    writing: Option<Writing>,
+    /// The snapshot that is being written.
+    snapshot: Option<SnapshotId>,
+    /// Its chunks so far. `None` once they are complete.
+    chunks: Option<Vec<Bytes>>,
     /// The calls in flight by their position in the history. A blocked one has its request and deadline.
     pub in_flight: BTreeMap<u64, Option<(u64, Duration)>>,
     /// Whether a client has written since the faults have ended.
@@ -117,42 +107,15 @@ impl Node {
         server.pressure_mut().is_disk_low = context.disk_is_full();
     }
 
-    fn handle<L: Wired>(
-        &mut self,
-        context: &mut Context<'_, L>,
-        event: Event,
-    ) -> Result<(), Violation> {
-        let mut answers = Vec::new();
-        match self.callers.handle_event(event)? {
-            Action::Work(LogWork::Commit { batch, own }) => {
-                self.replica
-                    .commit(&batch, own, |ticket, answer| answers.push((ticket, answer)))?;
-                context.submit(Input::Applied(self.replica.applied().0));
+    fn handle<L: Wired>(&mut self, context: &mut Context<'_, L>, event: Event) {
+        if let Event::Leadership { role, leader, .. } = event {
+            if role == Role::Leader {
+                self.observer.elected(context);
             }
-            Action::Work(LogWork::Read { index, reads }) => {
-                self.replica.reaches(index)?;
-                answers.extend(
-                    reads.into_iter().map(|((), ticket)| (ticket, Logged::Read(Outcome::Done(())))),
-                );
-            }
-            Action::Work(LogWork::Install(snapshot)) => {
-                let pieces = context.blob(snapshot.blob).expect("a snapshot is durable").clone();
-                let restored = self.replica.state().restore(pieces.iter().cloned());
-                self.replica.install(snapshot, restored.expect("a snapshot is intact"))?;
-                context.reached("snapshot installed");
-                context.submit(Input::Applied(self.replica.applied().0));
-            }
-            Action::Answer(ticket, answer) => answers.push((ticket, answer)),
-            Action::Leadership(leadership) => {
-                if leadership.role == Role::Leader {
-                    self.observer.elected(context);
-                }
-                self.role = leadership.role;
-                self.server.borrow_mut().set_leader(leadership.leader);
-            }
-            Action::Work(LogWork::Lead(_)) | Action::Members(_) | Action::Nothing => {}
+            self.server.borrow_mut().set_leader(leader);
         }
 
+        let answers = self.log.event(context, event);
         let server = &mut self.server.borrow_mut();
         for (ticket, answer) in answers {
             match answer {
@@ -172,7 +135,6 @@ impl Node {
                 Logged::Operated(_) => unreachable!("the server only proposes and reads"),
             }
         }
-        Ok(())
     }
 
     /// Carries out the server's outputs until it has no more.
@@ -232,8 +194,7 @@ impl Node {
             Output::Answer(position, ending) => return self.end_call(context, position, ending),
             Output::Publish(..) | Output::MessagesLost => return,
         };
-        let (token, request) = self.callers.ask(asked, ticket);
-        context.request(token, request);
+        self.log.ask(context, asked, ticket);
     }
 
     fn close<L: Wired>(&mut self, context: &mut Context<'_, L>, link: LinkId) {
@@ -242,19 +203,21 @@ impl Node {
     }
 
     fn write_snapshot<L: Wired>(&mut self, context: &mut Context<'_, L>) {
-        let Some(writing) = self.writing.as_mut().filter(|writing| writing.blob.is_none()) else {
+        let (Some(snapshot), Some(mut chunks)) = (self.snapshot, self.chunks.take()) else {
             return;
         };
-        match self.server.borrow_mut().next_chunk(writing.snapshot, SNAPSHOT_STEP_BYTES) {
-            Some(chunk) => writing.chunks.push(chunk),
-            None => writing.blob = Some(context.write_blob(writing.chunks.drain(..))),
+        match self.server.borrow_mut().next_chunk(snapshot, SNAPSHOT_STEP_BYTES) {
+            Some(chunk) => {
+                chunks.push(chunk);
+                self.chunks = Some(chunks);
+            }
+            None => self.log.write_snapshot(context, chunks),
         }
     }
 
-    fn end_snapshot(&mut self, is_meant: impl FnOnce(&mut Writing) -> bool) -> Option<Writing> {
-        self.writing
-            .take_if(is_meant)
-            .inspect(|writing| self.server.borrow_mut().end_snapshot(writing.snapshot))
+    fn end_snapshot(&mut self) {
+        let snapshot = self.snapshot.take().expect("a snapshot is being written");
+        self.server.borrow_mut().end_snapshot(snapshot);
     }
 }
 
@@ -272,14 +235,13 @@ impl<L: Wired> App<L> for Node {
         context.alarm(TICK, 0);
         Self {
             shared: shared.clone(),
-            replica: Replica::new(Machine(server.clone(), shared.clone()), Index::ZERO),
+            log: LogHost::new(Machine(server.clone(), shared.clone())),
             server,
             scripts,
-            callers: Callers::default(),
             links: Links::default(),
-            role: Role::Follower,
             observer: Observer::new(shared.clone()),
-            writing: None,
+            snapshot: None,
+            chunks: None,
             in_flight: BTreeMap::new(),
             has_recovered: false,
         }
@@ -287,37 +249,26 @@ impl<L: Wired> App<L> for Node {
 
     fn event(&mut self, context: &mut Context<'_, L>, event: Event) {
         self.set_time(context);
-        if let Err(Violation { invariant, detail }) = self.handle(context, event) {
-            context.violated(invariant, detail);
-        }
+        self.handle(context, event);
         self.drive(context);
     }
 
     fn task(&mut self, context: &mut Context<'_, L>, id: TaskId, task: Task) {
-        let output = match (task, self.replica.applied()) {
-            (Task::Snapshot, Index::ZERO) => TaskOutput::SnapshotFailed,
-            (Task::Snapshot, index) => {
-                let snapshot = self.server.borrow_mut().begin_snapshot();
-                self.writing =
-                    Some(Writing { task: id, index, snapshot, chunks: Vec::new(), blob: None });
-                return;
-            }
-            // The leader sends a snapshot instead.
-            (Task::ReadLog { .. }, _) => TaskOutput::LogFailed,
-        };
-        context.submit(Input::TaskDone { id, output });
+        if self.log.task(context, id, task) {
+            self.snapshot = Some(self.server.borrow_mut().begin_snapshot());
+            self.chunks = Some(Vec::new());
+        }
     }
 
     fn abort(&mut self, _: &mut Context<'_, L>, id: TaskId) {
-        self.end_snapshot(|writing| writing.task == id);
+        if self.log.abort(id) {
+            self.end_snapshot();
+        }
     }
 
     fn written(&mut self, context: &mut Context<'_, L>, blob: Blob) {
-        if let Some(Writing { task, index, .. }) =
-            self.end_snapshot(|writing| writing.blob == Some(blob))
-        {
-            context
-                .submit(Input::TaskDone { id: task, output: TaskOutput::Snapshot { index, blob } });
+        if self.log.written(context, blob) {
+            self.end_snapshot();
         }
     }
 
@@ -374,6 +325,6 @@ impl<L: Wired> App<L> for Node {
     }
 
     fn leads(&self) -> bool {
-        self.role == Role::Leader
+        self.log.leads()
     }
 }

@@ -3,14 +3,10 @@
 
 use std::cell::Cell;
 use std::fmt;
-use std::hash::Hasher;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_engine::{
-    Class, Context, Corrupt, Engine, Input, Instant, Message, Narrative, NoRecord, NodeId, Scene,
-    Sound, TaskId, Token,
-};
+use synod_engine::{Class, Message, NodeId, TaskId, Token};
 use synod_sim::{App, AppContext, Caller};
 
 use super::{CLIENT, MASTER, Stage};
@@ -76,47 +72,7 @@ impl World {
     }
 }
 
-/// An engine that only passes packets between the network and its [`Host`].
-#[derive(Clone)]
-pub(super) struct Endpoint;
-
-impl Engine for Endpoint {
-    type Config = ();
-    type Message = Packet;
-    type Record = NoRecord;
-    type Timer = ();
-    type Request = (NodeId, Packet);
-    type Event = Packet;
-    type Task = ();
-    type Output = ();
-    type Rules = Sound;
-    type View = &'static str;
-
-    fn new((): ()) -> Self {
-        Self
-    }
-
-    fn replay(&mut self, record: NoRecord) -> Result<(), Corrupt> {
-        match record {}
-    }
-
-    fn step(&mut self, context: &mut Context<'_, Self>, input: Input<Self>) {
-        match input {
-            Input::Request { request: (to, packet), .. } => context.send(to, packet),
-            Input::Message { message, .. } => context.emit(message),
-            _ => {}
-        }
-    }
-
-    fn fingerprint<H: Hasher>(&self, _: Instant, _: &mut H) {}
-
-    fn view(&self) -> &'static str {
-        "up"
-    }
-
-    /// Adds nothing: the tasks narrate their own work.
-    fn narrate_step(_: &Scene<'_, Self>, _: &mut Narrative) {}
-}
+pub(super) type Endpoint = synod_sim::Endpoint<Packet>;
 
 /// The process on a node. A crash drops it, which ends the node's tasks.
 pub(super) struct Host {

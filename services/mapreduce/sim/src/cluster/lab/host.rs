@@ -4,16 +4,12 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::hash::Hasher;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Payload};
-use synod_engine::{
-    Class, Corrupt, Engine, Input, Instant, Message, Narrative, NoRecord, NodeId, Scene, Sound,
-    TaskId, Token, Violation, Without,
-};
+use synod_engine::{Class, Instant, Message, NodeId, TaskId, Token, Violation, Without};
 use synod_mapreduce_core::cluster::{
     Activity, Answer, Assignment, Command, DutyInput, Effect, FetchError, Grant, JobId, Jobs,
     Orders, Query, Report, Stage, Step, StepId, Submission, Worker, WorkerId, WorkerInfo,
@@ -76,47 +72,7 @@ fn name(step: &Step) -> String {
     }
 }
 
-/// An engine that only passes packets between the network and its [`Host`].
-#[derive(Clone)]
-pub(crate) struct Endpoint;
-
-impl Engine for Endpoint {
-    type Config = ();
-    type Message = Packet;
-    type Record = NoRecord;
-    type Timer = ();
-    type Request = (NodeId, Packet);
-    type Event = Packet;
-    type Task = ();
-    type Output = ();
-    type Rules = Sound;
-    type View = &'static str;
-
-    fn new((): ()) -> Self {
-        Self
-    }
-
-    fn replay(&mut self, record: NoRecord) -> Result<(), Corrupt> {
-        match record {}
-    }
-
-    fn step(&mut self, context: &mut synod_engine::Context<'_, Self>, input: Input<Self>) {
-        match input {
-            Input::Request { request: (to, packet), .. } => context.send(to, packet),
-            Input::Message { message, .. } => context.emit(message),
-            _ => {}
-        }
-    }
-
-    fn fingerprint<H: Hasher>(&self, _: Instant, _: &mut H) {}
-
-    fn view(&self) -> &'static str {
-        "up"
-    }
-
-    /// Adds nothing: the hosts narrate their own work.
-    fn narrate_step(_: &Scene<'_, Self>, _: &mut Narrative) {}
-}
+pub(crate) type Endpoint = synod_sim::Endpoint<Packet>;
 
 /// The state that survives a crash, or that several nodes use.
 pub(crate) struct Shared {
