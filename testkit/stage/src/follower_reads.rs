@@ -36,7 +36,7 @@ pub struct ReadScenarios<E: ReplicatedLog> {
 #[macro_export]
 macro_rules! follower_read_tests {
     ($scenarios:expr) => {
-        $crate::follower_read_tests!(
+        $crate::scenario_tests!(
             $scenarios;
             a_follower_asks_once_per_flush_for_any_number_of_reads
             a_read_is_ready_once_a_snapshot_reached_its_index
@@ -49,12 +49,6 @@ macro_rules! follower_read_tests {
             a_cancelled_read_is_refused_once_and_never_ready
         );
     };
-    ($scenarios:expr; $($name:ident)*) => {$(
-        #[test]
-        fn $name() {
-            $scenarios.$name();
-        }
-    )*};
 }
 
 impl<E: ReplicatedLog> ReadScenarios<E> {
@@ -301,6 +295,37 @@ impl<E: ReplicatedLog> ReadScenarios<E> {
             assert_eq!(floor, [], "seed {seed}: with a leader that stays, every read is answered");
         }
         answered
+    }
+
+    /// Asserts that a late reply of the old leader answers no request once another node leads.
+    /// `index` is the index that the first write of the second leader gets.
+    pub fn assert_fresh_after_a_leader_change<I: Invariants<E> + Default>(
+        mut cluster: Cluster<E, I>,
+        is_reply: fn(&E::Message) -> bool,
+        index: u64,
+    ) {
+        cluster.elect(1);
+        cluster.at(3, |node| node.read(7));
+        let mut late = None;
+        cluster.settle_but(|envelope| {
+            let is_late = is_reply(&envelope.message);
+            if is_late {
+                late = Some(envelope.message.clone());
+            }
+            is_late
+        });
+        cluster.isolate(&[1]);
+        cluster.elect(2);
+        cluster.at(2, |node| node.propose(1, "new"));
+        cluster.settle();
+
+        cluster.at(3, |node| node.read(8));
+        cluster.at(3, |node| node.receive(1, late.expect("an answer of the first leader")));
+        assert_eq!(ready(cluster.node(3)), []);
+        cluster.settle();
+        assert_eq!(ready(cluster.node(3)), [(index, vec![8])]);
+        assert_eq!(refused(cluster.node(3)), [(Token(7), not_leader(None))]);
+        cluster.assert_sound();
     }
 }
 

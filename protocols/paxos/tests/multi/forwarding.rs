@@ -1,13 +1,12 @@
 //! Proposals at a follower (decision 0007): each ends once there, and takes effect at most once.
 
-use std::time::Duration;
-
 use synod_consensus::{Index, Refusal, Request, Role};
-use synod_engine::{Input, LinkState, NodeId, Sound, Token, Without};
+use synod_engine::{Input, NodeId, Sound, Token, Without};
 use synod_paxos::multi::{Config, Message, RULES, Rules, Timer};
+use synod_stage::ForwardScenarios;
 use synod_stage::outcomes::{effects, endings};
 
-use crate::multi::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
+use crate::multi::cluster::{Cluster, Founded as _, PaxosCluster as _};
 use crate::multi::driver::{Node, ballot, founders, heartbeat, snapshot, values};
 
 /// Node 1 leads three nodes that forward proposals.
@@ -34,17 +33,16 @@ fn forward(round: u64, proposer: u64, lane: u64, first: u64) -> Message {
     Message::Forward { ballot: ballot(round, proposer), lane, first, commands }
 }
 
-#[test]
-fn a_followers_proposal_is_forwarded_and_reported_chosen_locally() {
-    let mut cluster = group(Sound, |_| {});
-    cluster.at(2, |node| node.propose(7, "x"));
-    cluster.at(3, |node| node.propose(8, "y"));
-    cluster.settle();
-    assert_eq!(endings(&cluster.nodes[&2], 7), ["committed at 1"]);
-    assert_eq!(endings(&cluster.nodes[&3], 8), ["committed at 2"]);
-    assert_eq!(endings(&cluster.nodes[&1], 7), [""; 0], "the leader's user asked for nothing");
-    cluster.assert_sound();
-}
+synod_stage::forwarding_tests!(ForwardScenarios {
+    group: || group(Sound, |_| {}),
+    first_index: 1,
+    later_leader: heartbeat(ballot(2, 3), 0),
+    parcel: |message| match message {
+        Message::Forward { first, commands, .. } => Some((*first, commands.len())),
+        Message::Forwarded { first, answers, .. } => Some((*first, answers.len())),
+        _ => None,
+    },
+});
 
 #[test]
 fn proposals_are_forwarded_only_if_enabled_and_a_leader_is_known() {
@@ -126,42 +124,7 @@ fn forwarded_once_without_it_duplicates_are_applied_again() {
 }
 
 #[test]
-fn a_late_parcel_is_ignored_after_later_ones() {
-    let mut cluster = group(Sound, |_| {});
-    cluster.at(2, |node| node.propose(1, "first"));
-    cluster.at(2, |node| node.propose(2, "second"));
-    cluster.network.reverse();
-    cluster.settle();
-    assert_eq!(endings(&cluster.nodes[&2], 2).len(), 1);
-    let of = |word| effects(&cluster.nodes[&1], word);
-    assert_eq!((of("first"), of("second")), (0, 1));
-    cluster.run(Duration::from_secs(2));
-    assert_eq!(endings(&cluster.nodes[&2], 1), ["unknown"], "no answer came");
-}
-
-#[test]
-fn losing_leader_link_or_answer_leaves_sent_proposals_unknown_and_refuses_the_rest() {
-    let lost = |case: fn(&mut Cluster)| {
-        let mut cluster = group(Sound, |_| {});
-        cluster.at(2, |node| node.propose(7, "x"));
-        let forward = core::mem::take(&mut cluster.network);
-        case(&mut cluster);
-        let ended = endings(&cluster.nodes[&2], 7);
-        cluster.network.extend(forward);
-        cluster.settle();
-        cluster.run(Duration::from_secs(2));
-        assert_eq!(endings(&cluster.nodes[&2], 7), ended, "once");
-        assert!(effects(&cluster.nodes[&1], "x") <= 1);
-        ended
-    };
-    let link_closed: fn(&mut Cluster) =
-        |cluster| cluster.input(2, Input::Link { peer: NodeId(1), state: LinkState::Closed });
-    assert_eq!(lost(link_closed), ["unknown"]);
-    let another_leads: fn(&mut Cluster) =
-        |cluster| cluster.at(2, |node| node.receive(3, heartbeat(ballot(2, 3), 0)));
-    assert_eq!(lost(another_leads), ["unknown"]);
-    assert_eq!(lost(|cluster| cluster.campaign(2)), ["unknown"]);
-
+fn losing_the_leader_refuses_the_proposals_that_were_not_sent() {
     let mut node = alone(2);
     let request = Request::Propose("x".into());
     node.input(Input::Request { token: Token(1), request: request.clone() });
@@ -274,31 +237,6 @@ fn proposals_forwarded_by_non_members_are_ignored() {
     let mut node = alone(1);
     assert_eq!(node.answer(9, forward(1, 1, 7, 0)), []);
     assert_eq!(node.view().last, Index(0));
-}
-
-/// Proposals made together take one message to the leader and one back.
-#[test]
-fn proposals_forwarded_together_are_answered_together() {
-    let mut cluster = group(Sound, |_| {});
-    cluster.at(2, |node| {
-        for token in 1..=3 {
-            let request = Request::Propose("x".into());
-            node.input(Input::Request { token: Token(token), request });
-        }
-        node.input(Input::Flush);
-    });
-    let mut sent = Vec::new();
-    cluster.settle_but(|envelope: &Envelope| {
-        match &envelope.message {
-            Message::Forward { first, commands, .. } => sent.push((*first, commands.len())),
-            Message::Forwarded { first, answers, .. } => sent.push((*first, answers.len())),
-            _ => {}
-        }
-        false
-    });
-    assert_eq!(sent, [(0, 3), (0, 3)]);
-    let ended = [1, 2, 3].map(|token| endings(&cluster.nodes[&2], token).concat());
-    assert_eq!(ended, ["committed at 1", "committed at 2", "committed at 3"]);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use synod_consensus::{Index, Refusal};
 use synod_engine::{NodeId, Sound, Token, Without};
 use synod_log::ReadId;
 use synod_paxos::multi::{Message, RULES, ReadResult, Rules, Timer};
+use synod_stage::ReadScenarios;
 use synod_stage::outcomes::{ready, refused};
 
 use crate::multi::cluster::{Cluster, Founded as _, PaxosCluster as _};
@@ -140,30 +141,10 @@ fn read_requests_end_with_the_leadership_and_non_members_are_ignored() {
     assert_eq!(answers(&mut node, 9), []);
 }
 
-/// A late reply from the old leader does not answer a request once another node leads.
 #[test]
 fn a_read_request_in_flight_during_a_leader_change_yields_no_old_index() {
-    let mut cluster = Cluster::start(3);
-    cluster.elect(1);
-    cluster.at(3, |node| node.read(7));
-    let mut late = Vec::new();
-    cluster.settle_but(|envelope| {
-        let is_answer = matches!(envelope.message, Message::ReadIndexReply { .. });
-        late.extend(is_answer.then(|| envelope.message.clone()));
-        is_answer
-    });
-    cluster.isolate(&[1]);
-    cluster.elect(2);
-    cluster.at(2, |node| node.propose(1, "new"));
-    cluster.settle();
-    cluster.at(3, |node| node.read(8));
-    cluster.at(3, |node| node.receive(1, late.pop().expect("an answer of the first leader")));
-    assert_eq!(ready(cluster.node(3)), []);
-    cluster.settle();
-    assert_eq!(ready(cluster.node(3)), [(1, vec![8])]);
-    let refusal = Refusal::NotLeader { leader: None };
-    assert_eq!(refused(cluster.node(3)), [(Token(7), refusal)]);
-    cluster.assert_sound();
+    let is_reply = |message: &Message| matches!(message, Message::ReadIndexReply { .. });
+    ReadScenarios::assert_fresh_after_a_leader_change(Cluster::start(3), is_reply, 1);
 }
 
 #[test]

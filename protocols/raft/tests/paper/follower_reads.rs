@@ -184,26 +184,8 @@ fn read_requests_end_with_the_leadership_and_non_members_are_ignored() {
 /// has committed in its own term, nor by a late reply from the first.
 #[test]
 fn etcd_21375_a_read_request_during_a_leader_change_yields_no_old_index() {
-    let mut cluster = Cluster::start(3);
-    cluster.elect(1);
-    cluster.at(3, |node| node.read(7));
-    let mut late = Vec::new();
-    cluster.settle_but(|envelope| {
-        let is_answer = matches!(envelope.message, Message::ReadIndexReply { .. });
-        late.extend(is_answer.then(|| envelope.message.clone()));
-        is_answer
-    });
-    cluster.isolate(&[1]);
-    cluster.elect(2);
-    cluster.at(2, |node| node.propose(1, "new"));
-    cluster.settle();
-    cluster.at(3, |node| node.read(8));
-    cluster.at(3, |node| node.receive(1, late.pop().expect("an answer of the first leader")));
-    assert_eq!(ready(&mut cluster.node(3).clone()), []);
-    cluster.settle();
-    assert_eq!(ready(&mut cluster.node(3).clone()), [(3, vec![8])]);
-    assert_eq!(refused(cluster.node(3)), [(Token(7), Refusal::NotLeader { leader: None })]);
-    cluster.assert_sound();
+    let is_reply = |message: &Message| matches!(message, Message::ReadIndexReply { .. });
+    ReadScenarios::assert_fresh_after_a_leader_change(Cluster::start(3), is_reply, 3);
 }
 
 /// etcd #20418: a follower is paused while others write, and a leader is paused while another is

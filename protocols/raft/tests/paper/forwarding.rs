@@ -1,10 +1,9 @@
 //! Proposals at a follower (decision 0007): each ends once there, and takes effect at most once.
 
-use std::time::Duration;
-
 use synod_consensus::{Epoch, Index, Refusal, Role};
-use synod_engine::{Input, LinkState, NodeId, Token, Without};
+use synod_engine::{Input, Token, Without};
 use synod_raft::{Message, Rules, Timer};
+use synod_stage::ForwardScenarios;
 use synod_stage::outcomes::{effects, endings};
 
 use crate::cluster::{Cluster, Envelope, RaftCluster as _};
@@ -24,17 +23,16 @@ fn group<R: Rules>(rules: R) -> Cluster<R> {
     cluster
 }
 
-#[test]
-fn a_followers_proposal_is_forwarded_and_reported_committed_locally() {
-    let mut cluster = group(synod_engine::Sound);
-    cluster.at(2, |node| node.propose(7, "x"));
-    cluster.at(3, |node| node.propose(8, "y"));
-    cluster.settle();
-    assert_eq!(endings(&cluster.nodes[&2], 7), ["committed at 2"]);
-    assert_eq!(endings(&cluster.nodes[&3], 8), ["committed at 3"]);
-    assert_eq!(endings(&cluster.nodes[&1], 7), [""; 0], "the leader's user asked for nothing");
-    cluster.assert_sound();
-}
+synod_stage::forwarding_tests!(ForwardScenarios {
+    group: || group(synod_engine::Sound),
+    first_index: 2,
+    later_leader: heartbeat(2, 0),
+    parcel: |message| match message {
+        Message::Forward { first, commands, .. } => Some((*first, commands.len())),
+        Message::Forwarded { first, answers, .. } => Some((*first, answers.len())),
+        _ => None,
+    },
+});
 
 #[test]
 fn proposals_are_forwarded_only_if_enabled_and_a_leader_is_known() {
@@ -91,42 +89,7 @@ pub(crate) fn a_forward_is_doubled(rules: Without) -> Option<String> {
 }
 
 #[test]
-fn a_late_parcel_is_ignored_after_later_ones() {
-    let mut cluster = group(synod_engine::Sound);
-    cluster.at(2, |node| node.propose(1, "first"));
-    cluster.at(2, |node| node.propose(2, "second"));
-    cluster.network.reverse();
-    cluster.settle();
-    assert_eq!(endings(&cluster.nodes[&2], 2).len(), 1);
-    assert_eq!(
-        (effects(&cluster.nodes[&1], "first"), effects(&cluster.nodes[&1], "second")),
-        (0, 1)
-    );
-    cluster.run(Duration::from_secs(2));
-    assert_eq!(endings(&cluster.nodes[&2], 1), ["unknown"], "no answer came");
-}
-
-#[test]
-fn losing_leader_link_or_answer_leaves_sent_proposals_unknown_and_refuses_the_rest() {
-    let lost = |case: fn(&mut Cluster)| {
-        let mut cluster = group(synod_engine::Sound);
-        cluster.at(2, |node| node.propose(7, "x"));
-        let forward = cluster.network.drain(..).collect::<Vec<_>>();
-        case(&mut cluster);
-        let ended = endings(&cluster.nodes[&2], 7);
-        cluster.network.extend(forward);
-        cluster.settle();
-        cluster.run(Duration::from_secs(2));
-        assert_eq!(endings(&cluster.nodes[&2], 7), ended, "once");
-        assert!(effects(&cluster.nodes[&1], "x") <= 1);
-        ended
-    };
-    let peer = NodeId(1);
-    let link: fn(&mut Cluster) =
-        |cluster| cluster.input(2, Input::Link { peer: NodeId(1), state: LinkState::Closed });
-    assert_eq!(lost(link), ["unknown"]);
-    assert_eq!(lost(|cluster| cluster.at(2, |node| node.receive(3, heartbeat(2, 0)))), ["unknown"]);
-    assert_eq!(lost(|cluster| cluster.campaign(2)), ["unknown"]);
+fn losing_the_leader_refuses_the_proposals_that_were_not_sent() {
     let mut cluster = group(synod_engine::Sound);
     let request = synod_consensus::Request::Propose("x".into());
     cluster.at(2, |node| {
@@ -136,7 +99,7 @@ fn losing_leader_link_or_answer_leaves_sent_proposals_unknown_and_refuses_the_re
         node.receive(3, heartbeat(2, 0));
     });
     assert_eq!(endings(&cluster.nodes[&2], 1), ["cancelled"]);
-    assert_eq!(endings(&cluster.nodes[&2], 2).len(), 1, "{peer} leads no more");
+    assert_eq!(endings(&cluster.nodes[&2], 2).len(), 1, "n1 leads no more");
     cluster.settle();
     assert_eq!(effects(&cluster.nodes[&1], "x"), 0);
 }
@@ -239,31 +202,6 @@ fn an_entry_that_a_snapshot_covers_leaves_its_proposal_unknown() {
     let (snapshot, members) = (snapshot(5, 1), founders(1..=3));
     node.receive(1, Message::Install { term, snapshot, members });
     assert_eq!(endings(&node, 7), ["unknown"]);
-}
-
-/// Proposals made together take one message to the leader and one back.
-#[test]
-fn proposals_forwarded_together_are_answered_together() {
-    let mut cluster = group(synod_engine::Sound);
-    cluster.at(2, |node| {
-        for token in 1..=3 {
-            let request = synod_consensus::Request::Propose("x".into());
-            node.input(Input::Request { token: Token(token), request });
-        }
-        node.input(Input::Flush);
-    });
-    let mut sent = Vec::new();
-    cluster.settle_but(|envelope| {
-        match &envelope.message {
-            Message::Forward { first, commands, .. } => sent.push((*first, commands.len())),
-            Message::Forwarded { first, answers, .. } => sent.push((*first, answers.len())),
-            _ => {}
-        }
-        false
-    });
-    assert_eq!(sent, [(0, 3), (0, 3)]);
-    let ended = [1, 2, 3].map(|token| endings(&cluster.nodes[&2], token));
-    assert_eq!(ended, [["committed at 2"], ["committed at 3"], ["committed at 4"]]);
 }
 
 #[test]
