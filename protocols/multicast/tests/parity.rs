@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_engine::{Engine, Random};
 use synod_multicast::{Message, Order};
 
-use crate::cluster::{Cluster, Fate};
+use crate::cluster::{Cluster, Fate, Group as _};
 
 /// Five members with a timeout long enough for a lossy network.
 fn five(parity_above_percent: u8) -> Cluster {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_engine::{Engine, NodeId};
-use synod_multicast::{Event, Hello, Message, Order, Refusal, Slow, ViewId};
+use synod_multicast::{Event, Hello, Message, Order, Refusal, Request, Slow, ViewId};
 
-use crate::cluster::{Cluster, Fate, HOP};
+use crate::cluster::{Cluster, Fate, Group as _, HOP};
 
 /// The members of the last view in `events`.
 fn last_view(events: &[Event]) -> Option<Vec<u64>> {
@@ -95,7 +95,7 @@ fn a_member_that_leaves_alone_learns_which_messages_were_not_sent() {
     let mut cluster = Cluster::empty(2, |config| config.min_members = 2);
     cluster.start(1);
     cluster.cast(1, Order::Fifo, &["anybody?"]);
-    cluster.leave(1);
+    cluster.request(1, [Request::Leave]);
     let events = cluster.events(1);
     let refused = |event: &Event| matches!(event, Event::Refused { refusal: Refusal::Leaving, .. });
     assert!(events.iter().any(refused) && events.contains(&Event::Left), "{events:?}");
@@ -147,7 +147,7 @@ fn a_paused_member_suspects_no_other() {
 fn a_restarted_member_rejoins_at_once_and_a_duplicate_is_reported() {
     let mut cluster = Cluster::new(3, |_| {});
     let before = cluster.engine(3).members()[2];
-    cluster.restart(3, |_| {});
+    cluster.restart(3);
     cluster.run(130);
     let members = cluster.engine(1).members();
     assert!(members.len() == 3 && members[2] != before, "before its silence would be noticed");

@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_engine::{Engine, NodeId};
-use synod_multicast::{Event, Message, Order, Runs};
+use synod_engine::{Engine, Input, NodeId, Token};
+use synod_multicast::{Event, Message, Order, Request, Runs};
 
-use crate::cluster::{Cluster, Fate};
+use crate::cluster::{Cluster, Fate, Group as _};
 
 /// Drops the packets that match `is_lost`, once per sender and receiver.
 fn loses_once(
@@ -106,8 +106,10 @@ fn a_packet_of_the_sequencer_has_both_a_text_and_the_order_of_others() {
         Fate::Arrives
     });
     // The sequencer's message shares a packet with the range for the arriving one.
-    let data = cluster.flying_to(1);
-    cluster.receive_and_cast(1, data, Order::Total, "mine");
+    let mut batch = cluster.take_arrivals(1, Duration::from_secs(1));
+    let request = Request::Cast { order: Order::Total, uniform: false, payload: "mine".into() };
+    batch.push(Input::Request { token: Token(u64::MAX), request });
+    cluster.input(1, batch);
     cluster.run(100);
     assert!(*both.borrow());
     (1..=3).for_each(|id| {
@@ -192,7 +194,7 @@ fn the_lost_last_message_of_a_leaving_member_is_repaired() {
         let mut cluster = Cluster::new(3, |_| {});
         cluster.network(loses_once(|from, _, _| from == NodeId(1)));
         cluster.cast(1, order, &["goodbye"]);
-        cluster.leave(1);
+        cluster.request(1, [Request::Leave]);
         assert!(!cluster.engine(1).has_left(), "somebody lacks it");
         cluster.run(100);
         assert!(cluster.engine(1).has_left(), "{order}");
@@ -301,14 +303,14 @@ fn repeated_and_reordered_nacks_are_answered_once_until_the_answer_may_be_lost()
 fn a_thousand_nacks_for_one_loss_are_answered_once() {
     let mut cluster = Cluster::new(21, |config| config.is_shared = true);
     cluster.cast(1, Order::Fifo, &["hello"]);
-    let before = cluster.datagrams;
+    let before = cluster.sent.len();
     for _ in 0..50 {
         for (from, nack) in nacks(&cluster, 1..21) {
             cluster.receive(1, from, vec![nack]);
         }
     }
     assert_eq!(cluster.engine(1).counts().repairs, 1);
-    assert_eq!(cluster.datagrams - before, 20, "one datagram that reaches all");
+    assert_eq!(cluster.sent.len() - before, 20, "one datagram that reaches all");
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Members that are dropped for a while and return.
 
 use synod_engine::NodeId;
-use synod_multicast::{Event, Order};
+use synod_multicast::{Event, Order, Request};
 
-use crate::cluster::{Cluster, Fate};
+use crate::cluster::{Cluster, Fate, Group as _};
 
 fn views(events: &[Event]) -> Vec<Vec<u64>> {
     let views = events.iter().filter_map(|event| match event {
@@ -65,7 +65,7 @@ fn a_member_that_leaves_right_after_a_pause_still_hands_over_its_last_message() 
     cluster.pause(3, 400);
     cluster.run(400);
     cluster.cast(3, Order::Fifo, &["bye"]);
-    cluster.leave(3);
+    cluster.request(3, [Request::Leave]);
     cluster.run(2000);
     assert!(cluster.engine(3).has_left());
     assert_eq!(cluster.delivered(1), ["earlier n3: bye"]);

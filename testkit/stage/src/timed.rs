@@ -2,6 +2,7 @@
 //! instant, and tasks never end.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use synod_engine::{Effect, Engine, Input, Instant, NodeId, To, Token};
@@ -83,6 +84,17 @@ impl<E: Engine> TimedCluster<E> {
 
     fn process(&mut self, id: u64) -> &mut Process<E> {
         &mut self.processes[id as usize - 1]
+    }
+
+    /// The ids of all nodes.
+    #[must_use]
+    pub fn ids(&self) -> RangeInclusive<u64> {
+        1..=self.processes.len() as u64
+    }
+
+    /// The number of sent messages that `is_wanted` selects.
+    pub fn count(&self, is_wanted: fn(&E::Message) -> bool) -> usize {
+        self.sent.iter().filter(|message| is_wanted(message)).count()
     }
 
     /// The engine of a node.
@@ -217,7 +229,7 @@ impl<E: Engine> TimedCluster<E> {
         let end = self.now + Duration::from_millis(millis);
         while let Some(due) = self.next_due().filter(|due| *due <= end) {
             self.now = self.now.max(due);
-            for id in 1..=self.processes.len() as u64 {
+            for id in self.ids() {
                 self.deliver_due(id);
             }
         }

@@ -1,34 +1,27 @@
 //! Tests that nodes with different futures have different fingerprints, because the explorer visits
 //! equal states only once.
 
-use std::hash::{DefaultHasher, Hasher};
-
 use synod_consensus::Epoch;
 use synod_election::{Elects, bully, maximum, ring};
-use synod_engine::{Engine, Input, Instant, NodeId};
+use synod_engine::{Input, NodeId};
+use synod_stage::Stepper;
 
 use crate::elections::failover::behaviour as shards;
-use crate::elections::harness::Harness;
-
-fn print<E: Engine>(node: &Harness<E>) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    node.engine.fingerprint(Instant::START, &mut hasher);
-    hasher.finish()
-}
+use crate::elections::harness::recover;
 
 /// Asserts that two nodes start with equal fingerprints, and differ once one receives `message`.
-fn distinguishes<E: Elects>(start: impl Fn() -> Harness<E>, message: E::Message) {
+fn distinguishes<E: Elects>(start: impl Fn() -> Stepper<E>, message: E::Message) {
     let (one, mut other) = (start(), start());
-    assert_eq!(print(&one), print(&other));
+    assert_eq!(one.fingerprint(), other.fingerprint());
     other.receive(3, message);
-    assert_ne!(print(&one), print(&other));
+    assert_ne!(one.fingerprint(), other.fingerprint());
 }
 
 #[test]
 fn nodes_that_know_different_leaders_have_different_fingerprints() {
     let (epoch, known, nodes) = (Epoch(6), Epoch(6), || [1, 2, 3].map(NodeId));
-    fn start<E: Elects>(config: E::Config) -> Harness<E> {
-        let mut node = Harness::new(config, []);
+    fn start<E: Elects>(config: E::Config) -> Stepper<E> {
+        let mut node = recover(config, []);
         node.step(Input::Start);
         node
     }

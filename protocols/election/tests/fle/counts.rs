@@ -8,7 +8,7 @@ use synod_engine::Random;
 use synod_sim::{Mix, Span};
 use synod_trials::elections::fle;
 
-use crate::fle::harness::Harness;
+use crate::fle::harness::{FleNode as _, Harness, idle};
 
 /// A message in flight: sender, receiver and content.
 type Flying = (u64, u64, Notification);
@@ -16,7 +16,7 @@ type Flying = (u64, u64, Notification);
 /// The number of messages that n nodes send until none is in flight. `next` chooses the delivery
 /// order.
 fn messages(n: u64, mut next: impl FnMut(&[Flying]) -> usize) -> u64 {
-    let mut nodes: Vec<Harness> = (1..=n).map(|id| Harness::new(id, n)).collect();
+    let mut nodes: Vec<Harness> = (1..=n).map(|id| idle(id, n)).collect();
     let mut flying: Vec<Flying> = Vec::new();
     let mut sent = 0;
     let mut send = |flying: &mut Vec<Flying>, from, outputs: Vec<(u64, Notification)>| {
@@ -34,7 +34,9 @@ fn messages(n: u64, mut next: impl FnMut(&[Flying]) -> usize) -> u64 {
         send(&mut flying, to, outputs.sent());
     }
     assert!(
-        nodes.iter().all(|node| node.is() == (State::Looking, 1, Some(n)) && node.is_closing())
+        nodes
+            .iter()
+            .all(|node| node.is() == (State::Looking, 1, Some(n)) && node.view().is_closing)
     );
     sent
 }

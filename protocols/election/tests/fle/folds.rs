@@ -1,13 +1,13 @@
 //! Tests that the invariant checker finds real violations and no others. Also tests formatting and
 //! fingerprints.
 
-use std::hash::{DefaultHasher, Hasher};
-
 use synod_election::fle::{Config, Event, Round, Rules, Safety, State, Timer};
 use synod_engine::quorum::Voters;
 use synod_engine::{Engine, Instant, Invariants, NodeId, Sometimes, Stepped, Violation};
 
-use crate::fle::harness::{Harness, answer, following, leading, looking, vote};
+use crate::fle::harness::{
+    FleNode as _, Harness, answer, following, idle, leading, looking, vote, without,
+};
 
 /// Runs the checker on this node's current state.
 fn step<R: Rules>(safety: &mut Safety, node: u64, harness: &Harness<R>) -> Result<(), Violation> {
@@ -22,7 +22,7 @@ fn step_and_count<R: Rules>(
 ) -> Result<Vec<&'static str>, Violation> {
     let (node, now) = (NodeId(node), Instant::START);
     let (stepped, mut sometimes) =
-        (Stepped { node, now, effects: &[], after: harness.engine() }, Sometimes::default());
+        (Stepped { node, now, effects: &[], after: &harness.engine }, Sometimes::default());
     safety.stepped(&stepped, &mut sometimes)?;
     Ok(sometimes.iter().map(|(point, _)| point).collect())
 }
@@ -33,7 +33,7 @@ fn found(result: Result<(), Violation>) -> Option<&'static str> {
 
 /// One of three nodes, looking in `round` with a vote for `leader`.
 fn voting(node: u64, round: u64, leader: u64, counter: u32) -> Harness {
-    let mut harness = Harness::new(node, 3);
+    let mut harness = idle(node, 3);
     (0..round).for_each(|_| drop(harness.looks(1)));
     harness.receive(2, looking(round, vote(leader, counter)));
     assert_eq!(harness.is(), (State::Looking, round, Some(leader)));
@@ -57,14 +57,14 @@ fn a_decreasing_round_is_detected_unless_the_node_restarted() {
     assert_eq!(step(&mut safety, 1, &voting(1, 3, 3, 7)), Ok(()));
     let earlier = voting(1, 2, 3, 9);
     assert_eq!(found(step(&mut safety.clone(), 1, &earlier)), Some("Votes rise"));
-    safety.recovered(NodeId(1), earlier.engine()).unwrap();
+    safety.recovered(NodeId(1), &earlier.engine).unwrap();
     assert_eq!(step(&mut safety, 1, &earlier), Ok(()));
     assert_eq!(step(&mut safety, 1, &voting(1, 4, 3, 2)), Ok(()), "a later round starts over");
 }
 
 #[test]
 fn a_vote_below_the_own_standing_is_detected() {
-    let mut harness = Harness::without("standing_before_id", 1, 3);
+    let mut harness = without("standing_before_id", 1, 3);
     harness.looks(9);
     harness.receive(3, looking(1, vote(3, 4)));
     let below = step(&mut Safety::default(), 1, &harness);
@@ -73,15 +73,15 @@ fn a_vote_below_the_own_standing_is_detected() {
 
 #[test]
 fn a_leader_without_a_quorum_is_detected() {
-    let mut alone = Harness::without("quorum_of_votes", 3, 3);
+    let mut alone = without("quorum_of_votes", 3, 3);
     let mut safety = Safety::default();
     alone.looks(5);
     assert_eq!(step(&mut safety, 3, &alone), Ok(()));
-    alone.fires(Timer::Finalize);
+    alone.fire(Timer::Finalize);
     assert_eq!(found(step(&mut safety.clone(), 3, &alone)), Some("A quorum elects"));
     for (round, leader, elects) in [(1, 3, true), (2, 3, false), (1, 2, false)] {
         let mut safety = safety.clone();
-        let mut other = Harness::new(1, 3);
+        let mut other = idle(1, 3);
         (0..round).for_each(|_| drop(other.looks(1)));
         other.receive(2, looking(round, vote(leader, 5)));
         assert_eq!(step(&mut safety, 1, &other), Ok(()));
@@ -94,14 +94,14 @@ fn a_leader_without_a_quorum_is_detected() {
 #[test]
 fn joining_a_leader_without_a_quorum_is_detected() {
     let mut safety = Safety::default();
-    let mut late = Harness::without("quorum_follows", 1, 3);
+    let mut late = without("quorum_follows", 1, 3);
     late.looks(1);
     assert_eq!(step(&mut safety, 1, &late), Ok(()));
     late.receive(3, leading(7, vote(3, 5)));
     assert_eq!(found(step(&mut safety.clone(), 1, &late)), Some("A quorum elects"));
     // Nodes 2 and 3 have settled on leader 3, as reported by their outer engines.
     for id in [2, 3] {
-        let mut settled = Harness::new(id, 3);
+        let mut settled = idle(id, 3);
         settled.looks(1);
         assert_eq!(step(&mut safety, id, &settled), Ok(()));
         settled.is_led(3, 1);
@@ -114,13 +114,13 @@ fn joining_a_leader_without_a_quorum_is_detected() {
 fn joining_a_non_voter_with_an_older_history_is_detected() {
     let mut safety = Safety::default();
     for other in [2, 3] {
-        let mut settled = Harness::new(other, 3);
+        let mut settled = idle(other, 3);
         settled.looks(1);
         assert_eq!(step(&mut safety, other, &settled), Ok(()));
         settled.is_led(9, 1);
         assert_eq!(step(&mut safety, other, &settled), Ok(()));
     }
-    let mut harness = Harness::without("voters_only", 1, 3);
+    let mut harness = without("voters_only", 1, 3);
     harness.looks(5);
     assert_eq!(step(&mut safety, 1, &harness), Ok(()));
     harness.receive(9, leading(7, vote(9, 4)));
@@ -145,13 +145,13 @@ fn a_violation_shows_the_old_and_the_new_state() {
 fn electing_a_better_non_voter_is_allowed() {
     for counter in [5, 6] {
         let mut safety = Safety::default();
-        let mut hands = [1, 2, 3].map(|id| Harness::new(id, 3));
+        let mut hands = [1, 2, 3].map(|id| idle(id, 3));
         for (harness, id) in hands.iter_mut().zip(1..) {
             harness.looks(5);
             harness.receive(id % 3 + 1, looking(1, vote(9, counter)));
             assert_eq!(step(&mut safety, id, harness), Ok(()));
         }
-        hands[0].fires(Timer::Finalize);
+        hands[0].fire(Timer::Finalize);
         assert_eq!(hands[0].is(), (State::Following, 1, Some(9)));
         assert_eq!(step(&mut safety, 1, &hands[0]), Ok(()));
     }
@@ -163,13 +163,13 @@ fn a_voter_or_observer_that_follows_itself_is_detected() {
     for (id, state) in [(1, State::Following), (9, State::Observing)] {
         let mut safety = Safety::default();
         for other in [2, 3] {
-            let mut settled = Harness::new(other, 3);
+            let mut settled = idle(other, 3);
             settled.looks(1);
             assert_eq!(step(&mut safety, other, &settled), Ok(()));
             settled.is_led(id, 1);
             assert_eq!(step(&mut safety, other, &settled), Ok(()));
         }
-        let mut harness = Harness::without("leader_confirms", id, 3);
+        let mut harness = without("leader_confirms", id, 3);
         harness.looks(5);
         assert_eq!(step(&mut safety, id, &harness), Ok(()));
         for other in [2, 3] {
@@ -183,13 +183,13 @@ fn a_voter_or_observer_that_follows_itself_is_detected() {
 
 #[test]
 fn coverage_points_of_looking_nodes_are_counted() {
-    let mut alone = Harness::new(1, 5);
+    let mut alone = idle(1, 5);
     alone.looks(5);
-    let mut polled = Harness::new(1, 3);
+    let mut polled = idle(1, 3);
     polled.looks(5);
     polled.receive(2, looking(1, vote(3, 7)));
-    assert!(polled.is_closing() && !alone.is_closing());
-    let mut better = Harness::new(1, 5);
+    assert!(polled.view().is_closing && !alone.view().is_closing);
+    let mut better = idle(1, 5);
     better.looks(5);
     better.receive(2, looking(1, vote(3, 8)));
     let reaches = |from: &Harness, to: &Harness| {
@@ -216,8 +216,8 @@ fn coverage_points_of_looking_nodes_are_counted() {
 #[test]
 fn the_way_a_leader_was_found_is_counted() {
     let mut safety = Safety::default();
-    let mut hands = [1, 2, 3].map(|id| Harness::new(id, 3));
-    let mut observer = Harness::new(9, 3);
+    let mut hands = [1, 2, 3].map(|id| idle(id, 3));
+    let mut observer = idle(9, 3);
     for (harness, id) in hands.iter_mut().zip(1..) {
         harness.looks(5);
         for other in 1..=3 {
@@ -229,7 +229,7 @@ fn the_way_a_leader_was_found_is_counted() {
     step(&mut safety, 9, &observer).unwrap();
     let polled = ["elected by the poll"];
     for id in [3, 2] {
-        hands[id - 1].fires(Timer::Finalize);
+        hands[id - 1].fire(Timer::Finalize);
         assert_eq!(step_and_count(&mut safety, id as u64, &hands[id - 1]).unwrap(), polled);
     }
     for harness in [&mut hands[0], &mut observer] {
@@ -249,13 +249,13 @@ fn two_leaders_are_counted_only_within_one_round() {
         let mut safety = Safety::default();
         let mut leads = |id: u64, round: u64| {
             for voter in [1, id] {
-                let mut harness = Harness::new(voter, 3);
+                let mut harness = idle(voter, 3);
                 (0..round).for_each(|_| drop(harness.looks(1)));
                 harness.receive(if voter == 1 { id } else { 1 }, looking(round, vote(id, 5)));
-                safety.recovered(NodeId(voter), harness.engine()).unwrap();
+                safety.recovered(NodeId(voter), &harness.engine).unwrap();
                 step(&mut safety, voter, &harness).unwrap();
                 if voter == id {
-                    harness.fires(Timer::Finalize);
+                    harness.fire(Timer::Finalize);
                     assert_eq!(harness.is().0, State::Leading);
                     let points = step_and_count(&mut safety, id, &harness).unwrap();
                     return points.contains(&"two leaders in one round");
@@ -268,27 +268,21 @@ fn two_leaders_are_counted_only_within_one_round() {
     }
 }
 
-fn fingerprint(harness: &Harness) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    harness.engine().fingerprint(Instant::START, &mut hasher);
-    hasher.finish()
-}
-
 #[test]
 fn states_that_differ_have_other_fingerprints() {
-    let mut harness = Harness::new(1, 3);
-    let mut seen = vec![fingerprint(&harness)];
+    let mut harness = idle(1, 3);
+    let mut seen = vec![harness.fingerprint()];
     let mut differs = |harness: &Harness| {
-        assert!(!seen.contains(&fingerprint(harness)));
-        seen.push(fingerprint(harness));
+        assert!(!seen.contains(&Harness::fingerprint(harness)));
+        seen.push(Harness::fingerprint(harness));
     };
     harness.looks(5);
     differs(&harness);
     harness.receive(2, looking(1, vote(2, 5)));
     differs(&harness);
-    harness.fires(Timer::Notify);
+    harness.fire(Timer::Notify);
     differs(&harness);
-    harness.fires(Timer::Finalize);
+    harness.fire(Timer::Finalize);
     differs(&harness);
 }
 

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 use synod_election::fle::{State, Timer};
 use synod_engine::Random;
 
-use crate::fle::harness::{Harness, answer, asking, following, leading, looking, vote};
+use crate::fle::harness::{
+    FleNode as _, FleOutputs as _, answer, asking, following, idle, leading, looking, vote, without,
+};
 
 const FOLLOWING: State = State::Following;
 const LOOKING: State = State::Looking;
@@ -14,7 +16,7 @@ const OBSERVING: State = State::Observing;
 
 #[test]
 fn voters_only_without_it_worse_non_voters_are_considered() {
-    let mut sound = Harness::new(1, 3);
+    let mut sound = idle(1, 3);
     sound.looks(5);
     assert_eq!(
         sound.receive(9, looking(1, vote(2, 4))).receivers(),
@@ -24,7 +26,7 @@ fn voters_only_without_it_worse_non_voters_are_considered() {
     assert_eq!(sound.receive(9, following(1, vote(2, 4))).sent(), []);
     sound.receive(2, looking(1, vote(9, 4)));
     assert_eq!(sound.is(), (LOOKING, 1, Some(1)), "no candidate");
-    let mut broken = Harness::without("voters_only", 1, 3);
+    let mut broken = without("voters_only", 1, 3);
     broken.looks(5);
     sound.receive(9, looking(4, vote(9, 4)));
     broken.receive(9, looking(4, vote(9, 4)));
@@ -35,7 +37,7 @@ fn voters_only_without_it_worse_non_voters_are_considered() {
 /// previous membership. A node of equal standing must let it win the tie.
 #[test]
 fn a_non_voter_of_equal_standing_and_a_higher_id_is_voted_for() {
-    let mut node = Harness::new(2, 3);
+    let mut node = idle(2, 3);
     node.looks(5);
     node.receive(9, looking(1, vote(9, 5)));
     assert_eq!(node.is(), (LOOKING, 1, Some(9)));
@@ -45,29 +47,29 @@ fn a_non_voter_of_equal_standing_and_a_higher_id_is_voted_for() {
 /// follows such a node is ignored, and its earlier vote stands.
 #[test]
 fn only_votes_of_non_voters_that_beat_this_node_are_considered() {
-    let mut node = Harness::new(1, 3);
+    let mut node = idle(1, 3);
     node.looks(5);
     for lesser in [vote(2, 4), vote(1, 5)] {
         node.receive(9, looking(7, lesser));
         assert_eq!(node.is(), (LOOKING, 1, Some(1)));
     }
     node.receive(2, looking(1, vote(1, 5)));
-    assert!(node.is_closing(), "two of three vote for it");
+    assert!(node.view().is_closing, "two of three vote for it");
     node.receive(2, following(1, vote(9, 4)));
-    assert!(node.is_closing());
+    assert!(node.view().is_closing);
 }
 
 #[test]
 fn a_better_non_voter_is_voted_for_but_not_counted() {
-    let mut node = Harness::new(1, 3);
+    let mut node = idle(1, 3);
     node.looks(5);
     let outcome = node.receive(9, looking(4, vote(9, 6)));
     assert_eq!(node.is(), (LOOKING, 4, Some(9)));
     assert_eq!(outcome.receivers(), [2, 3, 9], "the non-voter is answered with the current vote");
     assert_eq!(outcome.sent()[2].1, answer(4, vote(9, 6)));
-    assert!(!node.is_closing(), "9 is counted nowhere");
+    assert!(!node.view().is_closing, "9 is counted nowhere");
     node.receive(2, looking(4, vote(9, 6)));
-    assert_eq!(node.fires(Timer::Finalize).elected(), Some((FOLLOWING, 9, 4)));
+    assert_eq!(node.fire(Timer::Finalize).elected(), Some((FOLLOWING, 9, 4)));
 }
 
 /// The voter may rightly vote for a node that this one no longer knows, which is a voter of the
@@ -75,24 +77,24 @@ fn a_better_non_voter_is_voted_for_but_not_counted() {
 /// this node adopts the round.
 #[test]
 fn a_voters_round_is_joined_whatever_its_vote() {
-    let mut node = Harness::new(2, 3);
+    let mut node = idle(2, 3);
     node.looks(5);
     let outcome = node.receive(3, looking(4, vote(9, 4)));
     assert_eq!(node.is(), (LOOKING, 4, Some(2)), "with its own vote");
     assert_eq!(outcome.receivers(), [1, 3]);
     node.receive(1, looking(4, vote(2, 5)));
-    assert!(node.is_closing());
+    assert!(node.view().is_closing);
     assert_eq!(
         node.receive(3, looking(3, vote(9, 4))).receivers(),
         [3],
         "the lagging node is answered"
     );
-    assert_eq!((node.is(), node.is_closing()), ((LOOKING, 4, Some(2)), true));
+    assert_eq!((node.is(), node.view().is_closing), ((LOOKING, 4, Some(2)), true));
 }
 
 #[test]
 fn an_unknown_leader_is_joined_if_it_and_a_quorum_of_known_voters_confirm() {
-    let mut node = Harness::new(1, 3);
+    let mut node = idle(1, 3);
     node.looks(5);
     assert_eq!(node.receive(9, leading(4, vote(9, 6))).elected(), None);
     assert_eq!(node.receive(8, following(4, vote(9, 6))).elected(), None);
@@ -104,8 +106,7 @@ fn an_unknown_leader_is_joined_if_it_and_a_quorum_of_known_voters_confirm() {
 /// have equal histories, so both vote for node 4, which node 3 does not know.
 #[test]
 fn a_voter_with_an_old_membership_votes_for_an_unknown_candidate() {
-    let mut nodes =
-        BTreeMap::from([(2, Harness::new(2, 4)), (3, Harness::new(3, 3)), (4, Harness::new(4, 4))]);
+    let mut nodes = BTreeMap::from([(2, idle(2, 4)), (3, idle(3, 3)), (4, idle(4, 4))]);
     let mut flying = VecDeque::new();
     for (id, counter) in [(2, 9), (3, 5), (4, 9)] {
         let outputs = nodes.get_mut(&id).unwrap().looks(counter);
@@ -120,20 +121,20 @@ fn a_voter_with_an_old_membership_votes_for_an_unknown_candidate() {
         }
     }
     for (id, node) in &nodes {
-        assert_eq!((node.is(), node.is_closing()), ((LOOKING, 1, Some(4)), true), "{id}");
+        assert_eq!((node.is(), node.view().is_closing), ((LOOKING, 1, Some(4)), true), "{id}");
     }
 }
 
 #[test]
 fn an_observer_asks_without_voting_and_learns_the_leader() {
-    let mut observer = Harness::new(9, 3);
+    let mut observer = idle(9, 3);
     assert_eq!(observer.looks(99).sent(), [1, 2, 3].map(|voter| (voter, asking(1))));
     for voter in 1..=3 {
         let outcome = observer.receive(voter, looking(4, vote(3, 5)));
         assert_eq!((outcome.sent(), outcome.elected()), (vec![], None));
     }
-    assert!(!observer.is_closing());
-    assert_eq!(observer.fires(Timer::Notify).sent(), [1, 2, 3].map(|voter| (voter, asking(1))));
+    assert!(!observer.view().is_closing);
+    assert_eq!(observer.fire(Timer::Notify).sent(), [1, 2, 3].map(|voter| (voter, asking(1))));
     observer.receive(3, leading(4, vote(3, 5)));
     let joined = observer.receive(1, following(4, vote(3, 5)));
     assert_eq!(joined.elected(), Some((OBSERVING, 3, 4)));
@@ -141,11 +142,11 @@ fn an_observer_asks_without_voting_and_learns_the_leader() {
 
 #[test]
 fn an_observer_is_answered_at_once_in_any_round_by_all_voters() {
-    let mut voter = Harness::new(2, 3);
+    let mut voter = idle(2, 3);
     voter.looks(5);
     assert_eq!(voter.receive(9, asking(8)).sent(), [(9, answer(1, vote(2, 5)))]);
     assert_eq!(voter.is(), (LOOKING, 1, Some(2)), "its round is of no matter");
-    let mut observer = Harness::new(8, 3);
+    let mut observer = idle(8, 3);
     observer.looks(5);
     assert_eq!(observer.receive(9, asking(0)).sent(), []);
     assert_eq!(observer.receive(2, looking(0, vote(2, 5))).sent(), []);
@@ -160,7 +161,7 @@ fn nodes_that_disagree_on_the_voters_fall_silent() {
         let mut hands = BTreeMap::new();
         let mut flying = VecDeque::new();
         for id in 1..=nodes {
-            let mut harness = Harness::new(id, random.between(1, nodes));
+            let mut harness = idle(id, random.between(1, nodes));
             let rounds = random.between(1, 3);
             for _ in 0..rounds {
                 let counter = random.between(1, 3) as u32;
@@ -187,8 +188,8 @@ fn nodes_that_disagree_on_the_voters_fall_silent() {
 /// answers because its round is higher, and so on at network speed.
 #[test]
 fn an_answer_is_not_answered() {
-    let mut old = Harness::new(1, 4);
-    let mut new = Harness::new(5, 5);
+    let mut old = idle(1, 4);
+    let mut new = idle(5, 5);
     old.looks(5);
     new.looks(5);
     new.looks(5);
@@ -201,7 +202,7 @@ fn an_answer_is_not_answered() {
 
 #[test]
 fn notifications_of_observers_are_never_counted() {
-    let mut node = Harness::new(1, 3);
+    let mut node = idle(1, 3);
     node.looks(5);
     let observing = |round, vote| {
         let mut notification = following(round, vote);

@@ -15,25 +15,25 @@ use std::time::Duration;
 
 use synod_engine::NodeId;
 use synod_paxos::basic::{Config, Message};
+use synod_stage::Fate;
 
-use crate::basic::net::Net;
+use crate::basic::harness::{Net, outcomes, propose, start};
 
-const NEAR: Duration = Duration::from_millis(1);
-const FAR: Duration = Duration::from_millis(10);
-
-fn delay(one: NodeId, other: NodeId) -> Duration {
+fn fate(one: NodeId, other: NodeId) -> Fate {
     let (proposer, acceptor) = (one.min(other).0, one.max(other).0);
     let is_near = match proposer {
         1 => acceptor <= 4,
         _ => acceptor >= 5,
     };
-    if is_near { NEAR } else { FAR }
+    if is_near { Fate::Arrives } else { Fate::Late(Duration::from_millis(9)) }
 }
 
 fn duel(config: &Config, seed: u64) -> Net {
-    let mut net = Net::new(1..=6, config, delay, seed);
-    net.ask(Duration::ZERO, 1, "red");
-    net.ask(2 * FAR, 2, "blue");
+    let mut net = start(6, config, seed, |_| None);
+    net.network(|from, to, _| fate(from, to));
+    net.request(1, [propose("red")]);
+    net.run(20);
+    net.request(2, [propose("blue")]);
     net
 }
 
@@ -55,8 +55,8 @@ fn without_a_random_delay_two_proposers_duel_for_ever() {
     let mut net = duel(&hasty, 1);
     for minute in 1..=10 {
         let before = net.count(is_prepare);
-        net.run_for(Duration::from_secs(60));
-        assert!(net.outcomes.is_empty(), "chosen in minute {minute}");
+        net.run(60_000);
+        assert!(outcomes(&mut net).is_empty(), "chosen in minute {minute}");
         let ballots = (net.count(is_prepare) - before) / 4;
         assert!(ballots > 2_000, "{ballots} ballots in minute {minute}");
     }
@@ -66,7 +66,7 @@ fn without_a_random_delay_two_proposers_duel_for_ever() {
 fn with_a_random_delay_one_of_them_gets_through() {
     for seed in 0..1_000 {
         let mut net = duel(&config(), seed);
-        net.run_for(Duration::from_secs(2));
-        assert_eq!(net.outcomes.len(), 2, "seed {seed}");
+        net.run(2_000);
+        assert_eq!(outcomes(&mut net).len(), 2, "seed {seed}");
     }
 }

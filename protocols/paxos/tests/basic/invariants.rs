@@ -6,7 +6,7 @@ use synod_engine::{
 };
 use synod_paxos::basic::{Config, Event, Message, Paxos, Record, Request, Safety, Value};
 
-use crate::basic::harness::{accept, accepted, ballot, promise, proposal};
+use crate::basic::harness::{accept, accepted, ballot, promise, proposal, propose, recover};
 
 /// The invariant checker for three nodes.
 struct Fold {
@@ -49,13 +49,9 @@ impl Fold {
     fn asked(values: &[&'static str]) -> Self {
         let mut fold = Self::new();
         for value in values {
-            let mut node = engine(&[]);
-            let request = Request::Propose((*value).into());
-            let (mut random, mut effects) = (synod_engine::Random::new(1), Vec::new());
-            let now = Instant::START;
-            let mut context = synod_engine::Context::new(now, &mut random, &mut effects);
-            node.step(&mut context, Input::Request { token: Token(1), request });
-            assert_eq!(fold.stepped_to(&node, 1, &effects), Ok(()));
+            let mut node = recover(config(), []);
+            let outputs = node.request(1, propose(value));
+            assert_eq!(fold.stepped_to(&node.engine, 1, &outputs.0), Ok(()));
         }
         fold
     }

@@ -5,7 +5,6 @@ mod duel;
 mod harness;
 mod invariants;
 mod learning;
-mod net;
 mod paper;
 mod simulation;
 mod words;

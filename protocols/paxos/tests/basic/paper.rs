@@ -2,30 +2,30 @@
 //! §2.4, progress, in `duel.rs`, for the greater part. The safety requirements of §2.1 are the first three
 //! invariants, which `simulation.rs` checks.
 
-use std::time::Duration;
-
 use synod_engine::{Engine, Input, NodeId, Token, When};
 use synod_paxos::basic::{Attempt, Config, Event, Message, Paxos, Record, Refusal, Timer, Value};
 
-use crate::basic::harness::{Harness, accept, accepted, ballot, prepare, promise, proposal};
-use crate::basic::net::Net;
+use crate::basic::harness::{
+    Harness, Net, accept, accepted, ballot, outcomes, prepare, promise, proposal, propose, recover,
+    start,
+};
 
 pub(crate) fn three(node: u64) -> Config {
     Config::new(NodeId(node), [1, 2, 3].map(NodeId))
 }
 
 pub(crate) fn node(node: u64) -> Harness {
-    Harness::new(three(node))
+    recover(three(node), [])
 }
 
 fn net() -> Net {
-    Net::new(1..=3, &three(1), |_, _| Duration::from_millis(1), 7)
+    start(3, &three(1), 7, |_| None)
 }
 
 /// Node 1, whose client proposes "own", with its first ballot, 1.1, in progress.
 fn proposer() -> Harness {
     let mut proposer = node(1);
-    proposer.asked(1, "own");
+    proposer.request(1, propose("own"));
     proposer.receive(1, Message::Request { value: "own".into() });
     proposer
 }
@@ -35,20 +35,21 @@ fn proposer() -> Harness {
 #[test]
 fn if_no_value_is_proposed_none_is_chosen() {
     let mut net = net();
-    net.run_for(Duration::from_secs(60));
-    assert!(net.outcomes.is_empty());
+    net.run(60_000);
+    assert!(outcomes(&mut net).is_empty());
     assert_eq!(net.count(|message| *message != Message::Ask), 0);
 }
 
 #[test]
 fn if_a_value_has_been_proposed_a_process_can_learn_the_chosen_one() {
     let mut net = net();
-    net.ask(Duration::ZERO, 1, "red");
-    net.ask(Duration::ZERO, 2, "blue");
-    net.run_for(Duration::from_secs(5));
-    let chosen = net.outcomes.values().next().cloned();
-    assert_eq!(net.outcomes.len(), 3);
-    assert!(net.outcomes.values().all(|value| Some(value) == chosen.as_ref()));
+    net.request(1, [propose("red")]);
+    net.request(2, [propose("blue")]);
+    net.run(5_000);
+    let learned = outcomes(&mut net);
+    let chosen = learned.values().next().cloned();
+    assert_eq!(learned.len(), 3);
+    assert!(learned.values().all(|value| Some(value) == chosen.as_ref()));
     assert!(chosen == Some("red".into()) || chosen == Some("blue".into()));
 }
 
@@ -59,11 +60,12 @@ fn if_a_value_has_been_proposed_a_process_can_learn_the_chosen_one() {
 #[test]
 fn a_single_value_of_a_single_proposer_is_chosen_in_four_delays() {
     let mut net = net();
-    net.ask(Duration::ZERO, 1, "only");
+    net.request(1, [propose("only")]);
     // Prepare, promise, accept, accepted; the proposer is a learner.
-    net.run_for(Duration::from_millis(4));
-    assert_eq!(net.outcomes.get(&NodeId(1)), Some(&"only".into()));
-    assert_eq!(net.outcomes.len(), 3, "all nodes learn at the same time");
+    net.run(4);
+    let learned = outcomes(&mut net);
+    assert_eq!(learned.get(&1), Some(&"only".into()));
+    assert_eq!(learned.len(), 3, "all nodes learn at the same time");
 }
 
 #[test]
@@ -144,7 +146,7 @@ fn a_repeated_question_is_answered_again_without_a_new_record() {
 #[test]
 fn a_proposer_persists_its_ballot_before_it_sends_it() {
     let mut proposer = node(1);
-    let outputs = proposer.asked(1, "own");
+    let outputs = proposer.request(1, propose("own"));
     assert_eq!(outputs.sent_all(&[1], When::Now), Message::Request { value: "own".into() });
     let outputs = proposer.receive(1, Message::Request { value: "own".into() });
     assert_eq!(outputs.records_first(), [Record::Propose(ballot(1, 1))]);
@@ -163,7 +165,7 @@ fn a_proposer_is_free_to_choose_when_a_majority_has_accepted_nothing() {
 #[test]
 fn a_proposer_adopts_the_value_accepted_in_the_highest_ballot() {
     let config = Config::new(NodeId(1), (1..=5).map(NodeId));
-    let mut proposer = Harness::restarted(config, [Record::Propose(ballot(6, 1))]);
+    let mut proposer = recover(config, [Record::Propose(ballot(6, 1))]);
     proposer.receive(1, Message::Request { value: "own".into() });
     proposer.receive(2, promise(7, 1, Some(proposal("low", 1, 2))));
     proposer.receive(3, promise(7, 1, Some(proposal("high", 5, 3))));
@@ -174,7 +176,7 @@ fn a_proposer_adopts_the_value_accepted_in_the_highest_ballot() {
 #[test]
 fn neither_a_second_promise_nor_one_of_an_earlier_ballot_completes_a_majority() {
     let mut proposer = proposer();
-    proposer.fires(Timer::Retry);
+    proposer.fire(Timer::Retry);
     assert_eq!(proposer.view().attempt, Some(Attempt::Preparing(ballot(2, 1))));
     proposer.receive(2, promise(2, 1, None));
     let from_non_member = promise(2, 1, Some(proposal("strange", 1, 9)));
@@ -214,7 +216,7 @@ fn a_learner_that_missed_the_outcome_asks_the_acceptors_again() {
     let mut acceptor = node(2);
     acceptor.receive(1, accept("v", 1, 1));
     let mut learner = node(3);
-    let outputs = learner.fires(Timer::Ask);
+    let outputs = learner.fire(Timer::Ask);
     assert_eq!(outputs.sent_all(&[1, 2], When::Now), Message::Ask);
     let outputs = acceptor.receive(3, Message::Ask);
     assert_eq!(outputs.sent_all(&[3], When::Held), accepted("v", 1, 1));
@@ -240,7 +242,7 @@ fn a_refused_proposer_backs_off_and_then_exceeds_the_highest_ballot_seen() {
     assert!(proposer.receive(3, refused).is_silent());
     assert_eq!(proposer.view().attempt, Some(Attempt::Delayed));
     assert!(proposer.receive(2, promise(1, 1, None)).is_silent(), "the attempt is over");
-    let outputs = proposer.fires(Timer::Retry);
+    let outputs = proposer.fire(Timer::Retry);
     assert_eq!(outputs.sent_all(&[1, 2, 3], When::Held), prepare(9, 1));
 }
 
@@ -261,14 +263,14 @@ fn a_proposer_without_a_round_left_stays_silent() {
     let mut proposer = proposer();
     let promised = ballot(u64::MAX, 2);
     proposer.receive(2, Message::Refused { ballot: ballot(1, 1), promised });
-    assert!(proposer.fires(Timer::Retry).is_silent());
+    assert!(proposer.fire(Timer::Retry).is_silent());
 }
 
 // §2.5, the implementation
 
 #[test]
 fn a_restarted_proposer_never_uses_a_ballot_again() {
-    let mut proposer = Harness::restarted(three(1), [Record::Propose(ballot(4, 1))]);
+    let mut proposer = recover(three(1), [Record::Propose(ballot(4, 1))]);
     let outputs = proposer.receive(1, Message::Request { value: "other".into() });
     assert_eq!(outputs.sent_all(&[1, 2, 3], When::Held), prepare(5, 1));
 }
@@ -280,7 +282,7 @@ fn a_restarted_acceptor_keeps_its_promise() {
         Record::Accept(proposal("v", 1, 1)),
         Record::Promise(ballot(3, 3)),
     ];
-    let mut acceptor = Harness::restarted(three(2), records);
+    let mut acceptor = recover(three(2), records);
     let outputs = acceptor.receive(1, accept("w", 2, 1));
     let refused = Message::Refused { ballot: ballot(2, 1), promised: ballot(3, 3) };
     assert_eq!(outputs.sent_all(&[1], When::Held), refused);
@@ -291,16 +293,16 @@ fn a_restarted_acceptor_keeps_its_promise() {
 #[test]
 fn a_restarted_node_reports_a_known_outcome_at_once_and_on_request() {
     for record in [Record::Commit("v".into()), Record::Acknowledge(proposal("v", 1, 3))] {
-        let mut node = Harness::restarted(three(2), [record]);
+        let mut node = recover(three(2), [record]);
         let chosen = |own| Event::Chosen { value: "v".into(), own };
         assert_eq!(node.step(Input::Start).events(), [chosen(vec![])]);
-        assert_eq!(node.asked(7, "w").events(), [chosen(vec![Token(7)])]);
+        assert_eq!(node.request(7, propose("w")).events(), [chosen(vec![Token(7)])]);
         for question in [Message::Ask, prepare(9, 1), accept("w", 9, 1)] {
             let outputs = node.receive(1, question);
             assert_eq!(outputs.sent_all(&[1], When::Held), Message::Chosen { value: "v".into() });
         }
         for timer in [Timer::Retry, Timer::Resend, Timer::Ask] {
-            assert!(node.fires(timer).is_silent());
+            assert!(node.fire(timer).is_silent());
         }
     }
 }
@@ -352,9 +354,9 @@ fn a_record_of_a_role_that_the_node_does_not_have_stops_it() {
 fn a_client_without_an_outcome_turns_to_the_next_proposer() {
     let mut client = node(2);
     let request = Message::Request { value: "v".into() };
-    assert_eq!(client.asked(1, "v").sent_all(&[2], When::Now), request);
+    assert_eq!(client.request(1, propose("v")).sent_all(&[2], When::Now), request);
     for next in [3, 1, 2] {
-        assert_eq!(client.fires(Timer::Resend).sent_all(&[next], When::Now), request);
+        assert_eq!(client.fire(Timer::Resend).sent_all(&[next], When::Now), request);
     }
 }
 
@@ -362,11 +364,11 @@ fn a_client_without_an_outcome_turns_to_the_next_proposer() {
 fn a_pure_client_gets_the_outcome_from_its_proposer() {
     let mut config = three(1);
     config.proposers = [NodeId(1)].into();
-    let mut proposer = Harness::new(config.clone());
+    let mut proposer = recover(config.clone(), []);
     proposer.receive(4, Message::Request { value: "v".into() });
     config.node = NodeId(4);
-    let mut client = Harness::new(config);
-    let outputs = client.asked(1, "v");
+    let mut client = recover(config, []);
+    let outputs = client.request(1, propose("v"));
     assert_eq!(outputs.sent_all(&[1], When::Now), Message::Request { value: "v".into() });
     proposer.receive(2, accepted("v", 1, 1));
     let outputs = proposer.receive(3, accepted("v", 1, 1));
@@ -378,9 +380,9 @@ fn a_pure_client_gets_the_outcome_from_its_proposer() {
 #[test]
 fn every_open_request_is_answered_by_the_one_outcome() {
     let mut node = node(1);
-    node.asked(1, "a");
-    node.asked(2, "b");
-    node.asked(3, "c");
+    node.request(1, propose("a"));
+    node.request(2, propose("b"));
+    node.request(3, propose("c"));
     node.step(Input::Cancel(Token(2)));
     let outputs = node.receive(2, Message::Chosen { value: "z".into() });
     let own = vec![Token(1), Token(3)];
@@ -391,13 +393,13 @@ fn every_open_request_is_answered_by_the_one_outcome() {
 fn requests_beyond_a_limit_are_refused_without_effect() {
     let mut config = three(1);
     (config.max_value_bytes, config.max_open_requests) = (3, 1);
-    let mut node = Harness::new(config);
+    let mut node = recover(config, []);
     let refused = |token, refusal| Event::Refused { token: Token(token), refusal };
-    let outputs = node.asked(1, "long");
+    let outputs = node.request(1, propose("long"));
     assert_eq!(outputs.events(), [refused(1, Refusal::TooLarge { max_bytes: 3 })]);
     assert!(outputs.sent().is_empty());
-    node.asked(2, "two");
-    assert_eq!(node.asked(3, "3").events(), [refused(3, Refusal::Busy)]);
+    node.request(2, propose("two"));
+    assert_eq!(node.request(3, propose("3")).events(), [refused(3, Refusal::Busy)]);
     assert_eq!(node.view().waiting, 1);
 }
 
@@ -405,7 +407,7 @@ fn requests_beyond_a_limit_are_refused_without_effect() {
 fn a_learner_sends_the_outcome_to_a_proposer_that_is_no_learner() {
     let mut config = three(3);
     config.learners = [NodeId(3)].into();
-    let mut learner = Harness::new(config);
+    let mut learner = recover(config, []);
     learner.receive(1, accepted("v", 1, 1));
     let outputs = learner.receive(2, accepted("v", 1, 1));
     let chosen = Message::Chosen { value: Value::from("v") };

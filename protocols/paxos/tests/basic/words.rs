@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use synod_engine::{Engine as _, Message as _, NodeId, Token};
 use synod_paxos::basic::{Event, Message, Paxos, Record, Refusal};
 
-use crate::basic::harness::{accept, accepted, ballot, prepare, promise, proposal};
+use crate::basic::harness::{accept, accepted, ballot, prepare, promise, proposal, propose};
 use crate::basic::paper::{node, three};
 
 #[test]
@@ -50,7 +50,7 @@ fn records_and_events_are_displayed_in_words() {
 fn a_view_displays_the_state_of_the_node() {
     let mut node = node(1);
     assert_eq!(node.view().to_string(), "open");
-    node.asked(1, "v");
+    node.request(1, propose("v"));
     node.receive(1, Message::Request { value: "v".into() });
     node.receive(1, prepare(1, 1));
     let words = "open, preparing 1.n1, promised 1.n1, 1 waiting";
@@ -79,7 +79,7 @@ fn the_fingerprint_covers_all_state_that_affects_behaviour() {
     let history = || {
         let mut node = node(1);
         let mut prints = vec![node.fingerprint()];
-        node.asked(1, "v");
+        node.request(1, propose("v"));
         prints.push(node.fingerprint());
         for message in [
             Message::Request { value: "v".into() },

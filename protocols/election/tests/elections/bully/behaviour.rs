@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use synod_consensus::Epoch;
 use synod_election::bully::{Bully, Config, Message, Timer};
-use synod_election::{Begun, Event, Leadership};
+use synod_election::{Begun, Event, Leadership, Request};
 use synod_engine::{Input, NodeId};
+use synod_stage::{Outputs, Stepper};
 
-use crate::elections::harness::{Harness, Outputs};
+use crate::elections::harness::{leader_of, recover};
 
-fn node(id: u64, records: &[Begun]) -> Harness<Bully> {
+fn node(id: u64, records: &[Begun]) -> Stepper<Bully> {
     let config = Config::new(NodeId(id), [1, 2, 3, 4].map(NodeId));
-    Harness::new(config, records.iter().copied())
+    recover(config, records.iter().copied())
 }
 
 fn waits(outputs: &Outputs<Bully>) -> Option<Duration> {
@@ -123,7 +124,7 @@ fn a_lower_leader_is_deposed_and_a_stale_one_is_notified() {
     let outputs = node.receive(2, heartbeat(10));
     assert!(outputs.sent().is_empty(), "it has not started yet, and will");
     node.step(Input::Start);
-    assert_eq!(node.is_led(), Some((4, 16)));
+    assert_eq!(leader_of(&node), Some((4, 16)));
     assert_eq!(node.receive(2, heartbeat(10)).sent(), [(2, coordinator(16))]);
     let outputs = node.receive(3, heartbeat(19));
     assert_eq!(outputs.events(), [Event::Leaderless, led(4, 24)]);
@@ -134,7 +135,7 @@ fn the_user_may_ask_for_an_election() {
     let mut node = node(2, &[]);
     node.step(Input::Start);
     node.receive(4, coordinator(4));
-    let outputs = node.elects();
+    let outputs = node.request(0, Request::Elect);
     assert_eq!(outputs.sent(), [(3, election(4)), (4, election(4))]);
     assert_eq!(outputs.events(), [Event::Leaderless]);
 }

@@ -9,8 +9,9 @@ use synod_election::failover::{
     Cause, Config, Event, Failover, Memory, Message, Progress, Request, Role, Rules, Timer,
 };
 use synod_engine::{Engine, Input, NodeId, Sound, Without};
+use synod_stage::{Outputs, Stepper};
 
-use crate::elections::harness::{Harness, Outputs};
+use crate::elections::harness::{leader_of, recover};
 
 pub(super) fn config<R: Rules>(node: u64, rules: R) -> Config<R> {
     let shards = [[1, 4], [2, 5], [3, 6]].map(|shard| shard.map(NodeId).to_vec());
@@ -19,8 +20,8 @@ pub(super) fn config<R: Rules>(node: u64, rules: R) -> Config<R> {
 }
 
 /// A started node that has replayed `records`.
-pub(crate) fn node(id: u64, records: &[Memory]) -> Harness<Failover> {
-    let mut node = Harness::new(config(id, Sound), records.iter().cloned());
+pub(crate) fn node(id: u64, records: &[Memory]) -> Stepper<Failover> {
+    let mut node = recover(config(id, Sound), records.iter().cloned());
     node.step(Input::Start);
     node
 }
@@ -48,7 +49,7 @@ fn ack(epoch: u64) -> Message {
 }
 
 /// Makes two of the three primaries report the third as suspected.
-fn fails<R: Rules>(node: &mut Harness<Failover<R>>, primary: u64) -> Outputs<Failover<R>> {
+fn fails<R: Rules>(node: &mut Stepper<Failover<R>>, primary: u64) -> Outputs<Failover<R>> {
     let mut others = [1, 2, 3].into_iter().filter(|other| *other != primary);
     let mut report_failure = || {
         let other = others.next().expect("one of two");
@@ -61,8 +62,8 @@ fn fails<R: Rules>(node: &mut Harness<Failover<R>>, primary: u64) -> Outputs<Fai
 #[test]
 fn a_replica_campaigns_once_a_majority_suspects_its_primary_and_leads_on_a_majority() {
     let mut node = node(4, &[]);
-    assert_eq!(node.is_led(), Some((1, 1)));
-    node.asks(Request::Reached(wrote(1, 10)));
+    assert_eq!(leader_of(&node), Some((1, 1)));
+    node.request(0, Request::Reached(wrote(1, 10)));
     assert!(
         node.step(Input::Timer(Timer::Silence(NodeId(1)))).events().is_empty(),
         "a replica has no vote"
@@ -95,9 +96,9 @@ fn a_primary_that_responds_again_is_followed_again() {
 fn the_replica_with_more_data_campaigns_first() {
     let shards = [vec![1, 4, 5, 6], vec![2], vec![3]];
     let shards = shards.map(|shard| shard.into_iter().map(NodeId).collect());
-    let mut node = Harness::new(Config::new(NodeId(4), shards), []);
+    let mut node = recover(Config::new(NodeId(4), shards), []);
     node.step(Input::Start);
-    node.asks(Request::Reached(wrote(1, 10)));
+    node.request(0, Request::Reached(wrote(1, 10)));
     node.receive(1, heartbeat(1, wrote(1, 30), &[]));
     node.receive(5, heartbeat(1, wrote(1, 11), &[]));
     node.receive(6, heartbeat(1, wrote(0, 99), &[]));
@@ -113,9 +114,9 @@ fn the_replica_with_more_data_campaigns_first() {
 #[test]
 fn a_replica_with_stale_data_does_not_campaign() {
     fn stands<R: Rules>(rules: R) -> bool {
-        let mut node = Harness::new(config(4, rules), []);
+        let mut node = recover(config(4, rules), []);
         node.step(Input::Start);
-        let outputs = node.asks(Request::Reached(wrote(1, 10)));
+        let outputs = node.request(0, Request::Reached(wrote(1, 10)));
         assert_eq!(outputs.set(Timer::Age), Some(Duration::from_secs(30)));
         node.step(Input::Timer(Timer::Age));
         fails(&mut node, 1);
@@ -146,7 +147,7 @@ fn a_primary_votes_once_per_epoch_and_remembers_it() {
 fn a_primary_votes_only_after_a_failure_and_for_one_replica_per_shard() {
     let shards = [vec![1, 4, 5], vec![2], vec![3]];
     let shards = shards.map(|shard| shard.into_iter().map(NodeId).collect());
-    let mut node = Harness::<Failover>::new(Config::new(NodeId(2), shards), []);
+    let mut node = recover::<Failover>(Config::new(NodeId(2), shards), []);
     node.step(Input::Start);
     let asks = |epoch| request(epoch, leadership(1, 1), Cause::Failed);
     assert!(node.receive(4, asks(9)).sent().is_empty(), "n1 is alive");
@@ -179,7 +180,7 @@ fn a_candidate_with_a_stale_primary_gets_an_update_and_no_vote() {
 #[test]
 fn a_primary_leads_while_it_reaches_a_majority_and_returns_unless_replaced() {
     let mut node = node(1, &[]);
-    assert_eq!(node.is_led(), None, "it may have been replaced while it was down");
+    assert_eq!(leader_of(&node), None, "it may have been replaced while it was down");
     let outputs = node.receive(2, heartbeat(2, Progress::default(), &[]));
     assert_eq!(outputs.set(Timer::Return), Some(Duration::from_millis(400)));
     assert_eq!(node.step(Input::Timer(Timer::Return)).events(), [Event::Led(leadership(1, 1))]);

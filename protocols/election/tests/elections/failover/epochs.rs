@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 
 use synod_election::failover::{Config, Failover, Message, RULES, Request, Rules, Shard, Timer};
 use synod_engine::{Input, NodeId, Sound, Without};
+use synod_stage::Stepper;
 
-use crate::elections::harness::Harness;
+use crate::elections::harness::{leader_of, recover};
 
-struct Cluster<R: Rules>(BTreeMap<u64, Harness<Failover<R>>>);
+struct Cluster<R: Rules>(BTreeMap<u64, Stepper<Failover<R>>>);
 
 impl<R: Rules> Cluster<R> {
     /// Three shards; the first node of each leads.
@@ -22,7 +23,7 @@ impl<R: Rules> Cluster<R> {
         });
         let node = |id| {
             let config = Config::with_rules(NodeId(id), shards.clone(), rules);
-            let mut node = Harness::new(config, []);
+            let mut node = recover(config, []);
             node.step(Input::Start);
             (id, node)
         };
@@ -74,7 +75,7 @@ fn epochs<R: Rules>(rules: R) -> [u64; 2] {
     let asks = cluster.step(5, Input::Timer(Timer::Stand));
     cluster.wins(5, asks, [1, 3], &[]);
     [5, 6].map(|node| {
-        let (leader, epoch) = cluster.0[&node].is_led().expect("it leads");
+        let (leader, epoch) = leader_of(&cluster.0[&node]).expect("it leads");
         assert_eq!(leader, node);
         epoch
     })

@@ -5,9 +5,9 @@ use synod_election::failover::{Cause, Event, Failover, Message, Progress, Reques
 use synod_engine::{
     Effect, Input, Instant, Invariants, NodeId, Sometimes, Sound, Stepped, To, Violation, When,
 };
+use synod_stage::Stepper;
 
 use super::behaviour::{config, heartbeat, leadership, node, wrote};
-use crate::elections::harness::Harness;
 
 fn safety() -> Safety {
     Safety::new(&config(1, Sound))
@@ -35,7 +35,7 @@ fn is_led(safety: &mut Safety, node: u64, leader: u64, epoch: u64) -> Option<&'s
 fn steps(
     safety: &mut Safety,
     id: u64,
-    node: &Harness<Failover>,
+    node: &Stepper<Failover>,
     cause: Option<Cause>,
 ) -> Option<&'static str> {
     let ask = |cause| {
@@ -92,7 +92,7 @@ fn a_takeover_from_a_primary_that_leads_or_has_more_data_is_detected() {
     let mut safety = safety();
     assert_eq!(steps(&mut safety, 1, &primary, None), None);
     assert_eq!(steps(&mut safety, 4, &replica, hands_over), None, "it does not lead yet");
-    primary.asks(Request::Reached(wrote(1, 10)));
+    primary.request(0, Request::Reached(wrote(1, 10)));
     assert_eq!(steps(&mut safety, 1, &primary, None), None);
     let loses = Some("A handover loses nothing");
     assert_eq!(steps(&mut safety, 4, &replica, hands_over), loses, "ten writes");

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use synod_consensus::Epoch;
 use synod_election::maximum::{Claim, Config, Direction, Maximum, Message, Timer};
-use synod_election::{Begun, Event, Leadership};
+use synod_election::{Begun, Event, Leadership, Request};
 use synod_engine::{Input, NodeId};
+use synod_stage::{Outputs, Stepper};
 
-use crate::elections::harness::{Harness, Outputs};
+use crate::elections::harness::recover;
 
 const NEW: Duration = Duration::ZERO;
 
@@ -16,8 +17,8 @@ fn config(direction: Direction) -> Config {
     Config { direction, ..Config::new(NodeId(2), [1, 2, 3, 4].map(NodeId)) }
 }
 
-fn node(direction: Direction, records: &[Begun]) -> Harness<Maximum> {
-    let mut node = Harness::new(config(direction), records.iter().copied());
+fn node(direction: Direction, records: &[Begun]) -> Stepper<Maximum> {
+    let mut node = recover(config(direction), records.iter().copied());
     node.step(Input::Start);
     node
 }
@@ -115,7 +116,7 @@ fn a_leader_that_sees_a_later_epoch_begins_another() {
 fn the_user_may_ask_for_an_election() {
     let mut node = node(Direction::Push, &[]);
     node.receive(1, gossip(4, claim(4, 5, Some(4)), NEW));
-    assert_eq!(node.elects().events(), [Event::Leaderless]);
+    assert_eq!(node.request(0, Request::Elect).events(), [Event::Leaderless]);
     assert_eq!(
         node.receive(1, gossip(4, claim(4, 5, Some(4)), NEW)).events(),
         [led(4, 4)],

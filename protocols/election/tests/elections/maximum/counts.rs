@@ -2,9 +2,10 @@
 
 use synod_election::maximum::{Direction, Maximum, Timer};
 use synod_engine::{Input, NodeId};
+use synod_stage::Stepper;
 use synod_trials::elections::maximum::{configs, know, spread};
 
-use crate::elections::harness::Harness;
+use crate::elections::harness::recover;
 
 const DIRECTIONS: [Direction; 3] = [Direction::Push, Direction::Pull, Direction::PushPull];
 
@@ -15,15 +16,14 @@ fn mean(seeds: u64, tenths: impl Fn(u64) -> u64) -> u64 {
 
 /// Tenths of rounds needed when all nodes call at the same moment and receive afterwards.
 fn in_step(direction: Direction, nodes: u64, seed: u64) -> u64 {
-    let node = |(id, config): (NodeId, _)| {
-        Harness::<Maximum>::new(config, []).with_seed(seed << 32 | id.0)
-    };
+    let node =
+        |(id, config): (NodeId, _)| recover::<Maximum>(config, []).with_seed(seed << 32 | id.0);
     let mut cluster: Vec<_> = configs(direction, nodes).map(node).collect();
     for round in 0.. {
         if know(cluster.iter().map(|node| &node.engine), nodes) == nodes {
             return 10 * round;
         }
-        let call = |node: &mut Harness<Maximum>| node.step(Input::Timer(Timer::Round)).sent().pop();
+        let call = |node: &mut Stepper<Maximum>| node.step(Input::Timer(Timer::Round)).sent().pop();
         let calls: Vec<_> = cluster.iter_mut().map(call).collect();
         let mut answers = Vec::new();
         for (from, call) in (1..).zip(calls) {
