@@ -9,7 +9,7 @@ use crate::trail::End;
 use crate::turn::Turn;
 
 /// Maximum number of moves in a fault-free run. No protocol needs this many to reach its goal.
-const PATIENCE: usize = 20_000;
+const MAX_MOVES: usize = 20_000;
 
 /// A failure that a history reaches without further faults.
 pub(crate) struct Outlook {
@@ -26,7 +26,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         let Some(goal) = self.goal.as_ref().filter(|_| self.is_settled) else {
             return (state, commands);
         };
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_MOVES {
             let is_over = state.flights.is_empty() && is_reached(goal.is_reached, &state);
             let Some(what) = next(&state).filter(|_| !is_over && state.broken.is_none()) else {
                 break;
@@ -99,7 +99,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         let mut has_fired = false;
         let mut turn = Turn::new(self, state, 0);
         turn.is_timed = true;
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_MOVES {
             let next = next(&turn.state);
             let is_quiet = matches!(next, None | Some(What::Fire(..)));
             if is_quiet && is_reached(goal.is_reached, &turn.state) {

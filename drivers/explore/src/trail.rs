@@ -55,7 +55,7 @@ impl fmt::Display for End {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Followed {
     /// Each command, with a description of its effects.
-    pub told: Vec<(String, Vec<String>)>,
+    pub steps: Vec<(String, Vec<String>)>,
     /// The failure, if the history ends in one.
     pub end: Option<End>,
 }
@@ -94,8 +94,8 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
 
     /// See [`Exploration::follow`](crate::Exploration::follow).
     pub(crate) fn follow(&self, commands: &[String]) -> Result<Followed, Impossible> {
-        let (state, told) = self.replay(commands)?;
-        Ok(Followed { told, end: self.end(&state) })
+        let (state, steps) = self.replay(commands)?;
+        Ok(Followed { steps, end: self.end(&state) })
     }
 
     /// The state after `commands`, and the description of each.
@@ -104,7 +104,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         commands: &[String],
     ) -> Result<(State<E, I>, Descriptions), Impossible> {
         let mut state = self.first();
-        let (mut told, mut at) = (Vec::new(), 0);
+        let (mut steps, mut at) = (Vec::new(), 0);
         while at < commands.len() && state.broken.is_none() {
             let mut moves = Vec::new();
             self.moves(&state, &mut moves);
@@ -115,10 +115,10 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
             turn.make(step);
             let words = as_commands(step);
             at += words.len();
-            told.push((words.join(", "), turn.lines.take().unwrap_or_default()));
+            steps.push((words.join(", "), turn.lines.take().unwrap_or_default()));
             state = turn.state;
         }
-        Ok((state, told))
+        Ok((state, steps))
     }
 
     /// A move as commands.

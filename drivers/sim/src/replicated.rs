@@ -186,7 +186,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
     fn on_task(&mut self, context: &mut dyn ClientHost<S>, id: TaskId, task: Task) {
         match task {
             Task::Snapshot if context.disk_is_full() => {
-                context.finish_task(id, Output::SnapshotFailed)
+                context.finish_task(id, Output::SnapshotFailed);
             }
             Task::Snapshot => {
                 if self.log.task(context, id, task) {
@@ -219,14 +219,14 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
             Call::Change(changes) => (Asked::Change(changes), false),
             Call::Transfer(to) => (Asked::Transfer(to), true),
             Call::Stale(query) => {
-                let (life, applied) = (context.start_count(), self.applied());
+                let (start_count, applied) = (context.start_count(), self.applied());
                 let answer = self.state().read(&query);
-                return context.answer(caller, Answer::Stale { life, applied, answer });
+                return context.answer(caller, Answer::Stale { start_count, applied, answer });
             }
             Call::Ask => {
                 let Leadership { role, leader, epoch } = self.log.leadership;
                 let members = self.members.clone();
-                return context.answer(caller, Answer::Told { role, leader, epoch, members });
+                return context.answer(caller, Answer::Status { role, leader, epoch, members });
             }
         };
         let requester = Requester { caller, since: context.now(), transfers };
@@ -288,7 +288,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         for (requester, answer) in self.log.perform(context, work, pieces) {
             match answer {
                 Ended::Written(_) if !self.log.leads() => {
-                    context.reached("forwarded write committed")
+                    context.reached("forwarded write committed");
                 }
                 Ended::Read(_) => self.reach_reader(context, requester.since),
                 Ended::Written(_) | Ended::Operated(_) => {}

@@ -67,7 +67,7 @@ impl Candidates {
     /// own epoch in the next block, so no two nodes ever take the same one. Among several
     /// successors of one leader, the highest id has the highest epoch.
     #[must_use]
-    pub fn epoch_after(&self, known: Epoch, node: NodeId) -> Epoch {
+    pub(crate) fn epoch_after(&self, known: Epoch, node: NodeId) -> Epoch {
         let size = self.0.len() as u64;
         let position = self.below(node).len() as u64;
         Epoch(self.block(known) * size + position + 1)

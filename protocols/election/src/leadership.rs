@@ -40,7 +40,7 @@ pub enum Request {
 pub trait Elects: Engine {
     /// The leader and its epoch, as far as this node knows. The node's own leadership may not be
     /// durable yet, so wait for the [event](Event::Led) before acting on it.
-    fn reign(&self) -> Option<Leadership>;
+    fn leadership(&self) -> Option<Leadership>;
 }
 
 impl fmt::Display for Leadership {

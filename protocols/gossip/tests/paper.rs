@@ -78,9 +78,9 @@ fn push_calls_only_with_a_hot_rumor_and_pull_always_calls() {
     let mut pushing = gossiper(Direction::Push, Judgement::Blind, Stop::Coin(2));
     assert!(pushing.fire(Timer::Round).is_silent());
     let mut pulling = gossiper(Direction::Pull, Judgement::Blind, Stop::Coin(2));
-    assert_eq!(pulling.fire(Timer::Round).called(), []);
+    assert_eq!(next_call(&mut pulling), []);
     pulling.receive(2, Message::Answer { rumors: vec![rumor(7)] });
-    assert_eq!(pulling.fire(Timer::Round).called(), [], "a pulling caller sends no rumor");
+    assert_eq!(next_call(&mut pulling), [], "a pulling caller sends no rumor");
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_counter_rises_with_useless_rounds_and_falls_with_a_useful_one() {
     assert_eq!(next_call(&mut node), [rumor(7)], "one useless round since the useful one");
     node.receive(3, feedback(7, false));
     assert!(node.fire(Timer::Round).is_silent());
-    assert_eq!((node.engine.view().hot, node.engine.view().cold), (0, 1));
+    assert_eq!((node.view().hot, node.view().cold), (0, 1));
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn a_full_node_forgets_the_oldest_cold_rumor_and_takes_up_none_while_all_are_hot
     let outputs = node.receive(2, push(3));
     assert!(outputs.is_silent());
     let refused = Event::Refused { token: Token(1), refusal: Refusal::Busy };
-    assert_eq!(node.request(1, start(b"mine")).events(), [&refused]);
+    assert_eq!(node.request(1, start(b"mine")).events(), [refused]);
     node.fire(Timer::Round);
     node.receive(2, feedback(1, false));
     node.fire(Timer::Round);
@@ -199,8 +199,8 @@ fn a_rumor_that_is_too_large_is_neither_started_nor_taken_up() {
     config.max_rumor_bytes = 3;
     let mut node = configured(config);
     let refused = Event::Refused { token: Token(1), refusal: Refusal::TooLarge { max_bytes: 3 } };
-    assert_eq!(node.request(1, start(b"news")).events(), [&refused]);
+    assert_eq!(node.request(1, start(b"news")).events(), [refused]);
     let outputs = node.receive(2, push(1));
     assert!(outputs.is_silent());
-    assert_eq!(node.engine.view().hot, 0);
+    assert_eq!(node.view().hot, 0);
 }

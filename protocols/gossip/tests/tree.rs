@@ -46,18 +46,18 @@ fn find(here: &Rows, there: &Rows, max_sums: usize) -> (BTreeSet<Place>, Cost) {
     while !digest.is_empty() {
         cost.messages += 1;
         cost.sums += digest.len();
-        let [listener, teller] = turn;
+        let [receiver, sender] = turn;
         let Comparison { rows, absent, crowded, next, .. } =
-            listener.tree.compare(&digest, max_sums);
+            receiver.tree.compare(&digest, max_sums);
         for row in rows {
             assert!(found.insert(row), "found once");
         }
         for span in absent {
-            assert_eq!(teller.within(span), []);
-            found.extend(listener.within(span).into_iter().map(|(place, _)| place));
+            assert_eq!(sender.within(span), []);
+            found.extend(receiver.within(span).into_iter().map(|(place, _)| place));
         }
         for span in crowded {
-            let [ours, theirs] = [listener, teller].map(|rows| rows.within(span));
+            let [ours, theirs] = [receiver, sender].map(|rows| rows.within(span));
             cost.listed += ours.len();
             found.extend(differing(&ours, &theirs));
         }

@@ -13,7 +13,7 @@ use synod_engine::NodeId;
 const LEAST_PAUSE: u64 = 2;
 
 /// The pause between two attempts is the node's time of absence divided by this number.
-const PATIENCE: u64 = 8;
+const ABSENCE_PER_PAUSE: u64 = 8;
 
 /// Maximum number of absent nodes that are tracked.
 const MOST: usize = 256;
@@ -60,7 +60,7 @@ impl Absent {
         let now = self.beats;
         let due = self.nodes.iter_mut().filter(move |(_, away)| away.next <= now);
         due.map(move |(node, away)| {
-            away.next = now + LEAST_PAUSE.max((now - away.since) / PATIENCE);
+            away.next = now + LEAST_PAUSE.max((now - away.since) / ABSENCE_PER_PAUSE);
             *node
         })
     }

@@ -121,7 +121,7 @@ impl Workload<Raft<Without>, Replica<LastWrite>> for Load {
             | Answer::Changed(_)
             | Answer::Transferred(_)
             | Answer::Stale { .. }
-            | Answer::Told { .. } => {}
+            | Answer::Status { .. } => {}
         }
     }
 }

@@ -56,7 +56,7 @@ pub(crate) fn draw_as<I, O>(
             );
             (order.clone(), candidates, above)
         }
-        Evidence::Told(what) => (Vec::new(), &[], format!("{about}: {what}")),
+        Evidence::Described(what) => (Vec::new(), &[], format!("{about}: {what}")),
         Evidence::Cycle(cycle) => {
             let above =
                 format!("{about}: each must come before the next, and the last before the first.");

@@ -316,7 +316,7 @@ fn delivered(events: &[multicast::Event], consistency: Consistency) -> Report {
         return Report { verdict: Verdict::Ok, story: None, svg: None };
     };
     let about = format!("{:?}", broken.rule);
-    let found = Counterexample { about, evidence: Evidence::Told(broken.detail) };
+    let found = Counterexample { about, evidence: Evidence::Described(broken.detail) };
     let nothing: &[Operation<String, String>] = &[];
     let (story, svg) = (found.explain(nothing).to_string(), draw(&found, nothing));
     Report { verdict: Verdict::Illegal(found), story: Some(story), svg: Some(svg) }

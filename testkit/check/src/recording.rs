@@ -240,7 +240,7 @@ impl Recording {
                     story.extend(written.map(|it| format!("  {it}\n    {}\n", before.because)));
                 }
             }
-            Evidence::Told(what) => story.clone_from(what),
+            Evidence::Described(what) => story.clone_from(what),
         }
         story
     }

@@ -46,7 +46,7 @@ pub enum Evidence {
     /// Each operation must precede the next, and the last must precede the first.
     Cycle(Vec<Before>),
     /// Another kind of violation, described in text.
-    Told(String),
+    Described(String),
 }
 
 impl Evidence {
@@ -55,7 +55,7 @@ impl Evidence {
         match self {
             Self::Stuck { order, candidates, .. } => [&order[..], candidates].concat(),
             Self::Cycle(cycle) => cycle.iter().map(|before| before.operation).collect(),
-            Self::Told(_) => Vec::new(),
+            Self::Described(_) => Vec::new(),
         }
     }
 }
@@ -130,7 +130,7 @@ impl<I: fmt::Display, O: fmt::Display> fmt::Display for Story<'_, I, O> {
                 }
                 Ok(())
             }
-            Evidence::Told(what) => writeln!(f, "{what}"),
+            Evidence::Described(what) => writeln!(f, "{what}"),
         }
     }
 }

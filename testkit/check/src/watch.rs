@@ -45,7 +45,7 @@ pub struct Watched<'a> {
     /// Whether previous values were requested.
     pub prev: bool,
     /// The batches received, in order.
-    pub told: Vec<Batch>,
+    pub batches: Vec<Batch>,
 }
 
 /// A guarantee of a watch.
@@ -91,7 +91,7 @@ pub fn check_watch(history: &[Event], watched: &Watched<'_>) -> Result<(), Broke
     let mut seen = BTreeSet::new();
     let mut last: Option<&Event> = None;
     let mut complete = watched.from.saturating_sub(1);
-    for batch in &watched.told {
+    for batch in &watched.batches {
         for (index, event) in batch.events.iter().enumerate() {
             if !seen.insert((event.revision, &event.key)) {
                 return Err(Rule::Unique.broken_by(event));
@@ -113,7 +113,7 @@ pub fn check_watch(history: &[Event], watched: &Watched<'_>) -> Result<(), Broke
 }
 
 fn filter(watched: &Watched<'_>) -> Result<(), Broken> {
-    let mut events = watched.told.iter().flat_map(|batch| &batch.events);
+    let mut events = watched.batches.iter().flat_map(|batch| &batch.events);
     let unwanted = events.find(|event| event.revision < watched.from || !(watched.wants)(event));
     unwanted.map_or(Ok(()), |event| Err(Rule::Filter.broken_by(event)))
 }
@@ -129,7 +129,7 @@ fn compare_with_history(
     };
     let mut wanted = history.iter().filter(within).peekable();
     let mut is_first = true;
-    for event in watched.told.iter().flat_map(|batch| &batch.events) {
+    for event in watched.batches.iter().flat_map(|batch| &batch.events) {
         let Some(expected) = wanted.next() else {
             return Err(Rule::Faithful.broken_by(event));
         };

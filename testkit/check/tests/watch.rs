@@ -40,7 +40,7 @@ fn split_at(ends: &[u64]) -> Vec<Batch> {
 }
 
 fn check_batches(batches: Vec<Batch>) -> Result<(), Rule> {
-    let watched = Watched { from: 2, wants: &|_| true, prev: true, told: batches };
+    let watched = Watched { from: 2, wants: &|_| true, prev: true, batches };
     check_watch(&history(), &watched).map_err(|broken: Broken| broken.rule)
 }
 

@@ -56,7 +56,7 @@ where
 /// The nodes that consider themselves the leader.
 fn leaders<S: System<Engine: Elects>>(sim: &SimOf<S>) -> Vec<NodeId> {
     let leads = |(node, engine): (NodeId, &S::Engine)| {
-        engine.reign().map(|leadership| leadership.leader).filter(|leader| *leader == node)
+        engine.leadership().map(|leadership| leadership.leader).filter(|leader| *leader == node)
     };
     sim.engines().filter_map(leads).collect()
 }

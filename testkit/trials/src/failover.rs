@@ -178,7 +178,7 @@ fn use_it<R: Rules>(sim: &mut Cluster<R>, config: &Config<R>, random: &mut Rando
 
 /// Describes a node that does not follow its shard's primary, or a shard without one, if any.
 fn unsettled<R: Rules>(sim: &Cluster<R>, config: &Config<R>, nodes: &[NodeId]) -> Option<String> {
-    let leadership = |node: NodeId| sim.engine(node).and_then(Failover::reign);
+    let leadership = |node: NodeId| sim.engine(node).and_then(Failover::leadership);
     config.shards.iter().enumerate().find_map(|(position, shard)| {
         if !shard.has_slots && !has_primary(sim, position, nodes) {
             return None; // Nobody replaces it.

@@ -52,7 +52,7 @@ fn run_without(plan: Plan, rules: Without) -> Run {
 }
 
 /// Number of kinds of runs: one for each order, and one with all.
-pub const KINDS: u64 = Order::ALL.len() as u64 + 1;
+const KINDS: u64 = Order::ALL.len() as u64 + 1;
 
 /// Time limit for forming one group again after the faults end.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(60);

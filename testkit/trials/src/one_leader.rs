@@ -54,7 +54,7 @@ fn settle<E: Elects, I: Invariants<E>>(
         let Some(leader) = leaders(sim, nodes).next() else {
             return Some(format!("nobody of {nodes:?} leads"));
         };
-        let strays = |node: &&NodeId| sim.engine(**node).and_then(E::reign) != Some(leader);
+        let strays = |node: &&NodeId| sim.engine(**node).and_then(E::leadership) != Some(leader);
         if let Some(stray) = nodes.iter().find(strays) {
             return Some(format!("{stray} is not led by {leader}"));
         }
@@ -69,7 +69,8 @@ fn leaders<E: Elects, I: Invariants<E>>(
     sim: &Sim<E, (), I, ()>,
     nodes: &[NodeId],
 ) -> impl Iterator<Item = Leadership> {
-    let leadership =
-        |node| sim.engine(node).and_then(E::reign).filter(|leadership| leadership.leader == node);
+    let leadership = |node| {
+        sim.engine(node).and_then(E::leadership).filter(|leadership| leadership.leader == node)
+    };
     nodes.iter().copied().filter_map(leadership)
 }

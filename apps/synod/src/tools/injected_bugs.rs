@@ -20,7 +20,7 @@ use super::sim::write_failure;
 use super::subject::SubjectParser;
 
 #[derive(Args, Debug)]
-pub(crate) struct CanariesArgs {
+pub(crate) struct InjectedBugsArgs {
     /// Only the rules of this protocol, and of the store on it if it is a log [default: all]
     #[arg(value_parser = SubjectParser)]
     protocol: Option<Subject>,
@@ -47,7 +47,7 @@ pub(crate) struct CanariesArgs {
     json: bool,
 }
 
-pub(crate) fn run(args: &CanariesArgs) -> Result<Exit> {
+pub(crate) fn run(args: &InjectedBugsArgs) -> Result<Exit> {
     let bugs = bugs(args)?;
     let end = args.seed.checked_add(args.seeds).filter(|end| *end < u64::MAX - (1 << 20));
     let end =
@@ -92,7 +92,7 @@ pub(crate) fn run(args: &CanariesArgs) -> Result<Exit> {
 }
 
 /// The injected bugs that the arguments select.
-fn bugs(args: &CanariesArgs) -> Result<Vec<InjectedBug>> {
+fn bugs(args: &InjectedBugsArgs) -> Result<Vec<InjectedBug>> {
     let all = match args.protocol {
         Some(subject) => InjectedBug::all(&[subject]),
         None => InjectedBug::all(&SUBJECTS),
@@ -108,7 +108,7 @@ fn bugs(args: &CanariesArgs) -> Result<Vec<InjectedBug>> {
     Ok(asked)
 }
 
-fn keep(args: &CanariesArgs, bug: &InjectedBug, found: Option<&Found>) -> Result<()> {
+fn keep(args: &InjectedBugsArgs, bug: &InjectedBug, found: Option<&Found>) -> Result<()> {
     let small = found.and_then(|found| found.small.as_ref());
     let decisions = small.and_then(|small| small.run.decisions.as_ref());
     let (Some(dir), Some(decisions)) = (&args.keep, decisions) else { return Ok(()) };

@@ -27,7 +27,7 @@ use check::CheckArgs;
 use compare::CompareArgs;
 use elections::ElectionsArgs;
 use explore::ExploreArgs;
-use injected_bugs::CanariesArgs;
+use injected_bugs::InjectedBugsArgs;
 use kits::{Extended, ServiceCommand};
 use lab::LabArgs;
 use machine::MachineArgs;
@@ -76,7 +76,7 @@ pub(crate) enum Sim {
     /// Run a scenario from a file step by step, optionally narrated in sentences
     Script(ScriptArgs),
     /// Disable one safety rule at a time, and report how soon random runs find each bug
-    Canaries(CanariesArgs),
+    Canaries(InjectedBugsArgs),
     /// Compare the replicated logs: the cost of writes and reads, failover time, and writes under
     /// partial partitions
     Compare(CompareArgs),

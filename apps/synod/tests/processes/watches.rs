@@ -95,7 +95,7 @@ pub(crate) async fn watchers_receive_every_event_once_while_nodes_are_killed(eng
     for (keys, watcher) in watched.iter().zip(watchers) {
         let batches = receive_until(watcher, last).await;
         let wants = |event: &check::Event| keys.contains(&event.key);
-        let watched = Watched { from: 1, wants: &wants, prev: true, told: batches };
+        let watched = Watched { from: 1, wants: &wants, prev: true, batches };
         check_watch(&happened, &watched).unwrap();
     }
 }

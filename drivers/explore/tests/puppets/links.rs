@@ -13,7 +13,7 @@ fn messages_held_by_a_stalled_disk_are_dropped_with_their_link() {
     let scope = Scope { budget, ..puppets(3, &[Order::Send(Word::Hello)]) };
     let commands = ["hold n1", "send(hello)", "crash n2", "restart n2", "release n1"];
     let followed = Exploration::from(scope).follow(&commands.map(str::to_owned));
-    let (_, lines) = followed.expect("it can happen").told.pop().expect("something did");
+    let (_, lines) = followed.expect("it can happen").steps.pop().expect("something did");
     assert_eq!(lines, ["n1 -> n3 hello"]);
 }
 

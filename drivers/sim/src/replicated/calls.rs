@@ -41,14 +41,14 @@ pub enum Answer<R, A> {
     /// The result of a stale read.
     Stale {
         /// The node's start count. Between two restarts, its state never goes back.
-        life: u32,
+        start_count: u32,
         /// The last entry in that state.
         applied: Index,
         /// The query's result.
         answer: A,
     },
     /// A node's report of its status.
-    Told {
+    Status {
         /// The node's role.
         role: Role,
         /// The leader, if known.

@@ -75,7 +75,7 @@ impl<R: Rules> Engine for Bully<R> {
 }
 
 impl<R: Rules> Elects for Bully<R> {
-    fn reign(&self) -> Option<Leadership> {
+    fn leadership(&self) -> Option<Leadership> {
         match self.role {
             Role::Asking | Role::Yielding => None,
             Role::Following(leadership) | Role::Leading(leadership) => Some(leadership),
@@ -148,7 +148,7 @@ impl<R: Rules> Bully<R> {
 
     /// Holds an election. The highest node sends no message.
     fn ask(&mut self, context: &mut Context<'_, Self>) {
-        if self.reign().is_some() {
+        if self.leadership().is_some() {
             context.emit(Event::Leaderless);
         }
         let known = self.past.known();
@@ -176,7 +176,7 @@ impl<R: Rules> Bully<R> {
 
     /// Follows a leader and restarts the heartbeat timeout.
     fn follow(&mut self, context: &mut Context<'_, Self>, leadership: Leadership) {
-        if self.reign() != Some(leadership) {
+        if self.leadership() != Some(leadership) {
             self.past.begin(context, leadership, self.config.rules.epoch_is_durable());
         }
         self.turn(context, Role::Following(leadership), self.config.silence());

@@ -47,7 +47,7 @@ impl<R: Rules> Failover<R> {
         let Config { node, candidates, rules, .. } = &*self.config;
         let owner = if rules.own_epochs() { Some(*node) } else { candidates.iter().next() };
         let epoch = candidates.epoch_after(self.known, owner.unwrap_or(*node));
-        let request = Message::AuthRequest { epoch, reign: self.latest(), cause };
+        let request = Message::AuthRequest { epoch, leadership: self.latest(), cause };
         let voters = self.memory.voters(&self.config);
         for other in
             candidates.iter().filter(|node| voters.contains(*node) || !rules.primaries_vote())

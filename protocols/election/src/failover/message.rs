@@ -43,7 +43,7 @@ pub enum Message {
         /// The highest epoch that the sender knows of (`currentEpoch`).
         known: Epoch,
         /// The leader of the sender's shard, and its epoch (`configEpoch`).
-        reign: Leadership,
+        leadership: Leadership,
         /// The sender's position in its shard's data.
         progress: Progress,
         /// The primaries that the sender suspects (`PFAIL`). Empty from replicas, whose suspicions
@@ -57,7 +57,7 @@ pub enum Message {
         /// The epoch in which it would lead.
         epoch: Epoch,
         /// The leader that the replica would replace.
-        reign: Leadership,
+        leadership: Leadership,
         /// The reason for the failover.
         cause: Cause,
     },
@@ -102,16 +102,16 @@ impl fmt::Display for Cause {
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Heartbeat { known, reign, progress, misses } => {
-                write!(f, "heartbeat (after epoch {known}): led by {reign}, has {progress}")?;
+            Self::Heartbeat { known, leadership, progress, misses } => {
+                write!(f, "heartbeat (after epoch {known}): led by {leadership}, has {progress}")?;
                 if !misses.is_empty() {
                     write!(f, ", misses {misses:?}")?;
                 }
                 Ok(())
             }
             Self::Update(leadership) => write!(f, "UPDATE: led by {leadership}"),
-            Self::AuthRequest { epoch, reign, cause } => {
-                write!(f, "AUTH_REQUEST for epoch {epoch}: {reign} {cause}")
+            Self::AuthRequest { epoch, leadership, cause } => {
+                write!(f, "AUTH_REQUEST for epoch {epoch}: {leadership} {cause}")
             }
             Self::AuthAck { epoch } => write!(f, "AUTH_ACK for epoch {epoch}"),
             Self::HandOver => write!(f, "hand over"),

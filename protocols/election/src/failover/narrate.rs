@@ -14,12 +14,12 @@ pub(super) fn describe<R: Rules>(scene: &Scene<'_, Failover<R>>) -> Option<Strin
         return changed_role(scene);
     }
     match scene.input {
-        Input::Message { from, message: Message::AuthRequest { epoch, reign, .. } } => {
+        Input::Message { from, message: Message::AuthRequest { epoch, leadership, .. } } => {
             let has_voted = scene.sent().any(|(_, sent)| matches!(sent, Message::AuthAck { .. }));
             Some(if has_voted {
                 format!("voted for {from} in epoch {epoch}")
             } else {
-                format!("gave {from} no vote, {}", refusal(scene.after, *reign))
+                format!("gave {from} no vote, {}", refusal(scene.after, *leadership))
             })
         }
         Input::Timer(Timer::Silence(peer)) if scene.after.suspected().contains(peer) => {

@@ -103,7 +103,7 @@ impl<R: Rules> Engine for Failover<R> {
 
 impl<R: Rules> Elects for Failover<R> {
     /// The leadership of this node's shard.
-    fn reign(&self) -> Option<Leadership> {
+    fn leadership(&self) -> Option<Leadership> {
         matches!(self.role, Role::Leading | Role::Following).then(|| self.latest())
     }
 }
@@ -164,14 +164,14 @@ impl<R: Rules> Failover<R> {
             return;
         }
         match message {
-            Message::Heartbeat { known, reign: leadership, progress, misses } => {
+            Message::Heartbeat { known, leadership, progress, misses } => {
                 self.known = self.known.max(known);
                 self.peers.record_heartbeat(from, progress, misses);
                 context.set_timer(Timer::Silence(from), self.config.timeout());
                 self.compare(context, from, leadership);
             }
             Message::Update(leadership) => self.learn(context, leadership),
-            Message::AuthRequest { epoch, reign: leadership, cause } => {
+            Message::AuthRequest { epoch, leadership, cause } => {
                 self.compare(context, from, leadership);
                 self.vote(context, from, epoch, leadership, cause);
             }
@@ -263,7 +263,7 @@ impl<R: Rules> Failover<R> {
         for other in candidates.others(*node).filter(cares) {
             let heartbeat = Message::Heartbeat {
                 known: self.known,
-                reign: self.latest(),
+                leadership: self.latest(),
                 progress: self.data.progress,
                 misses: misses.clone(),
             };

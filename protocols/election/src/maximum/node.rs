@@ -103,7 +103,7 @@ impl<R: Rules> Engine for Maximum<R> {
 }
 
 impl<R: Rules> Elects for Maximum<R> {
-    fn reign(&self) -> Option<Leadership> {
+    fn leadership(&self) -> Option<Leadership> {
         self.leadership
     }
 }

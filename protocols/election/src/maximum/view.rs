@@ -20,7 +20,7 @@ impl fmt::Display for View {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "best is {}", self.best)?;
         match self.reign {
-            Some(reign) => write!(f, ", led by {reign}"),
+            Some(leadership) => write!(f, ", led by {leadership}"),
             None => write!(f, ", leaderless"),
         }
     }

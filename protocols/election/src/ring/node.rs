@@ -107,7 +107,7 @@ impl<R: Rules> Engine for Ring<R> {
 }
 
 impl<R: Rules> Elects for Ring<R> {
-    fn reign(&self) -> Option<Leadership> {
+    fn leadership(&self) -> Option<Leadership> {
         match self.role {
             Role::Waiting | Role::Electing => None,
             Role::Following(leadership) | Role::Leading(leadership) => Some(leadership),
@@ -130,7 +130,7 @@ impl<R: Rules> Ring<R> {
                     // The announcement has travelled the whole ring.
                     Token::Leader(leadership) if leadership.leader == self.config.node => {}
                     // A repeated announcement does not show that the leader is still alive.
-                    Token::Leader(leadership) if self.reign() == Some(leadership) => {}
+                    Token::Leader(leadership) if self.leadership() == Some(leadership) => {}
                     Token::Leader(leadership) => {
                         if self.follow(context, leadership) {
                             self.pass(context, token);
@@ -196,7 +196,7 @@ impl<R: Rules> Ring<R> {
     }
 
     fn take_part(&mut self, context: &mut Context<'_, Self>) {
-        if self.reign().is_some() {
+        if self.leadership().is_some() {
             context.emit(Event::Leaderless);
         }
         self.turn(context, Role::Electing, self.config.round());
@@ -238,7 +238,7 @@ impl<R: Rules> Ring<R> {
         if leadership.epoch < self.present() && self.config.rules.late_announcement_loses() {
             return false;
         }
-        if self.reign() != Some(leadership) {
+        if self.leadership() != Some(leadership) {
             self.past.begin(context, leadership, self.config.rules.epoch_is_durable());
         }
         self.turn(context, Role::Following(leadership), self.config.silence());

@@ -14,5 +14,5 @@ pub(crate) fn recover<E: Elects>(
 
 /// The node's leader and epoch.
 pub(crate) fn leader_of<E: Elects>(node: &Stepper<E>) -> Option<(u64, u64)> {
-    node.engine.reign().map(|leadership| (leadership.leader.0, leadership.epoch.0))
+    node.engine.leadership().map(|leadership| (leadership.leader.0, leadership.epoch.0))
 }

@@ -50,8 +50,8 @@ fn failover_messages_are_displayed_with_the_terms_of_redis() {
     let (epoch, known) = (Epoch(7), Epoch(3));
     let leadership = Leadership { epoch: Epoch(1), leader: NodeId(1) };
     let progress = Progress { epoch: Epoch(1), offset: 10 };
-    let heartbeat = |misses| Message::Heartbeat { known, reign: leadership, progress, misses };
-    let asks = |cause| Message::AuthRequest { epoch, reign: leadership, cause };
+    let heartbeat = |misses| Message::Heartbeat { known, leadership, progress, misses };
+    let asks = |cause| Message::AuthRequest { epoch, leadership, cause };
     let messages = [
         (
             heartbeat(vec![]),

@@ -291,7 +291,7 @@ fn nodes_that_joined_differently_report_the_same_leader_in_the_same_epoch() {
     node.looks(9);
     node.receive(1, following(7, found(5, 1)));
     node.receive(2, following(7, found(5, 2)));
-    assert_eq!(node.receive(3, leading(7, found(5, 2))).elected(), None, "another reign");
+    assert_eq!(node.receive(3, leading(7, found(5, 2))).elected(), None, "another leadership");
 }
 
 #[test]

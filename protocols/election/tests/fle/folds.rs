@@ -3,7 +3,7 @@
 
 use synod_election::fle::{Config, Event, Round, Rules, Safety, State, Timer};
 use synod_engine::quorum::Voters;
-use synod_engine::{Engine, Instant, Invariants, NodeId, Sometimes, Stepped, Violation};
+use synod_engine::{Instant, Invariants, NodeId, Sometimes, Stepped, Violation};
 
 use crate::fle::harness::{
     FleNode as _, Harness, answer, following, idle, leading, looking, vote, without,

@@ -1,10 +1,9 @@
 //! Each invariant catches what it forbids, and nothing that is allowed.
 
 use synod_engine::{
-    Effect, Engine, Input, Instant, Invariants, NodeId, Sometimes, Stepped, To, Token, Violation,
-    When,
+    Effect, Engine, Instant, Invariants, NodeId, Sometimes, Stepped, To, Violation, When,
 };
-use synod_paxos::basic::{Config, Event, Message, Paxos, Record, Request, Safety, Value};
+use synod_paxos::basic::{Config, Event, Message, Paxos, Record, Safety, Value};
 
 use crate::basic::harness::{accept, accepted, ballot, promise, proposal, propose, recover};
 

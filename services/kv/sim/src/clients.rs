@@ -483,7 +483,7 @@ impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clients {
             | Reply::Changed(_)
             | Reply::Transferred(_)
             | Reply::Stale { .. }
-            | Reply::Told { .. } => {}
+            | Reply::Status { .. } => {}
         }
     }
 

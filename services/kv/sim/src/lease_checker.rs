@@ -40,7 +40,7 @@ pub fn key(prefix: &str, lease: i64, number: u64) -> Bytes {
 
 /// The lease in the name of a [`key`].
 #[must_use]
-pub fn lease_of(key: &[u8]) -> Option<i64> {
+pub(crate) fn lease_of(key: &[u8]) -> Option<i64> {
     let (_, rest) = std::str::from_utf8(key).ok()?.split_once(MARKER)?;
     rest.split_once('/')?.0.parse().ok()
 }
@@ -214,8 +214,8 @@ impl Watch {
                 .collect(),
         };
         self.stretches.iter().try_for_each(|(from, batches)| {
-            let told = batches.iter().map(known).collect();
-            let watched = Watched { from: *from, wants: &|_| true, prev: self.has_prev, told };
+            let batches = batches.iter().map(known).collect();
+            let watched = Watched { from: *from, wants: &|_| true, prev: self.has_prev, batches };
             check_watch(history, &watched).map_err(|broken| broken.to_string())
         })
     }

@@ -371,7 +371,7 @@ impl<L: ReplicatedLog> Workload<L, Node> for Holders {
                 self.rivals.iter_mut().for_each(|rivals| rivals.answered(world, client, &reply));
             }
             Reply::Written(outcome) => self.on_outcome(world, client, call, outcome),
-            Reply::Read(_) | Reply::Changed(_) | Reply::Transferred(_) | Reply::Told { .. } => {}
+            Reply::Read(_) | Reply::Changed(_) | Reply::Transferred(_) | Reply::Status { .. } => {}
         }
     }
 

@@ -157,7 +157,7 @@ impl Watcher {
         let received = self.received.iter().map(until).collect();
         check_watch(
             history,
-            &Watched { from: self.from, wants: &wants, prev: true, told: received },
+            &Watched { from: self.from, wants: &wants, prev: true, batches: received },
         )
     }
 }

@@ -16,7 +16,7 @@ use crate::machine::{Machine, Node, Shared, World};
 use crate::{Client, deletions, shown};
 
 /// Time allowed for the cluster to settle after faults stop.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The client id of scripted calls.
 const NARRATOR: ClientId = ClientId(u32::MAX);
@@ -67,7 +67,7 @@ impl Cluster {
 
     pub(crate) fn call_timed(&mut self, node: u64, call: TimedCall) -> Result<TimedAnswer, Error> {
         self.sim.call(NARRATOR, NodeId(node), call);
-        self.sim.run_until(PATIENCE, |sim| sim.workload().narrated.is_some());
+        self.sim.run_until(RECOVERY_TIMEOUT, |sim| sim.workload().narrated.is_some());
         self.sim.workload_mut().narrated.take().unwrap_or(Err(Error::Unknown("no answer".into())))
     }
 
@@ -91,7 +91,7 @@ impl Cluster {
     /// Stops all faults. Runs until the ring matches the members and all nodes are repaired.
     pub(crate) fn settle(&mut self) {
         self.world.borrow_mut().failing_ppm = 0;
-        self.sim.recover(PATIENCE, |sim| {
+        self.sim.recover(RECOVERY_TIMEOUT, |sim| {
             let World { ring, members, .. } = &*self.world.borrow();
             let holders = &members.as_ref()?.holders;
             if !ring.nodes.keys().eq(holders) {

@@ -19,7 +19,7 @@ use synod_store_core::{
     Call, Config, DEFAULT_KEYSPACE, Error, Expiry, Operation, TimedAnswer, TimedCall, Tuning,
 };
 
-use crate::cluster::PATIENCE;
+use crate::cluster::RECOVERY_TIMEOUT;
 use crate::machine::{Machine, Node, World};
 
 const NODES: u64 = 5;
@@ -104,7 +104,7 @@ fn simulate(plan: Plan, rules: Without, setup: Setup) -> Cluster {
 }
 
 fn wait_until_settled(cluster: &mut Cluster) {
-    cluster.recover(PATIENCE, |cluster| {
+    cluster.recover(RECOVERY_TIMEOUT, |cluster| {
         cluster.nodes().iter().find_map(|node| match cluster.engine(*node).map(Engine::view) {
             Some(view) if view.ring.nodes.len() == NODES as usize && view.is_settled() => None,
             view => Some(format!("{node} sees {view:?}")),

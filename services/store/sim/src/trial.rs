@@ -14,7 +14,7 @@ use synod_store_core::{
     Command, Config, Conflicts, DiskIncarnation, Keyspace, Layout, Level, Tuning,
 };
 
-use crate::cluster::{Cluster, Nodes, PATIENCE};
+use crate::cluster::{Cluster, Nodes, RECOVERY_TIMEOUT};
 use crate::machine::ALWAYS_PPM;
 use crate::{Client, shown, slow_member};
 
@@ -161,9 +161,9 @@ fn conclude(cluster: &mut Cluster) {
     cluster.settle();
     let layout = Layout::of(cluster.world.borrow().ring.clone());
     let keys = 0..cluster.sim.workload().keys;
-    cluster
-        .sim
-        .recover(PATIENCE, |sim| keys.clone().find_map(|key| disagreement(sim, &layout, key)));
+    cluster.sim.recover(RECOVERY_TIMEOUT, |sim| {
+        keys.clone().find_map(|key| disagreement(sim, &layout, key))
+    });
     let Some(node) = layout.ring.keyspace(KEYSPACE).and(layout.ring.nodes.keys().next()) else {
         return;
     };

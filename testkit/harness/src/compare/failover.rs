@@ -14,7 +14,7 @@ use super::table::{Table, quantile};
 /// Interval between write attempts.
 const TRY_EVERY: Duration = Duration::from_millis(1);
 /// Time limit for a failover.
-const PATIENCE: Duration = Duration::from_secs(60);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of one leader crash.
 struct Outage {
@@ -61,7 +61,7 @@ fn outage<L: Measured>(members: u64, transport: Transport, seed: u64) -> Outage 
     let (crashed, before) = (stand.sim.now(), stand.spent());
     stand.sim.crash(leader);
     let first = stand.next();
-    while stand.sim.now() < crashed + PATIENCE {
+    while stand.sim.now() < crashed + FAILOVER_TIMEOUT {
         for node in stand.nodes() {
             stand.ask(node, value());
         }

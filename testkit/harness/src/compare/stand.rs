@@ -23,7 +23,7 @@ pub(super) const SYNC: Duration = Duration::from_millis(1);
 /// Size of a written value, in bytes.
 pub(super) const VALUE_BYTES: usize = 256;
 /// Longest wait for anything, in heartbeats: far beyond what any of it takes.
-const PATIENCE: u32 = 400;
+const MAX_WAIT_HEARTBEATS: u32 = 400;
 
 /// A log that can be measured: its messages are serializable. No rule is disabled, but the type
 /// is that of the other simulations, so that each log is compiled once for all of them.
@@ -115,7 +115,7 @@ impl<L: Measured> Stand<L> {
 
     /// Waits until a leader is elected, and all nodes follow it and have caught up.
     pub(super) fn settle(&mut self) -> NodeId {
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_WAIT_HEARTBEATS {
             self.sim.run_for(self.heartbeat);
             if let Some(leader) = self.settled() {
                 return leader;

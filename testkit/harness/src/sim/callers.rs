@@ -358,7 +358,7 @@ impl<L: ReplicatedLog, W: Simulated> Workload<L, Serving<W>> for Callers<W> {
             Reply::Changed(_)
             | Reply::Transferred(_)
             | Reply::Stale { .. }
-            | Reply::Told { .. } => {}
+            | Reply::Status { .. } => {}
         }
     }
 

@@ -157,14 +157,14 @@ impl Operator {
     ) {
         let Some((_, job, _)) = self.waits.take_if(|(number, ..)| *number == call) else { return };
         match (job, reply) {
-            (Job::Ask, Answer::Told { role: Role::Leader, epoch, members, .. })
+            (Job::Ask, Answer::Status { role: Role::Leader, epoch, members, .. })
                 if epoch >= self.epoch =>
             {
                 self.epoch = epoch;
                 self.act(world, &members);
             }
-            (Job::Ask, Answer::Told { role: Role::Leader, .. }) => self.node += 1,
-            (Job::Ask, Answer::Told { leader, .. }) => self.turn_to(world, leader),
+            (Job::Ask, Answer::Status { role: Role::Leader, .. }) => self.node += 1,
+            (Job::Ask, Answer::Status { leader, .. }) => self.turn_to(world, leader),
             (Job::Change(changes), Answer::Changed(outcome)) => {
                 self.changed(world, &changes, outcome);
             }
@@ -368,8 +368,8 @@ impl Operator {
         world: &mut Outside<'_, L, A>,
         changes: &[Change],
     ) {
-        for wish in changes {
-            match wish {
+        for change in changes {
+            match change {
                 Change::Remove(node) => {
                     self.wiped.take_if(|wiped| wiped == node);
                 }

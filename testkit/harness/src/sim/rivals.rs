@@ -87,7 +87,7 @@ impl Rivals {
     ) {
         let place = (client.0 - RIVALS) as usize;
         let beside = &mut self.beside[place];
-        if let Answer::Told { members, role, .. } = reply {
+        if let Answer::Status { members, role, .. } = reply {
             (beside.members, beside.leads) = (members.clone(), *role == Role::Leader);
         }
         let (Answer::Changed(outcome) | Answer::Transferred(outcome)) = reply else { return };

@@ -101,7 +101,7 @@ impl System for GossipElection {
     fn unmet_goals(&self, sim: &SimOf<Self>) -> Vec<Violation> {
         let leaders = sim
             .engines()
-            .map(|(node, engine)| (node, engine.reign().map(|leadership| leadership.leader)));
+            .map(|(node, engine)| (node, engine.leadership().map(|leadership| leadership.leader)));
         super::disagreement(&leaders.collect::<Vec<_>>())
     }
 

@@ -87,7 +87,7 @@ impl System for RingElection {
 
     fn unmet_goals(&self, sim: &SimOf<Self>) -> Vec<Violation> {
         let leaders =
-            sim.engines().map(|(node, engine)| (node, engine.reign().map(|it| it.leader)));
+            sim.engines().map(|(node, engine)| (node, engine.leadership().map(|it| it.leader)));
         super::disagreement(&leaders.collect::<Vec<_>>())
     }
 

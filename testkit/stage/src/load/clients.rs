@@ -164,7 +164,8 @@ impl<E: ReplicatedLog> Workload<E, Replica<Register>> for Load {
             }
             Answer::Changed(outcome) => self.operated(world, outcome, "members changed"),
             Answer::Transferred(outcome) => self.operated(world, outcome, "leadership moved"),
-            Answer::Written(_) | Answer::Read(_) | Answer::Stale { .. } | Answer::Told { .. } => {}
+            Answer::Written(_) | Answer::Read(_) | Answer::Stale { .. } | Answer::Status { .. } => {
+            }
         }
     }
 }

@@ -31,7 +31,7 @@ pub fn messages(n: u64, first: u64) -> [u64; 3] {
     });
     let mut sim = Sim::<Bully<Without>, (), _, ()>::new(plan, engines, (), ledger, ());
     sim.run_for(Duration::from_secs(3));
-    let leader = |sim: &Sim<_, _, _, _>, node| sim.engine(NodeId(node)).and_then(Bully::reign);
+    let leader = |sim: &Sim<_, _, _, _>, node| sim.engine(NodeId(node)).and_then(Bully::leadership);
     assert!(
         (1..=n).all(|node| leader(&sim, node).is_some_and(|leadership| leadership.leader.0 == n))
     );

@@ -79,7 +79,7 @@ impl Downtimes {
 }
 
 /// Time limit for electing a leader.
-const PATIENCE: Duration = Duration::from_secs(60);
+const MAX_ELECTION_TIME: Duration = Duration::from_secs(60);
 
 /// Factor by which all times are stretched. Raft requires at least a millisecond between the
 /// shortest and longest timeout, which this scales to a microsecond.
@@ -129,7 +129,7 @@ fn downtime<E: Votes>(min_ms: u64, max_ms: u64, seed: u64) -> Option<Duration> {
     sim.run_until(1000 * min, |sim| leads(sim).is_some());
     sim.crash(leads(&sim)?);
     let crashed = sim.now();
-    let is_led = sim.run_until(SLOWED * PATIENCE, |sim| leads(sim).is_some());
+    let is_led = sim.run_until(SLOWED * MAX_ELECTION_TIME, |sim| leads(sim).is_some());
     is_led.then(|| (sim.now() - crashed) / SLOWED)
 }
 

@@ -32,7 +32,8 @@ pub fn messages(shards: u64) -> [u64; 2] {
     assert_eq!(["request", "ack"].map(|kind| sim.invariants().sent(kind)), [0, 0]);
     sim.crash(NodeId(1));
     sim.run_for(Duration::from_secs(5));
-    let leads = |node| sim.engine(node).and_then(Elects::reign).map(|leadership| leadership.leader);
+    let leads =
+        |node| sim.engine(node).and_then(Elects::leadership).map(|leadership| leadership.leader);
     assert_eq!(leads(NodeId(shards + 1)), Some(NodeId(shards + 1)));
     ["request", "ack"].map(|kind| sim.invariants().sent(kind))
 }

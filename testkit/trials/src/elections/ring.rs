@@ -35,7 +35,7 @@ pub fn passes(variant: Variant, order: &[u64], starters: &[u64]) -> [u64; 2] {
     starters.iter().for_each(|id| sim.request(NodeId(*id), Asked(0), Request::Elect));
     sim.run_for(Duration::from_secs(2));
     let highest = order.iter().max().copied();
-    let leader = |node: &Ring<Without>| node.reign().map(|leadership| leadership.leader.0);
+    let leader = |node: &Ring<Without>| node.leadership().map(|leadership| leadership.leader.0);
     assert!(sim.engines().all(|(_, node)| leader(node) == highest));
     ["candidate", "leader"].map(|kind| sim.invariants().sent(kind))
 }

@@ -52,19 +52,19 @@ pub const SUCCESSIONS: [Succession; 7] = [
 fn bully(seeds: u64) -> Times {
     let engines =
         NODES.map(|node| (node, bully::Config::with_rules(node, NODES, Without::default())));
-    mean::<bully::Bully<Without>>(&engines, Elects::reign, seeds)
+    mean::<bully::Bully<Without>>(&engines, Elects::leadership, seeds)
 }
 
 fn ring(seeds: u64) -> Times {
     let engines =
         NODES.map(|node| (node, ring::Config::with_rules(node, NODES, Without::default())));
-    mean::<ring::Ring<Without>>(&engines, Elects::reign, seeds)
+    mean::<ring::Ring<Without>>(&engines, Elects::leadership, seeds)
 }
 
 fn maximum(seeds: u64) -> Times {
     let engines =
         NODES.map(|node| (node, maximum::Config::with_rules(node, NODES, Without::default())));
-    mean::<maximum::Maximum<Without>>(&engines, Elects::reign, seeds)
+    mean::<maximum::Maximum<Without>>(&engines, Elects::leadership, seeds)
 }
 
 /// The five are a shard; two others vote with their primary.
@@ -75,7 +75,7 @@ fn failover(seeds: u64) -> Times {
         let config = failover::Config::with_rules(node, shards.clone(), Without::default());
         (node, failover::Config { data_age_ms: None, ..config })
     });
-    mean::<failover::Failover<Without>>(&engines, Elects::reign, seeds)
+    mean::<failover::Failover<Without>>(&engines, Elects::leadership, seeds)
 }
 
 fn raft(seeds: u64) -> Times {

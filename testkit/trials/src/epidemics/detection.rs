@@ -18,7 +18,7 @@ pub const MEMBERS: u64 = 32;
 pub const EXPECTED_PERIODS: f64 = E / (E - 1.0);
 
 const PERIOD: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_secs(60);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 type Group = Sim<Swim<Without>, (), Accusations, ()>;
 
@@ -46,7 +46,8 @@ impl Detection {
             let periods = |group: &Group| (group.now() - crashed).div_duration_f64(PERIOD);
             group.crash(victim);
             assert!(
-                group.run_until(PATIENCE, |group| group.invariants().suspicions.len() > before)
+                group.run_until(DETECTION_TIMEOUT, |group| group.invariants().suspicions.len()
+                    > before)
             );
             // A probe fails exactly one period after it was sent.
             mean.first_detection += periods(&group).floor().max(1.0) / f64::from(crashes);
@@ -149,7 +150,7 @@ fn sees_everybody(swim: &Swim<Without>) -> bool {
 }
 
 fn wait_for_all(group: &mut Group, is_done: impl Fn(&Swim<Without>) -> bool) {
-    let behind = group.still_missing(PATIENCE, |group| {
+    let behind = group.still_missing(DETECTION_TIMEOUT, |group| {
         Some(group.engines().find(|(_, swim)| !is_done(swim))?.0.to_string())
     });
     assert_eq!(behind, None, "a group without faults converges");

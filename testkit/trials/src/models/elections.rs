@@ -120,9 +120,10 @@ fn scope<E: Explored + Elects, I: Folds<E>>(
 
 /// Whether all nodes follow the same leader, which is one of them.
 fn is_led<E: Elects>(nodes: &[(NodeId, &E)]) -> bool {
-    let leaderships = || nodes.iter().map(|(_, node)| node.reign());
-    let leads =
-        |(id, node): &(NodeId, &E)| node.reign().is_some_and(|leadership| leadership.leader == *id);
+    let leaderships = || nodes.iter().map(|(_, node)| node.leadership());
+    let leads = |(id, node): &(NodeId, &E)| {
+        node.leadership().is_some_and(|leadership| leadership.leader == *id)
+    };
     let first = leaderships().next().flatten();
     first.is_some()
         && leaderships().all(|leadership| leadership == first)

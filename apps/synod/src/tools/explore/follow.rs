@@ -29,13 +29,13 @@ pub(super) fn run(args: &ExploreArgs, model: &Model, file: &Path) -> Result<Exit
             "{name}:{line}: `{command}` is not possible here; possible commands: {possible}"
         ))
     })?;
-    followed.told.insert(0, ("start".to_owned(), cluster.beginning()));
+    followed.steps.insert(0, ("start".to_owned(), cluster.beginning()));
     Ok(print_steps(args, model, followed))
 }
 
 /// Prints the result of each command and of the whole history.
 fn print_steps(args: &ExploreArgs, model: &Model, followed: Followed) -> Exit {
-    let Followed { told: steps, end } = followed;
+    let Followed { steps, end } = followed;
     let exit = end.as_ref().map_or(Exit::Done, exit_of_end);
     let (end, leaders) = (end.map(|end| end.to_string()), leaders(&steps));
     if args.json {

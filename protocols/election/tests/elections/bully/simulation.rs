@@ -43,19 +43,22 @@ fn a_partition_has_two_leaders_in_different_epochs() {
     sim.isolate(&[NodeId(4), NodeId(5)]);
     sim.run_for(Duration::from_secs(3));
     assert_eq!(leaders(&sim), [3, 5], "a majority follows n3; n5 has noticed nothing");
-    let leadership = |node| sim.engine(NodeId(node)).and_then(Elects::reign).expect("it leads");
+    let leadership =
+        |node| sim.engine(NodeId(node)).and_then(Elects::leadership).expect("it leads");
     let (old, new): (Leadership, Leadership) = (leadership(5), leadership(3));
     assert!(old.epoch < new.epoch, "the new epoch fences the old one");
     sim.heal();
     sim.run_for(Duration::from_secs(3));
     assert_eq!(leaders(&sim), [5]);
-    assert!(sim.engine(NodeId(5)).and_then(Elects::reign).expect("it leads").epoch > new.epoch);
+    assert!(
+        sim.engine(NodeId(5)).and_then(Elects::leadership).expect("it leads").epoch > new.epoch
+    );
     assert_eq!(sim.report().verdict, Verdict::Sound);
 }
 
 fn leaders(sim: &Sim<Bully, (), Safety, ()>) -> Vec<u64> {
     let leads = |(node, engine): (NodeId, &Bully)| {
-        engine.reign().filter(|leadership| leadership.leader == node).map(|_| node.0)
+        engine.leadership().filter(|leadership| leadership.leader == node).map(|_| node.0)
     };
     sim.engines().filter_map(leads).collect()
 }

@@ -37,11 +37,11 @@ pub(super) fn wrote(epoch: u64, offset: u64) -> Progress {
 /// The heartbeat of a node whose primary leads since the beginning.
 pub(super) fn heartbeat(leader: u64, progress: Progress, misses: &[u64]) -> Message {
     let misses = misses.iter().copied().map(NodeId).collect();
-    Message::Heartbeat { known: Epoch(3), reign: leadership(leader, leader), progress, misses }
+    Message::Heartbeat { known: Epoch(3), leadership: leadership(leader, leader), progress, misses }
 }
 
 fn request(epoch: u64, of: Leadership, cause: Cause) -> Message {
-    Message::AuthRequest { epoch: Epoch(epoch), reign: of, cause }
+    Message::AuthRequest { epoch: Epoch(epoch), leadership: of, cause }
 }
 
 fn ack(epoch: u64) -> Message {

@@ -39,7 +39,8 @@ fn steps(
     cause: Option<Cause>,
 ) -> Option<&'static str> {
     let ask = |cause| {
-        let message = Message::AuthRequest { epoch: Epoch(10), reign: leadership(1, 1), cause };
+        let message =
+            Message::AuthRequest { epoch: Epoch(10), leadership: leadership(1, 1), cause };
         Effect::Send { to: To::Node(NodeId(2)), message, when: When::Held }
     };
     let effects: Vec<_> = cause.map(ask).into_iter().collect();

@@ -48,7 +48,7 @@ fn the_successor_waits_for_all_data_and_then_campaigns_at_once() {
     successor.receive(1, stopped(1, wrote(1, 12)));
     assert!(successor.request(0, Request::Reached(wrote(1, 11))).sent().is_empty());
     let cause = Cause::HandOver;
-    let asks = Message::AuthRequest { epoch: Epoch(10), reign: leadership(1, 1), cause };
+    let asks = Message::AuthRequest { epoch: Epoch(10), leadership: leadership(1, 1), cause };
     let outputs = successor.request(0, Request::Reached(wrote(1, 12)));
     assert_eq!(outputs.sent(), [1, 2, 3].map(|primary| (primary, asks.clone())));
 }

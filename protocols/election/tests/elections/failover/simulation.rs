@@ -57,7 +57,7 @@ fn an_isolated_primary_leads_until_its_timeout_and_yields_when_it_returns() {
     assert!(leads(&sim, 4));
     sim.heal();
     sim.run_for(Duration::from_secs(1));
-    let leadership = |node| sim.engine(NodeId(node)).and_then(Elects::reign);
+    let leadership = |node| sim.engine(NodeId(node)).and_then(Elects::leadership);
     assert!(
         leadership(1).is_some_and(|leadership| leadership.leader == NodeId(4))
             && leadership(1) == leadership(4)

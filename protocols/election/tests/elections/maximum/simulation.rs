@@ -40,7 +40,7 @@ fn some_nodes_follow_another_leader_while_a_higher_claim_spreads() {
     let engines = (1..=50).map(|id| (NodeId(id), Config::new(NodeId(id), (1..=50).map(NodeId))));
     let mut sim = Sim::<Maximum, (), _, ()>::new(plan, engines, (), Safety::default(), ());
     let leaders = |sim: &Sim<Maximum, (), Safety, ()>| {
-        let leaderships = sim.engines().filter_map(|(_, engine)| engine.reign());
+        let leaderships = sim.engines().filter_map(|(_, engine)| engine.leadership());
         leaderships.map(|leadership| leadership.leader.0).collect::<std::collections::BTreeSet<_>>()
     };
     sim.run_for(Duration::from_secs(5));

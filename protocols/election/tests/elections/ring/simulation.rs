@@ -49,14 +49,14 @@ fn a_partitioned_ring_closes_on_both_sides_and_has_two_leaders_until_it_heals() 
     assert_eq!(leaders(&sim), [4], "the later epoch remains, not the higher id");
     assert!(
         sim.engines()
-            .all(|(_, node)| node.reign().is_some_and(|leadership| leadership.leader.0 == 4))
+            .all(|(_, node)| node.leadership().is_some_and(|leadership| leadership.leader.0 == 4))
     );
     assert_eq!(sim.report().verdict, Verdict::Sound);
 }
 
 fn leaders(sim: &Sim<Ring, (), Safety, ()>) -> Vec<u64> {
     let leads = |(node, engine): (NodeId, &Ring)| {
-        engine.reign().filter(|leadership| leadership.leader == node).map(|_| node.0)
+        engine.leadership().filter(|leadership| leadership.leader == node).map(|_| node.0)
     };
     sim.engines().filter_map(leads).collect()
 }

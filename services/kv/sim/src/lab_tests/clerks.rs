@@ -23,7 +23,7 @@ use crate::operation::op;
 type World<'a, L, R> = Outside<'a, L, Replica<Store<R>>>;
 
 /// Timeout after which a clerk tries the next node.
-const PATIENCE: Duration = Duration::from_millis(200);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
 /// Pause after a refusal.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -209,7 +209,7 @@ impl Shared {
         if let Some(busy) = &mut clerk.busy {
             busy.numbers.push(world.call(client, node, busy.call.clone()));
         }
-        self.later(world, client, PATIENCE);
+        self.later(world, client, REQUEST_TIMEOUT);
     }
 
     fn later<L, R>(&mut self, world: &mut World<'_, L, R>, client: ClientId, after: Duration)

@@ -131,7 +131,7 @@ struct Client {
 }
 
 impl Client {
-    const PATIENCE: Duration = Duration::from_millis(380);
+    const REQUEST_TIMEOUT: Duration = Duration::from_millis(380);
 
     fn look(&mut self, peers: &mut Peers) {
         let now = peers.nodes.now();
@@ -144,7 +144,7 @@ impl Client {
             None if now < self.rests_until => {}
             None => match peers.start_at_all() {
                 Some((_, index, command)) => {
-                    self.waits_for = Some((index, command, now + Self::PATIENCE));
+                    self.waits_for = Some((index, command, now + Self::REQUEST_TIMEOUT));
                 }
                 None => self.rests_until = now + peers.rng.duration(ELECTION / 12, ELECTION / 8),
             },

@@ -148,7 +148,8 @@ pub(super) fn reference(all: &[Received]) -> Option<Vec<Event>> {
 pub(super) fn check(all: &[Received], history: &[Recorded]) -> Result<(), ErrorMessage> {
     let Some(reference) = reference(all) else { return Ok(()) };
     for Received { from, batches } in all {
-        let watched = Watched { from: *from, wants: &|_| true, prev: true, told: batches.clone() };
+        let watched =
+            Watched { from: *from, wants: &|_| true, prev: true, batches: batches.clone() };
         check_watch(&reference, &watched).context("two watchers received different events")?;
     }
     let by_revision_and_key: BTreeMap<(u64, &Bytes), &Option<Bytes>> =

@@ -18,7 +18,7 @@ use synod_sim::replicated::{Answer, Call, Replica, Replicated};
 use synod_sim::{ClientId, Mix, Outside, Plan, Sim, Span, Workload};
 
 /// Longest wait for anything, in virtual time: far beyond what any of it takes.
-const PATIENCE: Duration = Duration::from_secs(30);
+const MAX_WAIT: Duration = Duration::from_secs(30);
 /// Interval at which the client checks for queued requests.
 const BEAT: Duration = Duration::from_millis(1);
 const ASKER: ClientId = ClientId(0);
@@ -151,7 +151,7 @@ impl<L: Wired<Rules = Without>> Stage<L> {
     /// Runs until this is so.
     #[track_caller]
     pub(crate) fn until(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
-        let end = self.sim.now() + PATIENCE;
+        let end = self.sim.now() + MAX_WAIT;
         while !done(self) {
             assert!(self.sim.now() < end, "it never came to this: {what}");
             self.run_for(BEAT);
@@ -234,7 +234,7 @@ impl<L: Wired<Rules = Without>> Stage<L> {
     /// Returns the result of a linearizable read at a node, which must eventually succeed.
     #[track_caller]
     pub(crate) fn read(&mut self, node: NodeId) -> Vec<String> {
-        let end = self.sim.now() + PATIENCE;
+        let end = self.sim.now() + MAX_WAIT;
         loop {
             let ticket = self.ask(node, Call::Read(()));
             match self.answered(ticket) {
