@@ -13,7 +13,6 @@
 
 use std::fmt;
 use std::io::{self, BufRead, Write};
-use std::marker::PhantomData;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -97,58 +96,7 @@ impl<W: Write> Writer<W> {
 pub fn read<I: DeserializeOwned, O: DeserializeOwned>(
     from: impl BufRead,
 ) -> Result<Vec<Operation<I, O>>, ReadError> {
-    Reader::new(from)?.operations_of(|_| Ok(()))
-}
-
-/// A reader of a history whose header has been parsed.
-pub struct Reader<R> {
-    source: Source,
-    model: Option<String>,
-    /// The type of the input, which has already been read to its end.
-    from: PhantomData<R>,
-}
-
-impl<R: BufRead> Reader<R> {
-    /// Reads the input and parses the header.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the input does not start like a history.
-    pub fn new(from: R) -> Result<Self, ReadError> {
-        let source = Source::read(from)?;
-        let model = model(&source)?;
-        Ok(Self { source, model, from: PhantomData })
-    }
-
-    /// The model named in the header, if any.
-    pub fn model(&self) -> Option<&str> {
-        self.model.as_deref()
-    }
-
-    /// Parses all operations and validates each with `pass`.
-    ///
-    /// # Errors
-    /// [`ReadError`], with the line number.
-    pub fn operations_of<I, O>(
-        self,
-        pass: impl Fn(&Operation<I, O>) -> Result<(), String>,
-    ) -> Result<Vec<Operation<I, O>>, ReadError>
-    where
-        I: DeserializeOwned,
-        O: DeserializeOwned,
-    {
-        Ok(operations(&self.source, |operation| Ok(pass(operation)?))?.0)
-    }
-
-    /// Parses all lines and validates each with `pass`.
-    ///
-    /// # Errors
-    /// [`ReadError`], with the line number.
-    pub fn lines<T: DeserializeOwned>(
-        self,
-        pass: impl Fn(&T) -> Result<(), String>,
-    ) -> Result<Vec<T>, ReadError> {
-        Ok(lines(&self.source, |line| Ok(pass(line)?))?.0)
-    }
+    Ok(operations(&Source::read(from)?, |_| Ok(()))?.0)
 }
 
 /// Returns the model named in the header, if any.

@@ -136,7 +136,7 @@ impl Recording {
 
     /// Returns the history without the text. `None` for transactions, sets and external models.
     #[must_use]
-    pub fn into_history(self) -> Option<History> {
+    pub(crate) fn into_history(self) -> Option<History> {
         match self.content {
             Content::History(history) => Some(history),
             Content::Transactions(_) | Content::Foreign(_) => None,

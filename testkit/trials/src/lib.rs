@@ -32,4 +32,4 @@ mod slow_link;
 pub mod swim;
 mod trial;
 
-pub use trial::{TRIALS, Trial};
+pub use trial::Trial;

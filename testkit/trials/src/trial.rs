@@ -32,8 +32,7 @@ pub struct Trial {
     pub without: fn(Plan, Without) -> Run,
 }
 
-/// The first eight. The length is part of the type, so further ones are in [`Trial::all`] only.
-pub const TRIALS: [Trial; 8] = [
+const TRIALS: [Trial; 10] = [
     basic_paxos::TRIAL,
     bully::TRIAL,
     failover::TRIAL,
@@ -42,12 +41,14 @@ pub const TRIALS: [Trial; 8] = [
     maximum::TRIAL,
     multicast::TRIAL,
     ring::TRIAL,
+    anti_entropy::TRIAL,
+    swim::TRIAL,
 ];
 
 impl Trial {
     /// All trials.
     pub fn all() -> impl Iterator<Item = Self> {
-        TRIALS.into_iter().chain([anti_entropy::TRIAL, swim::TRIAL])
+        TRIALS.into_iter()
     }
 
     /// The trial of this name.

@@ -68,8 +68,7 @@ pub(crate) fn run(args: &InjectedBugsArgs) -> Result<Exit> {
     for bug in &bugs {
         bar.set_message(format!("{} {}", bug.of, bug.rule()));
         let begin = Instant::now();
-        let found =
-            bug.find_while(&swarm, Duration::from_secs(args.shrink_seconds), &should_continue);
+        let found = bug.find(&swarm, Duration::from_secs(args.shrink_seconds), &should_continue);
         let seconds = begin.elapsed().as_secs_f64();
         if found.is_none() && interrupt::is_stop_requested() {
             break;

@@ -54,15 +54,10 @@ impl InjectedBug {
         self.injected.meaning(self.of)
     }
 
-    /// Finds the first failing run of `swarm`, and shrinks it for up to `shrinking`.
+    /// Finds the first failing run of `swarm`, and shrinks it for up to `shrinking`. Stops when
+    /// `should_continue` returns `false`.
     #[must_use]
-    pub fn find(&self, swarm: &Swarm, shrinking: Duration) -> Option<Found> {
-        self.find_while(swarm, shrinking, &|| true)
-    }
-
-    /// Like `find`, but stops when `should_continue` returns `false`.
-    #[must_use]
-    pub fn find_while(
+    pub fn find(
         &self,
         swarm: &Swarm,
         shrinking: Duration,
