@@ -27,14 +27,14 @@ use synod_cli::LogFormat;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::cannot_start;
 use synod_cluster::config::{Cluster, Node};
-use synod_error::ErrorMessage;
+use synod_error::{ErrorMessage, message};
 use synod_io::file::{PRIVATE_MODE, Replacement, create_dir_durably};
 use synod_io::process::own_program;
 use synod_zookeeper_server::{
     CONFIG_VARIABLE, DECLARATION, SERVERS_VARIABLE, TRIAL_VARIABLE, WAITING_CLUSTER, pending_step,
 };
 
-use properties::{Properties, Reading};
+use properties::{Properties, Source};
 use settings::Translation;
 
 /// The node's directory and files within `dataDir`.
@@ -50,7 +50,11 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     let refused = |why: ErrorMessage| {
         Failure::usage(format!("{}: {why}; nothing was changed", config.display()))
     };
-    let (translation, mut properties) = translate(config, &jvm_flags()).map_err(refused)?;
+    let mut properties = Properties::read(config, &jvm_flags(), Source::Own).map_err(refused)?;
+    let translation = Translation::of(&mut properties).map_err(refused)?;
+    if !properties.objections.is_empty() {
+        return Err(refused(properties.objections.join("; ").into()));
+    }
     let tls = translation.secure().map_err(refused)?;
 
     // A running server asks whether it could restart.
@@ -63,12 +67,13 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
         warn(&format!("the node waits for a volume: {fault}"), log_format);
     });
     let stored = membership::stored(data_dir).map_err(unusable)?;
-    if stored.is_none() && !properties.objections.is_empty() {
-        return Err(refused(properties.objections.join("; ").into()));
+    if stored.is_none()
+        && let Some(file) = &properties.unfinished_reconfig
+    {
+        let file = file.display();
+        let why = message!("{file} shows an unfinished reconfig; let ZooKeeper finish it first");
+        return Err(refused(why));
     }
-    let objections =
-        properties.objections.iter().map(|why| format!("ZooKeeper would not start: {why}"));
-    properties.warnings.extend(objections);
     let directory = takeover::check(&translation, stored.is_some())?;
     let file = data_dir.join(NODE_FILE);
     let previous = Node::read(&file).ok().filter(|_| stored.is_some());
@@ -112,7 +117,7 @@ fn jvm_flags() -> String {
 pub(crate) fn settings_of(
     config: &Path,
 ) -> std::result::Result<(serde_json::Value, Vec<String>), ErrorMessage> {
-    let mut properties = Properties::read(config, &jvm_flags(), Reading::OfCopy)?;
+    let mut properties = Properties::read(config, &jvm_flags(), Source::Copy)?;
     let translation = Translation::with_refusals(&mut properties)?;
     let entries = translation.settings.iter().filter_map(|setting| setting.entry_of("zookeeper"));
     let settings = entries.map(|(key, value)| (key, serde_json::json!(value))).collect();
@@ -128,21 +133,6 @@ fn warn(warning: &str, log_format: LogFormat) {
         }
     }
     .ok();
-}
-
-fn translate(
-    config: &Path,
-    flags: &str,
-) -> std::result::Result<(Translation, Properties), ErrorMessage> {
-    let read = |reading| {
-        let mut properties = Properties::read(config, flags, reading)?;
-        Translation::of(&mut properties).map(|translation| (translation, properties))
-    };
-    // An upgrade of synod must not stop a server whose settings have not changed.
-    read(Reading::Strict).or_else(|why| match read(Reading::AsBefore) {
-        Ok(both) if takeover::is_from_earlier_release(&both.0.data_dir) => Ok(both),
-        _ => Err(why),
-    })
 }
 
 /// A restart changes no file as a rule, so that it works on a full disk.

@@ -10,7 +10,6 @@ use crate::{ConnectionId, Error, Handshake, Identity, Import, Op, Request};
 
 /// A command that a node's server proposes for an operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Command<'a> {
     /// Replaces the list of servers, if the stored one still has this list's version.
     Publish(Ensemble),

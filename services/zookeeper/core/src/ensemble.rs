@@ -39,7 +39,6 @@ pub struct Ensemble {
 /// The part of the stored list that clients find in `/zookeeper/config`. Curator replaces its connect
 /// string by the addresses there, and loses its chroot, so they appear only where ZooKeeper has them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Listing {
     /// The lines as the operator has written them.
     Full,

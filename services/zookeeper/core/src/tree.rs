@@ -333,7 +333,10 @@ impl Tree {
     }
 
     /// The nodes whose owners are in this range.
-    pub fn owned_by(&self, owners: RangeInclusive<Owner>) -> impl Iterator<Item = &Arc<str>> {
+    pub(crate) fn owned_by(
+        &self,
+        owners: RangeInclusive<Owner>,
+    ) -> impl Iterator<Item = &Arc<str>> {
         let later = self.owned.range((*owners.start(), Arc::from(""))..);
         later.map_while(move |(owner, path)| owners.contains(owner).then_some(path))
     }

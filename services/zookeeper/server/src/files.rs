@@ -114,7 +114,7 @@ impl Directory {
     ///
     /// # Errors
     /// If one is. The rest may then look like a whole, older state.
-    pub fn check_listing(&self) -> Result<(), Error> {
+    pub(crate) fn check_listing(&self) -> Result<(), Error> {
         let first = fs::read_to_string(self.path.join(LISTING_FILE)).unwrap_or_default();
         let listing = self.listing();
         match first.lines().find(|name| !listing.lines().any(|own| own == *name)) {

@@ -44,10 +44,14 @@ fn with_text<T>(
     path: &Path,
     parse: impl FnOnce(&str) -> Result<T, ErrorMessage>,
 ) -> Result<T, ErrorMessage> {
-    let mut text = String::new();
-    let read = std::fs::File::open(path)
-        .and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
-    let parsed = read.map_err(ErrorMessage::new).and_then(|_| parse(&text));
+    let mut bytes = Vec::new();
+    let file = std::fs::File::open(path);
+    file.and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
+        .context(path.display())?;
+
+    // A replaced letter would change a password.
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+    let parsed = if is_malformed { Err("it is not UTF-8".into()) } else { parse(&text) };
     parsed.context(path.display())
 }
 
@@ -62,7 +66,7 @@ fn users(options: Options) -> Options {
 
 /// The options of all entries of a section. A missing section has none.
 fn section(text: &str, name: &str) -> Result<Options, ErrorMessage> {
-    let tokens = tokens(text.trim_start_matches('\u{feff}'))?;
+    let tokens = tokens(text)?;
     let start = [Token::Word(name.into()), Token::Sign('{')];
     let Some(position) = tokens.windows(2).position(|pair| pair == start) else {
         return Ok(BTreeMap::new());
@@ -141,7 +145,9 @@ mod tests {
     fn only_the_users_of_the_section_server_count() {
         let text = "\u{feff}// Users\r\nQuorumServer { a.B required user_peer=\"x\"; };\r\nServer {\r\n \
                     a.DigestLoginModule required /* old */ user_ann=\"a;\\\"b\"\r\n user_bob = c;\r\n};";
-        let users = Vec::from_iter(parse(text).unwrap());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        let users = Vec::from_iter(with_text(file.path(), parse).unwrap());
         assert_eq!(users, [("ann".into(), "a;\"b".into()), ("bob".into(), "c".into())]);
         assert!(parse("").unwrap().is_empty());
     }

@@ -38,11 +38,8 @@ mod stores;
 mod words;
 
 pub use links::check_links;
-#[doc(hidden)]
 pub use moves::TRIAL_VARIABLE;
-#[doc(hidden)]
 pub use moves::record::{SERVERS_VARIABLE, check_ports, moved_servers};
-#[doc(hidden)]
 pub use placement::{CONFIG_VARIABLE, WAITING_CLUSTER, give_up_if_replaced, pending_step};
 pub use service::{DECLARATION, stored_cluster};
 

@@ -4,7 +4,7 @@
 //! A node's cluster is fixed at its start. A step that changes the cluster therefore replaces this
 //! process by `synod zookeeper serve`, which reads the step from the environment.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -14,9 +14,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use axum::http::StatusCode;
 use futures_util::future::join_all;
-use synod_client::{Options, status_of};
+use synod_client::status_of;
 use synod_engine::{ClusterId, NodeId, Sound};
 use synod_error::ErrorMessage;
 use synod_http::rejoin::held_up;
@@ -24,7 +23,7 @@ use synod_io::sync::lock;
 use synod_lifecycle::Problem;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_runtime::{Lock, repair};
-use synod_tls::{Connector, address};
+use synod_tls::Connector;
 use synod_zookeeper_core::ensemble::{Ensemble, node_id};
 use synod_zookeeper_core::membership::{Answer, Obstacle, Seats, Standing, Step, View};
 use synod_zookeeper_core::{Mode, Origin};
@@ -203,7 +202,6 @@ async fn rejoin_if_replaced(host: &Host, listed: &Ensemble, view: &View) -> Opti
 ///
 /// # Errors
 /// A message for the operator. Nothing was deleted.
-#[doc(hidden)]
 pub fn give_up_if_replaced(dir: &Path, cluster: u64) -> Result<(), ErrorMessage> {
     if pending_step() != Some(Step::Join(cluster)) {
         return Ok(());
@@ -241,8 +239,7 @@ async fn look(host: &Host, listed: &Ensemble, claimed: Option<u64>) -> View {
     let others = listed.members.iter().filter(|(id, _)| node_id(**id) != host.file.id());
     let answers = others.map(async |(id, server)| {
         let id = node_id(*id).0;
-        let answer =
-            timeout(ASK_TIMEOUT, ask(host, id, &server.election_address(), &request)).await;
+        let answer = timeout(ASK_TIMEOUT, ask(id, &server.election_address(), &request)).await;
         (id, answer.ok().flatten().unwrap_or(Answer::Silent))
     });
     let answers = join_all(answers).await;
@@ -261,7 +258,7 @@ async fn look(host: &Host, listed: &Ensemble, claimed: Option<u64>) -> View {
     }
 }
 
-async fn ask(host: &Host, id: u64, address: &str, request: &Request) -> Option<Answer> {
+async fn ask(id: u64, address: &str, request: &Request) -> Option<Answer> {
     // Servers of other foundings must answer, because this question is how they are found.
     let connector = Connector::current().with_founding(|| None);
     let client = Client::new(connector, Timeouts::new(ASK_TIMEOUT, ASK_TIMEOUT));
@@ -276,30 +273,9 @@ async fn ask(host: &Host, id: u64, address: &str, request: &Request) -> Option<A
     }
 
     // A server that waits for a volume, or is damaged, must keep empty ones from founding a tree.
-    if let Some((ClusterId(cluster), _)) = held_up(response.headers()) {
-        let cluster = Some(cluster).filter(|cluster| *cluster != WAITING_CLUSTER);
-        return cluster
-            .map(|_| Answer::Runs(Standing { cluster, has_data: true, ..Standing::default() }));
-    }
-    if response.status() != StatusCode::NOT_FOUND {
-        return None;
-    }
-
-    // An earlier release lacks the route. It names its cluster when it is asked for another one.
-    let options =
-        |cluster| Options { cluster: Some(ClusterId(cluster)), ..members::client_options(host) };
-    let cluster = status_of(address, &options(WAITING_CLUSTER)).await.err()?.other_cluster()?.0;
-    let log = status_of(address, &options(cluster)).await.ok()?.log;
-    let contacts = log.members.iter().filter_map(|member| member.contact.as_ref());
-    Some(Answer::Runs(Standing {
-        cluster: Some(cluster),
-        has_data: log.last.0 > 0,
-        // This is the status of the cluster's log, and later releases report the service's. The two may
-        // have different leaders, so that no server would name itself.
-        leader: log.leader.map(|_| id),
-        hosts: BTreeSet::from_iter(contacts.map(|contact| address::host(&contact.address).into())),
-        ..Standing::default()
-    }))
+    let (ClusterId(cluster), _) = held_up(response.headers())?;
+    let standing = Standing { cluster: Some(cluster), has_data: true, ..Standing::default() };
+    (cluster != WAITING_CLUSTER).then_some(Answer::Runs(standing))
 }
 
 /// Claims this server's seat in `cluster`. Returns whether the answers grant it.

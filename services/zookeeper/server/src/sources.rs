@@ -10,10 +10,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use synod_client::status_of;
 use synod_io::sync::lock;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
@@ -21,7 +19,6 @@ use synod_zookeeper_core::ensemble::{Ensemble, Member};
 use tokio::time::{sleep, timeout};
 
 use crate::host::Host;
-use crate::members;
 use crate::settings::PortTls;
 
 pub(crate) const ROUTE: &str = "/zookeeper/sources";
@@ -31,7 +28,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_ANSWER_BYTES: usize = 64 << 10;
 
 /// The answers of the last round. They are global because the process's connector is.
-static ANSWERS: Mutex<Vec<Answer>> = Mutex::new(Vec::new());
+static ANSWERS: Mutex<Vec<Sources>> = Mutex::new(Vec::new());
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Sources {
@@ -41,31 +38,16 @@ pub(crate) struct Sources {
     own: BTreeSet<IpAddr>,
 }
 
-enum Answer {
-    Sources(Sources),
-    /// A server of an earlier release, whose ports give all data to everybody.
-    Unprotected,
-}
-
 /// This server's answer to a question from `caller`.
 pub(crate) fn answer(caller: IpAddr) -> Sources {
-    let seen = |answer: &Answer| match answer {
-        Answer::Sources(sources) => Some(sources.caller),
-        Answer::Unprotected => None,
-    };
-    let mut own = BTreeSet::from_iter(lock(&ANSWERS).iter().filter_map(seen));
+    let mut own = BTreeSet::from_iter(lock(&ANSWERS).iter().map(|answer| answer.caller));
     own.retain(|address| is_own(*address));
     Sources { caller: caller.to_canonical(), own }
 }
 
-/// The addresses and networks from which listed servers may call.
+/// The addresses from which listed servers may call.
 pub(crate) fn networks() -> Vec<String> {
-    let of_server = |answer: &Answer| match answer {
-        Answer::Sources(sources) => Vec::from_iter(sources.own.iter().map(IpAddr::to_string)),
-        // Such a server cannot name its addresses, and refusing it would stop a rolling upgrade.
-        Answer::Unprotected => vec!["0.0.0.0/0".into(), "::/0".into()],
-    };
-    lock(&ANSWERS).iter().flat_map(of_server).collect()
+    lock(&ANSWERS).iter().flat_map(|answer| &answer.own).map(IpAddr::to_string).collect()
 }
 
 /// Asks the routing table, because a system may let programs bind foreign addresses. No packet is sent.
@@ -93,9 +75,9 @@ pub(crate) async fn follow(host: &Host) {
         let stored = Ensemble::of(&host.shared.lock().server.state().tree);
         let servers = in_file.members.values().chain(stored.members.values());
         let addresses = BTreeSet::from_iter(servers.map(Member::election_address));
-        let questions = addresses.iter().map(async |address| {
-            timeout(ASK_TIMEOUT, ask(host, &client, address)).await.ok().flatten()
-        });
+        let questions = addresses
+            .iter()
+            .map(async |address| timeout(ASK_TIMEOUT, ask(&client, address)).await.ok().flatten());
 
         // The addresses of a silent server are dropped, because a client may get them next.
         let answers = join_all(questions).await;
@@ -104,13 +86,8 @@ pub(crate) async fn follow(host: &Host) {
     }
 }
 
-async fn ask(host: &Host, client: &Client, address: &str) -> Option<Answer> {
+async fn ask(client: &Client, address: &str) -> Option<Sources> {
     let response = client.send(address, &Request::get(ROUTE)).await.ok()?;
-    if response.status() == StatusCode::NOT_FOUND {
-        // Any web server could answer so. Only a server of this ensemble gives its status.
-        status_of(address, &members::client_options(host)).await.ok()?;
-        return Some(Answer::Unprotected);
-    }
     let body = response.bytes(MAX_ANSWER_BYTES).await.ok()?;
-    serde_json::from_slice(&body).ok().map(Answer::Sources)
+    serde_json::from_slice(&body).ok()
 }

@@ -66,8 +66,8 @@ pub(crate) fn decode(keys: &Contents, trust: Option<&Contents>) -> Result<Pem, E
 
 impl Contents {
     fn as_pem(&self) -> Option<String> {
-        let text = String::from_utf8_lossy(&self.bytes);
-        text.contains("-----BEGIN").then(|| text.trim_start_matches('\u{feff}').into())
+        let (text, ..) = encoding_rs::UTF_8.decode(&self.bytes);
+        text.contains("-----BEGIN").then(|| text.into_owned())
     }
 
     /// The chain and the key.

@@ -94,7 +94,7 @@ async fn a_client_of_a_shared_authority_is_no_peer_and_names_restrict_both_ports
 
 #[tokio::test]
 #[ignore = "ci: needs openssl"]
-async fn a_peer_must_call_from_a_host_of_its_certificate_unless_its_cluster_is_older() {
+async fn a_peer_must_call_from_a_host_of_its_certificate() {
     let Some(members) = Members::with_certificates(1) else { return };
     for (name, hosts) in [
         ("far", "IP:127.0.0.9"),
@@ -133,9 +133,7 @@ async fn a_peer_must_call_from_a_host_of_its_certificate_unless_its_cluster_is_o
     let old = members.read(file).replace(",\n  \"compares_peer_addresses\": true", "");
     members.write(file, &old);
     let members = members.run(&format!("{flags} --peer-skip-client-san-verification=false")).await;
-    assert!(is_peer(&members, "far").await);
-    let has_warned = || members.read("m0.log").contains("is for other hosts (127.0.0.9)");
-    until("the member warns", async || has_warned().then_some(())).await;
+    assert!(!is_peer(&members, "far").await);
     assert_eq!(members.read(file), old);
 }
 

@@ -11,15 +11,13 @@ use super::flags::Flags;
 const LISTENERS: [&str; 4] =
     ["listen-client-urls", "listen-client-http-urls", "listen-peer-urls", "listen-metrics-urls"];
 
-/// Adds its refusals and warnings to `flags`.
+/// Adds its refusals to `flags`.
 pub(super) fn run(flags: &mut Flags, data_dir: &Path) {
     let layout = Layout::of(data_dir);
-    let has_run = layout == Some(Layout::Member);
     flags.check(combinations);
-    if !has_run {
+    if layout != Some(Layout::Member) {
         flags.check(|flags| directories(flags, data_dir, layout));
     }
-    flags.settle_objections(has_run);
 }
 
 fn combinations(flags: &mut Flags) -> Result<(), ErrorMessage> {
@@ -29,7 +27,7 @@ fn combinations(flags: &mut Flags) -> Result<(), ErrorMessage> {
         };
         if let Some(url) = flags.urls(name)?.into_iter().flatten().find(|url| is_name(&url.address))
         {
-            flags.object(format!("{} has {url}, and needs an IP address", flags.source(name)));
+            flags.refuse(format!("{} has {url}, and needs an IP address", flags.source(name)));
         }
     }
 
@@ -50,7 +48,7 @@ fn combinations(flags: &mut Flags) -> Result<(), ErrorMessage> {
         ),
     ];
     for (_, rule) in rules.into_iter().filter(|(is_broken, _)| *is_broken) {
-        flags.object(rule.into());
+        flags.refuse(rule.into());
     }
     Ok(())
 }
@@ -102,40 +100,39 @@ mod tests {
     }
 
     #[test]
-    fn a_first_start_is_refused_where_etcd_refuses_it_and_a_restart_only_for_a_danger() {
-        for (input, words, is_harmless) in [
-            ("--listen-client-urls=http://db:2379", "needs an IP address", true),
-            ("--experimental-enable-lease-checkpoint-persist", "needs --enable-lease", true),
-            ("--experimental-compact-hash-check-time=0s", "above 0", true),
-            ("--tls-min-version=TLS1.3 --cipher-suites=TLS_AES_128_GCM_SHA256", "no effect", true),
-            ("--auto-compaction-retention=1d", "a duration in h", true),
-            ("--quota-backend-bytes=", "needs a value", true),
-            ("force-new-cluster: 1", "without quotes", true),
-            ("force-new-cluster: 'true'", "without quotes", true),
-            ("force-new-cluster: \"yes\"", "without quotes", true),
-            ("peer-transport-security: {Client-Cert-Auth: 'Off'}", "without quotes", true),
-            ("{name: &word 'on', enable-pprof: *word}", "without quotes", true),
-            ("--client-cert-auth=", "true or false", false),
-            ("--client-cert-auth=yes", "true or false", false),
-            ("--client-cert-auth false", "is not a flag", false),
-            ("--Client-Cert-Auth", "not a flag of etcd", false),
-            ("ETCD_force_new_cluster=true", "write ETCD_FORCE_NEW_CLUSTER", false),
-            ("ETCD_NAME=a --name=a", "both", false),
-            ("<<: {client-transport-security: {client-cert-auth: true}}", "merged keys", false),
-            ("client-transport-security: {<<: {client-cert-auth: true}}", "merged keys", false),
-            ("--initial-cluster-state=Existing", "one of", false),
-            ("--auto-compaction-mode=daily", "one of", false),
-            ("--heartbeat-interval=0", "above 0", false),
-            ("--election-timeout=50001", "at most 50000", false),
-            ("--tls-min-version=TLS1.3 --tls-max-version=TLS1.2", "is above", false),
-            ("--auth-token=other", "simple or jwt", false),
-            ("--host-whitelist=db", "not supported", false),
+    fn a_first_start_and_a_restart_are_refused_where_etcd_refuses_them() {
+        for (input, words) in [
+            ("--listen-client-urls=http://db:2379", "needs an IP address"),
+            ("--experimental-enable-lease-checkpoint-persist", "needs --enable-lease"),
+            ("--experimental-compact-hash-check-time=0s", "above 0"),
+            ("--tls-min-version=TLS1.3 --cipher-suites=TLS_AES_128_GCM_SHA256", "no effect"),
+            ("--auto-compaction-retention=1d", "a duration in h"),
+            ("--quota-backend-bytes=", "needs a value"),
+            ("force-new-cluster: 1", "without quotes"),
+            ("force-new-cluster: 'true'", "without quotes"),
+            ("force-new-cluster: \"yes\"", "without quotes"),
+            ("peer-transport-security: {Client-Cert-Auth: 'Off'}", "without quotes"),
+            ("{name: &word 'on', enable-pprof: *word}", "without quotes"),
+            ("--client-cert-auth=", "true or false"),
+            ("--client-cert-auth=yes", "true or false"),
+            ("--client-cert-auth false", "is not a flag"),
+            ("--Client-Cert-Auth", "not a flag of etcd"),
+            ("ETCD_force_new_cluster=true", "write ETCD_FORCE_NEW_CLUSTER"),
+            ("ETCD_NAME=a --name=a", "both"),
+            ("<<: {client-transport-security: {client-cert-auth: true}}", "merged keys"),
+            ("client-transport-security: {<<: {client-cert-auth: true}}", "merged keys"),
+            ("--initial-cluster-state=Existing", "one of"),
+            ("--auto-compaction-mode=daily", "one of"),
+            ("--heartbeat-interval=0", "above 0"),
+            ("--election-timeout=50001", "at most 50000"),
+            ("--tls-min-version=TLS1.3 --tls-max-version=TLS1.2", "is above"),
+            ("--auth-token=other", "simple or jwt"),
+            ("--host-whitelist=db", "not supported"),
         ] {
-            let refusal = read(input, "").verdict().err().map(String::from).unwrap_or_default();
-            assert!(refusal.contains(words), "{input}: {refusal}");
-            let restart = read(input, "data/synod-members.json");
-            assert_eq!(restart.verdict().is_ok(), is_harmless, "{input}");
-            assert!(!is_harmless || restart.warnings().concat().contains(words), "{input}");
+            for files in ["", "data/synod-members.json"] {
+                let refusal = read(input, files).verdict().unwrap_err().to_string();
+                assert!(refusal.contains(words), "{input}: {refusal}");
+            }
         }
     }
 
@@ -146,10 +143,8 @@ mod tests {
     }
 
     #[test]
-    fn a_quoted_yes_is_a_text_and_keeps_its_effect_at_a_restart() {
+    fn a_quoted_yes_is_a_text() {
         assert!(read("{name: 'yes', enable-pprof: no}", "").verdict().is_ok());
-        let restart = read("enable-grpc-gateway: 'yes'", "data/synod-members.json");
-        assert!(restart.is_on("enable-grpc-gateway"));
     }
 
     #[test]

@@ -31,8 +31,6 @@ pub(super) struct Flags {
     values: BTreeMap<String, (String, String)>,
     refusals: Vec<String>,
     warnings: Vec<String>,
-    /// Mistakes for which etcd refuses to start, and which endanger nothing here.
-    objections: Vec<String>,
 }
 
 /// A URL of a listener or a member.
@@ -138,7 +136,7 @@ impl Flags {
                 _ if !value.is_empty() => {}
                 Syntax::Switch => self.refuse(format!("--{name}= needs true or false")),
                 Syntax::Number | Syntax::Integer | Syntax::Duration => {
-                    self.object(format!("--{name} needs a value"));
+                    self.refuse(format!("--{name} needs a value"));
                 }
                 _ => {}
             }
@@ -184,7 +182,7 @@ impl Flags {
         let is_duration =
             flag.syntax == Syntax::Duration || flag.name == "auto-compaction-retention";
         if is_duration && !has_units_of_go(value) {
-            self.object(invalid(&source, value, "a duration in h, m, s, ms, us or ns"));
+            self.refuse(invalid(&source, value, "a duration in h, m, s, ms, us or ns"));
         }
         if CHECKED.contains(&flag.name) {
             self.store(flag.name, source.clone(), value.into());
@@ -206,20 +204,8 @@ impl Flags {
         self.values.insert(name.into(), (source, value));
     }
 
-    fn refuse(&mut self, why: String) {
+    pub(super) fn refuse(&mut self, why: String) {
         self.refusals.push(why);
-    }
-
-    /// Notes a harmless mistake for which etcd refuses to start.
-    pub(super) fn object(&mut self, why: String) {
-        self.objections.push(why);
-    }
-
-    /// Refuses a first start for the objections. A member that has run only warns of them, so that an
-    /// upgrade of synod does not stop it.
-    pub(super) fn settle_objections(&mut self, has_run: bool) {
-        let findings = if has_run { &mut self.warnings } else { &mut self.refusals };
-        findings.append(&mut self.objections);
     }
 
     /// Adds a warning, which is logged once the log has started.

@@ -50,10 +50,10 @@ pub(super) struct Members {
     /// The value of `--initial-advertise-peer-urls` at the last start.
     #[serde(default)]
     advertised: Option<Url>,
-    /// Whether a peer is refused if its certificate is not for its address. The files of earlier
-    /// releases lack the key: their clusters may depend on such peers, and only warn.
+    /// Only 0.1.5 reads this key. Without it, a member that goes back to that release would accept
+    /// peers whose certificates are for other hosts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) compares_peer_addresses: bool,
+    compares_peer_addresses: bool,
     #[serde(skip)]
     work: Work,
 }

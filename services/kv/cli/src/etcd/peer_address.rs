@@ -28,20 +28,15 @@ const SKIP_FLAG: &str = "peer-skip-client-san-verification";
 /// Time for which a successful lookup counts. If lookups take longer than a handshake may, the
 /// caller's next attempt passes by the result of the last.
 const MAX_AGE: Duration = Duration::from_secs(60);
-/// Maximum number of addresses that a member examines if it only warns.
-const MAX_EXAMINED: usize = 256;
 
 /// An address, and the DNS names of the certificate that was shown from there.
 type Claim = (IpAddr, Vec<String>);
 
 pub(super) struct AddressCheck {
-    /// Whether a mismatch refuses the caller. Otherwise it is a warning.
-    is_enforced: bool,
     /// The file of the certificate with which this member calls.
     own_file: String,
     member_hosts: Vec<String>,
     confirmed: Mutex<BTreeMap<Claim, Instant>>,
-    examined: Mutex<BTreeSet<IpAddr>>,
 }
 
 impl AddressCheck {
@@ -50,11 +45,9 @@ impl AddressCheck {
         let own_file = flags.text("peer-client-cert-file").or(flags.text("peer-cert-file"))?;
         let hosts = members.all.iter().map(|member| host(&member.peer_url.address).to_owned());
         (!flags.is_on(SKIP_FLAG)).then(|| Self {
-            is_enforced: members.compares_peer_addresses,
             own_file: own_file.into(),
             member_hosts: hosts.collect(),
             confirmed: Mutex::default(),
-            examined: Mutex::default(),
         })
     }
 
@@ -72,25 +65,7 @@ impl AddressCheck {
         if remote.is_local && self.is_own(certificate) {
             return Ok(());
         }
-        let address = remote.address.ip();
-        if self.is_enforced {
-            return self.compare(certificate, address);
-        }
-
-        // The caller does not wait, because a slow resolver must not cost an upgraded cluster its links.
-        let mut examined = lock(&self.examined);
-        if examined.len() < MAX_EXAMINED && examined.insert(address) {
-            let check = self.clone();
-            let certificate = certificate.clone();
-            in_background(move || {
-                if let Err(why) = check.compare(&certificate, address) {
-                    tracing::warn!(
-                        "accepted as before the upgrade, but refused by a member that starts empty: {why}"
-                    );
-                }
-            });
-        }
-        Ok(())
+        self.compare(certificate, remote.address.ip())
     }
 
     /// Reads the file each time, because it may be replaced while the member runs.
@@ -139,12 +114,14 @@ impl AddressCheck {
             let check = self.clone();
             let sender = sender.clone();
             let claim = (*address, names.clone());
-            in_background(move || {
+            let look_up = move || {
                 if lookup.confirms(&claim) {
                     lock(&check.confirmed).insert(claim, Instant::now());
                     sender.send(()).ok();
                 }
-            });
+            };
+            // Without a thread a lookup counts as failed, and the caller tries again.
+            std::thread::Builder::new().name("synod-lookup".into()).spawn(look_up).ok();
         }
         drop(sender);
         matches.recv().is_ok()
@@ -169,11 +146,6 @@ impl Lookup {
             }
         }
     }
-}
-
-/// Without a thread a lookup counts as failed, and the caller tries again.
-fn in_background(work: impl FnOnce() + Send + 'static) {
-    std::thread::Builder::new().name("synod-lookup".into()).spawn(work).ok();
 }
 
 /// Whether one of a certificate's `names` stands for `host`. As in etcd, a wildcard spans any number

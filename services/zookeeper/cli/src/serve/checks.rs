@@ -6,6 +6,7 @@ use std::path::Path;
 use synod_zookeeper_core::ensemble::Ensemble;
 
 use super::properties::Properties;
+use super::settings::read_id;
 
 /// The tuning that ZooKeeper parses before it starts.
 const NUMBERS: &str = "initLimit syncLimit connectToLearnerMasterLimit observerMasterPort electionAlg \
@@ -39,9 +40,8 @@ pub(super) fn run(properties: &mut Properties, ensemble: &Ensemble, id_file: &Pa
         require(is_used, &format!("{port}Address needs {port}"));
     }
 
-    let id = std::fs::read_to_string(id_file).ok();
-    let is_number = |id: &String| id.trim_start_matches('\u{feff}').trim().parse::<u64>().is_ok();
-    require(id.as_ref().is_none_or(is_number), "myid must hold a number");
+    let id = read_id(id_file).ok();
+    require(id != Some(None), "myid must hold a number");
 
     let voters = ensemble.voters().count();
     if voters > 1 || text("standaloneEnabled").is_some_and(|value| value == "false") {

@@ -5,7 +5,7 @@
 //! ZooKeeper does not look is refused: to obey it could open access, and its author expects an effect.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use synod_error::{Context, ErrorMessage, bail};
@@ -46,22 +46,21 @@ pub(super) struct Properties {
     pub(super) values: BTreeMap<String, String>,
     pub(super) warnings: Vec<String>,
     pub(super) refusals: Vec<String>,
-    /// Mistakes for which ZooKeeper refuses to start, and which endanger nothing here. They refuse a
-    /// first start, and are warnings afterwards, so that an upgrade of synod does not stop a server.
+    /// Mistakes for which ZooKeeper refuses to start. They refuse a server too, but not an import,
+    /// which reads a copy of the file.
     pub(super) objections: Vec<String>,
-    pub(super) reading: Reading,
+    /// The file of a `reconfig` that ZooKeeper has not committed. It refuses the takeover.
+    pub(super) unfinished_reconfig: Option<PathBuf>,
+    pub(super) source: Source,
 }
 
-/// The treatment of spellings that earlier releases of synod have obeyed, and that ZooKeeper does not.
+/// The machine that a file of settings is for.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Reading {
-    /// They are refused.
+pub(super) enum Source {
     #[default]
-    Strict,
-    /// They keep their effect, with a warning, unless they bypass ACLs.
-    AsBefore,
-    /// Like `Strict`, for a file that may be a copy, whose paths belong to another machine.
-    OfCopy,
+    Own,
+    /// The file may be a copy, whose paths belong to another machine.
+    Copy,
 }
 
 /// The flags that ZooKeeper's JVM would get, given the values of the environment's variables.
@@ -101,12 +100,8 @@ fn read_text(path: &Path) -> Result<String, ErrorMessage> {
 }
 
 impl Properties {
-    pub(super) fn read(
-        path: &Path,
-        jvm_flags: &str,
-        reading: Reading,
-    ) -> Result<Self, ErrorMessage> {
-        let mut properties = Self { reading, ..Self::default() };
+    pub(super) fn read(path: &Path, jvm_flags: &str, source: Source) -> Result<Self, ErrorMessage> {
+        let mut properties = Self { source, ..Self::default() };
         let others = jvm_flags.split_whitespace().filter(|flag| !properties.take_flag(flag));
         let others = Vec::from_iter(others.map(|flag| flag.split('=').next().unwrap_or(flag)));
         if !others.is_empty() {
@@ -117,9 +112,9 @@ impl Properties {
 
         properties.parse(&read_text(path)?);
         if let Some(dynamic) = properties.take("dynamicConfigFile") {
-            let mut dynamic = std::path::PathBuf::from(dynamic);
+            let mut dynamic = PathBuf::from(dynamic);
             // ZooKeeper writes that file beside `zoo.cfg`, so a copy of both has it there too.
-            if reading == Reading::OfCopy && !dynamic.exists() {
+            if source == Source::Copy && !dynamic.exists() {
                 dynamic = path.with_file_name(dynamic.file_name().unwrap_or_default());
             }
             properties
@@ -152,10 +147,7 @@ impl Properties {
         if load(next)
             .is_ok_and(|next| next.keys().filter(|key| is_member_key(key)).ne(members.keys()))
         {
-            self.objections.push(format!(
-                "{} shows an unfinished reconfig; let ZooKeeper finish it first",
-                next.display()
-            ));
+            self.unfinished_reconfig = Some(next.into());
         }
         self.values.extend(members);
         Ok(())
@@ -197,7 +189,7 @@ impl Properties {
     fn take_flag(&mut self, flag: &str) -> bool {
         let bare = flag.trim_start_matches(['"', '\'']);
         if bare.starts_with('@') || bare.starts_with("-XX:VMOptionsFile") {
-            self.disapprove(format!("{bare} is not read: export its flags as JVMFLAGS"));
+            self.refusals.push(format!("{bare} is not read: export its flags as JVMFLAGS"));
             return true;
         }
         let Some(property) = bare.strip_prefix("-D") else { return false };
@@ -209,12 +201,7 @@ impl Properties {
                 } else {
                     format!("-D{key}")
                 };
-                self.misplaced(
-                    &format!("-D{name}"),
-                    key,
-                    &spelling,
-                    value.trim_matches(['"', '\'']),
-                );
+                self.misplaced(&format!("-D{name}"), key, &spelling);
                 return true;
             }
             Some(key) => key,
@@ -229,28 +216,12 @@ impl Properties {
         true
     }
 
-    fn misplaced(&mut self, written: &str, key: &str, spelling: &str, value: &str) {
+    fn misplaced(&mut self, written: &str, key: &str, spelling: &str) {
         let why = format!("{written} has no effect in ZooKeeper: remove it, or write {spelling}");
         if is_tuning(key) {
             self.warnings.push(why);
-        } else if self.reading != Reading::AsBefore || bypasses_acls(key) {
-            self.refusals.push(why);
         } else {
-            // To drop the setting could end a protection that the server has had so far.
-            self.values.insert(key.into(), value.into());
-            self.disapprove(why);
-        }
-    }
-
-    /// Refuses a spelling that earlier releases have accepted, or warns of it.
-    pub(super) fn disapprove(&mut self, why: String) {
-        match self.reading {
-            Reading::Strict | Reading::OfCopy => self.refusals.push(why),
-            Reading::AsBefore => {
-                self.warnings.push(format!(
-                    "read as before the upgrade, but refused for an empty server: {why}"
-                ));
-            }
+            self.refusals.push(why);
         }
     }
 
@@ -279,17 +250,17 @@ impl Properties {
 
     fn insert(&mut self, key: String, value: String) {
         if let Some(bare) = key.strip_prefix("zookeeper.") {
-            return self.misplaced(&key, bare, bare, &value);
+            return self.misplaced(&key, bare, bare);
         }
         // These limits decide neither access nor durability, and many files have them.
         if key == "jute.maxbuffer" || key.starts_with("znode.container.") {
             self.warnings.push(format!("{key} is obeyed, but ZooKeeper reads it only as -D{key}"));
         } else if is_unprefixed(&key) {
-            return self.misplaced(&key, &key, &format!("-D{key} in JVMFLAGS"), &value);
+            return self.misplaced(&key, &key, &format!("-D{key} in JVMFLAGS"));
         }
         // ZooKeeper does not take the default then. An empty address is the loopback address.
         if value.is_empty() && is_file_key(&key) {
-            self.disapprove(format!("{key} has no value"));
+            self.refusals.push(format!("{key} has no value"));
         }
         self.values.insert(key, value);
     }
@@ -319,10 +290,6 @@ impl Properties {
         match &*self.take(key)?.to_ascii_lowercase() {
             "true" => Some(true),
             "false" => Some(false),
-            word @ ("yes" | "no") => {
-                self.disapprove(format!("{key} is {word:?}, and must be true or false"));
-                Some(word == "yes")
-            }
             other => {
                 self.refusals.push(format!("{key} is {other:?}, and must be true or false"));
                 None

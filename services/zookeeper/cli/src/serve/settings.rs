@@ -8,7 +8,7 @@ use synod_error::{ErrorMessage, message};
 use synod_zookeeper_core::ensemble::{Ensemble, Member};
 
 use super::checks;
-use super::properties::{Properties, Reading};
+use super::properties::{Properties, Source};
 use super::takeover::Guards;
 use super::unused_settings::judge_rest;
 
@@ -95,9 +95,7 @@ impl Translation {
         let ensemble = servers(properties);
         let id = match own_id(&data_dir, &ensemble) {
             // The id only selects the address for clients, so any server stands for a copy's own.
-            Err(_) if properties.reading == Reading::OfCopy => {
-                ensemble.voters().next().unwrap_or(1)
-            }
+            Err(_) if properties.source == Source::Copy => ensemble.voters().next().unwrap_or(1),
             id => id?,
         };
         checks::run(properties, &ensemble, &data_dir.join("myid"));
@@ -145,13 +143,16 @@ impl Translation {
     }
 
     fn ports(&mut self, properties: &mut Properties) {
-        let mut listed = self.ensemble.members.get(&self.id).and_then(|own| own.client.clone());
+        let listed = self.ensemble.members.get(&self.id).and_then(|own| own.client.clone());
         let given = address(properties, "clientPortAddress", "clientPort", None);
         if let Some(given) = &given
-            && let Some(other) = listed.take_if(|listed| !checks::is_same_client(given, listed))
+            && let Some(other) = &listed
+            && !checks::is_same_client(given, other)
         {
             let id = self.id;
-            properties.disapprove(format!("clientPort gives {given}, but server.{id} has {other}"));
+            properties
+                .refusals
+                .push(format!("clientPort gives {given}, but server.{id} has {other}"));
         }
         // The server's line may narrow the wildcard of `clientPort` to one address.
         let plain = listed.or(given);
@@ -335,12 +336,17 @@ fn servers(properties: &mut Properties) -> Ensemble {
     ensemble
 }
 
+/// Reads the file `myid`. `None` if it holds no number.
+pub(super) fn read_id(file: &Path) -> std::io::Result<Option<u64>> {
+    let bytes = std::fs::read(file)?;
+    Ok(encoding_rs::UTF_8.decode(&bytes).0.trim().parse().ok())
+}
+
 fn own_id(data_dir: &Path, ensemble: &Ensemble) -> Result<u64, ErrorMessage> {
     let file = data_dir.join("myid");
-    let text = std::fs::read_to_string(&file);
-    let id =
-        text.as_ref().ok().and_then(|text| text.trim_start_matches('\u{feff}').trim().parse().ok());
-    match (id, text) {
+    let read = read_id(&file);
+    let id = read.as_ref().ok().copied().flatten();
+    match (id, read) {
         (Some(id), _) if ensemble.members.contains_key(&id) => Ok(id),
         // Images write the file for a standalone server too. Its id stays if servers are added later.
         (id, _) if ensemble.members.is_empty() => Ok(id.unwrap_or(1)),

@@ -38,13 +38,6 @@ fn log_dir(translation: &Translation) -> &Path {
     translation.log_dir.as_deref().unwrap_or(&translation.data_dir)
 }
 
-/// Whether a release has first run on the directory that did not check the settings as ZooKeeper does.
-pub(super) fn is_from_earlier_release(data_dir: &Path) -> bool {
-    data_dir.join(ORIGIN_FILE).exists()
-        && data_dir.join(NODE_DIR).exists()
-        && !data_dir.join(LISTING_FILE).exists()
-}
-
 /// Lists and checks the files that ZooKeeper has left. Changes nothing.
 pub(super) fn check(translation: &Translation, has_run: bool) -> Result<Directory, Failure> {
     let Translation { data_dir, log_dir, .. } = translation;

@@ -1,6 +1,6 @@
 //! Configurations as people write them.
 
-use super::properties::{Properties, Reading};
+use super::properties::{Properties, Source};
 use super::settings::Translation;
 
 mod guards;
@@ -64,10 +64,7 @@ fn the_flags_of_a_start_script_are_not_dropped() {
     )
     .unwrap();
     let refusals = |flags| {
-        Properties::read(&dir.path().join("zoo.cfg"), flags, Reading::Strict)
-            .unwrap()
-            .refusals
-            .concat()
+        Properties::read(&dir.path().join("zoo.cfg"), flags, Source::Own).unwrap().refusals.concat()
     };
     assert!(refusals("").contains("sets sessionRequireClientSASLAuth, but"));
     assert_eq!(refusals(flag), "");

@@ -96,7 +96,7 @@ pub(super) fn judge_rest(properties: &mut Properties) {
             .any(|kind| *class == format!("org.apache.zookeeper.server.{kind}ServerCnxnFactory"))
     };
     if let Some(class) = properties.take("serverCnxnFactory").filter(|class| !is_shipped(class)) {
-        properties.disapprove(format!("serverCnxnFactory: {class} is not supported"));
+        properties.refusals.push(format!("serverCnxnFactory: {class} is not supported"));
     }
 
     for (feature, advice, belonging) in UNSUPPORTED {

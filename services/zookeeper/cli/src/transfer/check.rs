@@ -57,10 +57,6 @@ pub(super) fn tree(state: &State, offered: &Value, findings: &mut Findings<'_>) 
             "Move these clients to DIGEST-MD5 under the same names, and accept",
         );
     }
-    if offered.is_null() {
-        return findings
-            .not_checked("synod's settings, because its nodes are older than this command");
-    }
 
     if has("sasl") && offered["sasl"] == false {
         let what = "ACLs name users of SASL, and synod has no such login";

@@ -44,7 +44,10 @@ impl Flags {
             return Err(about(&"it has more than 1 MiB"));
         }
 
-        let text = decode(&bytes).ok_or_else(|| about(&"it is neither UTF-8 nor UTF-16"))?;
+        let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+        if is_malformed {
+            return Err(about(&"it is neither UTF-8 nor UTF-16"));
+        }
         match &YamlLoader::load_from_str(&text).map_err(|error| about(&error))?[..] {
             [] | [Yaml::Null] => {}
             [Yaml::Hash(settings)] => {
@@ -54,12 +57,12 @@ impl Flags {
             }
             _ => return Err(about(&"it must be one YAML document of keys and values")),
         }
-        self.object_to_quoted_switches(&text, path);
+        self.refuse_quoted_switches(&text, path);
         Ok(())
     }
 
     /// etcd takes `yes` for a boolean, and refuses `"yes"`. Only the parser's events show the quotes.
-    fn object_to_quoted_switches(&mut self, text: &str, path: &str) {
+    fn refuse_quoted_switches(&mut self, text: &str, path: &str) {
         let mut parser = Parser::new_from_str(text);
         let mut sections = Vec::new();
         let mut quoted_anchors = Vec::new();
@@ -93,7 +96,7 @@ impl Flags {
                 _ => continue,
             };
             if is_quoted && table::find(&name).is_some_and(|flag| flag.syntax == Syntax::Switch) {
-                self.object(format!("{source} in {path} {NO_QUOTES}"));
+                self.refuse(format!("{source} in {path} {NO_QUOTES}"));
             }
         }
     }
@@ -132,7 +135,7 @@ impl Flags {
         let is_switch = flag.is_some_and(|flag| flag.syntax == Syntax::Switch);
         let is_boolean = value.as_str().and_then(boolean).or(value.as_bool()).is_some();
         if is_switch && !is_boolean && !value.is_null() {
-            self.object(format!("{source} {NO_QUOTES}"));
+            self.refuse(format!("{source} {NO_QUOTES}"));
         }
         match flag {
             Some(flag) => self.set(flag, source, &text),
@@ -141,20 +144,6 @@ impl Flags {
             None if name == "client-cert-allowed-cn" => self.store(name, source, text),
             None => self.warn(format!("{source} is ignored: etcd has no such setting")),
         }
-    }
-}
-
-/// The text of a file as editors save it: UTF-8 with or without a byte order mark, or UTF-16 with one.
-fn decode(bytes: &[u8]) -> Option<String> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, odd) = rest.as_chunks();
-        let units = Vec::from_iter(pairs.iter().copied().map(unit));
-        String::from_utf16(&units).ok().filter(|_| odd.is_empty())
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
     }
 }
 

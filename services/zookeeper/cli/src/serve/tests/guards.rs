@@ -7,7 +7,7 @@ use synod_zookeeper_core::State;
 use synod_zookeeper_server::files::write_snapshot;
 use tempfile::TempDir;
 
-use super::super::properties::{Properties, Reading, jvm_flags};
+use super::super::properties::{Properties, Source, jvm_flags};
 use super::super::settings::{Translation, setting};
 use super::super::takeover;
 
@@ -42,7 +42,7 @@ fn translate(dir: &TempDir, input: &str) -> (Result<Translation, ErrorMessage>, 
     let (flags, lines): (Vec<_>, Vec<_>) =
         input.lines().partition(|line| line.starts_with(['-', '@']));
     fs::write(dir.path().join("zoo.cfg"), lines.join("\n")).unwrap();
-    match Properties::read(&dir.path().join("zoo.cfg"), &flags.join(" "), Reading::Strict) {
+    match Properties::read(&dir.path().join("zoo.cfg"), &flags.join(" "), Source::Own) {
         Ok(mut properties) => (Translation::of(&mut properties), properties),
         Err(why) => (Err(why), Properties::default()),
     }
@@ -116,31 +116,6 @@ fn a_setting_that_zookeeper_reads_otherwise_is_refused() {
 }
 
 #[test]
-fn an_upgrade_keeps_the_settings_of_a_server_unless_they_bypass_acls() {
-    let dir = directory("data/myid=1 data/synod/ data/synod-origin=0");
-    let restart = |lines: &str| {
-        let (file, data) = (dir.path().join("zoo.cfg"), dir.path().join("data"));
-        fs::write(&file, format!("dataDir={}\nclientPort=2181\n{lines}", data.display())).unwrap();
-        let translated = super::super::translate(&file, "-Dzookeeper.maxClientCnxns=7");
-        translated.map(|(translation, _)| format!("{:?}", translation.settings))
-    };
-    for (input, expected) in [
-        ("dataLogDir=", setting("max_connections_per_address", 7)),
-        ("zookeeper.sessionRequireClientSASLAuth=yes", setting("required_schemes", vec!["sasl"])),
-        ("readonlymode.enabled=true", setting("read_only_mode", true)),
-        ("clientPortAddress=127.0.0.1\nserver.1=a:1:2;2182", setting("listen", "127.0.0.1:2181")),
-    ] {
-        assert!(restart(input).unwrap().contains(&format!("{expected:?}")), "{input}");
-    }
-    for input in ["skipACL=true", "zookeeper.skipACL=yes", "zookeeper.superUser=ann"] {
-        assert!(restart(input).is_err(), "{input}");
-    }
-
-    add(&dir, "data/synod-origin-files");
-    assert!(restart("").is_err());
-}
-
-#[test]
 fn a_setting_has_the_effect_that_it_has_in_zookeeper() {
     let dir = directory("data/myid=1");
     for (input, expected) in [
@@ -187,10 +162,12 @@ fn a_file_that_zookeeper_refuses_meets_an_objection() {
         ("", "tickTime=0", "must not be 0"),
         ("", "peerType=learner", "observer or participant"),
         ("", "secureClientPortAddress=a", "needs secureClientPort"),
-        (dynamic, "dynamicConfigFile=DIR/dynamic", "unfinished reconfig"),
     ] {
         assert_names(&translate(&directory(files), input).1.objections.concat(), words, input);
     }
+
+    let (_, properties) = translate(&directory(dynamic), "dynamicConfigFile=DIR/dynamic");
+    assert!(properties.unfinished_reconfig.is_some());
 }
 
 #[test]
