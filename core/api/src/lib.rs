@@ -11,7 +11,7 @@
 //! | [`mvcc`] | requests with leases, old revisions and nested transactions, as in etcd |
 //! | [`limits`] | the limits, which are part of the commands' semantics |
 //!
-//! Items that are hidden from the documentation are for `synod-kv-core` only.
+//! `synod-sdk` exports some of these types. Their hidden items are for `synod-kv-core` only.
 
 #![no_std]
 

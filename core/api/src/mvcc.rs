@@ -2,8 +2,7 @@
 //! transactions. They use the same keys and revisions as the requests in [`message`](crate::message).
 //!
 //! A [`Write`] goes through the log, inside a [`Command`](crate::message::Command). A [`Read`] is
-//! answered by `Store::evaluate`. Both end in a [`Reply`], and both need
-//! feature level [`LEVEL`].
+//! answered by `Store::evaluate`. Both end in a [`Reply`].
 //!
 //! The order of variants and fields is part of the log's format.
 
@@ -28,7 +27,7 @@ pub use key_value::KeyValue;
 pub use reply::{Done, LeaseInfo, Output, Page, Reply, Settings, Stats};
 pub use txn::{Compare, Op, Target, Txn};
 
-/// The feature level that these requests need.
+/// The feature level that added these requests. Below it, a [`Write`] in the log has no effect.
 pub const LEVEL: FeatureLevel = FeatureLevel::LEASES;
 
 /// Identifies a lease. Clients may choose any value except [`NO_LEASE`].
@@ -39,7 +38,6 @@ pub const NO_LEASE: LeaseId = 0;
 
 /// A request that may change the store. After an error, nothing has changed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Write {
     /// Sets a key. Returns [`Output::Put`].
     Put(Put),
@@ -75,13 +73,12 @@ pub enum Write {
     /// One step of loading the keys of another store.
     Import(Import),
     /// Drops the events of the compacted revision itself, which keep the values that it deleted.
-    /// Needs feature level 4. Returns [`Output::Empty`].
+    /// Returns [`Output::Empty`].
     Defragment,
 }
 
 /// A request that changes nothing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Read {
     /// Reads keys. Returns [`Output::Range`].
     Range(Range),
@@ -189,7 +186,6 @@ pub enum SortTarget {
 
 /// A change of the [`Settings`]. Applying one twice has the same effect as applying it once.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Configure {
     /// Prepares the store for clients of etcd. A store at revision 0 moves to revision 1. Unless it
     /// was set, the history's limit becomes [`ETCD_HISTORY_BYTES`](crate::limits::ETCD_HISTORY_BYTES).
@@ -218,7 +214,6 @@ pub enum Alarm {
 /// Nothing is visible before [`Finish`](Self::Finish). Any change of a key, or a later
 /// [`Begin`](Self::Begin), discards an unfinished import. Steps other than `Begin` may be repeated.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Import {
     /// Starts an import. Returns [`Output::Importing`] with its id.
     Begin {
@@ -247,7 +242,7 @@ pub enum Import {
         import: u64,
     },
     /// Lets an import follow the changes of its source. Until it ends, the store refuses to read
-    /// and write keys. This step and the next two need feature level 4. Returns [`Output::Empty`].
+    /// and write keys. Returns [`Output::Empty`].
     Follow {
         /// The id of the import.
         import: u64,
@@ -281,7 +276,7 @@ pub enum Import {
 }
 
 impl Write {
-    /// The feature level that this request needs.
+    /// The feature level that added this write.
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
         match self {

@@ -25,16 +25,14 @@ use crate::mvcc;
 
 pub mod admin;
 mod command;
-#[doc(hidden)]
 pub mod founding;
 mod kind;
 mod request;
 mod watch;
 
-#[doc(hidden)]
-pub use command::{decode_cluster_command, is_write_of_one_key, op_of_write};
 pub use command::{
-    encode_cluster_command, encode_write, is_compaction, is_for_hosts, is_mvcc_write, txn_of_ranges,
+    decode_cluster_command, encode_cluster_command, encode_write, is_compaction, is_for_hosts,
+    is_mvcc_write, is_write_of_one_key, op_of_write,
 };
 pub use request::{
     write_command, write_operation, write_query, write_read, write_services, write_stale,
@@ -45,20 +43,8 @@ pub use watch::{
     write_watch_message,
 };
 
-/// The newest version of the protocol.
+/// The version of the protocol. Client and server must have the same.
 pub const PROTOCOL: u16 = 6;
-
-/// The oldest supported version. In version 2, the server does not send the member list.
-pub const OLDEST_PROTOCOL: u16 = 2;
-
-/// The first version in which the server sends the [members](FromServer::Members).
-pub const MEMBERS_PROTOCOL: u16 = 3;
-
-/// The first version in which a client can request the [services](Ask::Services).
-pub const TELLS_SERVICES: u16 = 4;
-
-/// The first version that has the requests of [`mvcc`].
-pub const MVCC_PROTOCOL: u16 = 6;
 
 /// Largest message that a client reads, in bytes: beyond every bound of the store.
 pub const MAX_REPLY_BYTES: usize = 8 << 20;
@@ -113,7 +99,7 @@ pub struct Limits {
 pub enum Goodbye {
     /// The server does not support the client's version.
     Protocol {
-        /// The newest version that the server supports.
+        /// The version that the server speaks.
         speaks: u16,
     },
     /// The server belongs to a different cluster than the client expected.
@@ -126,7 +112,7 @@ pub enum Goodbye {
         /// The connection limit.
         max: u32,
     },
-    /// The server could not parse the client's input, or denied access.
+    /// The server could not parse the client's input, denied access, or found the client too old.
     Malformed(String),
     /// The server is shutting down.
     ShuttingDown,
@@ -294,7 +280,7 @@ pub enum FromServer {
     /// after the welcome and on every change.
     Members(Vec<String>),
     /// A message for the watch with this id.
-    Told(u64, WatchMessage),
+    Watch(u64, WatchMessage),
     /// All events up to this revision have been sent to every watch of the connection that has
     /// begun and not ended.
     Progress(Revision),
@@ -379,8 +365,8 @@ impl FromServer {
             kind::WELCOME => Self::Welcome(whole(&payload)?),
             kind::GOODBYE => Self::Goodbye(whole(&payload)?),
             kind::REPLY => Self::Reply(whole(&payload)?),
-            kind::TOLD if payload.len() >= ID_BYTES => {
-                Self::Told(payload.get_u64_le(), whole(&payload)?)
+            kind::WATCH_MESSAGE if payload.len() >= ID_BYTES => {
+                Self::Watch(payload.get_u64_le(), whole(&payload)?)
             }
             kind::PROGRESS => Self::Progress(whole(&payload)?),
             kind::MEMBERS => Self::Members(whole(&payload)?),
@@ -460,6 +446,11 @@ impl core::error::Error for Garbled {}
 impl fmt::Display for Goodbye {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Protocol { speaks } if *speaks < PROTOCOL => write!(
+                f,
+                "the server is too old: it speaks version {speaks} of the protocol, not \
+                 {PROTOCOL}; stop all nodes to upgrade, or upgrade to 0.1.5 first"
+            ),
             Self::Protocol { speaks } => {
                 write!(f, "the server speaks version {speaks} of the protocol, not {PROTOCOL}")
             }

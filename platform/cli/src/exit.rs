@@ -256,7 +256,7 @@ impl From<BadPeers> for Failure {
 
 fn not_done(reason: &Reason) -> Exit {
     match reason {
-        Reason::Deadline(Trouble::Unreachable(_)) => Exit::Unreachable,
+        Reason::Deadline(Trouble::Unreachable(_)) | Reason::NotRepeated => Exit::Unreachable,
         _ => Exit::NotDone,
     }
 }

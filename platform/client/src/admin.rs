@@ -1,7 +1,7 @@
 //! Admin requests: the health of nodes, and changes of the cluster's state.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use synod_api::wire::FromServer;
 use synod_api::wire::admin::{self, Message};
@@ -15,12 +15,7 @@ use crate::members::{ANSWER, PAUSE};
 use crate::operator::{leader_of, open};
 use crate::{Nodes, NotOperated, OpenError, Operator, Options};
 
-/// Time for which a refusal for want of an upgrade is retried. A new cluster reaches its feature
-/// level a moment after its last node has started.
-const LEVEL_DELAY: Duration = Duration::from_secs(1);
-
-/// Sends one admin request to the node that serves clients at `address`. Returns `None` if the
-/// node's program is too old to have admin requests.
+/// Sends one admin request to the node that serves clients at `address`.
 ///
 /// # Errors
 /// [`OpenError`] if the node cannot be reached or does not answer in time.
@@ -28,12 +23,9 @@ pub async fn ask_admin(
     address: &str,
     request: &AdminRequest,
     options: &Options,
-) -> Result<Option<AdminReply>, OpenError> {
+) -> Result<AdminReply, OpenError> {
     let exchange = async {
         let mut connection = open(address, options).await?;
-        if connection.welcome.protocol < admin::SINCE_PROTOCOL {
-            return Ok(None);
-        }
         let request = serde_json::to_vec(request).expect("requests are valid JSON");
         connection.write(|out| admin::write(&request, out));
         loop {
@@ -53,8 +45,8 @@ pub async fn ask_admin(
 }
 
 impl Operator {
-    /// Sends `request` to all `nodes` that answered, at the same time. Nodes that are too old or do
-    /// not reply within `most` are left out.
+    /// Sends `request` to all `nodes` that answered, at the same time. Nodes that do not reply
+    /// within `most` are left out.
     pub async fn ask_all(
         &self,
         nodes: &Nodes,
@@ -67,7 +59,7 @@ impl Operator {
             let (id, address, request) = (report.log.node, node.address.clone(), request.clone());
             let options = self.rest(most);
             asked.spawn(Connector::current().scope(async move {
-                Some((id, ask_admin(&address, &request, &options).await.ok()??))
+                Some((id, ask_admin(&address, &request, &options).await.ok()?))
             }));
         }
         asked.join_all().await.into_iter().flatten().collect()
@@ -78,7 +70,7 @@ impl Operator {
     /// # Errors
     /// [`NotOperated::NotDone`] if the change is refused, for example during an upgrade.
     pub async fn change_cluster(&self, command: ClusterCommand) -> Result<(), NotOperated> {
-        let (request, start) = (AdminRequest::Change(command), Instant::now());
+        let request = AdminRequest::Change(command);
         let refused = |why: &str| Err(NotOperated::NotDone(format!("{why}; nothing was changed")));
         let mut was_sent = false;
         loop {
@@ -86,26 +78,15 @@ impl Operator {
             let trouble = match leader_of(self.addresses.clone(), &options).await {
                 Err(error) => error.to_string(),
                 Ok(leader) => match ask_admin(&leader, &request, &options).await {
-                    Ok(Some(AdminReply::Changed)) => return Ok(()),
-                    Ok(Some(AdminReply::NotUpgraded(_)))
-                        if self.may_retry() && start.elapsed() < LEVEL_DELAY =>
-                    {
-                        sleep(PAUSE).await;
-                        continue;
-                    }
-                    Ok(Some(AdminReply::NotUpgraded(why) | AdminReply::Refused(why))) => {
+                    Ok(AdminReply::Changed) => return Ok(()),
+                    Ok(AdminReply::NotUpgraded(why) | AdminReply::Refused(why)) => {
                         return refused(&why);
                     }
-                    Ok(Some(AdminReply::Retry(why))) => {
+                    Ok(AdminReply::Retry(why)) => {
                         was_sent = true;
                         why
                     }
-                    Ok(_) => {
-                        return refused(
-                            "this needs feature level 1, which the cluster reaches when every node is \
-                             upgraded and running (waiting for the leader)",
-                        );
-                    }
+                    Ok(_) => return refused("the leader's reply does not match the request"),
                     Err(error) => {
                         was_sent = true;
                         format!("{leader}: {error}")

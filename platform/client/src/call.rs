@@ -115,15 +115,6 @@ impl Call {
         self.end_in_error(reason, false);
     }
 
-    /// Ends an [`mvcc`] call that the cluster is too old for. Unlike other errors of the store, this
-    /// one is not cached, so a copy in doubt may still be applied after an upgrade.
-    pub(crate) fn fail_as_unsupported(self, error: RequestError) {
-        match self.work {
-            Work::Mvcc { result, .. } if !self.in_doubt => drop(result.send(Err(error))),
-            _ => self.fail(Reason::BadRequest(mvcc::Error::NotUpgraded.to_string())),
-        }
-    }
-
     // Sending fails only if the caller has dropped the receiver.
     fn end_in_error(self, reason: Reason, in_doubt: bool) {
         let in_doubt = in_doubt && self.work.is_write();

@@ -13,8 +13,7 @@ use tokio::time::Instant;
 
 use crate::call::{Call, Request, Work};
 use crate::connection::Connection;
-use crate::crashes::NOT_REPEATED;
-use crate::error::{Reason, RequestError, Trouble};
+use crate::error::{Reason, Trouble};
 use crate::session::Session;
 use crate::table::{Sent, Table};
 
@@ -179,10 +178,6 @@ impl CallState {
 
     /// Sends a request of the `mvcc` model, unless the server would close the connection on it.
     fn send_mvcc(&mut self, connection: &mut Connection, call: Call, answered_below: u64) {
-        if connection.welcome.protocol < wire::MVCC_PROTOCOL {
-            self.settle(&call);
-            return call.fail_as_unsupported(RequestError::OldServer);
-        }
         let Work::Mvcc { request, .. } = &call.work else { unreachable!("the callers check this") };
         let (id, mut frame) = (self.in_flight.next_id(), Vec::new());
         match request {
@@ -292,7 +287,7 @@ impl CallState {
         }
         for call in suspects {
             self.settle(&call);
-            call.fail(Reason::Deadline(Trouble::Unreachable(NOT_REPEATED.into())));
+            call.fail(Reason::NotRepeated);
         }
     }
 

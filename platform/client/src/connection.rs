@@ -7,9 +7,7 @@ use std::task::Poll;
 
 use bytes::BytesMut;
 use synod_api::wire::founding::{self, Affiliation};
-use synod_api::wire::{
-    FromServer, Garbled, Goodbye, Hello, Limits, OLDEST_PROTOCOL, PROTOCOL, Welcome, admin,
-};
+use synod_api::wire::{FromServer, Garbled, Goodbye, Hello, Limits, PROTOCOL, Welcome, admin};
 use synod_engine::{ClusterId, FoundingId};
 use synod_tls::{Connector, Denial, Stream};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -27,6 +25,9 @@ pub enum OpenError {
     /// No connection, or it broke.
     #[error("{0}")]
     Io(#[from] io::Error),
+    /// The server denied access.
+    #[error("{0}")]
+    Denied(Denial),
     /// The server did not answer in time.
     #[error("no answer in time")]
     Timeout,
@@ -59,29 +60,24 @@ impl OpenError {
     /// Whether access was denied because of a certificate, a password or a missing permission.
     #[must_use]
     pub fn is_denial(&self) -> bool {
-        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::PermissionDenied)
+        match self {
+            Self::Denied(_) => true,
+            // The TLS handshake reports a refused certificate in this way.
+            Self::Io(error) => error.kind() == io::ErrorKind::PermissionDenied,
+            _ => false,
+        }
     }
 
     /// Whether the server rejected the credentials.
     pub(crate) fn is_rejection(&self) -> bool {
-        matches!(self.denial(), Some(Denial::Rejected(_)))
+        matches!(self, Self::Denied(Denial::Rejected(_)))
     }
 
     /// Whether a retry would be denied too. A node that has not loaded its users yet denies
     /// credentials only for the time being.
     #[must_use]
     pub fn is_lasting_denial(&self) -> bool {
-        self.is_denial() && !matches!(self.denial(), Some(Denial::ForNow(_)))
-    }
-
-    // This enum cannot gain a variant, so a denial travels inside an I/O error.
-    pub(crate) fn denied(denial: Denial) -> Self {
-        io::Error::new(io::ErrorKind::PermissionDenied, denial).into()
-    }
-
-    fn denial(&self) -> Option<&Denial> {
-        let Self::Io(error) = self else { return None };
-        error.get_ref()?.downcast_ref()
+        self.is_denial() && !matches!(self, Self::Denied(Denial::ForNow(_)))
     }
 }
 
@@ -116,33 +112,16 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects and waits for the welcome.
     pub(crate) async fn open(address: String, options: &Options) -> Result<Self, OpenError> {
-        let cluster = options.cluster;
-        let shake_hands = async {
-            match Self::shake_hands(address.clone(), cluster, PROTOCOL).await {
-                Err(OpenError::Goodbye(Goodbye::Protocol { speaks }))
-                    if (OLDEST_PROTOCOL..PROTOCOL).contains(&speaks) =>
-                {
-                    Self::shake_hands(address, cluster, speaks).await
-                }
-                result => result,
-            }
-        };
-        match timeout(options.open_timeout(), shake_hands).await {
-            Ok(result) => result,
-            Err(_) => Err(OpenError::Timeout),
-        }
+        let handshake = Self::shake_hands(address, options.cluster);
+        timeout(options.open_timeout(), handshake).await.unwrap_or(Err(OpenError::Timeout))
     }
 
-    async fn shake_hands(
-        address: String,
-        cluster: Option<ClusterId>,
-        protocol: u16,
-    ) -> Result<Self, OpenError> {
+    async fn shake_hands(address: String, cluster: Option<ClusterId>) -> Result<Self, OpenError> {
         let connector = Connector::current();
         let mut stream = connector.connect(&address).await?;
         let mut output = Vec::new();
         connector.credential().inspect(|credential| credential.write(&mut output));
-        founding::write_hello(Hello { protocol, cluster }, &mut output);
+        founding::write_hello(Hello { protocol: PROTOCOL, cluster }, &mut output);
         stream.write_all(&output).await?;
         output.clear();
         let mut input = BytesMut::with_capacity(READ_BYTES);
@@ -155,13 +134,13 @@ impl Connection {
             match founding::read_welcome(&mut input, &mut affiliation)? {
                 Some(FromServer::Welcome(welcome)) => break welcome,
                 Some(FromServer::Goodbye(Goodbye::Malformed(why))) => {
-                    let denied = Denial::decode(&why).map(OpenError::denied);
+                    let denied = Denial::decode(&why).map(OpenError::Denied);
                     return Err(denied.unwrap_or(OpenError::Goodbye(Goodbye::Malformed(why))));
                 }
                 Some(FromServer::Goodbye(goodbye)) => return Err(OpenError::Goodbye(goodbye)),
                 Some(
                     FromServer::Reply(_)
-                    | FromServer::Told(..)
+                    | FromServer::Watch(..)
                     | FromServer::Progress(_)
                     | FromServer::Members(_),
                 ) => return Err(OpenError::NoWelcome),

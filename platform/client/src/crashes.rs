@@ -10,10 +10,6 @@ use std::time::Duration;
 use synod_engine::NodeId;
 use tokio::time::Instant;
 
-/// The reason for which such a request fails.
-pub(crate) const NOT_REPEATED: &str =
-    "two servers closed the connection while they had this request, so it is not repeated";
-
 /// Time that a server needs at least to restart.
 const RESTART_TIME: Duration = Duration::from_secs(1);
 

@@ -299,7 +299,7 @@ impl Driver {
         while let Some(message) = connection.read()? {
             let reply = match message {
                 FromServer::Reply(reply) => reply,
-                FromServer::Told(id, update) => {
+                FromServer::Watch(id, update) => {
                     if let WatchMessage::Events { through, .. } = &update {
                         self.seen.raise(*through);
                     }

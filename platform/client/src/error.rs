@@ -8,7 +8,6 @@ use synod_consensus::Refusal;
 use synod_tls::Denial;
 
 use crate::connection::OpenError;
-use crate::crashes::NOT_REPEATED;
 
 /// A write that was not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,8 +32,9 @@ pub enum RequestError {
     /// The store refused the request. Nothing was changed.
     #[error("{0}; nothing was changed")]
     Store(mvcc::Error),
-    /// The server runs a release that does not know the request. Nothing was changed.
-    #[error("the server is too old: {}; nothing was changed", mvcc::Error::NotUpgraded)]
+    /// The server runs a release that does not know the request. Nothing was changed. All supported
+    /// releases know every current request.
+    #[error("the server is too old for this request; nothing was changed")]
     OldServer,
     /// The request did not take effect and never will.
     #[error("not done: {0}; nothing was changed")]
@@ -46,6 +46,7 @@ pub enum RequestError {
 
 /// The reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Reason {
     /// The call timed out.
     Deadline(Trouble),
@@ -60,6 +61,9 @@ pub enum Reason {
     BadRequest(String),
     /// The client was closed.
     Closed,
+    /// Two servers closed the connection while they had the request. The request may have crashed
+    /// them, so the client does not send it to a third.
+    NotRepeated,
 }
 
 /// The cause of a timeout, as far as the client knows.
@@ -122,14 +126,17 @@ impl Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            // This enum cannot gain a variant for a call that is given up before its deadline.
-            Self::Deadline(Trouble::Unreachable(why)) if why == NOT_REPEATED => f.write_str(why),
             Self::Deadline(trouble) => write!(f, "the deadline passed: {trouble}"),
             Self::Refused(refusal) => write!(f, "the cluster refused: {refusal}"),
             Self::Rejected(rejected) => rejected.fmt(f),
             Self::SessionLost => write!(f, "the session ended before an answer came"),
             Self::BadRequest(what) => write!(f, "the server refuses this: {what}"),
             Self::Closed => write!(f, "the client was closed"),
+            Self::NotRepeated => write!(
+                f,
+                "two servers closed the connection while they had this request, so it is not \
+                 repeated"
+            ),
         }
     }
 }

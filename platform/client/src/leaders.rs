@@ -15,17 +15,11 @@ use crate::{NotOperated, Operator};
 const TRANSFER_TIME: Duration = Duration::from_millis(200);
 
 impl Operator {
-    /// Makes `node`, or else the leader of the cluster, lead every service that it hosts. Returns the
-    /// services whose leaders run an earlier release, and cannot hand them over.
+    /// Makes `node`, or else the leader of the cluster, lead every service that it hosts.
     ///
     /// # Errors
-    /// [`NotOperated`] if a service has not moved by the deadline.
-    #[doc(hidden)]
-    pub async fn lead_services(
-        &self,
-        mut node: Option<NodeId>,
-    ) -> Result<Vec<String>, NotOperated> {
-        let mut unmovable = Vec::new();
+    /// [`NotOperated`] if a leader refuses, or a service has not moved by the deadline.
+    pub async fn lead_services(&self, mut node: Option<NodeId>) -> Result<(), NotOperated> {
         loop {
             let nodes = self.nodes(ANSWER).await;
             let logs = nodes.iter().filter_map(|node| Some(&node.report.as_ref().ok()?.log));
@@ -35,11 +29,8 @@ impl Operator {
             let target = node.filter(|node| nodes.report(*node).is_some());
             let mut trouble = target.is_none().then(|| "the new leader does not answer".to_owned());
             for (service, to) in nodes.services().iter().zip(target.into_iter().cycle()) {
-                let name = service.name.to_owned();
-                if service.without.contains(&to)
-                    || unmovable.contains(&name)
-                    || !should_move(service.log, to)
-                {
+                let name = service.name;
+                if service.without.contains(&to) || !should_move(service.log, to) {
                     continue;
                 }
 
@@ -52,12 +43,12 @@ impl Operator {
                 let reply =
                     ask_admin(&leader.address, &AdminRequest::HandOver(to), &self.rest(ANSWER))
                         .await;
-                if matches!(reply, Ok(None | Some(AdminReply::Refused(_)))) {
-                    unmovable.push(name);
+                if let Ok(AdminReply::Refused(why)) = reply {
+                    return Err(NotOperated::NotDone(format!("{name} keeps its leader: {why}")));
                 }
             }
 
-            let Some(trouble) = trouble else { return Ok(unmovable) };
+            let Some(trouble) = trouble else { return Ok(()) };
             if !self.may_retry() {
                 let what = format!("not done in time: {trouble}; it is safe to try again");
                 return Err(NotOperated::Unknown(what));

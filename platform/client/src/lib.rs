@@ -45,8 +45,7 @@
 //!
 //! **Leases, locks and old revisions.** A [`Lease`] is renewed in the background, and a [`Lock`] is
 //! built on one. [`KvClient::execute`] and [`KvClient::evaluate`] take any request of the [`mvcc`] model,
-//! such as a nested transaction. These calls fail with a [`RequestError`] until every node of the
-//! cluster is upgraded.
+//! such as a nested transaction.
 //!
 //! **TLS and users.** A client always uses the [`Connector`](synod_tls::Connector) that was current
 //! at its creation. A call without permission fails with [`Reason::BadRequest`], which names the

@@ -28,7 +28,7 @@ pub struct Node {
     pub address: String,
     /// The node's status report, or the error.
     pub report: Result<NodeReport, OpenError>,
-    /// The services that the node reports. Empty for servers of old versions.
+    /// The services that the node reports. Empty if it does not answer.
     pub services: Vec<ServiceReport>,
 }
 

@@ -116,13 +116,13 @@ async fn ask(
                     if let Outcome::BadRequest(why) = &outcome
                         && let Some(denial) = Denial::decode(why)
                     {
-                        return Err(OpenError::denied(denial));
+                        return Err(OpenError::Denied(denial));
                     }
                     return Ok(outcome);
                 }
                 Some(FromServer::Goodbye(goodbye)) => return Err(OpenError::Goodbye(goodbye)),
                 Some(FromServer::Members(_)) => {}
-                Some(FromServer::Welcome(_) | FromServer::Told(..) | FromServer::Progress(_)) => {
+                Some(FromServer::Welcome(_) | FromServer::Watch(..) | FromServer::Progress(_)) => {
                     return Err(OpenError::NoWelcome);
                 }
                 None => connection.progress().await?,

@@ -43,7 +43,7 @@ fn concerns(change: &Change, about: NodeId) -> bool {
 }
 
 impl Nodes {
-    /// All reported services, sorted by name. Servers of old versions report none.
+    /// All reported services, sorted by name.
     #[must_use]
     pub fn services(&self) -> Vec<Service<'_>> {
         let mut services: BTreeMap<&str, &Status> = BTreeMap::new();

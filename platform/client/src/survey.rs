@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_api::wire::{
-    FromServer, MEMBERS_PROTOCOL, NodeReport, Outcome, ServiceReport, TELLS_SERVICES,
-    write_services, write_status,
+    FromServer, NodeReport, Outcome, ServiceReport, write_services, write_status,
 };
 use synod_consensus::{MAX_MEMBERS, Role};
 use synod_engine::NodeId;
@@ -26,7 +25,6 @@ const MOST_NODES: usize = 4 * MAX_MEMBERS;
 
 /// The survey result of one node.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Surveyed {
     /// The address that was contacted, `host:port`.
     pub address: String,
@@ -153,23 +151,20 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// Requests the status of the node at `address`. Fills `members` if the server sends the members'
-/// addresses.
+/// Requests the status of the node at `address`. Fills `members` with the addresses that it knows.
 async fn introduce(
     address: &str,
     options: &Options,
     members: &mut Vec<String>,
 ) -> Result<Reports, OpenError> {
     let mut connection = open(address, options).await?;
-    let protocol = connection.welcome.protocol;
-    let mut has_members = protocol < MEMBERS_PROTOCOL;
-    let mut services = (protocol < TELLS_SERVICES).then(Vec::new);
     connection.write(|out| write_status(0, out));
-    if services.is_none() {
-        connection.write(|out| write_services(1, out));
-    }
+    connection.write(|out| write_services(1, out));
     connection.flush()?;
+
+    let mut has_members = false;
     let mut report = None;
+    let mut services = None;
     loop {
         match connection.read()? {
             Some(FromServer::Members(addresses)) => {
@@ -182,7 +177,7 @@ async fn introduce(
                 _ => return Err(OpenError::NoWelcome),
             },
             Some(FromServer::Goodbye(goodbye)) => return Err(OpenError::Goodbye(goodbye)),
-            Some(FromServer::Welcome(_) | FromServer::Told(..) | FromServer::Progress(_)) => {
+            Some(FromServer::Welcome(_) | FromServer::Watch(..) | FromServer::Progress(_)) => {
                 return Err(OpenError::NoWelcome);
             }
             None => connection.progress().await?,

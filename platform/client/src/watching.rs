@@ -13,7 +13,8 @@ use synod_engine::{ClusterId, NodeId};
 use tokio::sync::mpsc;
 
 use crate::connection::Connection;
-use crate::crashes::{Crashes, NOT_REPEATED};
+use crate::crashes::Crashes;
+use crate::error::Reason;
 use crate::watch::{Happened, Update, Waiting, WatchError, WatchOptions};
 
 /// Backlog of unconsumed bytes above which a watch is paused.
@@ -122,7 +123,7 @@ impl Watching {
         self.watches.retain(|_, live| {
             let is_given_up = live.crashes.are_too_many(survivor);
             if is_given_up {
-                live.notify(Update::Ended(WatchError::Refused(NOT_REPEATED.into())));
+                live.notify(Update::Ended(WatchError::not_taken(Reason::NotRepeated)));
             }
             !is_given_up
         });

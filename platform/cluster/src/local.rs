@@ -125,7 +125,7 @@ pub(crate) fn ready(
 async fn are_services_ready(nodes: &[Surveyed], options: &Options) -> bool {
     for node in nodes {
         let reply = ask_admin(&node.address, &AdminRequest::Health, options).await;
-        if matches!(reply, Ok(Some(AdminReply::Health(health))) if health.not_ready.is_some()) {
+        if matches!(reply, Ok(AdminReply::Health(health)) if health.not_ready.is_some()) {
             return false;
         }
     }

@@ -135,10 +135,7 @@ impl Session {
 
     async fn lead(&self, node: Option<NodeId>) -> Result<()> {
         self.operator().lead(node).await?;
-        for service in self.operator().lead_services(node).await? {
-            note!("{service} keeps its leader, which runs an earlier release");
-        }
-        Ok(())
+        Ok(self.operator().lead_services(node).await?)
     }
 
     async fn change(&self, change: Change) -> Result<()> {

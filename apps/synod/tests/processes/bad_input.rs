@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 
 use bytes::BytesMut;
-use synod_kv_core::wire::{FromServer, Goodbye, Hello, OLDEST_PROTOCOL, PROTOCOL};
+use synod_kv_core::wire::{FromServer, Goodbye, Hello, PROTOCOL};
 
 use crate::cluster::{Cluster, Ran, run, synod, until};
 
@@ -173,8 +173,8 @@ async fn what_is_no_message_is_answered_with_a_goodbye() {
     assert!(matches!(parts(&output), Goodbye::OtherCluster { .. }));
     let output = last_words(address, &hello(PROTOCOL + 1, None));
     assert_eq!(parts(&output), Goodbye::Protocol { speaks: PROTOCOL });
-    let output = last_words(address, &hello(OLDEST_PROTOCOL - 1, None));
-    assert_eq!(parts(&output), Goodbye::Protocol { speaks: PROTOCOL });
+    let output = last_words(address, &hello(PROTOCOL - 1, None));
+    assert!(matches!(parts(&output), Goodbye::Malformed(why) if why.contains("too old")));
     assert_eq!(
         cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).code,
         Some(0),

@@ -119,17 +119,6 @@ async fn an_edit_keeps_the_lease_and_a_read_shows_it() {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn keys_are_edited_in_a_cluster_that_has_no_leases_yet() {
-    let cluster = Cluster::start_with(1, "[limits]\npeer_version = 5").await;
-    let node = Node::of(&cluster, 1);
-    expect(&cluster, "kv cas k a --absent", 0);
-    assert_eq!(node.send("PUT /kv/k", "if-match: *", b"b").await.code, 200);
-    assert_eq!(node.get("/kv/k").await.text().await, "b");
-    assert_eq!(objects(&cluster, "kv get k", 0)[0]["value"], "b");
-}
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
 async fn keys_are_written_read_swapped_and_deleted() {
     let cluster = Cluster::start(1).await;
     let node = Node::of(&cluster, 1);

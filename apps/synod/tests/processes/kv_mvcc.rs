@@ -1,7 +1,5 @@
-//! Leases, old revisions and large requests over the native protocol, also during an upgrade.
+//! Old revisions and large requests over the native protocol.
 
-use std::fs;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,7 +7,7 @@ use synod_client::{Filter, Happened, KvClient, RequestError, WatchError, WatchOp
 use synod_kv_core::message::Span;
 use synod_kv_core::mvcc::{Delete, Error, Op, Output, Page, Put, Range, Read, Txn, Write};
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::Cluster;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -18,61 +16,6 @@ async fn page(kv: &KvClient, range: Range) -> Page {
         Output::Range(page) => page,
         other => panic!("not a page: {other:?}"),
     }
-}
-
-/// Nodes 1 and 2 run this program, and node 3 is too old for leases until it is restarted.
-async fn leases_wait_for_node_3(mut cluster: Cluster) {
-    cluster.ready().await;
-    let kv = cluster.kv(MINUTE).await;
-    kv.put("old", "1").await.unwrap();
-    let grant = Write::Grant { lease: 1, ttl_s: 600 };
-    let refused = kv.execute(grant.clone()).await;
-    let is_refused =
-        matches!(refused, Err(RequestError::Store(Error::NotUpgraded) | RequestError::OldServer));
-    assert!(is_refused, "{refused:?}");
-    assert_eq!(kv.put("old", "2").await.unwrap(), 2, "the session goes on");
-
-    cluster.kill(3);
-    let file = fs::read_to_string(cluster.config(3)).unwrap();
-    fs::write(cluster.config(3), file.replace("peer_version = 6", "")).unwrap();
-    cluster.run(3);
-    until("the level rises", async || kv.execute(grant.clone()).await.ok()).await;
-    kv.execute(Write::Put(Put::new("new", "3").with_lease(1))).await.unwrap();
-    let old = page(&kv, Range { revision: 1, ..Range::new(Span::all()) }).await;
-    assert_eq!((old.count, &old.keys[0].value()[..]), (1, &b"1"[..]));
-
-    let mut hashes = Vec::new();
-    for node in 1..=3 {
-        let reader = cluster.reader(node, MINUTE).await;
-        let hash = async || reader.evaluate(Read::Hash { revision: 3 }).await.ok();
-        hashes.push(until("the node has the keys", hash).await);
-    }
-    assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
-}
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
-async fn leases_wait_for_a_node_that_is_held_back() {
-    let mut cluster = Cluster::make(3, "[limits]");
-    let file = fs::read_to_string(cluster.config(3)).unwrap();
-    fs::write(cluster.config(3), file.replacen("[limits]", "[limits]\npeer_version = 6", 1))
-        .unwrap();
-    cluster.run_all();
-    leases_wait_for_node_3(cluster).await;
-}
-
-#[tokio::test]
-#[ignore = "long: needs an earlier release in SYNOD_OLD"]
-async fn leases_wait_for_a_node_of_an_older_release() {
-    let Some(program) = std::env::var_os("SYNOD_OLD") else {
-        return synod_skip::skipped("set SYNOD_OLD to the path of an older synod");
-    };
-    let mut cluster = Cluster::make(3, "");
-    cluster.run(1);
-    cluster.run(2);
-    cluster.led().await;
-    cluster.run_program(3, &PathBuf::from(program).canonicalize().unwrap());
-    leases_wait_for_node_3(cluster).await;
 }
 
 #[tokio::test]

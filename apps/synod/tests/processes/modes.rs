@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use synod_consensus::Role;
 use synod_engines::EngineName;
 use synod_kv_core::message::{Command, Response};
-use synod_kv_core::wire::{FromServer, Hello, OLDEST_PROTOCOL, Outcome, Reply, write_command};
+use synod_kv_core::wire::{FromServer, Hello, Outcome, PROTOCOL, Reply, write_command};
 
 use crate::cluster::{Cluster, until};
 use crate::crashes::{kill_leaders_of, suspend_the_leader};
@@ -48,18 +48,18 @@ async fn with_leases_of_multi_paxos_nothing_stale_is_read_while_leaders_are_kill
     leases_let_nothing_stale_be_read(EngineName::Paxos).await;
 }
 
-/// The response of `node`, leader or not, when a client of the oldest protocol version opens a
-/// session.
+/// The response of `node`, leader or not, when a client opens a session.
 fn opens_a_session(cluster: &Cluster, node: usize) -> Outcome {
     let mut stream = TcpStream::connect(&cluster.clients[node - 1]).unwrap();
     let mut asks = Vec::new();
-    Hello { protocol: OLDEST_PROTOCOL, cluster: None }.write(&mut asks);
+    Hello { protocol: PROTOCOL, cluster: None }.write(&mut asks);
     write_command(1, &Command::Open { lease_ms: 10_000 }, &mut asks);
     stream.write_all(&asks).unwrap();
     let (mut received, mut chunk) = (BytesMut::new(), [0; 4096]);
     loop {
         match FromServer::read(&mut received).unwrap() {
-            Some(FromServer::Welcome(welcome)) => assert_eq!(welcome.protocol, OLDEST_PROTOCOL),
+            Some(FromServer::Welcome(welcome)) => assert_eq!(welcome.protocol, PROTOCOL),
+            Some(FromServer::Members(_)) => {}
             Some(FromServer::Reply(Reply { outcome, .. })) => return outcome,
             Some(other) => panic!("nobody asked for {other:?}"),
             None => {

@@ -76,12 +76,12 @@ fn read_sources(folder: &Path, sources: &mut String) {
 
 #[test]
 fn the_wire_reference_names_the_versions_of_both_protocols() {
-    use synod_kv_core::wire::{OLDEST_PROTOCOL, PROTOCOL};
+    use synod_kv_core::wire::PROTOCOL;
     use synod_runtime::PeerVersion;
 
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/wire.md");
     let page = fs::read_to_string(path).unwrap();
     let [oldest, newest] = [PeerVersion::OLDEST.0, PeerVersion::NEWEST.0];
     assert!(page.contains(&format!("| peer protocol | {oldest} to {newest},")));
-    assert!(page.contains(&format!("| client protocol | {OLDEST_PROTOCOL} to {PROTOCOL},")));
+    assert!(page.contains(&format!("| client protocol | {PROTOCOL} |")));
 }

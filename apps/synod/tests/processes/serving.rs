@@ -156,7 +156,7 @@ async fn a_client_that_asked_nothing_for_long_has_not_stalled() {
     for mut stream in rested {
         stream.write_all(&ask).unwrap();
         let is_answered =
-            receives(&mut stream, |message| matches!(message, FromServer::Told(1, _)));
+            receives(&mut stream, |message| matches!(message, FromServer::Watch(1, _)));
         assert!(is_answered, "it was cut off");
     }
 }

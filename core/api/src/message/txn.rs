@@ -141,8 +141,9 @@ pub enum Done {
 }
 
 impl Txn {
-    #[doc(hidden)]
+    /// Size of the keys and values in bytes, plus a fixed overhead per comparison and action.
     #[inline]
+    #[must_use]
     pub fn size_bytes(&self) -> usize {
         let compares = self.compares.iter().map(|compare| {
             let target = match &compare.target {

@@ -13,7 +13,7 @@ use crate::message::Revision;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Error {
-    /// The cluster is below the [feature level](super::LEVEL) of the request.
+    /// The cluster is below the feature level of the request.
     NotUpgraded,
     /// A single key is empty.
     EmptyKey,
@@ -67,9 +67,8 @@ impl fmt::Display for Error {
         match self {
             Self::NotUpgraded => write!(
                 f,
-                "this needs feature level {}, which the cluster reaches once every node is \
-                 upgraded and running",
-                super::LEVEL
+                "this needs a higher feature level, which the cluster reaches once every node is \
+                 upgraded and running"
             ),
             Self::EmptyKey => write!(f, "a key must not be empty"),
             Self::TooLarge => write!(f, "a key and its value have at most {MAX_PAIR_BYTES} bytes"),

@@ -36,7 +36,6 @@ impl Change {
 
 /// The progress of an import that follows its source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Following {
     /// The id of the import.
     pub import: u64,

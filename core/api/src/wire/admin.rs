@@ -10,12 +10,8 @@ use synod_codec::frame::{self, Frame};
 
 use super::{FromClient, FromServer, Garbled, ID_BYTES, MAX_REPLY_BYTES, kind};
 
-/// The first version of the protocol that has admin messages.
-pub const SINCE_PROTOCOL: u16 = 5;
-
 /// A message on a connection that may carry admin messages.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Message<T> {
     /// The payload of an admin message.
     Admin(Bytes),

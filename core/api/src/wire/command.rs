@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 use synod_codec::{decode, encode};
 use synod_lifecycle::ClusterCommand;
 
-use crate::message::{Action, Command, Op, Span, Txn};
+#[cfg(doc)]
+use crate::message::Command;
 use crate::mvcc::Write;
 
 /// The continuation bit of a varint. No variant index needs a second byte.
@@ -56,8 +57,9 @@ pub fn is_compaction(command: &[u8]) -> bool {
     matches!(command, [APPLY, COMPACT, ..]) || op_of(ONCE, command) == Some(COMPACT)
 }
 
-#[doc(hidden)]
+/// Decodes a change of the cluster's state. `None` for any other command.
 #[inline]
+#[must_use]
 pub fn decode_cluster_command(command: &[u8]) -> Option<ClusterCommand> {
     decode(command.strip_prefix(CLUSTER)?).ok()
 }
@@ -72,28 +74,10 @@ pub fn is_for_hosts(command: &[u8]) -> bool {
         || command.starts_with(CLUSTER)
 }
 
-/// Returns the transaction in an encoded [`Command`] if it compares, reads or deletes ranges. The
-/// cost of such a transaction depends on the keys.
-#[must_use]
-pub fn txn_of_ranges(command: &[u8]) -> Option<Txn> {
-    /// The variant index of `Op::Txn`.
-    const TXN: u8 = 4;
-    op_of_write(command).filter(|op| *op == TXN || *op >= LONG)?;
-    let Ok(Command::Write { op: Op::Txn(txn), .. }) = decode(command) else { return None };
-    let is_range = |keys: &Span| matches!(keys, Span::Range { .. });
-    let acts_on_range = |action: &Action| match action {
-        Action::Put { .. } => false,
-        Action::Get { keys, .. } | Action::Delete { keys, .. } => is_range(keys),
-    };
-    let compares_range = txn.compares.iter().any(|compare| is_range(&compare.keys));
-    let is_of_ranges = compares_range || txn.success.iter().chain(&txn.failure).any(acts_on_range);
-    is_of_ranges.then_some(txn)
-}
-
 /// Whether an encoded [`Command`] is a put, delete, compare-and-swap or renewal of a lease. Appends
 /// are excluded because they copy the existing value.
-#[doc(hidden)]
 #[inline]
+#[must_use]
 pub fn is_write_of_one_key(command: &[u8]) -> bool {
     /// The variant indexes of `Put`, `Delete` and `Cas`.
     const OF_ONE_KEY: [u8; 3] = [0, 2, 3];
@@ -103,8 +87,8 @@ pub fn is_write_of_one_key(command: &[u8]) -> bool {
 }
 
 /// The variant index of the operation in an encoded [`Command::Write`].
-#[doc(hidden)]
 #[inline]
+#[must_use]
 pub fn op_of_write(command: &[u8]) -> Option<u8> {
     /// The variant index of [`Command::Write`].
     const WRITE: u8 = 3;

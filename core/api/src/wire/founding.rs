@@ -1,8 +1,7 @@
 //! The server's founding, in the handshake.
 //!
 //! The layouts of [`Hello`] and `Welcome` are fixed. A client therefore asks with a flag in the
-//! `group` field of the hello's frame, which older servers ignore. The server answers with one
-//! more frame before its welcome.
+//! `group` field of the hello's frame. The server answers with one more frame before its welcome.
 
 use alloc::vec::Vec;
 

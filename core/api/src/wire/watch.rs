@@ -104,7 +104,7 @@ pub fn write_cancel(id: u64, out: &mut Vec<u8>) {
 
 /// Appends a message for watch `id` to `out`.
 pub fn write_watch_message(id: u64, message: &WatchMessage, out: &mut Vec<u8>) {
-    frame::write(kind::TOLD, 0, out, |out| {
+    frame::write(kind::WATCH_MESSAGE, 0, out, |out| {
         out.extend_from_slice(&id.to_le_bytes());
         encode(message, out);
     });
@@ -114,7 +114,7 @@ pub fn write_watch_message(id: u64, message: &WatchMessage, out: &mut Vec<u8>) {
 pub fn write_events(id: u64, through: Revision, count: usize, events: &[u8], out: &mut Vec<u8>) {
     /// The variant index of [`WatchMessage::Events`].
     const EVENTS: u8 = 1;
-    frame::write(kind::TOLD, 0, out, |out| {
+    frame::write(kind::WATCH_MESSAGE, 0, out, |out| {
         out.extend_from_slice(&id.to_le_bytes());
         out.push(EVENTS);
         encode(&(through, count), out);

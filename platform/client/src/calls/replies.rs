@@ -193,8 +193,9 @@ impl CallState {
         if call.work.is_write() {
             (self.why, self.low) = (Reason::Deadline(Trouble::Silence), None);
         }
-        if let Err(error @ mvcc::Error::NotUpgraded) = reply {
-            call.fail_as_unsupported(RequestError::Store(error));
+        // The store does not cache this error, so a copy in doubt may be applied at a higher level.
+        if call.in_doubt && reply == Err(mvcc::Error::NotUpgraded) {
+            call.fail(Reason::BadRequest(mvcc::Error::NotUpgraded.to_string()));
         } else if let Work::Mvcc { result, .. } = call.work {
             result.send(reply.map_err(RequestError::Store)).ok();
         }

@@ -1,21 +1,13 @@
 //! The client's requests of the [`mvcc`] model: old revisions, compaction and nested transactions.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use synod_api::message::{Expect, Relation, Revision, Span};
 use synod_api::mvcc::{self, Compare, Done, KeyValue, Op, Output, Page, Put, Read, Target, Write};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
 
 use super::{KvClient, MISFIT, Reads, Swap};
 use crate::call::{Request, Work};
 use crate::error::{Reason, RequestError};
-
-/// Time for which a request is retried while the cluster is below its feature level. A new cluster
-/// raises its level shortly after the first election.
-const UPGRADE_WAIT: Duration = Duration::from_secs(2);
-const UPGRADE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl KvClient {
     /// Applies a write exactly once, such as a nested transaction.
@@ -115,43 +107,10 @@ impl KvClient {
         self.execute(Write::Compact { revision }).await.map(drop)
     }
 
-    /// Whether keys can have leases now. Unlike the other requests, this one does not wait for an
-    /// upgrade of the cluster.
-    ///
-    /// # Errors
-    /// [`RequestError::NotDone`] if no answer comes in time.
-    pub async fn supports_leases(&self) -> Result<bool, RequestError> {
-        let at_least = (self.reads == Reads::Stale).then(|| self.seen());
-        match self.request_once(Request::Read(Read::Stats, at_least)).await {
-            Err(RequestError::OldServer | RequestError::Store(mvcc::Error::NotUpgraded)) => {
-                Ok(false)
-            }
-            Err(late @ RequestError::NotDone(Reason::Deadline(_))) => Err(late),
-            // The caller's next request reports a refusal better, because it names a key.
-            Ok(_) | Err(_) => Ok(true),
-        }
-    }
-
-    async fn request_once(&self, request: Request) -> Result<Done, RequestError> {
+    async fn request(&self, request: Request) -> Result<Done, RequestError> {
         let (result, answer) = oneshot::channel();
         self.ask(Work::Mvcc { request, result }).await.map_err(RequestError::NotDone)?;
         answer.await.unwrap_or(Err(RequestError::Unknown(Reason::Closed)))
-    }
-
-    async fn request(&self, request: Request) -> Result<Done, RequestError> {
-        let deadline = self.limit.ends_at();
-        let kv = self.with_deadline(deadline.into_std());
-        let retry_until = deadline.min(Instant::now() + UPGRADE_WAIT);
-        loop {
-            match kv.request_once(request.clone()).await {
-                Err(RequestError::Store(mvcc::Error::NotUpgraded))
-                    if Instant::now() + 4 * UPGRADE_POLL_INTERVAL < retry_until =>
-                {
-                    sleep(UPGRADE_POLL_INTERVAL).await;
-                }
-                reply => return reply,
-            }
-        }
     }
 }
 

@@ -18,8 +18,7 @@ pub struct ClientLimits {
     /// Maximum bytes of watches per connection, each counted as its keys plus 128. A further watch
     /// ends immediately.
     pub max_watch_bytes: usize,
-    /// Maximum range watches per connection, since every event is compared with each. A further one
-    /// ends immediately.
+    /// Maximum range watches per connection. A further one ends immediately.
     pub max_range_watches: usize,
     /// Interval between progress notifications to a client with watches, in milliseconds.
     pub watch_progress_ms: u64,

@@ -1,9 +1,6 @@
 //! `synod kv`: operations on keys, transactions (in the syntax of `script`),
 //! watches, leases and locks.
 //!
-//! A command uses the requests of [`mvcc`] only if it needs them, so that the other commands also
-//! work before a cluster is upgraded.
-//!
 //! [`status`] is both `synod kv status` and `synod status`. `etcd` is the program under the name `etcd`.
 
 use std::io::ErrorKind;
@@ -132,9 +129,8 @@ async fn operate(kv: &KvClient, operation: Operation, json: bool) -> Result<Exit
                 }
             };
             // Only JSON shows the lease.
-            let needs_mvcc = reads.revision.is_some()
-                || key.len() > MAX_KEY_BYTES
-                || json && !key.is_empty() && kv.supports_leases().await?;
+            let needs_mvcc =
+                reads.revision.is_some() || key.len() > MAX_KEY_BYTES || json && !key.is_empty();
             let found = if needs_mvcc {
                 kv.get_at(key.clone(), reads.revision.unwrap_or(0)).await?
             } else {
@@ -219,10 +215,7 @@ async fn put(
 }
 
 async fn cas(kv: &KvClient, key: String, expect: Expect, value: Bytes, json: bool) -> Result<Exit> {
-    let swap = match kv.supports_leases().await? {
-        true => kv.cas_keeping_lease(key.clone().into(), expect, value).await?,
-        false => kv.cas(key.clone(), expect, value).await?,
-    };
+    let swap = kv.cas_keeping_lease(key.clone().into(), expect, value).await?;
     Ok(match swap {
         Swap::Stored { revision } => show_revision(revision, json),
         Swap::Differs { revision } => show_difference(&key, revision, json),

@@ -108,8 +108,8 @@ pub async fn run(args: StatusArgs) -> Result<Exit> {
 async fn check_ready(target: &Target, json: bool) -> Result<Exit> {
     for address in &target.addresses {
         let reason = match ask_admin(address, &AdminRequest::Health, &target.options).await {
-            Ok(Some(AdminReply::Health(health))) => health.not_ready,
-            Ok(Some(AdminReply::Refused(why))) => Some(why),
+            Ok(AdminReply::Health(health)) => health.not_ready,
+            Ok(AdminReply::Refused(why)) => Some(why),
             Ok(_) => Some("the node does not report its health".into()),
             Err(error) => Some(error.to_string()),
         };

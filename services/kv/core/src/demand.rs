@@ -24,7 +24,6 @@ const DELETION_WEIGHT: usize = 10;
 
 /// The needs of a command, as far as they do not depend on the state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Demand {
     /// The memory that the command may add. 0 if it only deletes, renews or reads.
     pub growth_bytes: usize,
@@ -59,7 +58,6 @@ impl Demand {
     #[must_use]
     pub fn of_write(write: &Write) -> Self {
         let mut demand = Self::default();
-        #[deny(clippy::wildcard_enum_match_arm)]
         match write {
             Write::Put(put) => demand.add_put(put),
             Write::Delete(delete) => demand.add_span(&delete.keys),
@@ -84,7 +82,6 @@ impl Demand {
             | Write::Defragment
             | Write::Configure(_)
             | Write::Import(_) => {}
-            _ => {}
         }
         demand
     }

@@ -50,7 +50,6 @@ impl Keys {
             Import::Switch { import, revision, expected } => {
                 self.switch(import, revision, expected, now)
             }
-            _ => Err(Error::NotUpgraded),
         }
     }
 

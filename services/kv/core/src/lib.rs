@@ -37,7 +37,7 @@
 //!    revision receives every later event once and in order, or learns that they are compacted
 //!    (`history`).
 //! 8. A lease lasts at least its time to live after its last renewal was sent (`lease_timers`).
-//! 9. Below their feature level, the requests in [`mvcc`] change nothing, as on older nodes (`store`).
+//! 9. A write of [`mvcc`] changes nothing below its feature level, so old logs replay alike (`store`).
 //!
 //! `no_std` keeps I/O and clocks out of this crate, though its persistent map
 //! ([imbl](https://docs.rs/imbl)) links the standard library. That map is a B-tree, so no result

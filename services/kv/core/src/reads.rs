@@ -95,7 +95,6 @@ impl Keys {
                 stats.compact_revision = self.compact_revision();
                 Output::Stats(stats)
             }
-            _ => return Err(Error::NotUpgraded),
         })
     }
 

@@ -4,9 +4,9 @@
 //!   header                      frame 0   "synod-kv", format, then what follows is counted
 //!   sessions, by rising id      frame 1   many per frame
 //!   keys, in order              frame 2   many per frame
-//!   history, oldest first       frame 3   one chunk per frame; format 3 splits a large one
-//!   the cluster's state         frame 4   absent below feature level 1
-//!   leases, by rising id        frame 5   this and the following frames only in format 3
+//!   history, oldest first       frame 3   one chunk per frame, but a large one is split
+//!   the cluster's state         frame 4
+//!   leases, by rising id        frame 5   many per frame
 //!   an unfinished import        frame 6   its keys
 //!                               frame 7   its leases
 //!   trailer                     frame 8   settings and counts
@@ -24,7 +24,6 @@ use core::iter;
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use synod_codec::{encode, frame};
-use synod_lifecycle::ClusterState;
 
 use crate::keys::Keys;
 use crate::leases::Fence;
@@ -42,11 +41,8 @@ pub(crate) use reader::read;
 /// Longest piece of a snapshot in bytes.
 pub const PIECE_BYTES: usize = 256 << 10;
 
-/// The newest format. It is written from the feature level of [`mvcc`](crate::mvcc) on.
-pub const FORMAT: u8 = 3;
-
-/// The format that is written below that level, so that older nodes can read it.
-pub const OLD_FORMAT: u8 = 2;
+/// The format that is written. The reader also takes format 2.
+const FORMAT: u8 = 3;
 
 const NAME: &[u8; 8] = b"synod-kv";
 const HEADER: u8 = 0;
@@ -76,7 +72,7 @@ struct Summary {
     compacted: Revision,
 }
 
-/// The last frame of format 3.
+/// The last frame.
 #[derive(Serialize, Deserialize)]
 struct Trailer {
     settings: Arc<Settings>,
@@ -96,31 +92,19 @@ pub(crate) fn write<R: Rules>(store: &Store<R>) -> impl Iterator<Item = Bytes> {
         .iter()
         .take(session_count(store))
         .map(|(id, session)| (64 + session.size_bytes(), (id, session)));
-    let cluster = (*store.cluster != ClusterState::default()).then_some(&store.cluster);
-    let (new, old) =
-        if store.is_upgraded() { (Some(&store.keys), None) } else { (None, Some(&store.keys)) };
     let frames = iter::once(header(store))
         .chain(frames(SESSIONS, sessions))
-        .chain(old.into_iter().flat_map(old_keys_and_history))
-        .chain(new.into_iter().flat_map(keys_and_history))
-        .chain(cluster.map(|cluster| one_frame(CLUSTER, cluster)))
-        .chain(new.into_iter().flat_map(last_frames));
+        .chain(keys_and_history(&store.keys))
+        .chain([one_frame(CLUSTER, &store.cluster)])
+        .chain(last_frames(&store.keys));
     pieces(frames)
-}
-
-fn old_keys_and_history(keys: &Keys) -> impl Iterator<Item = Vec<u8>> {
-    let records = keys.records.iter().map(|(_, record)| {
-        let size_bytes = 64 + record.key.len() + record.entry.value.len();
-        (size_bytes, (&record.key, &record.entry))
-    });
-    frames(KEYS, records).chain(keys.history.chunks().map(|events| one_frame(HISTORY, events)))
 }
 
 fn keys_and_history(keys: &Keys) -> impl Iterator<Item = Vec<u8>> {
     key_frames(KEYS, keys).chain(events::batches(keys).map(|events| one_frame(HISTORY, &events)))
 }
 
-/// The frames of format 3 after the cluster's state.
+/// The frames after the cluster's state.
 fn last_frames(keys: &Keys) -> impl Iterator<Item = Vec<u8>> {
     let staged = keys.staged.as_ref().map(|staged| &staged.keys);
     let trailer = Trailer {
@@ -171,7 +155,7 @@ fn header<R: Rules>(store: &Store<R>) -> Vec<u8> {
     let mut out = Vec::new();
     frame::write(HEADER, 0, &mut out, |out| {
         out.extend_from_slice(NAME);
-        out.push(if store.is_upgraded() { FORMAT } else { OLD_FORMAT });
+        out.push(FORMAT);
         encode(&summary, out);
     });
     out

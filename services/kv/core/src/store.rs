@@ -113,12 +113,6 @@ impl<R: Rules> Store<R> {
         &self.keys.settings
     }
 
-    /// Whether the cluster has the feature level of the requests in [`mvcc`].
-    #[must_use]
-    pub fn is_upgraded(&self) -> bool {
-        self.cluster.level >= mvcc::LEVEL
-    }
-
     /// Answers `read`. This may take as long as a few passes over all keys.
     ///
     /// # Errors
@@ -132,9 +126,6 @@ impl<R: Rules> Store<R> {
     /// # Errors
     /// Also [`mvcc::Error::TooExpensive`] if `read` needs more.
     pub fn evaluate_within(&self, read: &Read, max_keys: usize) -> Reply {
-        if !self.is_upgraded() {
-            return Err(mvcc::Error::NotUpgraded);
-        }
         // A client must not take the store for empty, or its own lease for expired.
         if self.keys.is_following() && !matches!(read, Read::Settings | Read::Stats) {
             return Err(mvcc::Error::Following);
@@ -209,7 +200,7 @@ impl<R: Rules> Store<R> {
 
     fn dispatch(&mut self, index: Index, command: Command) -> Result<Response, Rejected> {
         let now = Moment { index, clock_ms: self.clock_ms() };
-        // Older nodes refuse a longer transaction, so all must do so until every one is upgraded.
+        // An entry from a lower feature level must replay with the result that it had then.
         let is_raised = self.cluster.level >= FeatureLevel::MIGRATION;
         let max_flat_ops = if is_raised { MAX_FLAT_TXN_ACTIONS } else { MAX_TXN_ACTIONS };
         match command {
@@ -218,10 +209,8 @@ impl<R: Rules> Store<R> {
                     keys.write(op).map_or_else(Outcome::Rejected, Outcome::Written)
                 })
             }
-            // Older nodes cannot decode these commands, so they must not even renew a session.
-            Command::Apply(_) | Command::Once { .. } | Command::Expiry(_)
-                if !self.is_upgraded() =>
-            {
+            // Below their level, these commands do not even renew a session.
+            Command::Expiry(_) if self.cluster.level < mvcc::LEVEL => {
                 Ok(Response::Mvcc(Err(mvcc::Error::NotUpgraded)))
             }
             Command::Apply(write) | Command::Once { write, .. }

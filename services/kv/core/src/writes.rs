@@ -55,7 +55,6 @@ impl Keys {
                 self.history.compact(self.requested_compaction.unwrap_or(0));
                 Ok(Output::Empty)
             }
-            _ => Err(Error::NotUpgraded),
         }?;
         Ok(Done { revision: self.revision, output })
     }
@@ -174,7 +173,6 @@ impl Keys {
             Configure::MaxHistoryBytes(_) | Configure::RaiseAlarm(..) | Configure::Metadata(..) => {
                 return Err(Error::BadSetting);
             }
-            _ => return Err(Error::NotUpgraded),
         }
         Ok(Output::Empty)
     }
@@ -190,7 +188,6 @@ impl Keys {
             Write::Put(_) | Write::Grant { .. } | Write::Import(_) => true,
             Write::Txn(txn) => txn.any(&mut |op| matches!(op, Op::Put(_))),
             Write::Delete(_) | Write::Revoke { .. } | Write::Compact { .. } => false,
-            _ => return Err(Error::NotUpgraded),
         };
         match alarms.iter().any(|(_, alarm)| *alarm == Alarm::Corrupt) {
             true => Err(Error::Corrupt),

@@ -1,12 +1,7 @@
-//! Commands and snapshots of a released version are understood for as long as nodes of that version may
-//! be in the cluster, or may have written what a newer one reads.
-//!
-//! The bytes never change. A new kind of command is added behind the others, and proposed only once no
-//! node of an older program is left: an older one stops rather than skip what it cannot read.
+//! The commands and snapshots that any release has stored are still read. Their bytes never change.
 
 use crate::client::{Log, append, put, snapshot};
 use bytes::Bytes;
-use synod_codec::hex;
 use synod_consensus::{Epoch, Index, StateMachine};
 use synod_kv_core::Store;
 use synod_kv_core::limits::MIN_LEASE_MS;
@@ -15,11 +10,6 @@ use synod_kv_core::message::{
 };
 use synod_kv_core::message::{Entry, Expiry};
 use synod_kv_core::mvcc::{self, Alarm, Configure, Delete, Import, KeyValue, Put, Range, Write};
-
-fn unhex(line: &str) -> Vec<u8> {
-    let byte = |at| u8::from_str_radix(&line[at..at + 2], 16).expect("a hexadecimal digit");
-    (0..line.len()).step_by(2).map(byte).collect()
-}
 
 /// Every kind of command.
 fn commands() -> Vec<Command> {
@@ -70,10 +60,10 @@ fn commands_of_version_1() {
     for command in commands() {
         let mut bytes = Vec::new();
         synod_codec::encode(&command, &mut bytes);
-        now.push(hex(&bytes));
+        now.push(hex::encode(&bytes));
     }
     assert_eq!(now, frozen, "encoded");
-    let decoded = frozen.iter().map(|line| synod_codec::decode(&unhex(line)));
+    let decoded = frozen.iter().map(|line| synod_codec::decode(&hex::decode(line).unwrap()));
     assert_eq!(decoded.collect::<Result<Vec<Command>, _>>(), Ok(commands()));
 }
 
@@ -93,8 +83,7 @@ fn store() -> Store {
 #[test]
 fn a_snapshot_of_version_2() {
     let frozen = include_str!("frozen/snapshot_2.txt").trim_end();
-    assert_eq!(hex(&snapshot(&store()).concat()), frozen, "written");
-    let pieces = std::iter::once(Bytes::from(unhex(frozen)));
+    let pieces = std::iter::once(Bytes::from(hex::decode(frozen).unwrap()));
     assert!(Store::new().restore(pieces).expect("it is read") == store());
 }
 
@@ -165,12 +154,12 @@ fn commands_and_a_snapshot_of_level_2() {
         synod_codec::encode(&command, &mut bytes);
         assert_eq!(synod_codec::decode(&bytes), Ok(command));
         log.apply_bytes(&bytes);
-        lines.push(hex(&bytes));
+        lines.push(hex::encode(&bytes));
     }
     assert_eq!((log.store.revision(), log.store.keys(), log.store.leases()), (13, 1, 1));
     assert_eq!(lines, include_str!("frozen/commands_2.txt").lines().collect::<Vec<_>>());
     let frozen = include_str!("frozen/snapshot_3.txt").trim_end();
-    assert_eq!(hex(&snapshot(&log.store).concat()), frozen, "written");
-    let pieces = std::iter::once(Bytes::from(unhex(frozen)));
+    assert_eq!(hex::encode(snapshot(&log.store).concat()), frozen, "written");
+    let pieces = std::iter::once(Bytes::from(hex::decode(frozen).unwrap()));
     assert!(Store::new().restore(pieces).expect("it is read") == log.store);
 }

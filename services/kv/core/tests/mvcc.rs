@@ -37,8 +37,7 @@ fn filled(count: usize, value_bytes: usize) -> (Log, i64) {
 }
 
 #[test]
-fn below_the_level_new_commands_change_nothing_and_snapshots_keep_their_format() {
-    let format = |log: &Log| snapshot(&log.store)[0][synod_codec::frame::OVERHEAD_BYTES + 8];
+fn below_the_level_new_commands_change_nothing() {
     let mut log = Log::default();
     let session = log.open(MIN_LEASE_MS);
     log.write(session, 1, put("old", "1"));
@@ -48,13 +47,12 @@ fn below_the_level_new_commands_change_nothing_and_snapshots_keep_their_format()
     assert_eq!(log.apply(&once), Response::Mvcc(Err(Error::NotUpgraded)));
     assert_eq!(log.execute(&write), Err(Error::NotUpgraded));
     assert!(log.store == before, "an older node would leave its state unchanged too");
-    assert_eq!(format(&log), 2);
 
     log.restart();
     log.apply_bytes(&encode_cluster_command(&ClusterCommand::RaiseLevel(mvcc::LEVEL)));
     let response = log.apply(&once);
     log.restart();
-    assert_eq!((log.apply(&once), log.store.revision(), format(&log)), (response, 2, 3));
+    assert_eq!((log.apply(&once), log.store.revision()), (response, 2));
     let old = log.page(Range { revision: 1, ..Range::new(Span::all()) }).unwrap();
     assert_eq!(old.keys[0].value(), "1", "the history from before the upgrade is readable");
 }

@@ -137,10 +137,10 @@ fn watch_messages_round_trip() {
         write_watch_message(1, &ended, out);
     });
     let mut next = || FromServer::read(&mut stream).unwrap();
-    assert_eq!(next(), Some(FromServer::Told(1, WatchMessage::Begun { from: 7 })));
-    assert_eq!(next(), Some(FromServer::Told(1, WatchMessage::Events { through: 300, events })));
+    assert_eq!(next(), Some(FromServer::Watch(1, WatchMessage::Begun { from: 7 })));
+    assert_eq!(next(), Some(FromServer::Watch(1, WatchMessage::Events { through: 300, events })));
     assert_eq!(next(), Some(FromServer::Progress(301)));
-    assert_eq!(next(), Some(FromServer::Told(1, ended)));
+    assert_eq!(next(), Some(FromServer::Watch(1, ended)));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hyper::header::HeaderValue;
 use synod_http::{BufferCharge, Buffers, HttpServer, Origin};
-use synod_kv_server::StoreHandle;
+use synod_kv_server::{Hub, StoreHandle};
 use synod_tls::Stream;
 use tokio::time::timeout;
 
@@ -17,7 +17,6 @@ use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::removal::Removal;
 use crate::retained::{Retained, Uncounted};
-use crate::watch::Hub;
 use crate::{Config, Status};
 
 /// Time without a leader after which streams that require one end. etcd waits as long.

@@ -124,8 +124,7 @@ pub(crate) async fn remove(
 ) -> Result<MemberRemoveResponse, Status> {
     let (api, node) = (&call.api, NodeId(id));
     auth::permissions(&call).await?.check_admin(CLUSTER)?;
-    // Such a service may need a drain, for which etcd's clients do not wait. The leader checks for
-    // last copies too, but may be of an older release.
+    // Such a service may need a drain, for which etcd's clients do not wait.
     let other = api
         .http
         .services()

@@ -40,7 +40,6 @@ mod wal;
 
 /// The reason why etcd's files cannot be read. Each variant names the file.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Error {
     /// The operating system reported an error.
     Io(PathBuf, io::Error),
@@ -80,7 +79,6 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 /// The keys, leases and users of an etcd.
-#[non_exhaustive]
 pub struct Contents {
     /// The keys and leases. The history starts at the database's revision.
     pub store: Store,
@@ -102,7 +100,6 @@ pub struct Position {
 }
 
 /// The data directory of a member of etcd.
-#[non_exhaustive]
 pub struct Directory {
     /// etcd's id of the cluster.
     pub cluster: u64,

@@ -146,7 +146,7 @@ async fn read(api: &Api, consistency: Consistency) -> Result<(), ErrorMessage> {
         }
 
         // A store that follows etcd shows its settings, but no key.
-        api.enable_etcd().await?;
+        api.store.enable_etcd().await?;
         let key = Range::new(Span::One(Bytes::from_static(b"health")));
         api.store.read(Read::Range(Range { count_only: true, ..key }), consistency).await
     };

@@ -47,8 +47,7 @@ mod watch;
 
 pub use adoption::prepare_adoption;
 pub use auth::AWAITS_AUTHENTICATION;
-pub use auth::marker::remember_authentication;
-pub use cluster::joining::{added_member_id, unused_member_id};
+pub use cluster::joining::unused_member_id;
 pub use cluster::peer_urls::peer_urls_file;
 pub use listeners::{Listener, Offer};
 pub use maintenance::defragment::release_memory_with;

@@ -19,7 +19,6 @@ const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A listening socket, and what it serves.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Listener {
     /// The socket.
     pub socket: Arc<std::net::TcpListener>,
@@ -33,7 +32,6 @@ pub struct Listener {
 
 /// The requests that a [`Listener`] serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Offer {
     /// gRPC, the gateway, metrics and probes.
     Everything,

@@ -72,7 +72,7 @@ impl Uncounted {
             lock(&self.responses).retain(|response| {
                 let Some(response) = response.upgrade() else { return false };
                 // The feed keeps compacted events for a moment, for watchers that keep up.
-                feed.read(response.revision).is_ok() || !response.try_charge()
+                feed.retains(response.revision) || !response.try_charge()
             });
         }
     }

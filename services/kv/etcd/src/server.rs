@@ -12,7 +12,7 @@ use synod_http::{
     ConnectionSlot, ConnectionSlots, HttpConnections, HttpServer, Protocol, SharedProtocol,
     SharedRoutes, accept_passed,
 };
-use synod_kv_server::StoreHandle;
+use synod_kv_server::{Hub, StoreHandle};
 use synod_net::{Arrival, Port};
 use synod_tls::{Refused, Stream, send_and_close};
 use tokio::net::TcpStream;
@@ -30,7 +30,6 @@ use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::removal::{self, Removal};
 use crate::retained::Uncounted;
-use crate::watch::Hub;
 
 /// The start of the HTTP/2 preface.
 const PREFACE: &[u8] = b"PRI ";

@@ -7,7 +7,8 @@ use synod_net::{Claim, Port};
 use synod_runtime::AnySeed;
 use synod_service::{Attachment, Base, Front, Profile, Service, Startup};
 
-use crate::{Config, MemberInfo, Options, Server, capacity, metrics, remember_authentication};
+use crate::auth::marker::remember_authentication;
+use crate::{Config, MemberInfo, Options, Server, capacity, metrics};
 
 /// HTTP/2, and HTTP/1 that starts with one of etcd's routes. At the HTTP port, `/readyz` is the
 /// node's own. The claim decides whose slot a connection takes; `gateway::routing` routes its requests.

@@ -72,7 +72,7 @@ impl Status {
 
     /// Creates an error with a constant message.
     #[must_use]
-    pub const fn constant(code: Code, message: &'static str) -> Self {
+    pub(crate) const fn constant(code: Code, message: &'static str) -> Self {
         Self { code, message: Cow::Borrowed(message) }
     }
 }

@@ -32,18 +32,13 @@ impl Api {
     /// Moves an empty store to revision 1, where etcd starts. The first call also waits until this
     /// node has replayed its log, so that it never serves a state older than before its restart.
     pub(crate) async fn prepare(&self) -> Result<(), Status> {
-        self.enable_etcd().await.map_err(|error| self.failed(error))?;
+        self.store.enable_etcd().await.map_err(|error| self.failed(error))?;
         if !self.has_caught_up.load(Ordering::Acquire) {
             let barrier = Box::pin(self.store.read(Read::Settings, Consistency::Linearizable));
             barrier.await.map_err(|error| self.failed(error))?;
             self.has_caught_up.store(true, Ordering::Release);
         }
         Ok(())
-    }
-
-    pub(crate) async fn enable_etcd(&self) -> Result<(), CallError> {
-        // Only the `etcd` command line publishes its member, and no older release has that command.
-        self.store.enable_etcd(self.options.publishes_member).await
     }
 
     fn failed(&self, error: CallError) -> Status {

@@ -1,16 +1,10 @@
 //! The Watch service.
 //!
-//! Events are never queued. One task per node (`hub`) reads the store's feed, and notes for each
-//! watch the first and last revision that it has yet to receive. The task of a stream reads those
-//! revisions from the feed, as fast as its client reads (`delivery`). A stream that falls behind the
-//! history has its watches cancelled as compacted.
+//! A [`Hub`](synod_kv_server::Hub) notes the revisions that each watch has yet to receive. The task of
+//! a stream reads them from the feed, as fast as its client reads (`delivery`). A stream that falls
+//! behind the history has its watches cancelled as compacted.
 
 mod delivery;
-mod events;
-mod hub;
-mod index;
-mod intervals;
-mod overlap;
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -21,7 +15,7 @@ use prost::Message;
 use synod_error::{ErrorMessage, bail};
 use synod_http::BufferCharge;
 use synod_kv_core::message::{Revision, Span};
-use synod_kv_server::Compacted;
+use synod_kv_server::{Compacted, Subscription, WatchId};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::auth::{self, OpenCall};
@@ -32,11 +26,6 @@ use crate::limits::WATCH_BYTES;
 use crate::messages::{FilterType, WatchAction, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::streams::{Outbound, Requests, Responses};
 use crate::{Code, Status};
-pub(crate) use hub::Hub;
-use hub::Subscription;
-
-/// Identifies a watch within its stream.
-type WatchId = i64;
 
 /// The id in a response that concerns no watch, or all watches.
 const NO_WATCH: WatchId = -1;

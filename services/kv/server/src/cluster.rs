@@ -37,12 +37,6 @@ pub(crate) fn not_upgraded(status: &NodeStatus, level: FeatureLevel) -> Vec<Node
     members.filter(|node| *node != status.log.node && !is_upgraded(*node)).collect()
 }
 
-/// Whether some peers are connected, and all of them support [`FeatureLevel::LEASES`].
-pub(crate) fn only_absent_nodes_lag(status: &NodeStatus) -> bool {
-    let oldest = status.peers.iter().filter_map(|peer| peer.version).min();
-    oldest >= peer_version_of(FeatureLevel::LEASES)
-}
-
 /// The voters that are not draining.
 pub(crate) fn undrained_voters(status: &NodeStatus, cluster: &ClusterState) -> Vec<NodeId> {
     let voters = status.log.members.iter().filter(|member| member.seat == MemberRole::Voter);

@@ -7,10 +7,7 @@ use std::time::Duration;
 
 use synod_http::{Buffers, ConnectionSlot, Origin, send_and_close};
 use synod_kv_core::wire::founding::{self, Affiliation};
-use synod_kv_core::wire::{
-    self, FromClient, Garbled, Goodbye, Hello, Limits, MEMBERS_PROTOCOL, OLDEST_PROTOCOL, PROTOCOL,
-    Welcome,
-};
+use synod_kv_core::wire::{self, FromClient, Garbled, Goodbye, Hello, Limits, PROTOCOL, Welcome};
 use synod_net::{Arrival, Port};
 use synod_tls::{Credential, DENIED, Refused, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -72,8 +69,8 @@ pub(crate) async fn run(shared: &Arc<Shared>, arrival: Arrival, place: &Connecti
     let serve = async {
         let mut input = Input::new(&buffers);
         let welcomed = timeout_at(hello, welcome(shared, &mut stream, &mut input)).await;
-        let (protocol, permit) = welcomed.map_err(|_| End::Part(late()))??;
-        converse(shared, &mut stream, &mut input, protocol, permit, place, &buffers).await
+        let permit = welcomed.map_err(|_| End::Part(late()))??;
+        converse(shared, &mut stream, &mut input, permit, place, &buffers).await
     };
     let (Ok(end) | Err(end)) = tokio::select! {
         end = serve => end,
@@ -109,7 +106,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, arrival: Arrival, place: &Connecti
     }
 }
 
-/// The goodbye for a denied client. `Malformed` carries free text, and every version can read it.
+/// The goodbye for a denied client. Only `Malformed` carries free text.
 fn denied(why: String) -> Goodbye {
     Goodbye::Malformed(why)
 }
@@ -137,12 +134,8 @@ async fn identify(shared: &Shared, stream: &mut Stream, input: &mut Input) -> Re
     caller.map(Permit::new).map_err(|why| End::Denied(why.to_string()))
 }
 
-/// Performs the handshake. Returns the client's protocol version and permissions.
-async fn welcome(
-    shared: &Shared,
-    stream: &mut Stream,
-    input: &mut Input,
-) -> Result<(u16, Permit), End> {
+/// Performs the handshake. Returns the client's permissions.
+async fn welcome(shared: &Shared, stream: &mut Stream, input: &mut Input) -> Result<Permit, End> {
     let permit = identify(shared, stream, input).await?;
     let (Hello { protocol, cluster }, asks_founding) = loop {
         match founding::read_hello(&mut input.bytes, MAX_REQUEST_BYTES)? {
@@ -155,7 +148,14 @@ async fn welcome(
             None => {}
         }
     };
-    if !(OLDEST_PROTOCOL..=PROTOCOL).contains(&protocol) {
+    // An old client shows the text of this goodbye. `Goodbye::Protocol` would not name the remedy.
+    if protocol < PROTOCOL {
+        return Err(End::Part(Goodbye::Malformed(format!(
+            "this client is too old: it speaks version {protocol} of the protocol, not {PROTOCOL}; \
+             upgrade it to synod 0.1.5 or later"
+        ))));
+    }
+    if protocol > PROTOCOL {
         return Err(End::Part(Goodbye::Protocol { speaks: PROTOCOL }));
     }
     if cluster.is_some_and(|cluster| cluster != shared.cluster) {
@@ -172,7 +172,7 @@ async fn welcome(
     }
     Welcome { protocol, cluster, node, leader, limits }.write(&mut output);
     stream.write_all(&output).await?;
-    Ok((protocol, permit))
+    Ok(permit)
 }
 
 fn affiliation(shared: &Shared) -> Affiliation {
@@ -187,15 +187,9 @@ fn affiliation(shared: &Shared) -> Affiliation {
 struct Members {
     known: watch::Receiver<Arc<[String]>>,
     has_changed: bool,
-    is_supported: bool,
 }
 
 impl Members {
-    fn of(shared: &Shared, protocol: u16) -> Self {
-        let is_supported = protocol >= MEMBERS_PROTOCOL;
-        Self { known: shared.members(), has_changed: is_supported, is_supported }
-    }
-
     fn write_updates(&mut self, output: &mut Vec<u8>) {
         if std::mem::take(&mut self.has_changed) {
             wire::write_members(&self.known.borrow_and_update(), output);
@@ -213,7 +207,6 @@ async fn converse(
     shared: &Shared,
     stream: &mut Stream,
     input: &mut Input,
-    protocol: u16,
     mut permit: Permit,
     place: &ConnectionSlot,
     buffers: &Buffers,
@@ -224,8 +217,8 @@ async fn converse(
     let stall_timeout = Duration::from_millis(shared.limits.stall_timeout_ms);
     let mut drained_by = None;
     let (mut reader, mut writer) = tokio::io::split(stream);
-    let mut watches = Watches::new(shared.feed.clone(), shared.limits);
-    let mut members = Members::of(shared, protocol);
+    let mut watches = Watches::new(shared.hub.clone(), shared.limits);
+    let mut members = Members { known: shared.members(), has_changed: true };
     let (mut queue, mut output) = (Queue::default(), Vec::new());
     let (mut sent, mut progress) = (0, Instant::now());
     submit(shared, &outbox, &mut permit, &mut watches, &mut queue, input, &mut output)?;
@@ -272,7 +265,7 @@ async fn converse(
             () = place.evicted(), if rests => return Ok(evicted(shared)),
             () = outbox.filled(is_paused) => {}
             () = permit.caller.changed(), if unsent.is_empty() && !watches.is_empty() => {}
-            () = members.changed(), if unsent.is_empty() && members.is_supported => {}
+            () = members.changed(), if unsent.is_empty() => {}
             () = watches.filled(), if unsent.is_empty() && !watches.is_empty() && !is_paused => {}
             () = &mut stopping, if drained_by.is_none() => drained_by = Some(drain_deadline(shared)),
             _ = &mut failed, if drained_by.is_none() && !watches.is_empty() => {

@@ -26,7 +26,7 @@ use crate::memory::Sizes;
 
 /// Number of events at which a block accepts no more revisions.
 const FULL_BLOCK_EVENTS: usize = 256;
-/// Size at which a block accepts no more revisions.
+/// Size at which a block accepts no more revisions, and a reader gets no further block.
 const FULL_BLOCK_BYTES: usize = 256 << 10;
 /// Time for which readers can still fetch recent events that have left the history.
 const COMPACTION_GRACE: Duration = Duration::from_secs(1);
@@ -52,7 +52,6 @@ pub struct Feed {
     pub(crate) dropped_events: Counter,
     /// The store's revision after the last command, which may not be published yet.
     applied_revision: AtomicU64,
-    is_upgraded: AtomicBool,
     is_etcd_enabled: AtomicBool,
     /// The permits of long reads.
     pub(crate) scans: Arc<Semaphore>,
@@ -79,23 +78,26 @@ impl Shown {
     }
 }
 
-/// The next events for a reader of the feed.
-#[derive(Clone, Debug)]
-pub struct Batch {
-    block: Option<Arc<Block>>,
+/// Consecutive events of whole revisions, for one reader. There may be none.
+#[derive(Debug)]
+pub struct Events {
+    blocks: Vec<Arc<Block>>,
     after: Revision,
     through: Revision,
 }
 
-impl Batch {
-    /// The events in order. They form whole revisions, and there may be none.
-    pub fn events(&self) -> impl Iterator<Item = &Event> + Clone {
-        let events = self.block.as_ref().map_or(&[][..], |block| block.after(self.after));
-        events.iter().map(|shared| &shared.event)
+impl Events {
+    /// The events in order.
+    pub fn iter(&self) -> impl Iterator<Item = &Event> + Clone + Send {
+        self.shared().map(|shared| &shared.event)
     }
 
-    /// The revision up to which the events are complete. It is below the reader's if this node is
-    /// behind the reader.
+    pub(crate) fn shared(&self) -> impl Iterator<Item = &Shared> + Clone + Send {
+        let events = self.blocks.iter().flat_map(|block| block.after(self.after));
+        events.take_while(|shared| shared.event.revision() <= self.through)
+    }
+
+    /// The revision up to which the events are complete.
     #[must_use]
     pub fn through(&self) -> Revision {
         self.through
@@ -104,8 +106,9 @@ impl Batch {
 
 /// Consecutive events of whole revisions; at least one.
 #[derive(Debug)]
-pub(crate) struct Block {
+struct Block {
     events: Box<[Shared]>,
+    size_bytes: usize,
 }
 
 /// An event that all readers share, with its encoding.
@@ -137,7 +140,6 @@ impl Default for Feed {
             evicted_sessions: Counter::default(),
             dropped_events: Counter::default(),
             applied_revision: AtomicU64::new(0),
-            is_upgraded: AtomicBool::new(false),
             is_etcd_enabled: AtomicBool::new(false),
             scans: Arc::new(Semaphore::new(MAX_SCANS)),
             work: Arc::new(Semaphore::new(MAX_WORK_IN_FLIGHT)),
@@ -158,10 +160,6 @@ impl Feed {
 
     pub(crate) fn applied_revision(&self) -> Revision {
         self.applied_revision.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn is_upgraded(&self) -> bool {
-        self.is_upgraded.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_etcd_enabled(&self) -> bool {
@@ -220,7 +218,6 @@ impl Feed {
         self.sizes.update(store);
         let revision = store.revision();
         self.note_applied(revision);
-        self.is_upgraded.store(store.is_upgraded(), Ordering::Release);
         let mut shown = self.lock();
         if !Arc::ptr_eq(&shown.settings, store.settings()) {
             shown.settings = store.settings().clone();
@@ -248,12 +245,10 @@ impl Feed {
     pub(crate) fn reject(&self) {
         self.is_rejected.store(true, Ordering::Relaxed);
         self.rejections.send_replace(());
-        self.newest.send_modify(|_| ());
     }
 
     /// Changes when the store is found to differ. Every watch must then end as compacted: no event
     /// corrects a wrong value that its client has read, so the client must read its keys again.
-    #[doc(hidden)]
     #[must_use]
     pub fn rejections(&self) -> watch::Receiver<()> {
         self.rejections.subscribe()
@@ -297,25 +292,45 @@ impl Feed {
         self.newest.subscribe()
     }
 
-    /// The block with the first event after revision `after`; `None` if there is none. The block
-    /// may start with older events.
-    pub(crate) fn next(&self, after: Revision) -> Result<Option<Arc<Block>>, Compacted> {
-        self.read(after).map(|batch| batch.block)
+    /// The last revision that can be read. [`revision`](Self::revision) may lag behind it briefly.
+    pub(crate) fn readable_revision(&self) -> Revision {
+        self.lock().revision
     }
 
-    /// The next events after revision `after`: a few hundred, or one larger revision.
+    /// Whether all events after revision `after` can still be read.
+    #[must_use]
+    pub fn retains(&self, after: Revision) -> bool {
+        after >= self.lock().floor()
+    }
+
+    /// Reads some revisions after `after`, and none beyond `last`.
+    ///
+    /// Small blocks are read together. A store with few writers publishes each event alone, and a
+    /// reader with many watches that took them one at a time would never catch up.
     ///
     /// # Errors
-    /// [`Compacted`] if some of them are no longer retained.
-    pub fn read(&self, after: Revision) -> Result<Batch, Compacted> {
-        let shown = self.lock();
-        if after < shown.floor() {
-            return Err(Compacted(shown.compacted));
+    /// [`Compacted`] if some of the events are no longer retained. `last` must have been published.
+    pub fn read(&self, after: Revision, last: Revision) -> Result<Events, Compacted> {
+        let mut events = Events { blocks: Vec::new(), after, through: after };
+        let mut size_bytes = 0;
+        while events.through < last && size_bytes < FULL_BLOCK_BYTES {
+            // The lock is taken for each block, so that the apply thread never waits for long.
+            let shown = self.lock();
+            if events.through < shown.floor() {
+                return Err(Compacted(shown.compacted));
+            }
+            // The reader has `last` from a store that was rejected and replaced.
+            if events.through >= shown.revision {
+                return Err(Compacted(shown.revision));
+            }
+
+            let position = shown.blocks.partition_point(|block| block.last() <= events.through);
+            let block = shown.blocks.get(position);
+            events.through = block.map_or(shown.revision, |block| block.last()).min(last);
+            size_bytes += block.map_or(0, |block| block.size_bytes);
+            events.blocks.extend(block.cloned());
         }
-        let position = shown.blocks.partition_point(|block| block.last() <= after);
-        let block = shown.blocks.get(position).cloned();
-        let through = block.as_ref().map_or(shown.revision, |block| block.last());
-        Ok(Batch { block, after, through })
+        Ok(events)
     }
 
     fn lock(&self) -> MutexGuard<'_, Shown> {
@@ -351,16 +366,16 @@ impl Block {
             bytes += event.size_bytes();
             block.push(Shared { event: event.clone(), encoded: OnceLock::new() });
         }
-        Self { events: block.into() }
+        Self { events: block.into(), size_bytes: bytes }
     }
 
     /// The revision of the last event.
-    pub(crate) fn last(&self) -> Revision {
+    fn last(&self) -> Revision {
         self.events.last().map_or(0, |last| last.event.revision())
     }
 
     /// The events after revision `after`.
-    pub(crate) fn after(&self, after: Revision) -> &[Shared] {
+    fn after(&self, after: Revision) -> &[Shared] {
         let position = self.events.partition_point(|shared| shared.event.revision() <= after);
         &self.events[position..]
     }

@@ -14,13 +14,11 @@ use synod_kv_core::Store;
 use synod_kv_core::message::{Response, Revision};
 use synod_kv_core::mvcc::{self, Configure, Done, Read, Reply, Settings, Write};
 use synod_kv_core::wire::encode_write;
-use synod_lifecycle::ClusterCommand;
 use synod_runtime::{Answer, Call, Handle, Leadership, NodeStatus, Operation, Outcome};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::admission::{NotAdmitted, demand_of};
-use crate::cluster;
 use crate::feed::Feed;
 use crate::mvcc::with_lease_id;
 use crate::outbox::ReplyTo;
@@ -30,9 +28,6 @@ use crate::watched::{Answered, Question, Watched};
 const TIMEOUT: Duration = Duration::from_secs(7);
 /// Pause before a refused call is made again.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-
-/// Time for which a new cluster waits for absent members before it raises its feature level.
-const FOUNDING_DELAY: Duration = Duration::from_secs(2);
 
 /// Makes requests to the store. Clones refer to the same store.
 #[derive(Clone)]
@@ -133,45 +128,23 @@ impl StoreHandle {
     /// Applies [`Configure::EnableEtcd`] unless this node has seen it. Call it before each request
     /// of an etcd client; after the first success it only reads a flag.
     ///
-    /// With `are_all_upgraded`, the caller knows that no member runs an older release. A new cluster
-    /// then raises its feature level without waiting for absent members.
-    ///
     /// # Errors
-    /// See [`CallError`]. [`mvcc::Error::NotUpgraded`] is reported only after seven seconds,
-    /// because a new cluster needs a moment to raise its feature level.
-    pub async fn enable_etcd(&self, are_all_upgraded: bool) -> Result<(), CallError> {
+    /// See [`CallError`]. Every failure is retried for seven seconds.
+    pub async fn enable_etcd(&self) -> Result<(), CallError> {
         if self.feed.is_etcd_enabled() {
             return Ok(());
         }
-        Box::pin(self.wait_for_etcd(are_all_upgraded)).await
+        Box::pin(self.propose_etcd()).await
     }
 
-    async fn wait_for_etcd(&self, are_all_upgraded: bool) -> Result<(), CallError> {
-        let start = Instant::now();
+    async fn propose_etcd(&self) -> Result<(), CallError> {
+        let deadline = Instant::now() + TIMEOUT;
         while !self.feed.is_etcd_enabled() {
-            let error = if self.feed.is_upgraded() {
-                // Repeating this write is harmless, whatever the outcome of the last one.
-                match self.write(&Write::Configure(Configure::EnableEtcd)).await {
-                    Ok(_) => return Ok(()),
-                    Err(error) => error,
-                }
-            } else if self.leadership().leader.is_none() {
-                CallError::Refused(Refusal::NotLeader { leader: None })
-            } else {
-                // A new etcd cluster serves as soon as a majority has started.
-                if are_all_upgraded
-                    && start.elapsed() >= FOUNDING_DELAY
-                    && self.revision() == 0
-                    && cluster::only_absent_nodes_lag(&self.status())
-                {
-                    cluster::propose(&self.handle, &ClusterCommand::RaiseLevel(mvcc::LEVEL)).await;
-                }
-                mvcc::Error::NotUpgraded.into()
-            };
-            if start.elapsed() >= TIMEOUT {
-                return Err(error);
+            // Repeating this write is harmless, whatever the outcome of the last one.
+            match self.write(&Write::Configure(Configure::EnableEtcd)).await {
+                Err(_) if Instant::now() < deadline => sleep(RETRY_DELAY).await,
+                written => return written.map(drop),
             }
-            sleep(RETRY_DELAY).await;
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ use tokio::time::timeout;
 
 use crate::Limits;
 use crate::addresses::Addresses;
-use crate::feed::Feed;
+use crate::hub::Hub;
 use crate::outbox::ReplyTo;
 use crate::permit::Permit;
 use crate::watched::Watched;
@@ -54,7 +54,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Gateway {
     cluster: ClusterId,
     handle: Handle<Watched, ReplyTo>,
-    feed: Arc<Feed>,
+    hub: Hub,
     addresses: Arc<Addresses>,
     limits: Limits,
     /// Connected at the first request, so that a node without HTTP clients holds no session.
@@ -69,14 +69,14 @@ impl Gateway {
     pub(crate) fn new(
         cluster: ClusterId,
         handle: Handle<Watched, ReplyTo>,
-        feed: Arc<Feed>,
+        hub: Hub,
         addresses: Arc<Addresses>,
         limits: Limits,
     ) -> Arc<Self> {
         let scans = Arc::new(Semaphore::new(1));
         let watches = Arc::new(Semaphore::new(limits.max_http_connections.div_ceil(4)));
         let kv = OnceCell::new();
-        Arc::new(Self { cluster, handle, feed, addresses, limits, kv, scans, watches })
+        Arc::new(Self { cluster, handle, hub, addresses, limits, kv, scans, watches })
     }
 
     /// The routes `/kv` and `/kv/KEY`, without the service's prefix.

@@ -4,17 +4,18 @@
 //! ```text
 //!   clients ══TCP══▶ connection ──call_all──▶ synod_runtime::Handle
 //!           ◀═══════ outbox ◀──ReplyTo::all── apply thread (or core thread, for refusals)
-//!   watchers ◀═ watches ◀── feed ◀── apply thread, after every run of commands
+//!   watchers ◀═ watches ◀── hub ◀── feed ◀── apply thread, after every run of commands
 //! ```
 //!
 //! A `connection` reads `requests` in batches and passes each batch to the node. Potentially
 //! expensive requests wait in its `queue`. The thread that produces the replies writes them
 //! directly into the connection's `outbox`, and wakes the connection once per batch.
 //!
-//! [`Watched`] is the state machine that the node runs. It publishes events to the [`Feed`], which
-//! each connection reads at its own pace (`watches`). [`SessionClock`], its leader duties, advances
-//! the store's time and expires leases. [`StoreHandle`] lets other front ends use the store. `shown` reports the store's status over HTTP. `permit` defines the permission
-//! that each request needs. `http` serves the keys over HTTP.
+//! [`Watched`] is the state machine that the node runs. It publishes events to the [`Feed`]. The
+//! [`Hub`] finds the watches that they concern, and each connection reads them at its own pace
+//! (`watches`). [`SessionClock`], the leader's duties, advances the store's time and expires leases.
+//! [`StoreHandle`] lets other front ends use the store. `shown` reports the store's status over HTTP.
+//! `permit` defines the permission that each request needs. `http` serves the keys over HTTP.
 //!
 //! `service` has the store's [`DECLARATION`], with which a node starts and restores it.
 //!
@@ -34,6 +35,7 @@ mod connection;
 mod feed;
 mod handle;
 mod http;
+mod hub;
 mod input;
 mod logins;
 mod memory;
@@ -53,10 +55,10 @@ mod unread;
 mod watched;
 mod watches;
 
-pub use feed::{Batch, Compacted, Feed};
+pub use feed::{Compacted, Events, Feed};
 pub use handle::{CallError, Consistency, StoreHandle};
+pub use hub::{ByKey, Hub, Revisions, Subscription, WatchId, shared_revisions};
 pub use outbox::ReplyTo;
-#[doc(hidden)]
 pub use permit::check_lease;
 pub use server::{Config, Server};
 pub use service::DECLARATION;

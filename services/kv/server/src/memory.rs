@@ -94,7 +94,7 @@ async fn limit_history(store: &StoreHandle) {
 
     // The setting outlasts this node's quota, so it is changed only when the history gets close.
     let is_close = store.feed().sizes.history_bytes.get() as u64 > max_bytes / 2;
-    if is_close && limit_bytes > max_bytes && store.feed().is_upgraded() {
+    if is_close && limit_bytes > max_bytes {
         // After a failure, the next check tries again.
         let lower = Write::Configure(Configure::MaxHistoryBytes(max_bytes));
         if store.write(&lower).await.is_ok() {

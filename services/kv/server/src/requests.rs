@@ -134,7 +134,7 @@ fn uses_keys(ask: &wire::Ask) -> bool {
     matches!(ask, Write(_) | Read(_) | Stale { .. } | Evaluate { .. })
 }
 
-/// The refusal of a node with a fault. Clients of every release then turn to another node.
+/// The refusal of a node with a fault. Clients then turn to another node.
 fn send_elsewhere(shared: &Shared, outbox: &Outbox) -> Outcome {
     let leader = shared.handle.status().log.leader.filter(|leader| *leader != shared.node);
     outbox.refused(Refusal::NotLeader { leader })

@@ -1,11 +1,11 @@
 //! The server of one node, and the state that its connections share.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_consensus::Contact;
 use synod_engine::{ClusterId, NodeId};
@@ -27,6 +27,7 @@ use crate::connection;
 use crate::feed::Feed;
 use crate::handle::StoreHandle;
 use crate::http::Gateway;
+use crate::hub::Hub;
 use crate::metrics::Metrics;
 use crate::outbox::{Outbox, ReplyTo};
 use crate::pace::next_check;
@@ -71,6 +72,7 @@ pub(crate) struct Shared {
     pub(crate) limits: Limits,
     pub(crate) handle: Handle<Watched, ReplyTo>,
     pub(crate) feed: Arc<Feed>,
+    pub(crate) hub: Hub,
     pub(crate) metrics: Metrics,
     addresses: Arc<Addresses>,
     /// The members' client addresses, as last published to connections.
@@ -113,8 +115,9 @@ impl Server {
         });
         let metrics = Metrics::register(&mut registry, &places, &feed);
         let addresses = Arc::new(Addresses::new(clients.clone(), members, advertised));
+        let hub = Hub::new(feed.clone(), Gauge::default());
         let hosted = Hosted::new(Shown {
-            gateway: Gateway::new(cluster, handle.clone(), feed.clone(), addresses.clone(), limits),
+            gateway: Gateway::new(cluster, handle.clone(), hub.clone(), addresses.clone(), limits),
             handle: handle.clone(),
             places: places.clone(),
             connections: metrics.connections.clone(),
@@ -139,6 +142,7 @@ impl Server {
             limits,
             handle,
             feed,
+            hub,
             metrics,
             contact,
             members: watch::Sender::default(),
@@ -173,6 +177,7 @@ impl Server {
         tokio::select! {
             () = accepting => {}
             () = self.watch_members() => {}
+            () = self.shared.hub.run() => {}
             () = crate::memory::enforce(self.store()) => {}
             () = http.stopping() => {}
         }
@@ -195,15 +200,6 @@ impl Server {
     /// reported.
     pub fn report_services_of(&self, shown: HttpServer) {
         self.shared.shown.get_or_init(|| shown);
-    }
-
-    /// Serves [`http`](Self::http) until the server is stopped.
-    ///
-    /// # Errors
-    /// None.
-    pub async fn serve_http(&self, listener: TcpListener) -> io::Result<()> {
-        self.shared.http.serve(listener).await;
-        Ok(())
     }
 
     /// Maintains the cluster's state while this node leads: raises the feature level, and ends

@@ -86,7 +86,7 @@ impl Duties<Watched> for SessionClock {
     type Timer = ClockTimer;
 
     /// Ticks are not fenced. A deposed leader's last tick only shortens sessions by a bounded time.
-    /// The timers of leases have their own fence, because older nodes know no begin command.
+    /// The timers of leases have their own fence.
     fn begin(_: Epoch) -> Option<Bytes> {
         None
     }

@@ -22,7 +22,7 @@ pub(crate) const MAX_INLINE_KEYS: usize = 1_200;
 /// A read of [`Watched`].
 #[derive(Clone, Debug)]
 pub enum Question {
-    /// A query that every feature level has.
+    /// A read of the current keys, without their leases.
     Plain(Query),
     /// A read with leases and revisions.
     Mvcc(Arc<Read>),

@@ -1,12 +1,10 @@
 //! The watches of one connection, and the delivery of their events.
 //!
-//! Watches at the same revision advance as a group: each event is looked up among their keys once,
-//! whatever their number. A watch that starts at an earlier revision catches up separately, then
-//! joins the group. Events are not buffered. They are taken from the [`Feed`] one block at a time,
-//! when there is room to send them.
+//! The [`Hub`] notes the revisions that each watch has yet to receive. Their events are taken from
+//! the feed when there is room to send them. The watches take turns, so that one which starts far in
+//! the past does not hold up the others.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,73 +12,57 @@ use synod_http::Denial;
 use synod_kv_core::limits::MAX_KEY_BYTES;
 use synod_kv_core::message::{Event, Revision, Span};
 use synod_kv_core::wire::{
-    Ended, Filter, MAX_EVENTS_BYTES, Watch, WatchMessage, write_events, write_progress,
-    write_watch_message,
+    Ended, MAX_EVENTS_BYTES, Watch, WatchMessage, write_events, write_progress, write_watch_message,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::Limits;
-use crate::feed::{Block, Compacted, Feed, Shared};
+use crate::feed::{Compacted, Shared};
+use crate::hub::{ByKey, Hub, Revisions, Subscription, shared_revisions};
 
-/// Maximum blocks processed per turn, before yielding to other tasks.
-const MAX_BLOCKS: usize = 64;
+/// Number of events examined per turn, after which the connection yields to other tasks.
+const MAX_TURN_EVENTS: usize = 16_384;
 /// Bytes written per turn, after which the connection yields to other tasks.
-const MAX_TOLD_BYTES: usize = 256 << 10;
-/// Bytes of one block for all watches of the group, beyond which watches get it one at a time.
-const MAX_GROUP_BYTES: usize = 8 << 20;
+const MAX_TURN_BYTES: usize = 256 << 10;
 /// A watch's own share of the bound on their bytes, besides its keys.
 const WATCH_BYTES: usize = 128;
 
 /// All watches of one connection.
-#[derive(Debug)]
 pub(crate) struct Watches {
-    feed: Arc<Feed>,
-    newest: watch::Receiver<Revision>,
+    hub: Hub,
+    /// `None` without watches, so that the hub can rest.
+    subscription: Option<Subscription>,
     rejections: watch::Receiver<()>,
     limits: Limits,
-    watches: BTreeMap<u64, Subscription>,
+    watches: BTreeMap<u64, Watch>,
     bytes: usize,
-    /// The watches that advance as a group, indexed by key.
-    together: Together,
-    /// The watches that are catching up, each with its last delivered revision.
-    behind: VecDeque<(u64, Revision)>,
-    /// Time and revision of the last progress notification.
-    progress: (Instant, Revision),
-    /// Whether more events may be ready to send.
-    is_behind: bool,
-}
-
-/// One watch.
-#[derive(Debug)]
-struct Subscription {
-    keys: Span,
-    from: Revision,
-    filter: Filter,
-    prev: bool,
-}
-
-/// Watches that have received all events up to the same revision.
-#[derive(Debug, Default)]
-struct Together {
+    /// The revisions that each watch has yet to receive.
+    pending: BTreeMap<u64, Revisions>,
+    /// The lowest id that may have the next turn.
+    next_turn: u64,
+    /// The revision up to which all events are sent or pending.
     through: Revision,
-    of_one: BTreeMap<Bytes, Vec<u64>>,
-    of_ranges: Vec<u64>,
+    /// The time of the last progress notification.
+    reported_at: Instant,
+    /// The revision of the last progress notification.
+    reported: Revision,
 }
 
 impl Watches {
-    pub(crate) fn new(feed: Arc<Feed>, limits: Limits) -> Self {
+    pub(crate) fn new(hub: Hub, limits: Limits) -> Self {
         Self {
-            newest: feed.follow(),
-            rejections: feed.rejections(),
-            progress: (Instant::now(), feed.revision()),
-            feed,
+            rejections: hub.feed().rejections(),
+            hub,
+            subscription: None,
             limits,
             watches: BTreeMap::new(),
             bytes: 0,
-            together: Together::default(),
-            behind: VecDeque::new(),
-            is_behind: false,
+            pending: BTreeMap::new(),
+            next_turn: 0,
+            through: 0,
+            reported_at: Instant::now(),
+            reported: 0,
         }
     }
 
@@ -94,40 +76,42 @@ impl Watches {
 
     /// Starts a watch, or writes the reason for refusing it.
     pub(crate) fn begin(&mut self, id: u64, watch: Watch, out: &mut Vec<u8>) {
-        let Watch { keys, from, seen, filter, prev } = watch;
-        let revision = self.feed.revision();
-        let from = from.unwrap_or_else(|| revision.max(seen).saturating_add(1)).max(1);
-        let after = from - 1;
-        let is_range = matches!(keys, Span::Range { .. });
-        let bytes = WATCH_BYTES + size_bytes(&keys);
-        let ended = if self.watches.contains_key(&id) {
-            Ended::BadRequest("the id of the watch is in use".into())
-        } else if !is_possible(&keys) {
-            Ended::BadRequest("a key has 1 to 4096 bytes".into())
-        } else if self.bytes + bytes > self.limits.max_watch_bytes
-            || is_range && self.ranges() >= self.limits.max_range_watches
+        let revision = self.hub.feed().revision();
+        let from = watch.from.unwrap_or_else(|| revision.max(watch.seen).saturating_add(1)).max(1);
+        if let Err(ended) = self.admit(id, &watch.keys, from) {
+            return write_watch_message(id, &WatchMessage::Ended(ended), out);
+        }
+
+        if self.is_empty() {
+            self.rejections.mark_unchanged();
+            self.reported_at = Instant::now();
+            self.reported = revision;
+        }
+        let subscription = self.subscription.get_or_insert_with(|| self.hub.subscribe());
+        subscription.add(id.cast_signed(), &watch.keys, from);
+        self.bytes += WATCH_BYTES + watch.keys.size_bytes();
+        self.watches.insert(id, Watch { from: Some(from), ..watch });
+        write_watch_message(id, &WatchMessage::Begun { from }, out);
+    }
+
+    fn admit(&self, id: u64, keys: &Span, from: Revision) -> Result<(), Ended> {
+        if self.watches.contains_key(&id) {
+            return Err(Ended::BadRequest("the id of the watch is in use".into()));
+        }
+        if !is_possible(keys) {
+            return Err(Ended::BadRequest("a key has 1 to 4096 bytes".into()));
+        }
+
+        let is_range = |keys: &Span| matches!(keys, Span::Range { .. });
+        let ranges = self.watches.values().filter(|watch| is_range(&watch.keys));
+        if self.bytes + WATCH_BYTES + keys.size_bytes() > self.limits.max_watch_bytes
+            || is_range(keys) && ranges.count() >= self.limits.max_range_watches
         {
-            Ended::TooMany
-        } else if after < self.feed.compacted() {
-            Ended::Compacted { compacted: self.feed.compacted() }
-        } else {
-            if self.is_empty() {
-                self.rejections.mark_unchanged();
-                self.together.through = revision;
-                self.progress = (Instant::now(), revision);
-            }
-            self.bytes += bytes;
-            self.watches.insert(id, Subscription { keys, from, filter, prev });
-            write_watch_message(id, &WatchMessage::Begun { from }, out);
-            if after < self.together.through {
-                self.behind.push_back((id, after));
-                self.is_behind = true;
-            } else {
-                self.join(id);
-            }
-            return;
-        };
-        write_watch_message(id, &WatchMessage::Ended(ended), out);
+            return Err(Ended::TooMany);
+        }
+
+        let compacted = self.hub.feed().compacted();
+        if from <= compacted { Err(Ended::Compacted { compacted }) } else { Ok(()) }
     }
 
     /// Ends a watch that the client does not want any more, if there is one.
@@ -137,211 +121,164 @@ impl Watches {
 
     /// Ends the watches whose keys fail the permission check `may`.
     pub(crate) fn retain(&mut self, may: impl Fn(&Span) -> Result<(), Denial>, out: &mut Vec<u8>) {
-        let denied = self
-            .watches
-            .iter()
-            .filter_map(|(id, subscription)| Some((*id, may(&subscription.keys).err()?)));
+        let denied =
+            self.watches.iter().filter_map(|(id, watch)| Some((*id, may(&watch.keys).err()?)));
         for (id, denial) in denied.collect::<Vec<_>>() {
             self.end(id, Ended::BadRequest(denial.to_string()), out);
         }
     }
 
-    /// Waits until there may be something to send.
+    /// Waits until there may be something to send. Call it after
+    /// [`write_updates`](Self::write_updates).
     pub(crate) async fn filled(&mut self) {
-        if self.is_behind {
+        if !self.pending.is_empty() {
             return tokio::task::yield_now().await;
         }
-        let due = self.progress.0 + Duration::from_millis(self.limits.watch_progress_ms);
-        let is_news = self.together.through > self.progress.1;
+        let Some(subscription) = &mut self.subscription else {
+            return std::future::pending().await;
+        };
+
+        // Events of other keys wake the connection only as often as it reports progress.
+        let has_progress = self.through > self.reported;
+        let revisions = if has_progress { self.limits.watch_progress_revisions } else { 1 };
+        subscription.wake_at(self.reported.saturating_add(revisions));
+        let due = self.reported_at + Duration::from_millis(self.limits.watch_progress_ms);
         tokio::select! {
-            // The feed lives as long as its watches.
-            changed = self.newest.changed() => changed.unwrap_or(()),
-            () = tokio::time::sleep_until(due), if is_news => {}
+            () = subscription.changed() => {}
+            // Waiting marks the rejection as seen, but `write_updates` has yet to act on it.
+            Ok(()) = self.rejections.changed() => self.rejections.mark_changed(),
+            () = tokio::time::sleep_until(due), if has_progress => {}
         }
     }
 
     /// Writes pending events to `out`, up to the limits of one turn.
     pub(crate) fn write_updates(&mut self, out: &mut Vec<u8>) {
-        if self.is_empty() {
-            return;
-        }
-        self.newest.mark_unchanged();
-        if self.rejections.borrow_and_update().has_changed() {
-            let compacted = self.feed.revision();
+        if !self.is_empty() && self.rejections.borrow_and_update().has_changed() {
+            let compacted = self.hub.feed().revision();
             for id in Vec::from_iter(self.watches.keys().copied()) {
                 self.end(id, Ended::Compacted { compacted }, out);
             }
         }
-        self.is_behind = true;
-        let full = out.len() + MAX_TOLD_BYTES;
-        for _ in 0..MAX_BLOCKS {
-            let has_written = self.write_behind(out) | self.write_together(out);
-            if !has_written {
-                self.is_behind = false;
-                break;
+        let Some(subscription) = &self.subscription else { return };
+
+        let (through, noted) = subscription.take();
+        self.through = through;
+        for (id, Revisions { first, last }) in noted {
+            let id = id.cast_unsigned();
+            // The hub also notes events before the start of a watch.
+            let first = first.max(self.watches[&id].from.expect("`begin` has set it"));
+            if first <= last {
+                self.pending.entry(id).or_insert(Revisions { first, last }).last = last;
             }
-            if out.len() >= full {
-                break;
-            }
+        }
+
+        let full_bytes = out.len() + MAX_TURN_BYTES;
+        if !self.write_shared(full_bytes, out) {
+            self.write_in_turns(full_bytes, out);
         }
         self.write_progress_if_due(out);
     }
 
-    /// Sends the next block to the group. Returns false if there is none.
-    fn write_together(&mut self, out: &mut Vec<u8>) -> bool {
-        let through = self.together.through;
-        match self.feed.next(through) {
-            Ok(None) => false,
-            Ok(Some(block)) => {
-                for id in self.together.write_updates(&self.watches, &block, &mut self.behind, out)
-                {
-                    self.end(id, Ended::Compacted { compacted: block.last() }, out);
-                }
-                true
+    /// Serves the watches from one pass over the events, if many need the same revisions. Returns
+    /// whether it did.
+    fn write_shared(&mut self, full_bytes: usize, out: &mut Vec<u8>) -> bool {
+        let Some(all) = shared_revisions(self.pending.values().copied()) else { return false };
+        // A compaction may concern only some watches, so each must find that out itself.
+        let Ok(part) = self.hub.feed().read(all.first - 1, all.last) else { return false };
+        let events = Vec::from_iter(part.shared());
+        let by_key = ByKey::new(part.iter().map(Event::key));
+
+        let concerned = self.pending.iter().filter(|(_, own)| own.first <= part.through());
+        for id in Vec::from_iter(concerned.map(|(id, _)| *id)) {
+            // Thousands of watches may want the same large value. They get it as the client reads.
+            if out.len() >= full_bytes {
+                break;
             }
-            Err(Compacted(compacted)) => {
-                for id in self.together.ids() {
-                    self.end(id, Ended::Compacted { compacted }, out);
+            let positions = by_key.positions(&self.watches[&id].keys);
+            let own = positions.into_iter().map(|position| events[position]);
+            self.write_events(id, own, part.through(), out);
+        }
+        true
+    }
+
+    /// Gives one pending watch after the other its next events.
+    fn write_in_turns(&mut self, full_bytes: usize, out: &mut Vec<u8>) {
+        let mut examined = 0;
+        while out.len() < full_bytes && examined < MAX_TURN_EVENTS {
+            let next = self.pending.range(self.next_turn..).chain(&self.pending).next();
+            let Some((&id, &revisions)) = next else { return };
+            self.next_turn = id.wrapping_add(1);
+
+            match self.hub.feed().read(revisions.first - 1, revisions.last) {
+                Ok(part) => {
+                    let events = part.shared().inspect(|_| examined += 1);
+                    self.write_events(id, events, part.through(), out);
                 }
-                self.together.through = self.feed.revision();
-                true
+                Err(Compacted(compacted)) => self.end(id, Ended::Compacted { compacted }, out),
             }
         }
     }
 
-    /// Sends the next block to the first catching-up watch. Returns false if there is no such
-    /// watch.
-    fn write_behind(&mut self, out: &mut Vec<u8>) -> bool {
-        let Some((id, after)) = self.behind.pop_front() else { return false };
-        let Some(subscription) = self.watches.get(&id) else { return true };
-        match self.feed.next(after) {
-            Err(Compacted(compacted)) => self.end(id, Ended::Compacted { compacted }, out),
-            Ok(None) => self.join(id),
-            Ok(Some(block)) => {
-                // Stop at the group's revision, where the watch joins the group.
-                let through = block.last().min(self.together.through);
-                let mut batch = Batch::default();
-                for shared in block.after(after) {
-                    if shared.event.revision() <= through && subscription.wants(&shared.event) {
-                        batch.push(shared, subscription.prev);
-                    }
-                }
-                if !batch.write(id, through, out) {
-                    self.end(id, Ended::Compacted { compacted: through }, out);
-                } else if through == self.together.through {
-                    self.join(id);
-                } else {
-                    self.behind.push_back((id, through));
-                }
+    /// Sends a pending watch its share of `events`, which are complete up to revision `through`.
+    fn write_events<'a>(
+        &mut self,
+        id: u64,
+        events: impl Iterator<Item = &'a Shared>,
+        through: Revision,
+        out: &mut Vec<u8>,
+    ) {
+        let watch = &self.watches[&id];
+        let Revisions { first, last } = self.pending[&id];
+        let through = through.min(last);
+        let mut batch = Batch::default();
+        for shared in events {
+            let event = &shared.event;
+            if (first..=through).contains(&event.revision())
+                && watch.filter.admits(event)
+                && watch.keys.contains(event.key())
+            {
+                batch.push(shared, watch.prev);
             }
         }
-        true
+
+        if !batch.write(id, through, out) {
+            self.end(id, Ended::Compacted { compacted: through }, out);
+        } else if through == last {
+            self.pending.remove(&id);
+        } else {
+            self.pending.insert(id, Revisions { first: through + 1, last });
+        }
     }
 
     /// Sends a progress notification if one is due. Watches without events resume from that
     /// revision.
     fn write_progress_if_due(&mut self, out: &mut Vec<u8>) {
-        let (reported_at, reported) = self.progress;
-        let through = self.together.through;
-        let is_due = reported_at.elapsed() >= Duration::from_millis(self.limits.watch_progress_ms)
-            || through.saturating_sub(reported) >= self.limits.watch_progress_revisions;
-        if is_due && through > reported && self.behind.is_empty() && !self.is_empty() {
-            self.progress = (Instant::now(), through);
-            write_progress(through, out);
+        if self.is_empty() || !self.pending.is_empty() || self.through <= self.reported {
+            return;
         }
-    }
-
-    fn join(&mut self, id: u64) {
-        let Some(subscription) = self.watches.get(&id) else { return };
-        match &subscription.keys {
-            Span::One(key) => self.together.of_one.entry(key.clone()).or_default().push(id),
-            Span::Range { .. } => self.together.of_ranges.push(id),
+        if self.reported_at.elapsed() >= Duration::from_millis(self.limits.watch_progress_ms)
+            || self.through - self.reported >= self.limits.watch_progress_revisions
+        {
+            self.reported_at = Instant::now();
+            self.reported = self.through;
+            write_progress(self.through, out);
         }
     }
 
     fn end(&mut self, id: u64, ended: Ended, out: &mut Vec<u8>) {
-        let Some(subscription) = self.watches.remove(&id) else { return };
-        self.bytes -= WATCH_BYTES + size_bytes(&subscription.keys);
-        self.behind.retain(|(behind, _)| *behind != id);
-        self.together.leave(id, &subscription.keys);
+        let Some(watch) = self.watches.remove(&id) else { return };
+        self.bytes -= WATCH_BYTES + watch.keys.size_bytes();
+        self.pending.remove(&id);
+        if self.is_empty() {
+            self.subscription = None;
+        } else if let Some(subscription) = &self.subscription {
+            subscription.remove(id.cast_signed());
+        }
         write_watch_message(id, &WatchMessage::Ended(ended), out);
     }
-
-    fn ranges(&self) -> usize {
-        self.watches
-            .values()
-            .filter(|subscription| matches!(subscription.keys, Span::Range { .. }))
-            .count()
-    }
 }
 
-impl Together {
-    /// Sends each watch its matching events of `block`. Returns the watches for which they do not
-    /// fit into a message.
-    fn write_updates(
-        &mut self,
-        watches: &BTreeMap<u64, Subscription>,
-        block: &Block,
-        behind: &mut VecDeque<(u64, Revision)>,
-        out: &mut Vec<u8>,
-    ) -> Vec<u64> {
-        let mut batches = BTreeMap::<u64, Batch>::new();
-        let mut total_bytes = 0;
-        let mut deferred = BTreeSet::new();
-        for shared in block.after(self.through) {
-            let of_one = self.of_one.get(shared.event.key()).into_iter().flatten();
-            for id in of_one.chain(&self.of_ranges) {
-                let subscription =
-                    watches.get(id).filter(|subscription| subscription.wants(&shared.event));
-                let Some(subscription) = subscription else { continue };
-                if total_bytes > MAX_GROUP_BYTES {
-                    batches.remove(id);
-                    deferred.insert(*id);
-                } else {
-                    total_bytes += shared.event.size_bytes();
-                    batches.entry(*id).or_default().push(shared, subscription.prev);
-                }
-            }
-        }
-
-        // Thousands of watches may want the same large value. They catch up as the client reads.
-        for id in deferred {
-            self.leave(id, &watches[&id].keys);
-            behind.push_back((id, self.through));
-        }
-        self.through = block.last();
-        let unsent = batches.into_iter().filter(|(id, batch)| !batch.write(*id, self.through, out));
-        unsent.map(|(id, _)| id).collect()
-    }
-
-    fn ids(&self) -> Vec<u64> {
-        self.of_one.values().flatten().chain(&self.of_ranges).copied().collect()
-    }
-
-    fn leave(&mut self, id: u64, keys: &Span) {
-        match keys {
-            Span::One(key) => {
-                if let Some(ids) = self.of_one.get_mut(key) {
-                    ids.retain(|other| *other != id);
-                    if ids.is_empty() {
-                        self.of_one.remove(key);
-                    }
-                }
-            }
-            Span::Range { .. } => self.of_ranges.retain(|other| *other != id),
-        }
-    }
-}
-
-impl Subscription {
-    fn wants(&self, event: &Event) -> bool {
-        event.revision() >= self.from
-            && self.filter.admits(event)
-            && self.keys.contains(event.key())
-    }
-}
-
-/// The encoded events of one block for one watch.
+/// The encoded events of one message.
 #[derive(Debug, Default)]
 struct Batch {
     count: usize,
@@ -366,13 +303,6 @@ impl Batch {
             write_events(id, through, self.count, &self.events, out);
         }
         self.fits()
-    }
-}
-
-fn size_bytes(keys: &Span) -> usize {
-    match keys {
-        Span::One(key) => key.len(),
-        Span::Range { start, end } => start.len() + end.as_ref().map_or(0, Bytes::len),
     }
 }
 

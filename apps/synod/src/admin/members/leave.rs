@@ -215,8 +215,8 @@ impl Session {
             let mut options = self.target.options.clone();
             options.timeout_ms = options.timeout_ms.min(ANSWER_TIMEOUT.as_millis() as u64);
             match synod_client::ask_admin(address, &AdminRequest::Cluster, &options).await {
-                Ok(Some(AdminReply::Cluster(cluster))) => return Ok(cluster),
-                Ok(Some(AdminReply::Refused(why))) => {
+                Ok(AdminReply::Cluster(cluster)) => return Ok(cluster),
+                Ok(AdminReply::Refused(why)) => {
                     return Err(Failure::new(Exit::NotDone, format!("{why}; nothing was changed")));
                 }
                 Ok(_) => return Ok(ClusterState::default()),

@@ -23,7 +23,7 @@ pub(super) const fn copies(copies: u8) -> Layout {
 async fn ask_all(cluster: &Cluster, request: &AdminRequest) -> Vec<AdminReply> {
     let mut replies = Vec::new();
     for address in &cluster.clients {
-        replies.extend(ask_admin(address, request, &Default::default()).await.ok().flatten());
+        replies.extend(ask_admin(address, request, &Default::default()).await.ok());
     }
     replies
 }

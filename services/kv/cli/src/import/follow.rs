@@ -16,7 +16,6 @@ use synod_client::mvcc::{Checksum, Error, Following, Import, Output, Read, Write
 use synod_client::{KvClient, RequestError};
 use synod_kv_etcd::messages::{AuthUserListRequest, Event, EventType};
 use synod_kv_etcd::{Code, Status};
-use synod_lifecycle::FeatureLevel;
 use tokio::time::sleep;
 
 use super::feed::{Break, Feed, Previous};
@@ -32,7 +31,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const QUIET_TIME: Duration = Duration::from_secs(2);
 /// Time for which etcd's watch may be silent although it has further revisions.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Number of attempts at a step that another command, or a new cluster's start, may get ahead of.
+/// Number of attempts at a step that another command may get ahead of.
 const MAX_ATTEMPTS: u32 = 10;
 
 pub(super) async fn run(
@@ -83,26 +82,12 @@ async fn attach(source: &Source<'_>, kv: &KvClient, is_copy_usable: bool) -> Res
 
     let mut loader = Loader::begin(source, kv, revision).await?;
     let import = loader.import;
-    begin_following(kv, import, header.cluster_id).await?;
+    kv.execute(Write::Import(Import::Follow { import, source: header.cluster_id })).await?;
     source.record_effect("synod has a copy, or a part of it, and serves no keys");
     loader.load_keys(revision).await?;
     let (leases, changes) = (Vec::new(), Vec::new());
     step(kv, Import::Advance { import, after: 0, through: revision, leases, changes }).await?;
     Ok(import)
-}
-
-async fn begin_following(kv: &KvClient, import: u64, source: u64) -> Result<()> {
-    // A new cluster raises its level a moment after all its members have started.
-    for _ in 0..MAX_ATTEMPTS {
-        match kv.execute(Write::Import(Import::Follow { import, source })).await {
-            Err(RequestError::Store(Error::NotUpgraded) | RequestError::OldServer) => {
-                sleep(CHECK_INTERVAL).await;
-            }
-            outcome => return Ok(outcome.map(drop)?),
-        }
-    }
-    let level = FeatureLevel::MIGRATION;
-    Err(not_done(&format!("--follow needs feature level {level}: upgrade and start every node")))
 }
 
 fn check_source(

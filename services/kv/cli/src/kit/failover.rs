@@ -43,7 +43,7 @@ pub struct Killed {
 
 /// Whether all servers are of this machine, so that they can be killed from here.
 #[must_use]
-pub fn are_local(servers: &Servers) -> bool {
+pub(super) fn are_local(servers: &Servers) -> bool {
     servers.nodes.iter().all(|node| is_local(&node.client))
 }
 

@@ -27,13 +27,8 @@ impl Keys {
     }
 
     fn note(&mut self, import: u64, source: u64, revision: Revision) {
-        let mut following = Following::default();
-        following.import = import;
-        following.source = source;
-        following.revision = revision;
-
         let mut bytes = Vec::new();
-        synod_codec::encode(&following, &mut bytes);
+        synod_codec::encode(&Following { import, source, revision }, &mut bytes);
         Arc::make_mut(&mut self.settings).metadata.insert(Following::NAME.into(), bytes.into());
     }
 

@@ -13,8 +13,8 @@ use synod_consensus::RestoreError;
 
 use super::events::{self, Saved};
 use super::{
-    CLUSTER, FORMAT, HEADER, HISTORY, KEYS, LEASES, MAX_FRAME_BYTES, NAME, OLD_FORMAT, SESSIONS,
-    STAGED_KEYS, STAGED_LEASES, Summary, TRAILER, Trailer,
+    CLUSTER, FORMAT, HEADER, HISTORY, KEYS, LEASES, MAX_FRAME_BYTES, NAME, SESSIONS, STAGED_KEYS,
+    STAGED_LEASES, Summary, TRAILER, Trailer,
 };
 use crate::history::History;
 use crate::import::Staged;
@@ -27,6 +27,10 @@ use crate::mvcc::{KeyValue, LeaseId, NO_LEASE};
 use crate::rules::Rules;
 use crate::sessions::{Session, Sessions};
 use crate::store::Store;
+
+/// The format of stores below the feature level of leases. It has no leases and no trailer, and the
+/// cluster's state is optional.
+const OLD_FORMAT: u8 = 2;
 
 /// The store that `pieces` describe.
 pub(crate) fn read<R: Rules>(
@@ -64,6 +68,7 @@ struct Restoring<R: Rules> {
     summary: Summary,
     /// The kind of the last frame: kinds come in order.
     kind: u8,
+    has_cluster: bool,
     store: Store<R>,
     /// The keys and leases of an unfinished import.
     staged: Keys,
@@ -99,14 +104,26 @@ impl<R: Rules> Restoring<R> {
         let (history, latest) = (Vec::new(), BTreeMap::new());
         // The import's revision comes last, and its keys are checked against it there.
         let staged = Keys { revision: MAX_COUNTER, ..Keys::default() };
-        Ok(Self { format, summary, kind: HEADER, store, staged, history, latest })
+        Ok(Self {
+            format,
+            summary,
+            kind: HEADER,
+            has_cluster: false,
+            store,
+            staged,
+            history,
+            latest,
+        })
     }
 
     fn take(&mut self, frame: &Frame) -> Result<(), RestoreError> {
-        if frame.kind < self.kind || self.kind == TRAILER {
+        let is_repeated = frame.kind == self.kind && matches!(frame.kind, CLUSTER | TRAILER);
+        if frame.kind < self.kind || is_repeated {
             return Err(refuse("its frames are out of order"));
         }
         self.kind = frame.kind;
+        self.has_cluster |= frame.kind == CLUSTER;
+
         let (payload, keys) = (&frame.payload, &mut self.store.keys);
         match (frame.kind, self.format) {
             (SESSIONS, _) => decoded::<Vec<_>>(payload)?
@@ -209,13 +226,13 @@ impl<R: Rules> Restoring<R> {
                 self.summary.keys
             )));
         }
-        let is_upgraded = self.format == FORMAT;
-        if is_upgraded != (self.kind == TRAILER && self.store.is_upgraded()) {
+        let is_current = self.format == FORMAT;
+        if is_current && !(self.has_cluster && self.kind == TRAILER) {
             return Err(refuse("it lacks its last frames"));
         }
         let history = History::of_chunks(self.summary.compacted, self.history);
         let max_bytes = self.store.keys.max_history_bytes();
-        if !history.is_possible(self.summary.revision, max_bytes, is_upgraded) {
+        if !history.is_possible(self.summary.revision, max_bytes, is_current) {
             return Err(refuse("its history has gaps or does not end where the keys do"));
         }
         self.store.keys.history = history;

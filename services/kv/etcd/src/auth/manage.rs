@@ -6,7 +6,6 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use synod_consensus::Outcome;
-use synod_lifecycle::FeatureLevel;
 use synod_rights::{
     AUTH, Batch, Change, Command, KeyGrant, KeyRange, Kind, Names, Password, Proof, ROOT, Rights,
 };
@@ -310,8 +309,6 @@ async fn hash(
     permissions(call).await?.check_admin(AUTH)?;
     // As in etcd, a password in clear text takes precedence.
     if !hashed_password.is_empty() && password.as_ref().is_none_or(String::is_empty) {
-        let level = call.api.http.cluster().require(FeatureLevel::MIGRATION);
-        level.map_err(|why| Status::new(Code::Unavailable, format!("synod: {why}")))?;
         let text = STANDARD.decode(hashed_password).unwrap_or_default();
         let invalid = |why| Status::new(Code::InvalidArgument, format!("synod: {why}"));
         return files::password::parse(&text).map(Some).map_err(invalid);
@@ -356,7 +353,6 @@ async fn change(
 ) -> Result<Option<ResponseHeader>, Status> {
     let api = &call.api;
     let attempts = async {
-        // Members of earlier releases cannot read a batch.
         api.prepare().await?;
         loop {
             let rights = current_rights(api).await?;

@@ -12,7 +12,10 @@ use synod_rights::Rights;
 const NAME: &str = "auth-enabled";
 
 /// Reads the file in the node's directory. The returned future keeps it up to date.
-pub fn remember_authentication(http: &HttpServer, dir: &Path) -> impl Future<Output = ()> + use<> {
+pub(crate) fn remember_authentication(
+    http: &HttpServer,
+    dir: &Path,
+) -> impl Future<Output = ()> + use<> {
     let (security, path) = (http.security().clone(), dir.join(NAME));
     let mut exists = path.exists();
     if exists {

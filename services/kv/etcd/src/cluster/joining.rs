@@ -28,7 +28,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Newcomer {
     pub(super) peer_url: String,
     pub(super) is_learner: bool,
-    /// `None` in a request of an earlier release, whose id depends on the URL alone.
+    /// `None` in a record that an earlier release has stored. The id then depends on the URL alone.
     #[serde(default)]
     pub(super) id: Option<u64>,
 }
@@ -36,13 +36,13 @@ pub(super) struct Newcomer {
 /// The id of the member that is added with this peer URL. The new process computes it too, so it
 /// needs no permission to look it up. Founders have ids below 2^32.
 #[must_use]
-pub fn added_member_id(peer_url: &str) -> NodeId {
+pub(super) fn added_member_id(peer_url: &str) -> NodeId {
     let mut hash = Hash::default();
     hash.update(peer_url.as_bytes());
     NodeId((hash.finish() >> 16) | (1 << 32))
 }
 
-/// Like [`added_member_id`], but skips the ids of members that had the URL before they moved.
+/// The id of a member that is added with this peer URL. Skips the ids of members that had the URL before they moved.
 #[must_use]
 pub fn unused_member_id(peer_url: &str, taken: &[u64]) -> NodeId {
     let first = added_member_id(peer_url).0;

@@ -22,7 +22,6 @@ const ADD_LEARNER: i32 = 3;
 /// A member of etcd.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Member {
     /// The member's name. It may be empty.
     pub name: String,

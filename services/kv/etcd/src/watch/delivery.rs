@@ -6,13 +6,10 @@ use std::sync::Arc;
 use prost::Message;
 use synod_kv_core::message::{Event, Revision};
 use synod_kv_core::mvcc::KeyValue;
-use synod_kv_server::Compacted;
+use synod_kv_server::{ByKey, Compacted, Events, Revisions, WatchId, shared_revisions};
 use tokio::task::coop::consume_budget;
 
-use super::events::Events;
-use super::hub::Revisions;
-use super::overlap::{ByKey, shared_revisions};
-use super::{Watch, WatchId};
+use super::Watch;
 use crate::Status;
 use crate::call::Call;
 use crate::grpc::framing::put_prefix;
@@ -42,7 +39,7 @@ pub(super) async fn send(
             Ok(part) => part,
             Err(compacted) => return Ok(Err(compacted)),
         };
-        after = part.batch.through;
+        after = part.batch.through();
         part.send(watch_id, watch, part.batch.iter(), after, (responses, &mut *out)).await?;
     }
     Ok(Ok(()))
@@ -63,11 +60,11 @@ pub(super) async fn send_shared(
         let by_key = ByKey::new(part.batch.iter().map(Event::key));
 
         for (id, revisions) in pending.iter_mut() {
-            if revisions.first > part.batch.through {
+            if revisions.first > part.batch.through() {
                 continue;
             }
             let watch = watches.get_mut(id).expect("pending revisions have a watch");
-            let through = revisions.last.min(part.batch.through);
+            let through = revisions.last.min(part.batch.through());
             let mut own =
                 Vec::from_iter(by_key.positions(&watch.keys).iter().map(|at| events[*at]));
             own.retain(|event| (revisions.first..=through).contains(&event.revision()));
@@ -89,7 +86,7 @@ struct Part<'a> {
 
 impl<'a> Part<'a> {
     fn read(call: &'a Call, after: Revision, last: Revision) -> Result<Self, Compacted> {
-        let batch = Events::read(call.api.store.feed(), after, last)?;
+        let batch = call.api.store.feed().read(after, last)?;
         let batch_bytes: usize = batch.iter().map(Event::size_bytes).sum();
         let retained = (batch_bytes > CHUNK_BYTES).then(|| call.retain(after, batch_bytes));
         Ok(Self { call, batch, retained })

@@ -32,9 +32,10 @@ fn put(size_bytes: usize) -> Op {
 
 fn revisions(feed: &Feed, mut after: Revision) -> Result<Vec<Revision>, Compacted> {
     let mut revisions = Vec::new();
-    while let Some(block) = feed.next(after)? {
-        revisions.extend(block.after(after).iter().map(|shared| shared.event.revision()));
-        after = block.last();
+    while after < feed.revision() {
+        let events = feed.read(after, feed.revision())?;
+        revisions.extend(events.iter().map(Event::revision));
+        after = events.through();
     }
     Ok(revisions)
 }
@@ -122,8 +123,8 @@ fn the_shared_encoding_matches_the_event() {
     write(&mut store, 2, put(2));
     write(&mut store, 3, Op::Delete { key: Bytes::from_static(b"k") });
     feed.publish(&store);
-    let block = feed.next(0).unwrap().unwrap();
-    for shared in block.after(0) {
+    let events = feed.read(0, 3).unwrap();
+    for shared in events.shared() {
         for prev in [false, true, false] {
             let (mut shared_bytes, mut bytes) = (Vec::new(), Vec::new());
             shared.write(prev, &mut shared_bytes);

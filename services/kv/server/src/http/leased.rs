@@ -2,9 +2,9 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use synod_client::{KvClient, Reads, Reason, RequestError, WriteError};
+use synod_client::{Reads, Reason, RequestError, WriteError};
 use synod_kv_core::message::{Action, Entry, Revision, Span};
-use synod_kv_core::mvcc::{Compare, LeaseId, NO_LEASE, Op, Output, Put, Target, Txn, Write};
+use synod_kv_core::mvcc::{Compare, LeaseId, Op, Output, Put, Target, Txn, Write};
 
 use super::request::Conditions;
 use super::response::Refusal;
@@ -14,10 +14,7 @@ impl Gateway {
     /// Reads a key and its lease.
     pub(super) async fn read(&self, key: Bytes, reads: Reads) -> Result<(Entry, LeaseId), Refusal> {
         let kv = self.kv().await?.with_reads(reads);
-        let found = match self.supports_leases(&kv).await? {
-            true => kv.get_at(key, 0).await?.map(|found| (found.entry(), found.lease())),
-            false => kv.get(key).await?.map(|entry| (entry, NO_LEASE)),
-        };
+        let found = kv.get_at(key, 0).await?.map(|found| (found.entry(), found.lease()));
         found.ok_or_else(Refusal::no_such_key)
     }
 
@@ -29,7 +26,7 @@ impl Gateway {
         conditions: &Conditions,
     ) -> Result<Revision, Refusal> {
         let kv = self.kv().await?;
-        if conditions.if_match.is_none() || !self.supports_leases(kv).await? {
+        if conditions.if_match.is_none() {
             let put = Action::Put { key: key.clone(), value, prev: false };
             return match kv.txn(conditional(&key, put, conditions)).await {
                 Ok(done) if done.succeeded => Ok(done.revision),
@@ -56,11 +53,6 @@ impl Gateway {
             Output::Txn { succeeded: true, .. } => Ok(done.revision),
             _ => Err(Refusal::differs()),
         }
-    }
-
-    async fn supports_leases(&self, kv: &KvClient) -> Result<bool, Refusal> {
-        // A node that is catching up may not have applied the upgrade yet.
-        Ok(self.feed.is_upgraded() || kv.supports_leases().await?)
     }
 }
 

@@ -103,7 +103,7 @@ pub(super) async fn with_snapshot<T: Send + 'static>(
 ) -> Result<T, Refusal> {
     let revision = gateway.revision(reads).await?;
     let snapshot = async {
-        gateway.feed.follow().wait_for(|applied| *applied >= revision).await.ok()?;
+        gateway.hub.feed().follow().wait_for(|applied| *applied >= revision).await.ok()?;
         let turn = gateway.scans.clone().acquire_owned().await.ok()?;
         let (sender, receiver) = oneshot::channel();
         // A clone takes constant time. The request may have been cancelled meanwhile.
@@ -156,7 +156,6 @@ pub(super) fn after_prefix(prefix: Bytes) -> Option<Bytes> {
 
 /// A cursor is the first key of the next page, in hexadecimal digits.
 pub(super) fn decode_cursor(cursor: &str) -> Option<Bytes> {
-    let byte = |at| u8::from_str_radix(cursor.get(at..at + 2)?, 16).ok();
-    let key: Option<Bytes> = (0..cursor.len()).step_by(2).map(byte).collect();
-    key.filter(|key| key.len() <= MAX_KEY_BYTES)
+    let key = hex::decode(cursor).ok()?;
+    (key.len() <= MAX_KEY_BYTES).then(|| key.into())
 }

@@ -45,7 +45,7 @@ pub(super) async fn serve(
     // A node that is behind would otherwise report old writes as new.
     watch.seen = gateway.revision(Reads::Linearizable).await?;
     let mut stream = Stream {
-        watches: Watches::new(gateway.feed.clone(), gateway.limits),
+        watches: Watches::new(gateway.hub.clone(), gateway.limits),
         handle: gateway.handle.clone(),
         stopping: Box::pin(context.stopping()),
         buffers: context.buffers().clone(),
@@ -128,15 +128,15 @@ impl Stream {
         let mut frames = BytesMut::from(frames);
         while let Some(frame) = FromServer::read(&mut frames).map_err(Refusal::unavailable)? {
             match frame {
-                FromServer::Told(_, WatchMessage::Begun { from }) => {
+                FromServer::Watch(_, WatchMessage::Begun { from }) => {
                     self.through = from - 1;
                     self.push(&json!({ "watching": from }));
                 }
-                FromServer::Told(_, WatchMessage::Events { through, events }) => {
+                FromServer::Watch(_, WatchMessage::Events { through, events }) => {
                     events.iter().for_each(|event| self.push(&event_json(event)));
                     self.progress(through);
                 }
-                FromServer::Told(_, WatchMessage::Ended(ended)) => {
+                FromServer::Watch(_, WatchMessage::Ended(ended)) => {
                     let is_compacted = matches!(ended, Ended::Compacted { .. });
                     let code =
                         if is_compacted { StatusCode::GONE } else { StatusCode::BAD_REQUEST };

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
+use futures_util::FutureExt;
 use synod_check::watch::{self as check, Watched as Checked, check_history, check_watch};
 use synod_codec::encode;
 use synod_consensus::{Index, StateMachine};
@@ -11,14 +12,14 @@ use synod_engine::Random;
 use synod_kv_core::Store;
 use synod_kv_core::limits::MIN_LEASE_MS;
 use synod_kv_core::message::{Action, Command, Op, SessionId, Txn};
-use synod_kv_core::wire::FromServer;
+use synod_kv_core::wire::{Filter, FromServer};
 
 use super::*;
 
-/// A node: a store, its feed, and the log index.
+/// A node: a store, its hub, and the log index.
 struct Node {
     store: Store,
-    feed: Arc<Feed>,
+    hub: Hub,
     index: u64,
     happened: Vec<check::Event>,
 }
@@ -39,7 +40,8 @@ impl Node {
         let mut open = Vec::new();
         encode(&Command::Open { lease_ms: MIN_LEASE_MS }, &mut open);
         store.apply(Index(1), &open);
-        Self { store, feed: Arc::default(), index: 1, happened: Vec::new() }
+        let hub = Hub::new(Default::default(), Default::default());
+        Self { store, hub, index: 1, happened: Vec::new() }
     }
 
     fn apply(&mut self, op: Op) {
@@ -63,11 +65,12 @@ impl Node {
     }
 
     fn show(&self) {
-        self.feed.publish(&self.store);
+        self.hub.feed().publish(&self.store);
+        self.hub.catch_up();
     }
 
     fn watches(&self) -> Watches {
-        Watches::new(self.feed.clone(), Limits::default())
+        Watches::new(self.hub.clone(), Limits::default())
     }
 
     /// Restores this node from a snapshot of `other`.
@@ -102,13 +105,13 @@ impl Received {
         bytes.clear();
         while let Some(message) = FromServer::read(&mut stream).unwrap() {
             match message {
-                FromServer::Told(id, WatchMessage::Begun { from }) => {
+                FromServer::Watch(id, WatchMessage::Begun { from }) => {
                     self.begun.insert(id, from);
                 }
-                FromServer::Told(id, WatchMessage::Ended(ended)) => {
+                FromServer::Watch(id, WatchMessage::Ended(ended)) => {
                     self.ended.insert(id, ended);
                 }
-                FromServer::Told(id, WatchMessage::Events { through, events }) => {
+                FromServer::Watch(id, WatchMessage::Events { through, events }) => {
                     let events = events.iter().map(checked).collect();
                     self.deliveries.entry(id).or_default().push(check::Batch { through, events });
                 }
@@ -136,7 +139,7 @@ fn drain(watches: &mut Watches, received: &mut Received) {
     loop {
         watches.write_updates(&mut out);
         received.parse(&mut out);
-        if !watches.is_behind {
+        if watches.pending.is_empty() {
             return;
         }
     }
@@ -203,7 +206,7 @@ async fn a_watch_from_a_future_revision_receives_no_earlier_event() {
 async fn progress_is_never_ahead_of_the_delivered_events() {
     let mut node = Node::new();
     let limits = Limits { watch_progress_ms: 0, ..Limits::default() };
-    let mut watches = Watches::new(node.feed.clone(), limits);
+    let mut watches = Watches::new(node.hub.clone(), limits);
     let (mut received, mut random, mut progress_reports) = (Received::default(), Random::new(1), 0);
     begin(&mut watches, &mut received, 0, one("k0", 1));
     let mut out = Vec::new();
@@ -261,7 +264,7 @@ async fn a_slow_connection_blocks_no_other_and_ends_as_compacted() {
     let compacted = node.store.compacted();
     assert_eq!(slow_received.revisions(1), [0; 0]);
     assert_eq!(slow_received.ended[&1], Ended::Compacted { compacted });
-    assert_eq!(slow_received.ended[&2], Ended::Compacted { compacted });
+    assert!(!slow_received.ended.contains_key(&2), "this watch has missed nothing");
     begin(&mut slow, &mut slow_received, 3, all(Some(compacted)));
     assert_eq!(slow_received.ended[&3], Ended::Compacted { compacted });
     begin(&mut slow, &mut slow_received, 4, all(Some(compacted + 1)));
@@ -270,6 +273,45 @@ async fn a_slow_connection_blocks_no_other_and_ends_as_compacted() {
         slow_received.revisions(4),
         (compacted + 1..=node.store.revision()).collect::<Vec<_>>()
     );
+}
+
+#[tokio::test]
+async fn a_watch_without_events_is_woken_only_to_report_progress() {
+    let mut node = Node::new();
+    let limits = Limits { watch_progress_revisions: 3, ..Limits::default() };
+    let (mut watches, mut received) = (Watches::new(node.hub.clone(), limits), Received::default());
+    begin(&mut watches, &mut received, 1, one("never", 1));
+    let mut is_woken_by_put = Vec::new();
+    for _ in 0..4 {
+        node.put("k", 1);
+        node.show();
+        is_woken_by_put.push(watches.filled().now_or_never().is_some());
+        drain(&mut watches, &mut received);
+    }
+    assert_eq!(is_woken_by_put, [true, false, true, true]);
+    assert_eq!(received.progress, [3]);
+
+    watches.filled().await;
+    drain(&mut watches, &mut received);
+    assert_eq!(received.progress, [3, 4]);
+}
+
+#[tokio::test]
+async fn a_watch_from_far_back_does_not_hold_up_the_others() {
+    let mut node = Node::new();
+    (0..4_000).for_each(|_| node.put("old", 1_000));
+    node.show();
+    let (mut watches, mut received) = (node.watches(), Received::default());
+    begin(&mut watches, &mut received, 1, one("old", 1));
+    begin(&mut watches, &mut received, 2, one("new", 4_001));
+    node.put("new", 1);
+    node.show();
+
+    let mut out = Vec::new();
+    (0..2).for_each(|_| watches.write_updates(&mut out));
+    received.parse(&mut out);
+    assert_eq!(received.revisions(2), [4_001]);
+    assert!(received.revisions(1).len() < 4_000);
 }
 
 #[tokio::test]
@@ -283,9 +325,9 @@ async fn one_turn_writes_no_more_than_its_share() {
     begin(&mut watches, &mut received, 1, all(Some(1)));
     let mut out = Vec::new();
     watches.write_updates(&mut out);
-    assert!(out.len() < 2 * MAX_TOLD_BYTES, "{} bytes", out.len());
+    assert!(out.len() < 2 * MAX_TURN_BYTES, "{} bytes", out.len());
     received.parse(&mut out);
-    assert!(watches.is_behind);
+    assert!(!watches.pending.is_empty());
     drain(&mut watches, &mut received);
     assert_eq!(received.revisions(1).len(), 2_000);
 }
@@ -294,8 +336,7 @@ async fn one_turn_writes_no_more_than_its_share() {
 async fn watches_beyond_the_bounds_end_at_once() {
     let node = Node::new();
     let limits = Limits { max_range_watches: 2, max_watch_bytes: 1_000, ..Limits::default() };
-    let (mut watches, mut received) =
-        (Watches::new(node.feed.clone(), limits), Received::default());
+    let (mut watches, mut received) = (Watches::new(node.hub.clone(), limits), Received::default());
     for id in 1..=3 {
         begin(&mut watches, &mut received, id, all(None));
     }
@@ -387,11 +428,11 @@ impl Scenario {
         let node = self.random.below(2) as usize;
         let breaks = self.random.chance(200_000);
         let client = &mut self.clients[client];
-        let feed = &self.nodes[node].feed;
+        let hub = &self.nodes[node].hub;
         let limits = Limits { watch_progress_ms: 0, ..Limits::default() };
         let mut out = Vec::new();
         let (at, watches, received) = client.at.get_or_insert_with(|| {
-            let mut watches = Watches::new(feed.clone(), limits);
+            let mut watches = Watches::new(hub.clone(), limits);
             watches.begin(1, Watch { from: Some(client.next), ..client.watch.clone() }, &mut out);
             (node, watches, Received::default())
         });
@@ -481,7 +522,7 @@ fn many_watches_of_one_large_value_get_it_in_turns() {
     let mut received = Received::default();
     for _ in 0..50 {
         watches.write_updates(&mut out);
-        assert!(out.len() < 2 * MAX_GROUP_BYTES);
+        assert!(out.len() < 2 << 20);
         received.parse(&mut out);
     }
     assert!((0..40).all(|id| received.revisions(id) == [1]));

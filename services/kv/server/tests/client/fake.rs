@@ -16,8 +16,8 @@ use synod_kv_core::Store;
 use synod_kv_core::limits::MAX_COMMAND_BYTES;
 use synod_kv_core::message::{Command, Event, Response};
 use synod_kv_core::wire::{
-    Ask, Ended, FromClient, Goodbye, Hello, Leader, Limits, MEMBERS_PROTOCOL, NodeReport, Outcome,
-    PROTOCOL, Reply, Request, Watch, WatchMessage, Welcome, write_members, write_watch_message,
+    Ask, Ended, FromClient, Goodbye, Hello, Leader, Limits, NodeReport, Outcome, PROTOCOL, Reply,
+    Request, Watch, WatchMessage, Welcome, write_members, write_watch_message,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -56,15 +56,16 @@ pub(crate) enum Act {
 pub(crate) const NO_LEADER: Act = Act::Refuse(Refusal::NotLeader { leader: None });
 
 /// The state that the servers of a cluster share.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct World(Arc<Mutex<(Store, u64)>>);
 
-impl World {
-    /// A cluster that has reached the feature level of leases.
-    pub(crate) fn upgraded() -> Self {
+impl Default for World {
+    fn default() -> Self {
         Self(Arc::new(Mutex::new((Store::upgraded(), 0))))
     }
+}
 
+impl World {
     pub(crate) fn apply(&self, command: &[u8]) -> Response {
         let (store, index) = &mut *self.0.lock().unwrap();
         *index += 1;
@@ -338,9 +339,7 @@ impl Fake {
         let is_led = script.is_led && !(script.acts.is_empty() && script.then == NO_LEADER);
         let leader = is_led.then(|| script.leader.clone().unwrap_or_else(me));
         Welcome { protocol, cluster, node, leader, limits }.write(output);
-        if protocol >= MEMBERS_PROTOCOL {
-            write_members(&script.members, output);
-        }
+        write_members(&script.members, output);
         true
     }
 

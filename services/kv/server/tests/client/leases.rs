@@ -1,42 +1,16 @@
-//! Requests of the `mvcc` model: leases, and clusters that do not support them.
+//! Requests of the `mvcc` model: leases and their limits.
 
 use std::time::{Duration, Instant};
 
-use synod_kv_core::message::Command;
-use synod_kv_core::wire::MVCC_PROTOCOL;
-
 use super::fake::{Act, Fake, World, kv, until};
-use synod_client::mvcc::{Error, Put, Write};
+use synod_client::mvcc::{Put, Write};
 use synod_client::{Lost, Reason, RequestError};
 
 const TTL: Duration = Duration::from_secs(2);
 
 #[tokio::test]
-async fn an_old_server_gets_no_new_request() {
-    let server = Fake::start(&World::default()).await;
-    server.speaks(MVCC_PROTOCOL - 1);
-    let kv = kv(&[&server]).await;
-    assert_eq!(kv.grant(TTL).await, Err(RequestError::OldServer));
-    assert_eq!(kv.renew(1).await, Err(RequestError::OldServer));
-    assert_eq!(kv.get_at("k", 1).await, Err(RequestError::OldServer));
-    assert_eq!(kv.put("k", "v").await, Ok(1));
-    let is_new = |command: &Command| matches!(command, Command::Once { .. } | Command::Apply(_));
-    assert!(!server.commands().iter().any(is_new));
-}
-
-#[tokio::test]
-async fn a_cluster_below_the_feature_level_refuses_only_new_requests() {
-    let server = Fake::start(&World::default()).await;
-    let kv = kv(&[&server]).await;
-    let refused = RequestError::Store(Error::NotUpgraded);
-    let (granted, listed) = tokio::join!(kv.grant(TTL), kv.leases());
-    assert_eq!((granted, listed), (Err(refused.clone()), Err(refused)));
-    assert_eq!(kv.put("k", "v").await, Ok(1));
-}
-
-#[tokio::test]
 async fn a_grant_whose_answer_is_lost_creates_one_lease() {
-    let server = Fake::start(&World::upgraded()).await;
+    let server = Fake::start(&World::default()).await;
     let kv = kv(&[&server]).await;
     server.will([Act::LoseAnswer, Act::Unknown { done: true }], Act::Answer);
     let granted = kv.grant(Duration::from_millis(2_001)).await.unwrap();
@@ -46,7 +20,7 @@ async fn a_grant_whose_answer_is_lost_creates_one_lease() {
 
 #[tokio::test]
 async fn an_oversized_request_is_not_sent() {
-    let server = Fake::start(&World::upgraded()).await;
+    let server = Fake::start(&World::default()).await;
     let kv = kv(&[&server]).await;
     let refused = kv.execute(Write::Put(Put::new("k", vec![0; 8 << 20]))).await;
     assert!(matches!(refused, Err(RequestError::NotDone(Reason::Refused(_)))), "{refused:?}");
@@ -56,7 +30,7 @@ async fn an_oversized_request_is_not_sent() {
 
 #[tokio::test]
 async fn a_lease_is_renewed_past_the_deadline_of_its_client_until_it_is_revoked() {
-    let server = Fake::start(&World::upgraded()).await;
+    let server = Fake::start(&World::default()).await;
     let kv = kv(&[&server]).await;
     let deadline = Instant::now() + TTL / 2;
     let lease = kv.with_deadline(deadline).lease(TTL).await.unwrap();
@@ -67,7 +41,7 @@ async fn a_lease_is_renewed_past_the_deadline_of_its_client_until_it_is_revoked(
 
 #[tokio::test]
 async fn a_lease_without_confirmations_is_lost() {
-    let server = Fake::start(&World::upgraded()).await;
+    let server = Fake::start(&World::default()).await;
     let lease = kv(&[&server]).await.lease(TTL).await.unwrap();
     let valid_until = lease.valid_until();
     server.will([], Act::Silence);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_kv_core::message::Command;
-use synod_kv_core::wire::OLDEST_PROTOCOL;
+use synod_kv_core::wire::PROTOCOL;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -56,13 +56,12 @@ async fn a_client_fails_over_to_members_that_it_learned() {
 }
 
 #[tokio::test]
-async fn a_server_that_knows_only_the_older_version_is_spoken_to_in_it() {
-    let world = World::default();
-    let server = Fake::start(&world).await;
-    server.speaks(OLDEST_PROTOCOL);
-    let kv = kv(&[&server]).await;
-    kv.put("k", "v").await.unwrap();
-    assert_eq!(&kv.get("k").await.unwrap().unwrap().value[..], b"v");
+async fn the_error_for_an_old_server_names_the_upgrade() {
+    let server = Fake::start(&World::default()).await;
+    server.speaks(PROTOCOL - 1);
+    let error =
+        KvClient::connect([server.address.clone()], Options::default()).await.err().unwrap();
+    assert!(error.to_string().contains("upgrade to 0.1.5 first"), "{error}");
 }
 
 #[tokio::test]

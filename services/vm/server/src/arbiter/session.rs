@@ -43,7 +43,10 @@ fn options(cluster: u64, timeout_ms: u64) -> Options {
 }
 
 fn failed(reason: &Reason) -> Fault {
-    let is_refusal = !matches!(reason, Reason::Deadline(_) | Reason::SessionLost | Reason::Closed);
+    let is_refusal = !matches!(
+        reason,
+        Reason::Deadline(_) | Reason::NotRepeated | Reason::SessionLost | Reason::Closed
+    );
     Fault::new(if is_refusal { Refused } else { Unreachable }, reason)
 }
 

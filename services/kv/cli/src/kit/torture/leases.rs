@@ -117,7 +117,7 @@ impl LeaseClients {
             addresses.rotate_left(first);
             P::new(addresses, options.clone())
         };
-        // A local cluster is new, and may still be raising its feature level.
+        // A local cluster is new, and may not serve yet.
         let attempts = if compactable.is_some() { 30 } else { 3 };
         if !grants_leases(client(0), attempts).await {
             return Ok(None);

@@ -1,4 +1,14 @@
-//! Follows the store's feed for all watches of a node, and wakes only the streams that have events.
+//! Follows the store's feed for many streams of watches, and wakes only the streams that have events.
+//!
+//! Events are never queued. The hub notes for each watch the first and the last revision that it has
+//! yet to receive. A stream reads those revisions from the [`Feed`], as fast as its client reads.
+//!
+//! synod's own protocol and the etcd API are served by different threads. Each of them runs a
+//! [`Hub`], so that an event passes through no further thread.
+
+mod index;
+mod intervals;
+mod overlap;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -6,28 +16,33 @@ use std::sync::{Arc, Mutex};
 use prometheus_client::metrics::gauge::Gauge;
 use synod_io::sync::lock;
 use synod_kv_core::message::{Revision, Span};
-use synod_kv_server::{Compacted, Feed};
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 
-use super::WatchId;
-use super::events::Events;
-use super::index::Index;
+use crate::feed::{Compacted, Feed};
+use index::Index;
+pub use overlap::{ByKey, shared_revisions};
 
 /// Number of streams that are woken before other tasks get a turn.
 const WAKE_BATCH: usize = 32;
 
 type StreamId = u64;
 
+/// Identifies a watch within its stream.
+pub type WatchId = i64;
+
 /// An inclusive range of revisions that has events for a watch.
 #[derive(Clone, Copy)]
-pub(super) struct Revisions {
-    pub(super) first: Revision,
-    pub(super) last: Revision,
+pub struct Revisions {
+    /// The revision of the first event. It may precede the start of the watch.
+    pub first: Revision,
+    /// The revision of the last event.
+    pub last: Revision,
 }
 
+/// Finds the watches that new events concern. Clones refer to the same hub.
 #[derive(Clone)]
-pub(crate) struct Hub(Arc<Shared>);
+pub struct Hub(Arc<Shared>);
 
 struct Shared {
     feed: Arc<Feed>,
@@ -66,11 +81,19 @@ impl Inbox {
 }
 
 impl Hub {
-    pub(crate) fn new(feed: Arc<Feed>, watches: Gauge) -> Self {
+    /// Creates a hub that counts its open watches in `watches`. The caller must [run](Self::run) it.
+    #[must_use]
+    pub fn new(feed: Arc<Feed>, watches: Gauge) -> Self {
         Self(Arc::new(Shared { feed, watches, subscribed: Notify::new(), state: Mutex::default() }))
     }
 
-    pub(super) fn subscribe(&self) -> Subscription {
+    pub(crate) fn feed(&self) -> &Arc<Feed> {
+        &self.0.feed
+    }
+
+    /// Adds a stream without watches.
+    #[must_use]
+    pub fn subscribe(&self) -> Subscription {
         let mut state = lock(&self.0.state);
         if state.inboxes.is_empty() {
             state.through = self.0.feed.revision();
@@ -83,7 +106,7 @@ impl Hub {
     }
 
     /// Follows the feed. Never returns.
-    pub(crate) async fn run(&self) {
+    pub async fn run(&self) {
         let Shared { feed, subscribed, state, .. } = &*self.0;
         let mut published = feed.follow();
         loop {
@@ -109,18 +132,29 @@ impl Hub {
     }
 }
 
+#[cfg(test)]
+impl Hub {
+    /// Notes all published events, for tests without a task that runs the hub.
+    pub(crate) fn catch_up(&self) {
+        let mut state = lock(&self.0.state);
+        while state.through < self.0.feed.revision() {
+            state.advance(&self.0.feed).iter().for_each(|stream| stream.notify_one());
+        }
+    }
+}
+
 impl State {
     /// Notes the next batch of events. Returns the streams to wake.
     fn advance(&mut self, feed: &Feed) -> Vec<Arc<Notify>> {
         let Self { through, index, inboxes, waiting, .. } = self;
         let mut wake = Vec::new();
-        match Events::read(feed, *through, feed.revision()) {
+        match feed.read(*through, feed.revision()) {
             Ok(batch) => {
                 index.find(batch.iter(), |(stream, id), revisions| {
                     let inbox = inboxes.get_mut(&stream).expect("indexed watches have a stream");
                     inbox.note(id, revisions, &mut wake);
                 });
-                *through = batch.through;
+                *through = batch.through();
             }
             // Events were lost, as when a snapshot is installed. Each watch finds that out itself.
             Err(Compacted(compacted)) => {
@@ -141,7 +175,7 @@ impl State {
 }
 
 /// The watches of one stream. Dropping it removes them.
-pub(super) struct Subscription {
+pub struct Subscription {
     hub: Arc<Shared>,
     id: StreamId,
     changed: Arc<Notify>,
@@ -151,8 +185,11 @@ pub(super) struct Subscription {
 
 impl Subscription {
     /// Adds a watch that starts at revision `start`.
-    pub(super) fn add(&self, id: WatchId, keys: &Span, start: Revision) {
+    pub fn add(&self, id: WatchId, keys: &Span, start: Revision) {
         let state = &mut *lock(&self.hub.state);
+        // A store that has replaced a rejected one may be at a lower revision. No older watch is live.
+        state.through = state.through.min(self.hub.feed.readable_revision());
+
         state.index.insert(keys, (self.id, id));
         let inbox = state.inboxes.entry(self.id).or_default();
         inbox.watches.insert(id, keys.clone());
@@ -162,7 +199,8 @@ impl Subscription {
         self.hub.watches.inc();
     }
 
-    pub(super) fn remove(&self, id: WatchId) {
+    /// Removes a watch, with its pending revisions.
+    pub fn remove(&self, id: WatchId) {
         let state = &mut *lock(&self.hub.state);
         let inbox = state.inboxes.entry(self.id).or_default();
         inbox.pending.remove(&id);
@@ -174,23 +212,26 @@ impl Subscription {
 
     /// Takes the pending revisions of all watches. They cover all events up to the returned
     /// revision, and none beyond.
-    pub(super) fn take(&self) -> (Revision, BTreeMap<WatchId, Revisions>) {
+    #[must_use]
+    pub fn take(&self) -> (Revision, BTreeMap<WatchId, Revisions>) {
         let mut state = lock(&self.hub.state);
         (state.through, std::mem::take(&mut state.inboxes.entry(self.id).or_default().pending))
     }
 
-    /// Makes [`changed`](Self::changed) return once the hub has reached `revision`, if it has not yet.
-    pub(super) fn wake_at(&mut self, revision: Revision) {
+    /// Makes [`changed`](Self::changed) return once the hub has reached `revision`.
+    pub fn wake_at(&mut self, revision: Revision) {
         let mut state = lock(&self.hub.state);
         state.waiting.remove(&(self.waits_for, self.id));
         self.waits_for = revision;
         if state.through < revision {
             state.waiting.insert((revision, self.id));
+        } else {
+            self.changed.notify_one();
         }
     }
 
     /// Waits until a watch has pending revisions. Cancel safe.
-    pub(super) async fn changed(&self) {
+    pub async fn changed(&self) {
         self.changed.notified().await;
     }
 }

@@ -7,13 +7,13 @@
 use bytes::Bytes;
 use synod_kv_core::message::Span;
 
-use super::hub::Revisions;
+use super::Revisions;
 
 /// Mean number of watches that examine a revision, above which sorting its events costs less.
 const MAX_PASSES: u64 = 16;
 
 /// The revisions that cover all pending ones, if the watches should share a pass over them.
-pub(super) fn shared_revisions(pending: impl Iterator<Item = Revisions>) -> Option<Revisions> {
+pub fn shared_revisions(pending: impl Iterator<Item = Revisions>) -> Option<Revisions> {
     let length = |revisions: Revisions| revisions.last - revisions.first + 1;
     let mut examined = 0_u64;
     let pending = pending.inspect(|own| examined = examined.saturating_add(length(*own)));
@@ -25,17 +25,19 @@ pub(super) fn shared_revisions(pending: impl Iterator<Item = Revisions>) -> Opti
 }
 
 /// The keys of some events in sorted order, each with the position of its event.
-pub(super) struct ByKey<'a>(Vec<(&'a Bytes, usize)>);
+pub struct ByKey<'a>(Vec<(&'a Bytes, usize)>);
 
 impl<'a> ByKey<'a> {
-    pub(super) fn new(keys: impl Iterator<Item = &'a Bytes>) -> Self {
+    /// Sorts the keys of the events.
+    pub fn new(keys: impl Iterator<Item = &'a Bytes>) -> Self {
         let mut sorted = Vec::from_iter(keys.zip(0..));
         sorted.sort_unstable();
         Self(sorted)
     }
 
     /// The positions of the events in `keys`, in ascending order.
-    pub(super) fn positions(&self, keys: &Span) -> Vec<usize> {
+    #[must_use]
+    pub fn positions(&self, keys: &Span) -> Vec<usize> {
         let (Span::One(start) | Span::Range { start, .. }) = keys;
         let later = &self.0[self.0.partition_point(|(key, _)| *key < start)..];
         let within = later.iter().take_while(|(key, _)| keys.contains(key));

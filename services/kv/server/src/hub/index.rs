@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use synod_kv_core::message::{Event, Span};
 
-use super::hub::Revisions;
+use super::Revisions;
 use super::intervals::{End, Interval, Intervals};
 
 /// Watches of type `W`, grouped by their keys.
