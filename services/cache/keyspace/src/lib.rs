@@ -33,7 +33,6 @@ mod change;
 pub mod command;
 mod config;
 mod copy;
-mod deprecated;
 mod describe;
 mod digest;
 mod effect;
@@ -65,8 +64,6 @@ mod watch;
 pub use command::{Flags, Kind};
 pub use config::{Config, Policy, UnknownPolicy};
 pub use copy::Dump;
-#[allow(deprecated)]
-pub use deprecated::{COMMANDS, Command, Id};
 pub use effect::{MalformedEffects, filter_effects};
 pub use entry::MAX_KEY_BYTES;
 pub use events::EventClasses;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use mlua::{Lua, MultiValue, Value};
 use synod_cache_keyspace::command::{Command, Id};
-use synod_cache_keyspace::{Flags, Keyspace, Now, OOM_ERROR, Protocol, Reply, key_slot, parse_i64};
+use synod_cache_keyspace::{Flags, OOM_ERROR, Protocol, Reply, key_slot};
 use synod_error::{ErrorMessage, bail};
 
 use crate::convert::to_lua;
@@ -12,22 +12,6 @@ use crate::source::Shebang;
 
 /// The error for a key of another shard.
 pub const NON_LOCAL_KEY: &str = "ERR Script attempted to access a non local key in a cluster node";
-
-/// Decides whether a script may run a command. The error is the command's reply.
-#[allow(deprecated)]
-pub type Check<'a> = dyn Fn(&synod_cache_keyspace::Command, &[&[u8]]) -> Result<(), String> + 'a;
-
-/// A shard on which a script runs with the first 88 commands. A [`Target`] can have all.
-pub struct Call<'a> {
-    /// The shard's data.
-    pub keyspace: &'a mut Keyspace,
-    /// The time of all of the script's commands.
-    pub now: Now,
-    /// Receives the effects. They must reach replicas as one unit.
-    pub effects: &'a mut Vec<u8>,
-    /// Runs before each command. Scripts may use keys that they did not declare.
-    pub check: &'a Check<'a>,
-}
 
 /// The data on which a script runs.
 pub trait Target {
@@ -53,34 +37,6 @@ pub trait Target {
 
     /// Runs a command that has passed the check, regardless of the memory limit.
     fn run(&mut self, command: &'static Command, args: &[&[u8]], reply: &mut Reply<'_>);
-}
-
-impl Target for Call<'_> {
-    fn has_slots(&self) -> bool {
-        true
-    }
-
-    #[allow(deprecated)]
-    fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), String> {
-        let unknown = || format!("ERR Unknown command called from script: '{}'", command.name);
-        (self.check)(synod_cache_keyspace::COMMANDS.get(command.index()).ok_or_else(unknown)?, args)
-    }
-
-    fn admit(&mut self) -> bool {
-        self.keyspace.admit(self.now, self.effects)
-    }
-
-    fn sizes(&self) -> (usize, u64) {
-        (self.effects.len(), self.keyspace.stats().used_bytes)
-    }
-
-    fn run(&mut self, command: &'static Command, args: &[&[u8]], reply: &mut Reply<'_>) {
-        match command.id {
-            Id::Select if parse_i64(args[1]) == Some(0) => reply.ok(),
-            Id::Select => reply.error("ERR SELECT is not allowed in cluster mode"),
-            _ => self.keyspace.execute_admitted(command, args, self.now, reply, self.effects),
-        }
-    }
 }
 
 /// The error reply of a command, on its way through Lua.

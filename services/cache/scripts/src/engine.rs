@@ -11,7 +11,7 @@ use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Protocol, Reply, parse_i64};
 use synod_error::{Context, ErrorMessage, message};
 
-use crate::bridge::{Bridge, Call, Target};
+use crate::bridge::{Bridge, Target};
 use crate::cache::{NO_SCRIPT, ScriptCache};
 use crate::convert::ResultWriter;
 use crate::sandbox::Sandbox;
@@ -80,17 +80,6 @@ impl Scripts {
 
     /// Runs `EVAL`, `EVALSHA`, `SCRIPT` or `FUNCTION`, and writes one reply.
     pub fn execute(
-        &mut self,
-        command: &Command,
-        args: &[&[u8]],
-        mut call: Call<'_>,
-        reply: &mut Reply<'_>,
-    ) {
-        self.execute_on(command, args, &mut call, reply);
-    }
-
-    /// Like [`execute`](Self::execute), on any data.
-    pub fn execute_on(
         &mut self,
         command: &Command,
         args: &[&[u8]],

@@ -30,6 +30,6 @@ mod source;
 mod structs;
 mod timer;
 
-pub use bridge::{Call, Check, NON_LOCAL_KEY, Target};
+pub use bridge::{NON_LOCAL_KEY, Target};
 pub use cache::ScriptCache;
 pub use engine::{Ending, Limits, Scripts};

@@ -14,11 +14,10 @@ pub(crate) const CHUNK_NAME: &str = "@user_script";
 pub(crate) type Sha = [u8; 40];
 
 pub(crate) fn sha1_hex(bytes: &[u8]) -> Sha {
-    let digest = digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes);
-    std::array::from_fn(|index| {
-        let byte = digest.as_ref()[index / 2];
-        b"0123456789abcdef"[usize::from(if index % 2 == 0 { byte >> 4 } else { byte & 15 })]
-    })
+    let mut sha = [0; 40];
+    hex::encode_to_slice(digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes), &mut sha)
+        .expect("a SHA-1 digest has 20 bytes");
+    sha
 }
 
 pub(crate) fn parse_sha(text: &[u8]) -> Option<Sha> {

@@ -262,7 +262,7 @@ impl Run<'_> {
         self.has_added = false;
         self.is_compound = true;
         self.lists_calls = self.client.is_some_and(|(_, request)| request.is_monitored);
-        let mut ending = scripts.execute_on(command, args, self, reply);
+        let mut ending = scripts.execute(command, args, self, reply);
         self.lists_calls = false;
         self.database = database;
 

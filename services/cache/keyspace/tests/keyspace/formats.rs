@@ -5,9 +5,7 @@ mod dump;
 mod hyperloglog;
 
 fn from_hex(digits: &str) -> Vec<u8> {
-    let digits = digits.replace(' ', "");
-    let byte = |start| u8::from_str_radix(&digits[start..start + 2], 16).unwrap();
-    (0..digits.len()).step_by(2).map(byte).collect()
+    hex::decode(digits.replace(' ', "")).unwrap()
 }
 
 /// A reply of Valkey from `valkey.txt`.

@@ -8,7 +8,6 @@ mod dumps;
 mod formats;
 mod memory;
 mod models;
-mod released;
 mod time;
 mod waiting;
 

@@ -9,7 +9,39 @@ use std::time::Duration;
 
 use synod_cache_keyspace::command::Command;
 use synod_cache_keyspace::{Config, Keyspace, Kind, Now, Policy, Protocol, Reply};
-use synod_cache_scripts::{Call, Limits, NON_LOCAL_KEY, ScriptCache, Scripts};
+use synod_cache_scripts::{Limits, NON_LOCAL_KEY, ScriptCache, Scripts, Target};
+
+/// The data of a script. The key `remote` is in another shard, and the key `stall` stalls the thread.
+struct Shard<'a> {
+    keyspace: &'a mut Keyspace,
+    effects: &'a mut Vec<u8>,
+}
+
+impl Target for Shard<'_> {
+    fn has_slots(&self) -> bool {
+        true
+    }
+
+    fn check(&self, _: &Command, args: &[&[u8]]) -> Result<(), String> {
+        assert!(!args.contains(&&b"poison"[..]), "an injected bug");
+        if args.contains(&&b"stall"[..]) {
+            std::thread::sleep(Duration::from_millis(150));
+        }
+        if args.contains(&&b"remote"[..]) { Err(NON_LOCAL_KEY.into()) } else { Ok(()) }
+    }
+
+    fn admit(&mut self) -> bool {
+        self.keyspace.admit(Now::default(), self.effects)
+    }
+
+    fn sizes(&self) -> (usize, u64) {
+        (self.effects.len(), self.keyspace.stats().used_bytes)
+    }
+
+    fn run(&mut self, command: &'static Command, args: &[&[u8]], reply: &mut Reply<'_>) {
+        self.keyspace.execute_admitted(command, args, Now::default(), reply, self.effects);
+    }
+}
 
 struct Node {
     cache: ScriptCache,
@@ -31,23 +63,14 @@ impl Node {
         Self { cache, scripts, keyspace, effects: Vec::new(), protocol: Protocol::Resp2 }
     }
 
-    /// Runs a command. Line ends of the reply become spaces. The key `remote` is in another shard,
-    /// and the key `stall` stalls the thread.
+    /// Runs a command. Line ends of the reply become spaces.
     fn run(&mut self, args: &[&str]) -> String {
         let args: Vec<_> = args.iter().map(|arg| arg.as_bytes()).collect();
         let (command, mut out, now) = (Command::find(args[0]).unwrap(), Vec::new(), Now::default());
         let mut reply = Reply::new(&mut out, self.protocol);
         let (keyspace, effects) = (&mut self.keyspace, &mut self.effects);
-        let check = |_: &_, args: &[&[u8]]| {
-            assert!(!args.contains(&&b"poison"[..]), "an injected bug");
-            if args.contains(&&b"stall"[..]) {
-                std::thread::sleep(Duration::from_millis(150));
-            }
-            if args.contains(&&b"remote"[..]) { Err(NON_LOCAL_KEY.into()) } else { Ok(()) }
-        };
         if command.kind == Kind::Script {
-            let call = Call { keyspace, now, effects, check: &check };
-            self.scripts.execute(command, &args, call, &mut reply);
+            self.scripts.execute(command, &args, &mut Shard { keyspace, effects }, &mut reply);
         } else {
             keyspace.execute(command, &args, now, &mut reply, effects);
         }

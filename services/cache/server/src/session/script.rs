@@ -23,7 +23,7 @@ pub(super) struct OnShard<'a> {
 
 impl OnShard<'_> {
     pub(super) fn run_script(mut self, command: &Command, args: &[&[u8]], reply: &mut Reply<'_>) {
-        self.host.with_scripts(|scripts| scripts.execute_on(command, args, &mut self, reply));
+        self.host.with_scripts(|scripts| scripts.execute(command, args, &mut self, reply));
     }
 }
 
