@@ -37,10 +37,8 @@ struct Host {
 
 impl Host {
     fn new(id: NodeId) -> Self {
-        let mut election = Driver::new(id, hosted::Config::new(id));
-        election.request(MessengerRequest::UseDeltas);
         Self {
-            election,
+            election: Driver::new(id, hosted::Config::new(id)),
             picture: Picture::new(id),
             survey: Survey::default(),
             layout_version: 0,

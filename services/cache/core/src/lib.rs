@@ -28,7 +28,6 @@
 extern crate alloc;
 
 mod duties;
-mod exchange;
 mod host_status;
 mod map;
 mod messenger;
@@ -37,10 +36,9 @@ mod planner;
 mod status;
 
 pub use duties::{DutyInput, MapDuties};
-pub use exchange::{Exchange, Received};
 pub use host_status::{CopyStatus, HostStatus, Survey};
 pub use map::{Addresses, Map, Move, MoveId, Phase, SLOTS, Shard, ShardId, SlotRange};
-pub use messenger::{Delta, Messenger, MessengerEvent, MessengerRequest, Signal, Topic};
+pub use messenger::{Delta, Messenger, MessengerEvent, MessengerRequest, Received, Signal, Topic};
 pub use picture::{CopyReport, Import, Picture, Report};
 pub use planner::{Members, Planner, PlannerConfig};
 pub use status::{CopyView, HostView, MoveView, ShardView, Status};

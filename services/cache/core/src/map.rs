@@ -15,8 +15,8 @@ use synod_engine::NodeId;
 /// The number of slots, as in Redis Cluster.
 pub const SLOTS: u16 = 16384;
 
-/// Moves are numbered from here in a cache that does not split transactions. The map's format was
-/// released without a field for that.
+/// Moves are numbered from here in a cache that does not split transactions. The stored map has
+/// no field for that.
 pub(crate) const FIRST_MOVE_WITHOUT_SPLITTING: u64 = 1 << 32;
 
 /// The name of a shard. It is never used again after the shard is deleted.

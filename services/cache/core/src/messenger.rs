@@ -27,18 +27,17 @@ use synod_engine::{
     Context, Corrupt, Effect, Engine, Input, Instant, LinkState, NodeId, Sound, To, Token, When,
 };
 
-use crate::{HostStatus, Received};
+use crate::HostStatus;
 pub use delta::Delta;
 use delta::{Base, Encoder};
 pub use signal::{Signal, Topic};
 
-/// A host's election, which also carries the statuses of hosts once all can read deltas.
+/// A host's election, which also carries the statuses of hosts.
 #[derive(Clone)]
 pub struct Messenger<R = Sound> {
     election: hosted::Host<R>,
     /// Whether the election has had an input since its last flush, which reviews every shard.
     needs_flush: bool,
-    uses_deltas: bool,
     encoders: BTreeMap<Topic, Encoder>,
     /// The last base of each connected peer.
     bases: BTreeMap<(NodeId, Topic), Base>,
@@ -46,13 +45,10 @@ pub struct Messenger<R = Sound> {
 
 /// A request to a [`Messenger`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum MessengerRequest {
     /// A request to the election.
     Election(hosted::Request),
-    /// Sends heartbeats as deltas from now on. Needs feature level 6.
-    UseDeltas,
-    /// Sends this host's status to all other nodes, as a delta. Needs feature level 6.
+    /// Sends this host's status to all other nodes, as a delta.
     Status(HostStatus),
 }
 
@@ -64,6 +60,10 @@ pub enum MessengerEvent {
     /// The status of another node.
     Received(Received),
 }
+
+/// The status that a node has sent.
+#[derive(Clone, Debug)]
+pub struct Received(pub NodeId, pub HostStatus);
 
 impl<R: Rules + VoteRules> Engine for Messenger<R> {
     type Config = Config<R>;
@@ -81,7 +81,6 @@ impl<R: Rules + VoteRules> Engine for Messenger<R> {
         Self {
             election: hosted::Host::new(config),
             needs_flush: false,
-            uses_deltas: false,
             encoders: BTreeMap::new(),
             bases: BTreeMap::new(),
         }
@@ -108,7 +107,7 @@ impl<R: Rules + VoteRules> Engine for Messenger<R> {
 
     fn fingerprint<H: Hasher>(&self, now: Instant, hasher: &mut H) {
         self.election.fingerprint(now, hasher);
-        (self.needs_flush, self.uses_deltas, &self.encoders, &self.bases).hash(hasher);
+        (self.needs_flush, &self.encoders, &self.bases).hash(hasher);
     }
 
     fn view(&self) -> Assignments {
@@ -127,7 +126,6 @@ impl<R: Rules + VoteRules> Messenger<R> {
             MessengerRequest::Election(request) => {
                 self.elect(context, Input::Request { token, request });
             }
-            MessengerRequest::UseDeltas => self.uses_deltas = true,
             MessengerRequest::Status(status) => {
                 let delta = self.encoders.entry(Topic::Status).or_default().encode(&[status]);
                 // A status promises nothing, so it does not wait for the election's records.
@@ -201,7 +199,7 @@ impl<R: Rules + VoteRules> Messenger<R> {
                 Effect::Persist(memory) => context.persist(memory),
                 Effect::Send { to: To::Node(to), message, when: When::Held } => match message {
                     // The election splits a heartbeat into parts that fit into a packet.
-                    hosted::Message::Heartbeat(part) if self.uses_deltas => {
+                    hosted::Message::Heartbeat(part) => {
                         heartbeats.entry(to).or_default().extend(part);
                     }
                     message => context.send(to, message.into()),
@@ -232,7 +230,10 @@ impl fmt::Display for MessengerEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Assigned(assignments) => assignments.fmt(f),
-            Self::Received(received) => received.fmt(f),
+            Self::Received(Received(node, status)) => {
+                let copies = status.copies.len();
+                write!(f, "{node} sent its status: map {}, {copies} copies", status.version)
+            }
         }
     }
 }

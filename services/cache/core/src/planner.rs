@@ -59,7 +59,7 @@ pub struct Planner {
     pub(crate) config: PlannerConfig,
     started: Instant,
     survey: Survey,
-    last_heard: BTreeMap<NodeId, Instant>,
+    last_status_at: BTreeMap<NodeId, Instant>,
     /// The time at which this planner first saw each move sealed.
     sealed_at: BTreeMap<MoveId, Instant>,
     /// The earliest time for a new move.
@@ -70,14 +70,14 @@ impl Planner {
     /// A planner that knows no host yet.
     #[must_use]
     pub fn new(config: PlannerConfig, now: Instant) -> Self {
-        let (survey, last_heard, sealed_at) = Default::default();
-        Self { config, started: now, survey, last_heard, sealed_at, next_move_at: now }
+        let (survey, last_status_at, sealed_at) = Default::default();
+        Self { config, started: now, survey, last_status_at, sealed_at, next_move_at: now }
     }
 
     /// Records the status that has just arrived from `node`.
     pub fn observe(&mut self, node: NodeId, status: HostStatus, now: Instant) {
         self.survey.observe(node, status, now);
-        self.last_heard.insert(node, now);
+        self.last_status_at.insert(node, now);
     }
 
     /// The successor of `map`, if anything should change.
@@ -109,7 +109,7 @@ impl Planner {
     /// Whether `node` has been silent for so long that its copies should be replaced.
     fn is_given_up(&self, node: NodeId, members: &Members, now: Instant) -> bool {
         let factor = if members.restarting.contains(&node) { RESTART_TIMEOUT_FACTOR } else { 1 };
-        let silence = now.since(self.last_heard.get(&node).copied().unwrap_or(self.started));
+        let silence = now.since(self.last_status_at.get(&node).copied().unwrap_or(self.started));
         self.survey.host(node).is_none()
             && silence >= Duration::from_millis(self.config.replace_after_ms) * factor
     }

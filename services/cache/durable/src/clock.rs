@@ -42,9 +42,9 @@ impl Clock {
         Self { leader: None, is_own: false, is_reported: false, index: 0, clock_ms, elapsed_ms }
     }
 
-    /// Whether another node probably knows the time better. Leaders report it only at feature level 6.
-    pub(crate) fn is_doubtful(self, is_upgraded: bool) -> bool {
-        self.leader.is_none() || (is_upgraded && !self.is_reported)
+    /// Whether another node probably knows the time better.
+    pub(crate) fn is_doubtful(self) -> bool {
+        self.leader.is_none() || !self.is_reported
     }
 
     fn follows(self, reading: ClockReading) -> bool {

@@ -29,7 +29,6 @@ pub struct Config {
     /// The check of permissions within scripts. The default allows nothing to a limited client.
     pub check: Check,
     /// Lets a driver catch the panic of a read.
-    #[doc(hidden)]
     pub run_read: RunRead,
     /// The rules that a simulation has disabled.
     pub rules: Without,

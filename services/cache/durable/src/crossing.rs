@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use crate::record::Record;
 use crate::state::{DATABASES, State};
 
-/// `MOVE` or `SWAPDB`, in constant time. Its record needs feature level 6.
+/// `MOVE` or `SWAPDB`, in constant time.
 #[derive(Clone, Copy)]
 pub(crate) struct Crossing<'a> {
     /// The source and the target, which differ.

@@ -311,12 +311,9 @@ impl Leader {
     }
 
     fn send_clock(&self, link: LinkId, context: &mut Context<'_>) {
-        if context.state.is_upgraded {
-            let clock_ms = context.now.monotonic_ms;
-            let reading =
-                ClockReading { leader: self.id, index: context.state.index + 1, clock_ms };
-            context.out.push(Output::Down(link, Down::Clock(reading)));
-        }
+        let clock_ms = context.now.monotonic_ms;
+        let reading = ClockReading { leader: self.id, index: context.state.index + 1, clock_ms };
+        context.out.push(Output::Down(link, Down::Clock(reading)));
     }
 
     fn add_fences(&mut self) {

@@ -33,7 +33,7 @@
 //! 6. **A reply is built only if its gateway has room for it.** A larger one is measured, and its
 //!    command is undone. The gateway sends the command again once it has the room.
 //! 7. **An item is popped only for a gateway that has answered since its push.** The clients of a
-//!    dead node therefore take nothing that is pushed later. This needs feature level 6.
+//!    dead node therefore take nothing that is pushed later.
 //! 8. **A gateway that was cut off ends its pops** before it answers again. Their clients may have
 //!    left, which a partition hides for some time after it has healed. A gateway that may have been
 //!    cut off holds its pops back for that time.

@@ -10,7 +10,7 @@ use crate::coding::{Malformed, Reader, Writer};
 const REPLIES: &[u8] = b"+";
 const TRANSACTION: &[u8] = b"*";
 
-/// An element of a pipeline. Only commands are sent below feature level 6.
+/// An element of a pipeline.
 pub(crate) enum Part<'a> {
     Command,
     /// Replies that the gateway has made itself. They keep their place among the others.
@@ -49,12 +49,12 @@ impl Commands {
         args.iter().for_each(|arg| _ = self.0.string(arg.as_ref()));
     }
 
-    /// Appends replies, which the leader returns unchanged. Needs feature level 6.
+    /// Appends replies, which the leader returns unchanged.
     pub fn push_replies(&mut self, replies: &[u8]) {
         self.push(&[REPLIES, replies]);
     }
 
-    /// Appends a transaction, whose client has begun this many watches. Needs feature level 6.
+    /// Appends a transaction, whose client has begun this many watches.
     pub fn push_transaction(&mut self, watches: u64, commands: &Self) {
         self.push(&[TRANSACTION, Vec::new().number(watches), &commands.0]);
     }
@@ -169,7 +169,7 @@ pub struct Request {
     pub work: Work,
     /// The commands.
     pub commands: Commands,
-    /// `None` if the gateway takes replies of any size, as those of earlier versions do.
+    /// `None` if the gateway takes replies of any size.
     pub room: Option<ReplyRoom>,
     /// Whether the response lists the [calls of scripts](Response::script_calls). Needs a `room`.
     pub is_monitored: bool,
@@ -277,9 +277,9 @@ pub enum Down {
     Response(u64, Response),
     /// The request with this number was undone or put off, and may be sent again.
     Undone(u64),
-    /// Asks for [`Up::Alive`]. The next one follows only after that. Needs feature level 6.
+    /// Asks for [`Up::Alive`]. The next one follows only after that.
     Probe,
-    /// The leader's clock. Needs feature level 6.
+    /// The leader's clock.
     Clock(ClockReading),
 }
 

@@ -74,7 +74,7 @@ pub(crate) enum Record<'a> {
     },
     Script {
         source: &'a [u8],
-        /// Whether only `EVAL` has added it, so that it is evicted first. Needs feature level 6.
+        /// Whether only `EVAL` has added it, so that it is evicted first.
         is_evaluated: bool,
     },
     ForgetScripts,

@@ -94,19 +94,6 @@ impl Server {
         self.gateway.set_time(time.elapsed_ms, &mut self.unrouted);
     }
 
-    /// Reports that the cluster has feature level 6, so that every node can read its records,
-    /// effects and messages. The level never falls.
-    pub fn upgrade(&mut self) {
-        self.state.upgrade();
-        self.gateway.gaps.is_enabled = true;
-    }
-
-    /// Whether [`upgrade`](Self::upgrade) was called.
-    #[must_use]
-    pub fn is_upgraded(&self) -> bool {
-        self.state.is_upgraded
-    }
-
     /// Sets the memory of the keys from which writes that need more are refused.
     pub fn set_allowance(&mut self, bytes: u64) {
         self.allowance_bytes = bytes;

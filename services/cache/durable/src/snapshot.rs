@@ -111,7 +111,7 @@ fn observe(dumps: &mut [Dump], records: &[u8]) {
 
 fn write_end(state: &State, records: &mut Vec<u8>) {
     state.write_undo(&Marks::default(), records);
-    let evaluated = if state.is_upgraded { state.scripts.evaluated() } else { 0 };
+    let evaluated = state.scripts.evaluated();
     for (rank, source) in state.scripts.sources().iter().enumerate() {
         Record::Script { source, is_evaluated: rank < evaluated }.write(records);
     }

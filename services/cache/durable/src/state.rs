@@ -28,8 +28,6 @@ pub struct State {
     /// Whether the databases keep journals, and whether they remove expired keys.
     is_led: bool,
     is_writable: bool,
-    /// Whether this node knows that the cluster has feature level 6. It is not replicated.
-    pub(crate) is_upgraded: bool,
     pub(crate) scripts: ScriptCache,
     pub(crate) settings: BTreeMap<String, String>,
     /// The value of the setting `maxmemory`, or 0.
@@ -51,7 +49,6 @@ impl State {
             seed,
             is_led: false,
             is_writable: false,
-            is_upgraded: false,
             scripts: ScriptCache::default(),
             settings: BTreeMap::new(),
             max_memory_bytes: 0,
@@ -145,12 +142,6 @@ impl State {
         }
     }
 
-    pub(crate) fn upgrade(&mut self) {
-        if !std::mem::replace(&mut self.is_upgraded, true) {
-            self.configure();
-        }
-    }
-
     fn configure(&mut self) {
         let setting = |name| self.settings.get(name).map_or("", String::as_str);
         let classes = EventClasses::parse(setting("notify-keyspace-events").as_bytes());
@@ -159,7 +150,6 @@ impl State {
         for keyspace in self.databases.iter_mut().flatten() {
             keyspace.set_event_classes(classes.unwrap_or_default());
             keyspace.set_stream_block(block);
-            keyspace.set_short_effects(self.is_upgraded);
             keyspace.set_primary(self.is_writable);
             if self.is_led { keyspace.start_journal() } else { keyspace.end_journal() }
         }

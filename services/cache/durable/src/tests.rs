@@ -144,15 +144,15 @@ fn a_transaction_keeps_its_watches_while_it_waits_for_room() {
 }
 
 #[test]
-fn a_leader_with_full_links_puts_off_large_replies_even_for_an_earlier_version() {
+fn a_leader_with_full_links_puts_off_large_replies_even_without_a_limit_on_their_room() {
     let mut rig = Rig::start();
     rig.ask("SETRANGE a 9999 x");
     rig.server.pressure_mut().unsent_bytes = 1 << 30;
-    let earlier = Request { room: None, ..request(Work::Pipeline, "GET a", 0) };
+    let unlimited = Request { room: None, ..request(Work::Pipeline, "GET a", 0) };
     let mut bytes = Vec::new();
-    Up::Request(1, earlier.clone()).write(&mut bytes);
-    assert_eq!(Up::read(&bytes), Ok(Up::Request(1, earlier.clone())));
-    rig.server.submit(earlier);
+    Up::Request(1, unlimited.clone()).write(&mut bytes);
+    assert_eq!(Up::read(&bytes), Ok(Up::Request(1, unlimited.clone())));
+    rig.server.submit(unlimited);
     assert_eq!(rig.ask("INCR n"), ":1");
 
     rig.server.pressure_mut().unsent_bytes = 0;

@@ -29,7 +29,6 @@ pub struct Dump {
     slots: Range<u16>,
     /// The cursor in the first of the slots.
     cursor: u32,
-    max_whole_items: usize,
     /// The hash function by which the cursor is ordered. `None` before the first step.
     hasher: Option<Hasher>,
     /// Keys before the cursor that are still to be copied, with their slots.
@@ -57,14 +56,7 @@ impl Dump {
     /// A copy that has not begun.
     #[must_use]
     pub fn new(slots: Range<u16>) -> Self {
-        let max_whole_items = MAX_WHOLE_ITEMS;
-        Self { slots, cursor: 0, max_whole_items, hasher: None, deferred: BTreeMap::new() }
-    }
-
-    /// Splits no key, for a receiver that does not know the effects for that.
-    #[must_use]
-    pub fn with_whole_keys(self) -> Self {
-        Self { max_whole_items: usize::MAX, ..self }
+        Self { slots, cursor: 0, hasher: None, deferred: BTreeMap::new() }
     }
 
     /// Appends about `max_bytes` of effects to `out`, and returns whether they were the last.
@@ -94,8 +86,7 @@ impl Dump {
         false
     }
 
-    /// Follows the renames among `effects`. Pass all effects that the receiver gets, in their order,
-    /// if the keyspace has [short effects](Keyspace::set_short_effects).
+    /// Follows the renames among `effects`. Pass all effects that the receiver gets, in their order.
     pub fn observe(&mut self, mut effects: &[u8]) {
         let mut items = Vec::new();
         while let Some(Effect { op, slot, key, number }) = Effect::read(&mut effects, &mut items) {
@@ -154,7 +145,7 @@ impl Dump {
         let (entries, cursor) =
             keys.table.scan(if slot == self.slots.start { self.cursor } else { 0 });
         for entry in entries {
-            if entry.value().len() > self.max_whole_items {
+            if entry.value().len() > MAX_WHOLE_ITEMS {
                 self.deferred.entry((slot, entry.key().into())).or_insert(Progress::NotBegun);
             } else {
                 write_entry(entry, (slot, entry.key()), now_ms, out);
@@ -267,22 +258,6 @@ impl Piece<'_> {
 }
 
 impl Keyspace {
-    /// Like [`Dump::step`] for one slot, but never splits a key. The first cursor is 0. Returns the
-    /// next cursor, or `None` after the last chunk.
-    pub fn dump(
-        &self,
-        slot: u16,
-        cursor: u64,
-        max_bytes: usize,
-        now: Now,
-        out: &mut Vec<u8>,
-    ) -> Option<u64> {
-        let mut dump =
-            Dump { cursor: cursor as u32, ..Dump::new(slot..slot + 1).with_whole_keys() };
-        dump.step(self, max_bytes.max(1), Some(now), out);
-        (dump.cursor != 0 && self.slot_len(slot) > 0).then_some(dump.cursor.into())
-    }
-
     /// Appends effects that create a copy of `key` with the name `target`, for
     /// [`adopt`](Self::adopt). Returns false if the key does not exist.
     pub fn export(&self, key: &[u8], target: &[u8], now: Now, out: &mut Vec<u8>) -> bool {

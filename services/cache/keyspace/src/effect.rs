@@ -44,7 +44,7 @@ pub(crate) enum Op {
     /// Cuts a string. The number is its length.
     Truncate = 14,
     /// Gives the value and the deadline to the key that the item names. The number is that key's
-    /// slot. This operation and the following ones need feature level 6.
+    /// slot.
     Rename = 15,
     /// Removes items of a list. The item holds their [`positions`].
     RemoveAt = 16,

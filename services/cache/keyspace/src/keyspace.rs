@@ -66,7 +66,6 @@ pub struct Keyspace {
     pub(crate) events: RefCell<Vec<(&'static str, Vec<u8>)>>,
     /// Approximate trimming removes whole blocks of this many entries.
     pub(crate) stream_block: usize,
-    pub(crate) has_short_effects: bool,
     /// Whether each effect must concern a single slot.
     pub(crate) is_sharded: bool,
     random: Cell<u64>,
@@ -106,7 +105,6 @@ impl Keyspace {
             event_classes: EventClasses::default(),
             events: RefCell::default(),
             stream_block: 100,
-            has_short_effects: false,
             is_sharded: false,
             // Clients see the numbers, which must not reveal the key of the hash function.
             random: Cell::new(Hasher::new(config.seed).hash(b"random").into()),
@@ -218,13 +216,7 @@ impl Keyspace {
         self.stream_block = entries.max(1);
     }
 
-    /// Lets `RENAME` and `LREM` write effects that name values instead of carrying them. Version 0.1.3
-    /// cannot read these. Each [`Dump`](crate::Dump) in progress must [observe](crate::Dump::observe) them.
-    pub fn set_short_effects(&mut self, is_on: bool) {
-        self.has_short_effects = is_on;
-    }
-
-    /// Keeps each short effect within one slot, as [`filter_effects`](crate::filter_effects) requires. A
+    /// Keeps each effect within one slot, as [`filter_effects`](crate::filter_effects) requires. A
     /// rename to another slot then copies its value.
     pub fn set_sharded(&mut self) {
         self.is_sharded = true;

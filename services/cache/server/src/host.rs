@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use std::{io, mem};
@@ -87,10 +87,6 @@ pub(crate) struct Host {
     pub tunables: Mutex<Tunables>,
     pub replica_timeout_ms: u64,
     pub script_timeout_ms: u64,
-    /// Whether the cluster may have nodes that know only strings, hashes and lists.
-    pub has_old_nodes: AtomicBool,
-    /// Whether all nodes are known to read the keyspace's short effects.
-    has_short_effects: AtomicBool,
     /// The copies from before the last stop that no shard has claimed yet.
     pub saved: Mutex<BTreeMap<ShardId, Saved>>,
     splits_transactions: Option<bool>,
@@ -155,8 +151,6 @@ impl Host {
             tunables: Mutex::new(options.tunables),
             replica_timeout_ms: options.replica_timeout_ms,
             script_timeout_ms: options.script_timeout_ms,
-            has_old_nodes: false.into(),
-            has_short_effects: false.into(),
             saved: Mutex::new(saved),
             splits_transactions: options.splits_transactions,
             durable_address: options.durable_address,
@@ -188,17 +182,6 @@ impl Host {
                 self.add_copy(id, ShardReplication::new(<_>::default()), Some(saved));
             }
             saved::save(self, dir, *identity);
-        }
-    }
-
-    pub(crate) fn is_upgraded(&self) -> bool {
-        !self.has_old_nodes.load(Ordering::Relaxed)
-    }
-
-    /// Lets `RENAME` name a value instead of sending it. This needs feature level 6.
-    pub(crate) fn use_short_effects(&self) {
-        if !self.has_short_effects.swap(true, Ordering::Relaxed) {
-            self.tune_copies();
         }
     }
 
@@ -335,7 +318,6 @@ impl Host {
             keyspace.set_memory_limit(share.try_into().unwrap_or(usize::MAX), policy);
             keyspace.set_event_classes(events);
             keyspace.set_stream_block(stream_block);
-            keyspace.set_short_effects(self.has_short_effects.load(Ordering::Relaxed));
         }
     }
 

@@ -13,14 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_cache_core::{
-    Addresses, DutyInput, Exchange, Map, MapDuties, Messenger, MessengerEvent, Picture, Received,
-    ShardId,
+    Addresses, DutyInput, Map, MapDuties, Messenger, MessengerEvent, Picture, Received, ShardId,
 };
 use synod_cluster::config::Node;
 use synod_election::failover::hosted::{self, Assignments};
-use synod_engine::{GroupId, NodeId, Sound};
+use synod_engine::{NodeId, Sound};
 use synod_error::{Context, ErrorMessage};
-use synod_http::{Hosted, HttpServer, Security};
+use synod_http::{Hosted, HttpServer};
 use synod_runtime::solo::User;
 use synod_runtime::{
     AnyNode, AnySeed, DutiesHandle, GroupKind, Handle, Oneshot, Reserved, Resolver,
@@ -32,12 +31,11 @@ use tokio::time::sleep;
 use crate::front::FrontOptions;
 use crate::host::{Host, HostOptions};
 use crate::limits::Limits;
-use crate::service::PROFILE;
+use crate::service::{ELECTION_GROUP, MAP_GROUP, PROFILE};
 use control::Control;
-pub use lifecycle::CacheLifecycle;
+pub(crate) use lifecycle::CacheLifecycle;
 pub(crate) use metrics::encode_counters;
-pub use settings::Settings;
-pub(crate) use settings::{CacheSettings, within};
+pub(crate) use settings::{CacheSettings, Settings, within};
 
 /// Maximum number of statuses from other nodes that wait. Further ones are dropped.
 const MAX_QUEUED_STATUSES: usize = 256;
@@ -50,20 +48,8 @@ type Duties = DutiesHandle<DutyInput, std::convert::Infallible>;
 /// The listeners of the cluster port and of the plain port.
 type Listeners = [Vec<TcpListener>; 2];
 
-/// The groups of the cache in a node.
-#[derive(Clone, Copy, Debug)]
-pub struct Groups {
-    /// The log of the map.
-    pub map: GroupId,
-    /// The engine that elects primaries.
-    pub election: GroupId,
-    /// The engine that carries the status of hosts.
-    pub exchange: GroupId,
-}
-
 /// A cache whose node does not run yet.
-pub struct Dormant {
-    groups: Groups,
+pub(crate) struct Dormant {
     settings: Settings,
     duties: Duties,
     pictures: watch::Sender<Arc<Picture>>,
@@ -71,7 +57,7 @@ pub struct Dormant {
 }
 
 /// A cache whose node runs, and does not serve clients yet.
-pub struct Opened {
+pub(crate) struct Opened {
     control: Arc<Control>,
     file: Node,
     duties: Duties,
@@ -80,53 +66,33 @@ pub struct Opened {
 }
 
 impl Dormant {
-    /// Returns the cache, and the seeds of its two engines. `map` is the seed of its log.
-    ///
-    /// # Panics
-    /// If that seed does not have the duties [`MapDuties`], or they are already connected.
-    #[must_use]
-    pub fn new(
-        node: NodeId,
-        settings: Settings,
-        groups: Groups,
-        map: &mut AnySeed,
-    ) -> (Self, [AnySeed; 2]) {
+    /// Returns the cache, and the seed of its election. `map` is the seed of its log.
+    pub(crate) fn new(node: NodeId, settings: Settings, map: &mut AnySeed) -> (Self, AnySeed) {
         let duties = map.connect_duties::<Map, Oneshot<Map>, MapDuties>();
         let duties = duties.expect("the log of the map has its duties");
         let pictures = watch::Sender::new(Arc::new(Picture::new(node)));
         let (received, statuses) = mpsc::channel(MAX_QUEUED_STATUSES);
         let mut config = hosted::Config::new(node);
         config.timeout_ms = settings.failover_timeout_ms;
-        let publisher = Publisher { pictures: pictures.clone(), inbox: Inbox(received.clone()) };
-        let seeds = [
-            AnySeed::engine::<Election, _>(groups.election, config, publisher)
-                .named("cache-election", GroupKind::NO_LOG),
-            AnySeed::engine::<Exchange, _>(groups.exchange, (), Inbox(received)),
-        ];
-        (
-            Self { groups, settings, duties, pictures, statuses },
-            seeds.map(|seed| seed.follows(groups.map).contains_panics()),
-        )
+        let publisher = Publisher { pictures: pictures.clone(), statuses: received };
+        let election = AnySeed::engine::<Election, _>(ELECTION_GROUP, config, publisher)
+            .named("cache-election", GroupKind::NO_LOG)
+            .follows(MAP_GROUP)
+            .contains_panics();
+        (Self { settings, duties, pictures, statuses }, election)
     }
 
     /// Opens the cache's ports, if the node's file names the service. A node that joins hosts all
     /// services, and opens these ports only once it knows that its cluster has a cache.
-    ///
-    /// # Errors
-    /// If a port cannot be opened.
-    ///
-    /// # Panics
-    /// If `node` does not host the cache's groups.
-    pub fn open(self, node: &mut AnyNode, file: &Node) -> Result<Opened, String> {
-        let Self { groups, settings, duties, pictures, statuses } = self;
+    pub(crate) fn open(self, node: &mut AnyNode, file: &Node) -> Result<Opened, ErrorMessage> {
+        let Self { settings, duties, pictures, statuses } = self;
         let listeners = file.services.has(PROFILE.name).then(|| listen(file)).transpose()?;
         let control = Arc::new(Control {
             me: file.id(),
             incarnation: node.identity().incarnation.0,
             settings,
-            log: node.group(groups.map).expect("the node hosts the log of the map"),
-            election: node.engine(groups.election).expect("the node hosts the election"),
-            exchange: node.engine(groups.exchange).expect("the node hosts the exchange"),
+            log: node.group(MAP_GROUP).expect("the node hosts the log of the map"),
+            election: node.engine(ELECTION_GROUP).expect("the node hosts the election"),
             pictures,
             reports: watch::Sender::default(),
             host: Default::default(),
@@ -140,13 +106,12 @@ impl Dormant {
 
 impl Opened {
     /// The cache's routes and lifecycle.
-    #[must_use]
-    pub fn shown(&self) -> Hosted {
+    pub(crate) fn shown(&self) -> Hosted {
         http::shown(&self.control).with_lifecycle(CacheLifecycle(self.control.clone()))
     }
 
     /// The graceful stop: hands over the primaries, and then closes the ports.
-    pub fn stop(&self) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn stop(&self) -> impl Future<Output = ()> + use<> {
         let control = self.control.clone();
         async move {
             // A start deletes the file of the saved keys, so it must finish, and save them again.
@@ -161,12 +126,7 @@ impl Opened {
 
     /// Serves clients on threads of the cache's own, once the cluster has the service. Must be
     /// called within a runtime that runs as long as the node.
-    pub fn serve(self, security: Arc<Security>) {
-        self.serve_beside(security, None);
-    }
-
-    /// Like [`serve`](Self::serve). The connections share the node's descriptors with `http`.
-    pub(crate) fn serve_beside(self, security: Arc<Security>, http: Option<HttpServer>) {
+    pub(crate) fn serve(self, http: HttpServer) {
         let Self { control, file, duties, statuses, mut listeners } = self;
         synod_io::task::spawn(async move {
             if listeners.is_none() {
@@ -176,10 +136,10 @@ impl Opened {
                 let Ok(permit) = control.starting.acquire().await else { return };
                 let listeners = listeners.take().map_or_else(|| listen(&file), Ok);
                 // Reading the saved copies can take seconds.
-                let (owner, file, security, connector) =
-                    (control.clone(), file.clone(), security.clone(), Connector::current());
+                let (owner, file, connector) =
+                    (control.clone(), file.clone(), Connector::current());
                 let http = http.clone();
-                let start = move || start(&owner, &file, listeners?, &security, http, connector);
+                let start = move || start(&owner, &file, listeners?, http, connector);
                 let started = synod_io::task::spawn_blocking(start)
                     .await
                     .unwrap_or_else(|error| Err(ErrorMessage::new(error)));
@@ -211,8 +171,7 @@ fn start(
     control: &Control,
     file: &Node,
     [cluster_listeners, plain_listeners]: Listeners,
-    security: &Arc<Security>,
-    http: Option<HttpServer>,
+    http: HttpServer,
     connector: Connector,
 ) -> Result<Addresses, ErrorMessage> {
     let cannot = |error: io::Error| format!("cannot start the cache: {error}");
@@ -232,13 +191,13 @@ fn start(
         plain_listeners,
         front: FrontOptions {
             service: PROFILE.name,
-            security: security.clone(),
+            security: http.security().clone(),
             passwords: settings.passwords(file)?,
             threads: settings.threads,
             max_connections: settings.max_connections as usize,
             limits: Limits::default(),
             account: control.log.memory().account().clone(),
-            http,
+            http: Some(http),
         },
         connector,
         picture: control.pictures.subscribe(),
@@ -252,7 +211,6 @@ fn start(
     });
     let host = host.map_err(cannot)?;
     control.host.get_or_init(|| host);
-    control.pass_level();
     tracing::info!(cluster = addresses.cluster, plain = addresses.plain, "cache: listening");
     Ok(addresses)
 }
@@ -260,7 +218,7 @@ fn start(
 /// Publishes the election's assignments to the data threads, and queues the statuses that come with it.
 struct Publisher {
     pictures: watch::Sender<Arc<Picture>>,
-    inbox: Inbox,
+    statuses: mpsc::Sender<Received>,
 }
 
 impl User<Election> for Publisher {
@@ -271,17 +229,8 @@ impl User<Election> for Publisher {
                 self.pictures
                     .send_modify(|picture| Arc::make_mut(picture).assignments = by_shard.collect());
             }
-            MessengerEvent::Received(received) => self.inbox.told(received),
+            // A status that finds the queue full is dropped, because each node repeats its status.
+            MessengerEvent::Received(received) => drop(self.statuses.try_send(received)),
         }
-    }
-}
-
-/// Queues the statuses of other nodes.
-struct Inbox(mpsc::Sender<Received>);
-
-impl User<Exchange> for Inbox {
-    fn told(&mut self, received: Received) {
-        // Each node repeats its status.
-        self.0.try_send(received).ok();
     }
 }

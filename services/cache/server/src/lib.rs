@@ -35,5 +35,4 @@ mod threads;
 mod wire;
 
 pub use durable::DURABLE;
-pub use hosting::{CacheLifecycle, Dormant, Groups, Opened, Settings};
 pub use service::DECLARATION;

@@ -1,4 +1,4 @@
-//! The cache: a log with its map, and beside it the engines that elect primaries and carry statuses.
+//! The cache: a log with its map, and beside it the engine that elects primaries and carries statuses.
 
 use synod_cache_core::{LINK_MARK, Map, MapDuties};
 use synod_engine::GroupId;
@@ -10,10 +10,12 @@ use synod_service::{
 };
 
 use crate::client::Passwords;
-use crate::hosting::CacheSettings;
-use crate::{CacheLifecycle, Dormant, Groups, Settings};
+use crate::hosting::{CacheLifecycle, CacheSettings, Dormant, Settings};
 
-const GROUPS: Groups = Groups { map: GroupId(11), election: GroupId(12), exchange: GroupId(13) };
+/// The log of the map.
+pub(crate) const MAP_GROUP: GroupId = GroupId(11);
+/// The engine that elects primaries. The next id is not free: 0.1.5 sends statuses to it.
+pub(crate) const ELECTION_GROUP: GroupId = GroupId(12);
 
 /// Replication between the caches of two nodes, which is served only at the peer port.
 pub(crate) const REPLICATION: Port =
@@ -36,7 +38,7 @@ pub(crate) static PROFILE: Profile = Profile {
 
 /// The cache as a service of a node.
 pub static DECLARATION: Service = Service {
-    other_groups: &[GROUPS.election, GROUPS.exchange],
+    other_groups: &[ELECTION_GROUP],
     check_settings: |file| {
         Settings::checked(&file.settings(PROFILE.name)?)?.passwords(file)?;
         Ok(())
@@ -46,7 +48,7 @@ pub static DECLARATION: Service = Service {
     brings: Some(crate::durable::NAME),
     startup_text: Some(startup_text),
     hints: &["{synod} cache status{cluster}"],
-    ..Service::new::<Map>(PROFILE, GROUPS.map.0, |base, service| Ok(seed(base, service)?))
+    ..Service::new::<Map>(PROFILE, MAP_GROUP.0, |base, service| Ok(seed(base, service)?))
 };
 
 fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
@@ -55,7 +57,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
     let passwords = base.file.map(|file| settings.passwords(file)).transpose()?;
     let has_password = matches!(passwords, Some(Passwords::Shared { .. }));
     let mut map = base.seed::<Map, Oneshot<Map>, MapDuties>(service, Map::default());
-    let (cache, [election, exchange]) = Dormant::new(base.node.node, settings, GROUPS, &mut map);
+    let (cache, election) = Dormant::new(base.node.node, settings, &mut map);
     base.front(move |node, file| {
         let cache = cache.open(node, file)?;
         let (shown, stop) = (cache.shown(), Box::pin(cache.stop()));
@@ -63,11 +65,11 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
             if has_password {
                 node.http.security().protect(PROFILE.name);
             }
-            cache.serve_beside(node.http.security().clone(), Some(node.http.clone()));
+            cache.serve(node.http.clone());
         };
         Ok(Front { shown: Some(shown), stop: Some(stop), attach: Some(Box::new(attach)) })
     });
-    Ok(vec![map, election, exchange])
+    Ok(vec![map, election])
 }
 
 fn startup_text(up: &Startup<'_>) -> String {

@@ -24,8 +24,6 @@ pub(crate) struct Setup {
     /// The number of hosts that may join later.
     pub(crate) spares: u64,
     pub(crate) is_safe: bool,
-    /// Whether heartbeats are deltas, as from feature level 6 on.
-    pub(crate) uses_deltas: bool,
     pub(crate) promise: Promise,
     pub(crate) planner: PlannerConfig,
 }
@@ -37,11 +35,10 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new(plan: Plan, setup: Setup, rules: Without) -> Self {
-        let Setup { hosts, spares, is_safe, uses_deltas, promise, planner } = setup;
+        let Setup { hosts, spares, is_safe, promise, planner } = setup;
         let disabled = Disabled::new(rules);
         let nodes = (1..=hosts + spares).map(NodeId).chain([LOG]);
-        let engines =
-            nodes.map(|node| (node, Config { node, is_safe, uses_deltas, planner, disabled }));
+        let engines = nodes.map(|node| (node, Config { node, is_safe, planner, disabled }));
         let checker = Checker::default();
         let clients = Clients::new(promise, checker.has_announced_loss.clone());
         let members = Members { holders: (1..=hosts).map(NodeId).collect(), ..Members::default() };

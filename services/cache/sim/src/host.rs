@@ -43,12 +43,7 @@ impl Host {
 
     pub(crate) fn step(&mut self, context: &mut Context<'_>, input: Input<Machine>) {
         match input {
-            Input::Start => {
-                self.elect(context, Input::Start);
-                if self.config.uses_deltas {
-                    self.request(context, MessengerRequest::UseDeltas);
-                }
-            }
+            Input::Start => self.elect(context, Input::Start),
             Input::Timer(Timer::Election(timer)) => self.elect(context, Input::Timer(timer)),
             Input::Timer(Timer::Tick) => self.tick(context),
             Input::Message { from, message } => self.receive(context, from, message),

@@ -26,7 +26,6 @@ pub(crate) type Context<'a> = synod_engine::Context<'a, Machine>;
 pub(crate) struct Config {
     pub(crate) node: NodeId,
     pub(crate) is_safe: bool,
-    pub(crate) uses_deltas: bool,
     pub(crate) planner: PlannerConfig,
     pub(crate) disabled: Disabled,
 }

@@ -6,7 +6,6 @@ mod scenarios;
 use synod_engine::Without;
 use synod_sim::{Kind, Plan, Report, Swarm};
 
-use crate::trial::run_with;
 use crate::{MIXES, POINTS, RULES, run};
 
 fn plan(seed: u64) -> Plan {
@@ -17,14 +16,11 @@ fn report(seed: u64, disabled: &[&str]) -> Report {
     run(plan(seed), Without::named(RULES, disabled).unwrap()).report
 }
 
-/// Repeats the runs that found a bug, which had no deltas, and the same runs with deltas.
+/// Repeats the runs that found a bug.
 fn stay_sound(seeds: &[u64]) {
     for &seed in seeds {
-        for uses_deltas in [false, true] {
-            let report =
-                run_with(plan(seed), Without::named(RULES, &[]).unwrap(), uses_deltas).report;
-            assert!(report.verdict.is_sound(), "{report}");
-        }
+        let report = report(seed, &[]);
+        assert!(report.verdict.is_sound(), "{report}");
     }
 }
 

@@ -54,20 +54,10 @@ const RECOVERY: Duration = Duration::from_secs(90);
 /// `plan.max_events`.
 #[must_use]
 pub fn run(plan: Plan, rules: Without) -> Run {
-    // A quarter of the runs are below feature level 6.
-    let uses_deltas = !seed(&plan).is_multiple_of(4);
-    run_with(plan, rules, uses_deltas)
-}
-
-fn seed(plan: &Plan) -> u64 {
-    match &plan.chance {
+    let mut random = Rng::new(match &plan.chance {
         Chance::Replayed(decisions) => decisions.seed,
         Chance::Drawn | Chance::Recorded => plan.seed,
-    }
-}
-
-pub(crate) fn run_with(plan: Plan, rules: Without, uses_deltas: bool) -> Run {
-    let mut random = Rng::new(seed(&plan));
+    });
     let is_safe = random.chance(750_000);
     let has_random_crashes = plan.mix.crash.runs_ppm > 0 || plan.mix.failing_sync.runs_ppm > 0;
     // Without faults, handovers and moves must lose nothing in either mode.
@@ -78,7 +68,6 @@ pub(crate) fn run_with(plan: Plan, rules: Without, uses_deltas: bool) -> Run {
         hosts: [1, 2, 3, 3, 3, 3, 3, 3, 4, 5][random.below(10) as usize],
         spares: 1,
         is_safe,
-        uses_deltas,
         promise: match (is_safe, has_random_crashes) {
             (true, true) => Promise::UnlessAnnounced,
             (false, _) if has_faults => Promise::None,

@@ -1,4 +1,4 @@
-//! The durable mode at feature level 6: jobs avoid a dead node, and pipelines share their commits.
+//! The durable mode: jobs avoid a dead node, and pipelines share their commits.
 
 use std::time::Duration;
 
@@ -25,17 +25,11 @@ async fn counted(cluster: &Cluster, client: &mut Client, pipeline: &str) -> (Str
     (client.send(pipeline).await, last_index() - before)
 }
 
-/// Starts three nodes, and waits until each acts on the level. Returns the leader, and the followers.
-async fn start_upgraded() -> (Cluster, [usize; 3]) {
+/// Starts three nodes. Returns the leader, and the followers.
+async fn start_three() -> (Cluster, [usize; 3]) {
     let cluster = start(3, "").await;
     for node in 1..=3 {
-        let mut client = connect(&cluster, node).await;
-        until("the node lets a local command join a pipeline", async || {
-            let (_, entries) =
-                counted(&cluster, &mut client, &["INCR a; PING"; 8].join("; ")).await;
-            (entries < 4).then_some(())
-        })
-        .await;
+        connect(&cluster, node).await.expect(&[("SET warm 1", "+OK")]).await;
     }
     let leader = locate(&cluster, 1).await.1;
     (cluster, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])
@@ -44,7 +38,7 @@ async fn start_upgraded() -> (Cluster, [usize; 3]) {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn a_job_that_is_pushed_after_a_follower_has_stopped_stays_in_its_queue() {
-    let (cluster, [leader, victim, _]) = start_upgraded().await;
+    let (cluster, [leader, victim, _]) = start_three().await;
     let mut worker = connect(&cluster, victim).await;
     let job = tokio::spawn(async move { worker.send("BRPOP jobs 0").await });
     let mut neighbour = connect(&cluster, victim).await;
@@ -67,7 +61,7 @@ async fn a_job_that_is_pushed_after_a_follower_has_stopped_stays_in_its_queue() 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn a_follower_that_resumes_pops_nothing_for_a_client_that_has_left() {
-    let (cluster, [leader, victim, _]) = start_upgraded().await;
+    let (cluster, [leader, victim, _]) = start_three().await;
     let mut neighbour = connect(&cluster, victim).await;
     neighbour.expect(&[("LLEN jobs", ":0")]).await;
     let address = locate(&cluster, victim).await.0;
@@ -94,7 +88,7 @@ async fn a_follower_that_resumes_pops_nothing_for_a_client_that_has_left() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn items_whose_client_has_left_return_once_also_under_another_leader() {
-    let (mut cluster, [leader, follower, third]) = start_upgraded().await;
+    let (mut cluster, [leader, follower, third]) = start_three().await;
     let mut observer = connect(&cluster, follower).await;
     observer.expect(&[("RPUSH jobs a b c d; ZADD due 1.5 a; SADD ids a", ":4 :1 :1")]).await;
     // The node has answered since the pushes, so the next pops need no probe.
@@ -131,7 +125,7 @@ async fn items_whose_client_has_left_return_once_also_under_another_leader() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn a_pipeline_of_transactions_and_local_commands_shares_its_entries() {
-    let (cluster, [_, follower, _]) = start_upgraded().await;
+    let (cluster, [_, follower, _]) = start_three().await;
     let mut client = connect(&cluster, follower).await;
 
     let round = "SELECT 1; WATCH n; MULTI; INCR n; EXPIRE n 600; EXEC; PING; CLIENT SETNAME me; \

@@ -95,7 +95,7 @@ async fn commands_are_counted_and_shown_at_the_node_of_their_client() {
     assert!(errors.ends_with(expected), "{errors}");
     assert!(!connect(&cluster, leader).await.send("INFO all").await.contains("cmdstat_get"));
 
-    // The calls of a script come back from the leader once the cluster has its feature level.
+    // The calls of a script come back from the leader.
     let mut monitor = TcpStream::connect(locate(&cluster, follower).await.0).await.unwrap();
     monitor.write_all(b"MONITOR\r\n").await.unwrap();
     let mut monitor = BufReader::new(monitor).lines();

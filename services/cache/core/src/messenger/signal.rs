@@ -10,11 +10,10 @@ use synod_engine::{Class, Message};
 use super::Delta;
 
 /// A message between hosts. The first four variants are those of [`hosted::Message`], with the same
-/// encoding. They are all that programs below feature level 6 can read.
+/// encoding.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Signal {
-    /// See [`hosted::Message::Heartbeat`].
+    /// See [`hosted::Message::Heartbeat`]. Only a host of 0.1.5 sends it, just after its start.
     Heartbeat(Vec<Status>),
     /// See [`hosted::Message::Grants`].
     Grants(Vec<Grant>),
@@ -45,7 +44,6 @@ pub enum Signal {
 
 /// The kind of message that a series of deltas carries.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Topic {
     /// The heartbeats of the election.
     Heartbeat,

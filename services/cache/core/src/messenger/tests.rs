@@ -1,12 +1,11 @@
 //! Idle hosts on a network without delay, whose messages are counted.
 
-use alloc::collections::BTreeSet;
 use core::mem;
 use core::time::Duration;
 
 use serde::Serialize;
 use synod_election::failover::hosted::{CopyReport, Layout, Placement, Report, Role};
-use synod_engine::{Message, Random};
+use synod_engine::Random;
 
 use super::*;
 use crate::{CopyStatus, ShardId};
@@ -25,10 +24,12 @@ struct Hosts {
     /// The messages that host 0 has sent, and the statuses that it has received.
     sent: Vec<Signal>,
     received: Vec<Received>,
+    /// A host that sends its heartbeats whole, as 0.1.5 does after its start.
+    sends_whole: Option<NodeId>,
 }
 
 impl Hosts {
-    fn settled(count: u64, uses_deltas: impl Fn(NodeId) -> bool) -> Self {
+    fn settled(count: u64) -> Self {
         let all = Vec::from_iter((0..count).map(NodeId));
         let place = |node: &NodeId| Placement {
             shard: node.0 as u32,
@@ -45,14 +46,12 @@ impl Hosts {
             in_flight: Vec::new(),
             sent: Vec::new(),
             received: Vec::new(),
+            sends_whole: None,
         };
         for node in all {
             hosts.step(node, Input::Start);
             hosts
                 .request(node, MessengerRequest::Election(hosted::Request::Layout(layout.clone())));
-            if uses_deltas(node) {
-                hosts.request(node, MessengerRequest::UseDeltas);
-            }
             hosts.step(node, Input::Flush);
         }
         hosts.run(SETTLE_TICKS);
@@ -74,6 +73,15 @@ impl Hosts {
         self.hosts[node.0 as usize].step(&mut context, input);
         for effect in effects {
             match effect {
+                Effect::Send {
+                    to: To::Node(to),
+                    message: Signal::Delta(Topic::Heartbeat, _),
+                    ..
+                } if self.sends_whole == Some(node) => {
+                    let encoder = &self.hosts[node.0 as usize].encoders[&Topic::Heartbeat];
+                    let statuses = Base::default().restore(encoder.last_with_base()).unwrap();
+                    self.in_flight.push((node, to, Signal::Heartbeat(statuses)));
+                }
                 Effect::Send { to: To::Node(to), message, .. } => {
                     self.in_flight.push((node, to, message));
                 }
@@ -111,9 +119,7 @@ impl Hosts {
             for node in self.nodes() {
                 let (report, status) = self.describe(node);
                 self.request(node, MessengerRequest::Election(hosted::Request::Report(report)));
-                if self.hosts[node.0 as usize].uses_deltas {
-                    self.request(node, MessengerRequest::Status(status));
-                }
+                self.request(node, MessengerRequest::Status(status));
                 self.step(node, Input::Timer(Heartbeat));
                 self.step(node, Input::Flush);
             }
@@ -144,8 +150,8 @@ fn encoded(message: &impl Serialize) -> Vec<u8> {
 }
 
 /// The messages and the bytes that an idle host sends to each peer in a second.
-fn idle_traffic_per_peer(count: u64, uses_deltas: bool) -> (usize, usize) {
-    let mut hosts = Hosts::settled(count, |_| uses_deltas);
+fn idle_traffic_per_peer(count: u64) -> (usize, usize) {
+    let mut hosts = Hosts::settled(count);
     hosts.run(5);
     hosts.assert_leases();
     let bytes: usize = hosts.sent.iter().map(|signal| encoded(signal).len()).sum();
@@ -156,7 +162,7 @@ fn idle_traffic_per_peer(count: u64, uses_deltas: bool) -> (usize, usize) {
 #[test]
 fn a_sole_host_renews_its_lease_only_at_heartbeats() {
     let node = NodeId(0);
-    let mut hosts = Hosts::settled(1, |_| true);
+    let mut hosts = Hosts::settled(1);
     let assigned = hosts.hosts[0].view();
 
     // A server answers each new assignment with a report, so a report must not always cause one.
@@ -173,23 +179,16 @@ fn a_sole_host_renews_its_lease_only_at_heartbeats() {
 #[test]
 #[ignore = "ci: computes for several seconds"]
 fn idle_traffic_grows_no_faster_than_the_number_of_hosts() {
-    let (few_messages, few_bytes) = idle_traffic_per_peer(4, true);
-    let (many_messages, many_bytes) = idle_traffic_per_peer(26, true);
+    let (few_messages, few_bytes) = idle_traffic_per_peer(4);
+    let (many_messages, many_bytes) = idle_traffic_per_peer(26);
     assert_eq!((few_messages, many_messages), (15, 15));
     // The hash of a base has 9 or 10 bytes.
     assert!(many_bytes <= few_bytes + many_messages, "{few_bytes} and {many_bytes} bytes");
 }
 
 #[test]
-fn without_deltas_idle_traffic_grows_faster() {
-    let (few_messages, few_bytes) = idle_traffic_per_peer(4, false);
-    let (many_messages, many_bytes) = idle_traffic_per_peer(13, false);
-    assert!(many_messages > few_messages && many_bytes > 3 * few_bytes);
-}
-
-#[test]
 fn a_host_that_has_lost_its_bases_misses_no_interval() {
-    let mut hosts = Hosts::settled(2, |_| true);
+    let mut hosts = Hosts::settled(2);
     hosts.step(NodeId(0), Input::Link { peer: NodeId(1), state: LinkState::Closed });
     hosts.run(1);
 
@@ -202,21 +201,9 @@ fn a_host_that_has_lost_its_bases_misses_no_interval() {
 }
 
 #[test]
-fn hosts_may_learn_of_the_feature_level_at_different_times() {
-    let mut hosts = Hosts::settled(2, |node| node.0 == 0);
+fn whole_heartbeats_are_taken_beside_deltas() {
+    let mut hosts = Hosts::settled(2);
+    hosts.sends_whole = Some(NodeId(1));
     hosts.run(20);
     hosts.assert_leases();
-}
-
-#[test]
-fn without_deltas_older_programs_can_read_every_message() {
-    let mut kinds = BTreeSet::new();
-    for signal in Hosts::settled(3, |_| false).sent {
-        let bytes = encoded(&signal);
-        let message: hosted::Message = synod_codec::decode(&bytes).unwrap();
-        assert_eq!(message.counts(), signal.counts());
-        assert_eq!(Signal::from(message), signal);
-        kinds.insert(bytes[0]);
-    }
-    assert_eq!(kinds, BTreeSet::from([0, 1, 2, 3]));
 }

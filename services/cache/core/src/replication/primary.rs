@@ -54,7 +54,7 @@ pub struct Primary<R = Sound> {
 struct Follower {
     host: NodeId,
     link: Link,
-    standing: Standing,
+    sync: SyncState,
     /// The version of the in-sync set that last removed this replica, or 0.
     removed_in: u64,
     /// Whether the map has stopped listing this replica.
@@ -77,7 +77,7 @@ enum Link {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Standing {
+enum SyncState {
     OutOfSync,
     /// Replies wait for the replica. It is in sync once it has confirmed this offset, which covers
     /// the replies that did not wait.
@@ -142,7 +142,7 @@ impl<R: Rules> Primary<R> {
                 self.followers.push(Follower {
                     host,
                     link: Link::Down,
-                    standing: Standing::OutOfSync,
+                    sync: SyncState::OutOfSync,
                     removed_in: 0,
                     is_retired: false,
                     sent: self.backlog.end(),
@@ -368,14 +368,13 @@ impl<R: Rules> Primary<R> {
     /// Moves a replica that has confirmed `offset` towards the in-sync set.
     fn include(&mut self, index: usize, offset: u64) {
         let (follower, end) = (&mut self.followers[index], self.backlog.end());
-        if follower.standing == Standing::OutOfSync && end - offset <= self.settings.join_lag_bytes
-        {
-            follower.standing = Standing::Joining(end);
+        if follower.sync == SyncState::OutOfSync && end - offset <= self.settings.join_lag_bytes {
+            follower.sync = SyncState::Joining(end);
         }
-        if let Standing::Joining(required) = follower.standing
+        if let SyncState::Joining(required) = follower.standing
             && (offset >= required || !self.rules.replica_joins_without_a_gap())
         {
-            follower.standing = Standing::InSync;
+            follower.sync = SyncState::InSync;
             self.wanted.version += 1;
             self.wanted.replicas.push(follower.host);
         }
@@ -384,12 +383,12 @@ impl<R: Rules> Primary<R> {
     /// Takes a replica out of the wanted in-sync set.
     fn exclude(&mut self, index: usize) {
         let follower = &mut self.followers[index];
-        if follower.standing == Standing::InSync {
+        if follower.sync == SyncState::InSync {
             self.wanted.version += 1;
             self.wanted.replicas.retain(|host| *host != follower.host);
             follower.removed_in = self.wanted.version;
         }
-        follower.standing = Standing::OutOfSync;
+        follower.sync = SyncState::OutOfSync;
     }
 
     /// Ends a replica's link, and stops keeping the backlog for it.
@@ -400,7 +399,7 @@ impl<R: Rules> Primary<R> {
 
     /// Whether replies wait for this replica in safe mode.
     fn is_gating(&self, follower: &Follower) -> bool {
-        follower.standing != Standing::OutOfSync
+        follower.sync != SyncState::OutOfSync
             || follower.removed_in > self.recorded && self.rules.removal_is_recorded_first()
     }
 

@@ -23,8 +23,6 @@ const CHECK_AFTER_WRITE_MS: u64 = 5_000;
 pub(crate) struct Gaps {
     /// The number of times that a gap was noticed.
     pub(crate) count: u64,
-    /// Below feature level 6 the leader sends no clock, so a silence shows nothing.
-    pub(crate) is_enabled: bool,
     pub(crate) majority: MajorityCheck,
     /// The time from the start of the first gap until the end of the hold.
     pub(super) hold_ms: Option<Range<u64>>,
@@ -59,7 +57,7 @@ impl Gateway {
 
     /// Holds the pops after a gap that has lasted until now.
     pub(super) fn note_gap(&mut self, gap_ms: u64, now_ms: u64, out: &mut Vec<Output>) {
-        if gap_ms < MIN_GAP_MS || !self.gaps.is_enabled || !self.rules.cut_off_gateway_ends_pops() {
+        if gap_ms < MIN_GAP_MS || !self.rules.cut_off_gateway_ends_pops() {
             return;
         }
         self.gaps.count += 1;
@@ -112,7 +110,7 @@ impl Gateway {
             .last_write_ms
             .is_some_and(|write_ms| now_ms < write_ms + CHECK_AFTER_WRITE_MS)
             || self.pending.values().any(is_waiting_pop);
-        if is_needed && self.gaps.is_enabled && self.gaps.majority.start(batch, now_ms) {
+        if is_needed && self.gaps.majority.start(batch, now_ms) {
             out.push(Output::Confirm(Ticket { batch, is_last: true }));
         }
     }

@@ -1,7 +1,7 @@
 //! The commands that concern more than one database.
 
 use synod_cache_keyspace::command::{Command, Id};
-use synod_cache_keyspace::{Dump, Protocol, Reply, SLOTS, parse_i64};
+use synod_cache_keyspace::{Protocol, Reply, parse_i64};
 
 use super::run::Run;
 use crate::crossing::Crossing;
@@ -10,8 +10,6 @@ use crate::state::DATABASES;
 
 /// `MOVE` copies keys up to this size, because no digest can begin before a [`Crossing`] is committed.
 const MAX_COPIED_BYTES: usize = 4 << 10;
-/// Below feature level 6, `SWAPDB` copies both databases through the log, while no other command runs.
-const MAX_SWAPPED_BYTES: u64 = 64 << 20;
 
 const SAME: &str = "ERR source and destination objects are the same";
 
@@ -79,7 +77,10 @@ impl Run<'_> {
             _ => {
                 parse_i64(args[1]).ok_or("ERR invalid first DB index")?;
                 parse_i64(args[2]).ok_or("ERR invalid second DB index")?;
-                self.swap([parse_database(args[1])?, parse_database(args[2])?])?;
+                let databases = [parse_database(args[1])?, parse_database(args[2])?];
+                if databases[0] != databases[1] {
+                    self.cross(Crossing { databases, key: None });
+                }
                 reply.ok();
             }
         }
@@ -93,8 +94,7 @@ impl Run<'_> {
 
     fn move_key(&mut self, key: &[u8], target: u8) -> bool {
         let source = self.database;
-        if !self.state.is_upgraded || self.state.database(source).key_bytes(key) <= MAX_COPIED_BYTES
-        {
+        if self.state.database(source).key_bytes(key) <= MAX_COPIED_BYTES {
             let is_moved = self.copy(key, (target, key), false, "move_to");
             if is_moved {
                 self.on(source, |keyspace, now, effects| keyspace.take_away(key, now, effects));
@@ -134,36 +134,5 @@ impl Run<'_> {
             });
         }
         is_copied
-    }
-
-    fn swap(&mut self, pair: [u8; 2]) -> Result<(), &'static str> {
-        if pair[0] == pair[1] {
-            return Ok(());
-        } else if self.state.is_upgraded {
-            self.cross(Crossing { databases: pair, key: None });
-            return Ok(());
-        } else if pair
-            .iter()
-            .map(|index| self.state.database(*index).stats().used_bytes)
-            .sum::<u64>()
-            > MAX_SWAPPED_BYTES
-        {
-            return Err("ERR SWAPDB takes at most 64 MiB of keys until all nodes are upgraded");
-        }
-        let [first, second] = pair.map(|index| {
-            let mut keys = Vec::new();
-            let mut dump = Dump::new(0..SLOTS as u16).with_whole_keys();
-            dump.step(self.state.database(index), usize::MAX, None, &mut keys);
-            self.call(index, &[b"FLUSHDB"]);
-            keys
-        });
-
-        // The dumps have exact deadlines, which count from the time 0.
-        let now = std::mem::take(&mut self.now);
-        for (index, keys) in [(pair[0], second), (pair[1], first)] {
-            self.on(index, |keyspace, zero, effects| keyspace.adopt(&keys, zero, effects));
-        }
-        self.now = now;
-        Ok(())
     }
 }

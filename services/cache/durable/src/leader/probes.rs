@@ -152,15 +152,10 @@ impl HeldRequests {
     }
 }
 
-/// Gateways of earlier versions answer no probe.
-fn uses_probes(context: &Context<'_>) -> bool {
-    context.state.is_upgraded && context.config.rules.pop_waits_for_gateway()
-}
-
 impl Leader {
     /// The arrival of the last push whose items the gateway may pop.
     pub(super) fn proven(&self, link: LinkId, context: &Context<'_>) -> u64 {
-        if !uses_probes(context) {
+        if !context.config.rules.pop_waits_for_gateway() {
             return u64::MAX;
         }
         self.peers.get(link).map_or(0, |peer| peer.liveness.proven)
@@ -244,7 +239,7 @@ impl Leader {
                 needed = needed.max(arrival);
             }
             let is_awaited = peer.liveness.proven < needed
-                && uses_probes(context)
+                && context.config.rules.pop_waits_for_gateway()
                 && !peer.liveness.is_silent(context.now.monotonic_ms);
             is_awaited.then_some(*link)
         })

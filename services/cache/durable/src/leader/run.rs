@@ -284,8 +284,7 @@ impl Run<'_> {
         match source.filter(|source| self.state.scripts.contains(source)) {
             _ if self.is_disk_full => {}
             Some(source) => {
-                let is_evaluated = command.is_eval() && self.state.is_upgraded;
-                Record::Script { source, is_evaluated }.write(self.records);
+                Record::Script { source, is_evaluated: command.is_eval() }.write(self.records);
             }
             None if had_scripts && self.state.scripts.is_empty() => {
                 Record::ForgetScripts.write(self.records);

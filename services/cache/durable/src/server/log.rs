@@ -68,9 +68,6 @@ impl Server {
         self.step_down();
         self.gateway.missed_entries(&mut self.unrouted);
         self.snapshots.restart();
-        if self.state.is_upgraded {
-            state.upgrade();
-        }
 
         // The drivers' interpreters keep using the same cache.
         self.state.scripts.replace(&state.scripts);
@@ -118,7 +115,7 @@ impl Server {
             let mut clock = *self.clock.get_or_insert(Clock::guess(last, self.time));
 
             // A node that has kept running knows the time better, and reports it when it connects.
-            let awaits_clock = clock.is_doubtful(self.state.is_upgraded)
+            let awaits_clock = clock.is_doubtful()
                 && self.state.has_expiring_keys()
                 && self.time.elapsed_ms < self.elected_ms + CLOCK_WAIT_MS;
             if self.is_due_to_lead() && !awaits_clock {

@@ -54,22 +54,12 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// A cluster below feature level 6, which node 0 leads.
-    pub(super) fn old() -> Self {
+    /// A cluster that node 0 leads.
+    pub(super) fn start() -> Self {
         let mut cluster = Self::default();
         cluster.nodes = (0..3).map(|node| cluster.new_node(node)).collect();
         cluster.elect(0);
         cluster
-    }
-
-    pub(super) fn start() -> Self {
-        let mut cluster = Self::old();
-        cluster.upgrade();
-        cluster
-    }
-
-    pub(super) fn upgrade(&mut self) {
-        self.nodes.iter_mut().for_each(|node| node.server.upgrade());
     }
 
     fn new_node(&self, node: usize) -> Node {
@@ -93,7 +83,6 @@ impl Cluster {
     pub(super) fn restart(&mut self, node: usize, wall_error_ms: u64) {
         self.ends.retain(|near, far| near.0 != node && far.0 != node);
         self.nodes[node] = Node { wall_error_ms, ..self.new_node(node) };
-        self.nodes[node].server.upgrade();
         self.settle();
     }
 
@@ -241,8 +230,6 @@ impl Cluster {
                 self.transmit((node, link), |link| Input::Up(link, bytes));
             }
             Output::Down(link, message) => {
-                let is_new = matches!(message, Down::Probe | Down::Clock(_));
-                assert!(!is_new || self.nodes[node].server.is_upgraded(), "{message:?}");
                 self.probes += usize::from(message == Down::Probe);
                 message.write(&mut bytes);
                 self.transmit((node, link), |link| Input::Down(link, bytes));

@@ -13,18 +13,17 @@ fn assert_lifetime(cluster: &mut Cluster, node: usize, expected_ms: u64) {
 
 #[test]
 fn a_follower_that_applies_a_batch_late_keeps_the_time() {
-    for mut cluster in [Cluster::old(), Cluster::start()] {
-        cluster.ask(0, "SET warm 1");
-        cluster.nodes[1].is_stopped = true;
-        cluster.ask(0, "SET lock 1 EX 60");
-        cluster.pass(10_000);
+    let mut cluster = Cluster::start();
+    cluster.ask(0, "SET warm 1");
+    cluster.nodes[1].is_stopped = true;
+    cluster.ask(0, "SET lock 1 EX 60");
+    cluster.pass(10_000);
 
-        cluster.nodes[0].is_stopped = true;
-        cluster.nodes[1].is_stopped = false;
-        cluster.settle();
-        cluster.elect(1);
-        assert_lifetime(&mut cluster, 1, 50_000);
-    }
+    cluster.nodes[0].is_stopped = true;
+    cluster.nodes[1].is_stopped = false;
+    cluster.settle();
+    cluster.elect(1);
+    assert_lifetime(&mut cluster, 1, 50_000);
 }
 
 #[test]
@@ -59,7 +58,7 @@ fn a_node_that_has_missed_a_whole_term_gets_the_time_from_a_follower() {
 
 #[test]
 fn a_leader_that_steps_down_and_leads_again_keeps_its_clock() {
-    let mut cluster = Cluster::old();
+    let mut cluster = Cluster::start();
     cluster.ask(0, "SET warm 1");
     cluster.nodes[1].is_stopped = true;
     cluster.nodes[0].server.set_leader(None);

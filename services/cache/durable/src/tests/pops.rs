@@ -276,19 +276,6 @@ fn a_blocked_reader_that_is_held_keeps_its_timeout() {
 }
 
 #[test]
-fn below_the_level_no_probe_is_sent_and_older_waits_are_covered_after_it() {
-    let mut cluster = Cluster::old();
-    (1..=2).for_each(|client| cluster.send(1, client, "BLPOP jobs 0"));
-    assert_eq!(cluster.ask(0, "RPUSH jobs a; LLEN jobs"), ":1 :0");
-
-    cluster.upgrade();
-    cluster.nodes[1].is_stopped = true;
-    cluster.send(0, 3, "RPUSH jobs b; LLEN jobs");
-    cluster.pass(200);
-    assert_eq!(cluster.replies(3), ":1 :1");
-}
-
-#[test]
 fn idle_workers_cost_no_probe_and_one_confirmation_in_each_tick() {
     let mut cluster = Cluster::start();
     (1..=100).for_each(|client| cluster.send(1, client, "BLPOP jobs 2"));

@@ -46,9 +46,7 @@ impl Run<'_> {
         let keeps_target = self.command.id == Id::Renamenx;
         let is_moved = from.name != to.name && !(keeps_target && self.peek(to).is_some());
         if is_moved {
-            if self.keyspace.has_short_effects
-                && (from.slot == to.slot || !self.keyspace.is_sharded)
-            {
+            if from.slot == to.slot || !self.keyspace.is_sharded {
                 self.change(Op::Rename, from, to.slot.into(), &[to.name]);
             } else {
                 self.copy_value(from, to);

@@ -121,22 +121,17 @@ impl Run<'_> {
         found.sort_unstable();
         reply.integer(found.len() as i64);
 
-        let (Some(list), Some(&first), Some(&last)) = (list, found.first(), found.last()) else {
-            return Ok(());
-        };
-        if found.len() > MAX_SPLICES && self.keyspace.has_short_effects {
+        let Some((&first, rest)) = found.split_first() else { return Ok(()) };
+        if found.len() > MAX_SPLICES {
             let positions = found.iter().flat_map(|position| (*position as u32).to_le_bytes());
             self.commit(Op::RemoveAt, key, 0, &[&Vec::from_iter(positions)]);
             return Ok(());
         }
-        let mut items = splice(1, []);
-        if found.len() > MAX_SPLICES {
-            let kept = list.range(first..last).filter(|item| *item != args[3]);
-            items = splice(last + 1 - first, kept.map(Vec::from));
-        } else {
-            for position in found[1..].iter().rev() {
-                self.change(Op::Splice, key, *position as u64, &borrow(&items));
-            }
+
+        // Removing from the back keeps the earlier positions valid.
+        let items = splice(1, []);
+        for position in rest.iter().rev() {
+            self.change(Op::Splice, key, *position as u64, &borrow(&items));
         }
         self.commit(Op::Splice, key, first as u64, &borrow(&items));
         Ok(())

@@ -103,7 +103,7 @@ fn write_cursor(cursor: u64, reply: &mut Reply<'_>) {
 }
 
 impl Run<'_> {
-    /// Never 0, which the cursors of version 0.1.3 mostly have there.
+    /// Identifies the hash function of this copy. Never 0, so a small number is no valid cursor.
     fn cursor_tag(&self, layout: Layout) -> u64 {
         u64::from(self.hasher().hash(b"cursor") % (1 << layout.tag_bits)).max(1)
     }

@@ -81,7 +81,6 @@ fn the_journal_takes_back_every_kind_of_write() {
     let (mut node, mut random) = (Node::new(), Random(2));
     node.keyspace.start_journal();
     for round in 0..100 {
-        node.keyspace.set_short_effects(round % 4 < 2);
         (0..20).for_each(|_| write_randomly(&mut node, &mut random));
         let (mark, before) = (node.keyspace.mark(), contents(&mut node, "*"));
         (0..50).for_each(|_| write_randomly(&mut node, &mut random));
@@ -140,7 +139,6 @@ fn a_replica_follows_its_primary() {
     replica.keyspace.set_primary(false);
     let mut random = Random(1);
     for round in 0..100 {
-        primary.keyspace.set_short_effects(round % 2 == 0);
         for _ in 0..50 {
             write_randomly(&mut primary, &mut random);
             primary.wait(1);
@@ -162,16 +160,16 @@ fn a_slot_is_copied_exactly_while_writes_go_on() {
         for _ in 0..300 {
             write_randomly(&mut source, &mut random);
         }
-        source.effects.clear();
-        let mut cursor = Some(0);
-        while let Some(position) = cursor {
-            cursor = source.keyspace.dump(slot, position, 1, source.now, &mut source.effects);
-            for _ in 0..random.below(6) {
-                write_randomly(&mut source, &mut random);
-            }
+        source.keyspace.set_sharded();
+
+        let (mut dump, mut stream) = (Dump::new(slot..slot + 1), Vec::new());
+        while !dump.step(&source.keyspace, 1, Some(source.now), &mut stream) {
+            source.effects.clear();
+            (0..random.below(6)).for_each(|_| write_randomly(&mut source, &mut random));
+            let start = stream.len();
+            filter_effects(&source.effects, |other| other == slot, &mut stream);
+            dump.observe(&stream[start..]);
         }
-        let mut stream = Vec::new();
-        filter_effects(&source.effects, |other| other == slot, &mut stream);
         target.keyspace.apply(&stream, target.now).unwrap();
         assert_eq!(contents(&mut source, "{a}*"), contents(&mut target, "*"), "seed {seed}");
     }
@@ -214,7 +212,6 @@ fn a_copy_and_a_digest_are_exact_while_keys_are_renamed_and_changes_are_undone()
     for seed in 0..60 {
         let (mut source, mut random) = (Node::new(), Random(seed));
         let mut target = Node::with(Config { seed: [1, 2, 3, 4], ..Config::default() });
-        source.keyspace.set_short_effects(true);
         (0..150).for_each(|_| write_or_rename(&mut source, &mut random));
         let committed = source.digest();
         source.keyspace.start_journal();
@@ -258,7 +255,6 @@ fn a_slot_is_copied_exactly_while_keys_are_renamed_within_it_and_across_its_bord
     let slot = key_slot(b"a");
     for seed in 0..20 {
         let (mut source, mut target, mut random) = (Node::new(), Node::new(), Random(seed));
-        source.keyspace.set_short_effects(true);
         source.keyspace.set_sharded();
         (0..150).for_each(|_| write_or_rename(&mut source, &mut random));
 

@@ -15,7 +15,6 @@ const OTHERS: &str = "lcs bitop copy keys dump restore sort sort_ro hgetall hkey
 
 fn filled(items: usize) -> Node {
     let mut node = Node::new();
-    node.keyspace.set_short_effects(true);
     node.run(&format!("SETRANGE t {} v", 40 * items));
     for line in ["SET short 1", "SADD few 1 2 new", "XGROUP CREATE x busy 0 MKSTREAM"] {
         node.run(line);

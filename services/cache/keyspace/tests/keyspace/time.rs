@@ -1,6 +1,6 @@
 //! Expiry.
 
-use synod_cache_keyspace::{Now, key_slot};
+use synod_cache_keyspace::{Dump, Now, SLOTS};
 
 use crate::Node;
 
@@ -45,10 +45,8 @@ fn a_lock_does_not_expire_early_after_a_failover_or_a_move() {
         old.run(&format!("SET lock me PXAT {}", old.now.unix_ms + 100));
         if is_move {
             old.effects.clear();
-            assert_eq!(
-                old.keyspace.dump(key_slot(b"lock"), 0, 999, old.now, &mut old.effects),
-                None
-            );
+            let mut dump = Dump::new(0..SLOTS as u16);
+            assert!(dump.step(&old.keyspace, 999, Some(old.now), &mut old.effects));
         }
         old.send_to(&mut new);
         new.wait(100);

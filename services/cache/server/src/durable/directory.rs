@@ -18,7 +18,7 @@ use synod_io::sync::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-pub(super) use self::exchange::{fail_over, has_older_peer, run};
+pub(super) use self::exchange::{fail_over, run};
 use super::node::Node;
 use crate::front::Front;
 

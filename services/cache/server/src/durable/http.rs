@@ -206,9 +206,7 @@ impl Lifecycle for Routes {
         Some(Departure::default())
     }
 
-    async fn follow(&self, cluster: &ClusterState) {
-        self.0.follow_level(cluster);
-    }
+    async fn follow(&self, _: &ClusterState) {}
 
     async fn disk_usage(&self) -> DiskUsage {
         DiskUsage::default()

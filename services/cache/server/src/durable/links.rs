@@ -29,7 +29,7 @@ const HEARTBEAT: Duration = Duration::from_millis(250);
 /// Heartbeats that may be missing before a link is closed. They are counted, so that a pause of
 /// this process does not count against the other.
 const MAX_SILENT_BEATS: u32 = 20;
-/// The leader gives up much sooner. Below feature level 6, the blocked clients of a dead gateway take jobs.
+/// The leader gives up much sooner, which ends the waits and watches of a dead gateway.
 const MAX_SILENT_GATEWAY_BEATS: u32 = 3;
 const SETUP_TIMEOUT: Duration = Duration::from_secs(2);
 const BUFFER_BYTES: usize = 64 << 10;

@@ -13,7 +13,7 @@ mod absence;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,6 @@ use synod_error::ErrorMessage;
 use synod_io::panic::tolerate;
 use synod_io::random;
 use synod_io::sync::lock;
-use synod_lifecycle::{ClusterState, FeatureLevel};
 use synod_runtime::budget::Resource;
 use synod_runtime::{Call, Handle, Unfit};
 use synod_tls::Connector;
@@ -137,7 +136,6 @@ pub(crate) struct Node {
     /// The free part of [`WINDOW_BYTES`].
     pub(super) window: Arc<Semaphore>,
     last_allowance_bytes: AtomicU64,
-    is_upgraded: AtomicBool,
     inner: Mutex<Inner>,
     reports: Mutex<Vec<Report>>,
     /// Makes the data thread take reports and outputs.
@@ -175,7 +173,6 @@ impl Node {
             absence: Absence::default(),
             window: Arc::new(Semaphore::new(WINDOW_BYTES)),
             last_allowance_bytes: u64::MAX.into(),
-            is_upgraded: false.into(),
             inner: Mutex::new(inner),
             reports: Mutex::default(),
             has_work: Notify::new(),
@@ -203,22 +200,7 @@ impl Node {
         let Ok(mut inner) = self.inner.lock() else { resume_unwind(Box::new(())) };
         let elapsed_ms = self.started.elapsed().as_millis() as u64;
         inner.server.set_time(Time { elapsed_ms, wall_ms: synod_io::clock::now_ms() });
-        if self.is_upgraded() {
-            inner.server.upgrade();
-        }
         inner
-    }
-
-    /// Takes the cluster's feature level. It does not lock the server, which a script may occupy.
-    pub(super) fn follow_level(&self, cluster: &ClusterState) {
-        if cluster.require(FeatureLevel::DISCOVERY).is_ok() {
-            self.is_upgraded.store(true, Ordering::Relaxed);
-        }
-    }
-
-    /// Whether this node knows that the cluster has [`FeatureLevel::DISCOVERY`].
-    pub(super) fn is_upgraded(&self) -> bool {
-        self.is_upgraded.load(Ordering::Relaxed)
     }
 
     /// Queues a report from one of the log's threads for the data thread.

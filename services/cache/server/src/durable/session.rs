@@ -121,7 +121,7 @@ impl Session {
         } else if self.pending.is_empty() && command.name.ends_with("subscribe") && !is_queuing {
             self.subscribing.push(args);
             return Step::Done;
-        } else if self.pending.is_empty() || !self.node.is_upgraded() {
+        } else if self.pending.is_empty() {
             return Step::AfterPending;
         }
 
@@ -160,8 +160,7 @@ impl Session {
     /// Whether the open transaction can be a part of a pipeline: the leader runs all of it.
     fn has_small_transaction(&self) -> bool {
         self.client.queue.as_ref().is_some_and(|queue| {
-            self.node.is_upgraded()
-                && queue.commands.iter().flatten().map(Vec::len).sum::<usize>() <= REQUEST_BYTES
+            queue.commands.iter().flatten().map(Vec::len).sum::<usize>() <= REQUEST_BYTES
                 && queue.commands.iter().all(|args| is_for_leader(queued_command(args)))
                 && self.client.check_queue(queue).is_ok()
         })

@@ -6,7 +6,6 @@ use synod_cache_keyspace::{Reply, parse_i64};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-use super::directory::has_older_peer;
 use super::node::Node;
 use super::session::Session;
 use crate::client::{Interruption, NOT_AN_INTEGER, deadline};
@@ -61,9 +60,8 @@ impl Session {
         };
 
         // Every write that the client has seen is on a majority, so the usual `WAIT 1` costs nothing.
-        // During an upgrade, that majority is all that can be known.
         let (certain, mut counted) = (self.node.replicas(), 0);
-        if wanted > certain && !has_older_peer(&self.node) {
+        if wanted > certain {
             self.client.mailbox.set_blocked(true);
             let interruption = tokio::select! {
                 () = self.node.count_replicas(wanted, &mut counted) => None,

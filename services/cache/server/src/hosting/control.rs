@@ -1,20 +1,19 @@
 //! Passes maps, reports and statuses between the log, the election, the data threads and the
 //! other nodes.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use synod_cache_core::{
-    Addresses, DutyInput, Exchange, HostStatus, Map, Members, MessengerRequest, Picture, Received,
-    Report, Survey,
+    Addresses, DutyInput, HostStatus, Map, Members, MessengerRequest, Picture, Received, Report,
+    Survey,
 };
 use synod_consensus::{MemberRole, Role};
 use synod_election::failover::hosted::Request;
 use synod_engine::{Instant, NodeId, Token};
 use synod_error::ErrorMessage;
 use synod_io::sync::lock;
-use synod_lifecycle::{ClusterState, FeatureLevel};
+use synod_lifecycle::ClusterState;
 use synod_runtime::{DutiesSender, EngineHandle, Outcome};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -47,7 +46,6 @@ pub(super) struct Control {
     pub settings: Settings,
     pub log: MapLog,
     pub election: EngineHandle<Election>,
-    pub exchange: EngineHandle<Exchange>,
     pub pictures: watch::Sender<Arc<Picture>>,
     pub reports: watch::Sender<Report>,
     /// Set once the data threads run.
@@ -66,8 +64,6 @@ pub(super) struct State {
     /// The reason why the data threads do not run.
     pub failure: Option<ErrorMessage>,
     is_stopping: bool,
-    /// Whether the election sends its heartbeats as deltas.
-    uses_deltas: bool,
     /// The input of the duties, while this node leads the log.
     duties: Option<DutiesSender<DutyInput>>,
 }
@@ -82,17 +78,6 @@ impl Control {
 
     pub(super) fn picture(&self) -> Arc<Picture> {
         self.pictures.borrow().clone()
-    }
-
-    /// Passes to the data threads whether all nodes can take what this version sends.
-    pub(super) fn pass_level(&self) {
-        if let (Some(host), Some(cluster)) = (self.host.get(), &self.state().cluster) {
-            host.has_old_nodes
-                .store(cluster.require(FeatureLevel::MIGRATION).is_err(), Ordering::Relaxed);
-            if cluster.require(FeatureLevel::DISCOVERY).is_ok() {
-                host.use_short_effects();
-            }
-        }
     }
 
     /// Records why the data threads do not run, and logs each new reason.
@@ -110,10 +95,9 @@ impl Control {
         }
     }
 
-    /// The voters, if this node leads, they are not changing, and all can read the map.
+    /// The voters, if this node leads and they are not changing.
     pub(super) fn members(&self) -> Option<Members> {
         let (log, cluster) = (self.log.status().log, self.state().cluster.clone()?);
-        cluster.require(FeatureLevel::LEASES).ok()?;
         if log.role != Role::Leader || !log.members_settled || log.members.is_joint() {
             return None;
         }
@@ -250,30 +234,13 @@ impl Control {
             }
             sent = self.status(addresses);
             sent_at = clock::now();
-            self.send_status(sent.clone());
+            // A status that the engine refuses is replaced by the next one.
+            self.election.request(Token(0), MessengerRequest::Status(sent.clone())).ok();
             self.observe(self.me, sent.clone());
             self.plan();
             let picture = self.picture();
             let State { history, survey, .. } = &mut *self.state();
             history.observe(&picture, survey, self.settings.safe, clock::now());
-        }
-    }
-
-    /// A status that an engine refuses is replaced by the next one.
-    fn send_status(&self, status: HostStatus) {
-        let mut state = self.state();
-        let has_level = |cluster: &ClusterState| cluster.require(FeatureLevel::DISCOVERY).is_ok();
-        if !state.uses_deltas && state.cluster.as_ref().is_some_and(has_level) {
-            state.uses_deltas =
-                self.election.request(Token(0), MessengerRequest::UseDeltas).is_ok();
-        }
-        let uses_deltas = state.uses_deltas;
-        drop(state);
-
-        if uses_deltas {
-            self.election.request(Token(0), MessengerRequest::Status(status)).ok();
-        } else {
-            self.exchange.request(Token(0), status).ok();
         }
     }
 
@@ -292,18 +259,18 @@ impl Control {
     }
 
     fn observe(&self, node: NodeId, status: HostStatus) {
-        self.tell_duties(|| DutyInput::Status(node, status.clone()));
+        self.send_to_duties(|| DutyInput::Status(node, status.clone()));
         self.state().survey.observe(node, status, clock::now());
     }
 
     fn plan(&self) {
         if let Some(members) = self.members() {
-            self.tell_duties(|| DutyInput::Plan(members, self.settings.planner));
+            self.send_to_duties(|| DutyInput::Plan(members, self.settings.planner));
         }
     }
 
     /// Inputs are repeated, so one that the duties refuse is dropped.
-    fn tell_duties(&self, input: impl FnOnce() -> DutyInput) {
+    fn send_to_duties(&self, input: impl FnOnce() -> DutyInput) {
         let duties = self.state().duties.clone();
         if let Some(duties) = duties {
             duties.try_send(input()).ok();

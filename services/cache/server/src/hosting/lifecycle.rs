@@ -18,7 +18,7 @@ use super::control::State;
 use crate::clock;
 
 /// The [`Lifecycle`] of the cache.
-pub struct CacheLifecycle(pub(super) Arc<Control>);
+pub(crate) struct CacheLifecycle(pub(super) Arc<Control>);
 
 /// After `recover` the leader finds that most hosts have left, and starts new shards.
 impl Lifecycle for CacheLifecycle {
@@ -61,7 +61,6 @@ impl Lifecycle for CacheLifecycle {
     /// The leader's planner moves slots off draining nodes, and primaries off restarting ones.
     async fn follow(&self, cluster: &ClusterState) {
         self.0.state().cluster = Some(cluster.clone());
-        self.0.pass_level();
     }
 
     async fn disk_usage(&self) -> DiskUsage {

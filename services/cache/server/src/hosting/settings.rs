@@ -59,7 +59,7 @@ pub(crate) struct CacheSettings {
 
 /// The checked settings of the cache on one node.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     pub(super) safe: Option<bool>,
     pub(super) tunables: Tunables,
     pub(super) split_transactions: Option<bool>,

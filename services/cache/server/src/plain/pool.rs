@@ -101,18 +101,12 @@ impl Link {
 async fn open(host: &Host, node: NodeId, settings: &Settings) -> io::Result<Connection> {
     let addresses = host.picture().map.hosts.get(&node).cloned();
     let addresses = addresses.ok_or_else(|| io::Error::other("the node is not in the map"))?;
-    let mut connection = if host.is_upgraded() {
-        let mut stream = host.connector.connect(&addresses.peer).await?;
-        stream
-            .write_all(
-                &[MARK.as_bytes(), &host.picture().me.0.to_le_bytes(), &node.0.to_le_bytes()]
-                    .concat(),
-            )
-            .await?;
-        Connection::from(stream)
-    } else {
-        Connection::open(&host.connector, &addresses.cluster).await?
-    };
+    let mut stream = host.connector.connect(&addresses.peer).await?;
+    let me = host.picture().me;
+    stream
+        .write_all(&[MARK.as_bytes(), &me.0.to_le_bytes(), &node.0.to_le_bytes()].concat())
+        .await?;
+    let mut connection = Connection::from(stream);
 
     let mut commands = vec![vec![&b"CLIENT"[..], b"FORWARD"]];
     commands.extend(settings.restriction.as_deref().map(borrow));

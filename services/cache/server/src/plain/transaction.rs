@@ -1,5 +1,5 @@
-//! `WATCH` and `EXEC`. A transaction on several slots is refused. A cache that was started by an
-//! earlier release runs it as one transaction for each slot.
+//! `WATCH` and `EXEC`. A transaction on several slots is refused. With `split_transactions`, it runs
+//! as one transaction for each slot.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -4,8 +4,6 @@ use std::ops::Range;
 
 use synod_cache_keyspace::Keyspace;
 
-use crate::host::Host;
-
 /// Size of one step, which holds the shard's lock.
 const CHUNK_BYTES: usize = 64 << 10;
 
@@ -14,9 +12,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 pub(super) struct Dump(synod_cache_keyspace::Dump);
 
 impl Dump {
-    pub(super) fn new(host: &Host, slots: Range<u16>) -> Self {
-        let dump = synod_cache_keyspace::Dump::new(slots);
-        Self(if host.is_upgraded() { dump } else { dump.with_whole_keys() })
+    pub(super) fn new(slots: Range<u16>) -> Self {
+        Self(synod_cache_keyspace::Dump::new(slots))
     }
 
     /// Takes the effects that the receiver gets, among which may be renames.

@@ -49,7 +49,7 @@ impl Export {
 
 /// Starts to collect effects, and returns the number of the link. Returns `None` unless this copy is
 /// the move's source and sends nothing yet.
-pub(super) fn begin(host: &Host, shard: &Shard, id: MoveId) -> Option<u64> {
+pub(super) fn begin(shard: &Shard, id: MoveId) -> Option<u64> {
     let replication = &mut shard.lock().replication;
     let moving = replication.moving.as_ref()?;
     let may_begin = (moving.id, moving.from) == (id, shard.id)
@@ -59,7 +59,7 @@ pub(super) fn begin(host: &Host, shard: &Shard, id: MoveId) -> Option<u64> {
     may_begin.then_some(())?;
     replication.last_link += 1;
     let (link, slots) = (replication.last_link, moving.slots.clone());
-    let dump = Some(Dump::new(host, slots.clone()));
+    let dump = Some(Dump::new(slots.clone()));
     replication.export = Some(Export { link, slots, pending: Vec::new(), dump });
     Some(link)
 }

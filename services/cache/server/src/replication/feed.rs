@@ -100,7 +100,7 @@ impl<'a> Feed<'a> {
 
     async fn send(&self, writer: &mut Writer) -> io::Result<()> {
         let mut sender = Sender {
-            dump: self.start.is_full.then(|| Dump::new(self.host, 0..SLOTS)),
+            dump: self.start.is_full.then(|| Dump::new(0..SLOTS)),
             chunk: Vec::new(),
             ack_requests: None,
             last_request_ms: 0,
@@ -134,9 +134,7 @@ impl<'a> Feed<'a> {
         let (ack_requests, is_safe) = (Some(replication.ack_requests), replication.is_safe);
         let primary = self.primary(replication)?;
         let is_copying = sender.dump.is_some();
-        if self.host.is_upgraded() {
-            writer.push(&Message::Clock(clock::now_ms()), &[])?;
-        }
+        writer.push(&Message::Clock(clock::now_ms()), &[])?;
         let clock_bytes = writer.pending_bytes();
         // A chunk of the copy must follow all earlier effects.
         while (is_copying || writer.pending_bytes() < ROUND_BYTES)

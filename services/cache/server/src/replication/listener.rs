@@ -63,7 +63,7 @@ async fn serve(host: &Host, mut stream: Stream, permit: OwnedSemaphorePermit) ->
                 None => refuse(link, "the host is not the primary of that replica").await,
             }
         }
-        Purpose::Import { id, .. } => match export::begin(host, &shard, id) {
+        Purpose::Import { id, .. } => match export::begin(&shard, id) {
             Some(number) => export::run(host, &shard, number, link.writer).await,
             None => refuse(link, "the host cannot begin that move").await,
         },

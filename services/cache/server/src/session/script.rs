@@ -3,7 +3,7 @@
 use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Keyspace, Now, Reply, key_slot, parse_i64};
 use synod_cache_scripts::{NON_LOCAL_KEY, Target};
-use synod_error::{ErrorMessage, bail, message};
+use synod_error::{ErrorMessage, bail};
 
 use super::{Forwarding, Session};
 use crate::connection::PortKind;
@@ -56,29 +56,18 @@ impl Target for OnShard<'_> {
 }
 
 impl Host {
-    /// Refuses a command that would give a wrong result on a shard, or break its replica.
+    /// Refuses a command that would give a wrong result on a shard.
     #[inline]
     pub(crate) fn check_support(
         &self,
         command: &Command,
         args: &[&[u8]],
     ) -> Result<(), ErrorMessage> {
-        // The commands up to `WAIT` are those of the first release.
-        if command.index() <= Id::Wait as usize {
-            Ok(())
-        } else if command.reads_unnamed_keys(args) {
-            Err(message!(
-                "ERR BY and GET of SORT could name keys of other shards; {}",
-                self.durable_advice()
-            ))
-        } else if command.is_write() && !self.is_upgraded() {
-            Err(message!(
-                "ERR {} needs every node to be upgraded; see `synod status`",
-                command.name.to_uppercase()
-            ))
-        } else {
-            Ok(())
+        if command.reads_unnamed_keys(args) {
+            let advice = self.durable_advice();
+            bail!("ERR BY and GET of SORT could name keys of other shards; {advice}");
         }
+        Ok(())
     }
 }
 

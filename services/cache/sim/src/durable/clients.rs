@@ -62,7 +62,7 @@ impl Node {
         let (words, mut commands) = (call.commands(""), Commands::default());
         words.iter().for_each(|args| commands.push(args));
         let mut work = Work::Pipeline;
-        if words.len() > 1 && self.observer.upgraded.is_some() && position.is_multiple_of(2) {
+        if words.len() > 1 && position.is_multiple_of(2) {
             let transaction = std::mem::take(&mut commands);
             commands.push_transaction(0, &transaction);
         } else if words.len() > 1 {

@@ -36,8 +36,6 @@ pub(super) struct Shared {
     pub piece_bytes: usize,
     /// The mean number of ticks between the calls of a node.
     pub pause_ticks: u64,
-    /// The number of calls after which the cluster has feature level 6.
-    pub upgrade_calls: usize,
     /// The time by which the wall clock of a restarted node is ahead.
     pub wall_error_ms: u64,
     pub overview: RefCell<Overview>,
@@ -299,13 +297,6 @@ impl<L: Wired> App<L> for Node {
         let pause = context.rng().duration(TICK / 2, TICK * 3 / 2);
         context.alarm(pause, 0);
         self.links.stalled(context.now()).into_iter().for_each(|link| self.close(context, link));
-        // Each node learns of the level at its own time, and again after a restart.
-        if self.shared.calls.borrow().len() >= self.shared.upgrade_calls
-            && context.rng().below(4) == 0
-        {
-            self.observer.upgraded.get_or_insert(context.now());
-            self.server.borrow_mut().upgrade();
-        }
         self.server.borrow_mut().tick();
         self.observer.silent_ticks += 1;
         for (request, deadline) in

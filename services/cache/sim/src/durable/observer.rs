@@ -60,8 +60,6 @@ impl Overview {
 
 pub(super) struct Observer {
     shared: Rc<Shared>,
-    /// The time at which the node has learned of feature level 6.
-    pub upgraded: Option<Duration>,
     /// A node ignores readings of the clock until it has caught up with the log.
     has_caught_up: bool,
     /// The last term that this node has won.
@@ -94,7 +92,6 @@ impl Observer {
     pub(super) fn new(shared: Rc<Shared>) -> Self {
         Self {
             shared,
-            upgraded: None,
             has_caught_up: false,
             term: 0,
             best_reading: None,
@@ -146,7 +143,7 @@ impl Observer {
             if self.welcomed_by.replace(leader) == self.leader && self.silent_ticks >= CUT_OFF_TICKS
             {
                 overview.cut_off.insert(gateway, self.last_request);
-            } else if self.upgraded.is_some() && self.silent_ticks >= GAP_TICKS {
+            } else if self.silent_ticks >= GAP_TICKS {
                 overview.gaps.insert((gateway, leader), (self.last_request, context.now()));
             }
         }
@@ -217,9 +214,6 @@ impl Observer {
         // The check of the history reports a job whose push has not run.
         let Some(push) = &self.shared.calls.borrow()[(job - FIRST_JOB) as usize] else { return };
         let pushed = Duration::from_nanos(push.invoked);
-        if self.upgraded.is_none_or(|upgraded| pushed <= upgraded) {
-            return context.reached("pop below the feature level");
-        }
         let heard = self.shared.overview.borrow().heard[&gateway];
         if heard < pushed {
             let detail = format!(

@@ -30,7 +30,6 @@ pub const POINTS: &[&str] = &[
     "gateway probed",
     "leader with a wrong wall clock",
     "log busy",
-    "pop below the feature level",
     "proposal of unknown fate",
     "reply without room",
     "snapshot installed",
@@ -70,8 +69,6 @@ fn run_on<L: Wired<Rules = Without>>(plan: Plan, rules: Without, mut random: Rng
         rules,
         piece_bytes,
         pause_ticks: random.between(1, 6),
-        // A run is at feature level 6, reaches it, or stays below it.
-        upgrade_calls: [0, 0, 100, usize::MAX][random.below(4) as usize],
         wall_error_ms: [0, 0, 120_000][random.below(3) as usize],
         overview: RefCell::default(),
         calls: RefCell::default(),

@@ -16,7 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 fn started(hosts: u64, is_safe: bool, promise: Promise) -> Cluster {
     let planner = PlannerConfig::default();
-    let setup = Setup { hosts, spares: 1, is_safe, uses_deltas: true, promise, planner };
+    let setup = Setup { hosts, spares: 1, is_safe, promise, planner };
     let plan = Plan { seed: 1, mix: Mix::CALM, ..Plan::default() };
     let mut cluster = Cluster::new(plan, setup, Without::default());
     settle(&mut cluster);

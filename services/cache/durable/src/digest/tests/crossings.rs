@@ -52,7 +52,6 @@ impl Pair {
 fn a_snapshot_is_exact_while_large_keys_cross_databases_and_are_undone() {
     for seed in 0..60 {
         let (mut pair, mut random, mut log) = (Pair::new(seed), Random::new(seed), Vec::new());
-        pair.leader.upgrade();
         (0..60).for_each(|_| pair.run(&random_line(&mut random)));
         while pair.commit_into(&mut log) {}
 
@@ -102,7 +101,6 @@ fn with_list(megabytes: usize) -> Pair {
 #[test]
 fn moving_a_large_list_writes_little_to_the_log() {
     let mut pair = with_list(80);
-    pair.leader.upgrade();
     for (line, database, key) in [
         ("RENAME big a", 0, "a"),
         ("EVAL redis.call('rename','a','b');redis.call('set','c',1) 0", 0, "b"),
@@ -122,20 +120,8 @@ fn moving_a_large_list_writes_little_to_the_log() {
 }
 
 #[test]
-fn below_feature_level_6_the_log_carries_the_values() {
-    let mut pair = with_list(1);
-    for line in ["RENAME big a", "MOVE a 1", "SWAPDB 1 2"] {
-        let mut log = Vec::new();
-        pair.run(line);
-        while pair.commit_into(&mut log) {}
-        assert!(log.concat().len() > 1 << 20, "{line}");
-    }
-}
-
-#[test]
 fn a_digest_survives_a_large_move_but_does_not_begin_before_it_is_committed() {
     let mut pair = with_list(1);
-    pair.leader.upgrade();
     pair.run("SELECT 1; SET other 1");
     while pair.commit() {}
     let expected = digest(&mut pair.follower, pair.index).unwrap();

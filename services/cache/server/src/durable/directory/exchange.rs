@@ -14,7 +14,7 @@ use synod_engine::NodeId;
 use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use synod_net::{Claim, Port};
-use synod_runtime::{Call, Operation, PeerVersion};
+use synod_runtime::{Call, Operation};
 use synod_tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
@@ -27,8 +27,6 @@ use crate::peer_port::serve_nodes;
 
 const MARK: &str = "SYNSENTI";
 const PORT: Port = Port::Claimed(&Claim { ports: &[Port::Peer], starts: &[MARK], except: &[] });
-/// The peer version of feature level 6. Older nodes would take the mark for a broken handshake.
-const FIRST_VERSION: PeerVersion = PeerVersion(12);
 
 /// Interval between exchanges while nobody asks for a view.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -97,12 +95,6 @@ async fn follow(node: &Arc<Node>, leader: NodeId) {
             pause = INTERVAL.min(2 * pause);
         }
     }
-}
-
-/// Whether a connected peer is too old for the exchange, so that this node may never get a view.
-pub(in crate::durable) fn has_older_peer(node: &Node) -> bool {
-    let peers = node.log().status().peers;
-    peers.iter().any(|peer| peer.version.is_some_and(|version| version < FIRST_VERSION))
 }
 
 /// Makes the leader hand over, and waits for that. An error is the reply for the client.

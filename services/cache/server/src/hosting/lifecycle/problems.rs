@@ -3,7 +3,7 @@
 use synod_cache_core::{Map, ShardId};
 use synod_cache_keyspace::Policy;
 use synod_engine::{Instant, NodeId};
-use synod_lifecycle::{FeatureLevel, Problem};
+use synod_lifecycle::Problem;
 
 use crate::hosting::control::State;
 use crate::hosting::history::{Lost, Trouble};
@@ -103,13 +103,10 @@ pub(super) fn of_splitting(map: &Map) -> Option<Problem> {
 pub(super) fn of_cache(map: &Map, state: &State, now: Instant) -> Vec<Problem> {
     let history = &state.history;
     if map.version == 0 {
-        let why =
-            state.cluster.as_ref().and_then(|cluster| cluster.require(FeatureLevel::LEASES).err());
-        let why = why.map_or("too few nodes serve it".into(), |why| why.to_string());
         let problem = Problem::error(
             "cache_not_started",
-            format!("the cache has not started: {why}"),
-            "upgrade and start every node, with \"cache\" among its services",
+            "the cache has not started: too few nodes serve it",
+            "start every node, with \"cache\" among its services",
         );
         return Vec::from_iter(history.has_started.then_some(problem));
     }

@@ -107,7 +107,6 @@ async fn start_host(
         script_timeout_ms: 60_000,
     };
     let host = Host::start(options).unwrap();
-    host.use_short_effects();
     (host, pictures, addresses)
 }
 
