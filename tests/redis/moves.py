@@ -1,4 +1,4 @@
-"""What the scripts `move-*` share: the servers, `synod cache import` and `export`, and a client of their own."""
+"""What the scripts `move-*` share: the servers, `synod redis import` and `export`, and a client of their own."""
 
 import contextlib
 import os
@@ -86,7 +86,7 @@ class Cluster:
         self.redis = Redis(servers.ports[servers.leader()])
 
     def command(self, direction: str, peer: Redis, *flags: str) -> list[str]:
-        return [self.program, "cache", direction, peer.url, *flags, "--cluster", str(self.folder / "cluster.toml")]
+        return [self.program, "redis", direction, peer.url, *flags, "--cluster", str(self.folder / "cluster.toml")]
 
     def move(self, direction: str, peer: Redis, *flags: str, code: int = 0) -> str:
         """Runs `import` or `export`, checks its exit code, and returns its output."""

@@ -105,7 +105,7 @@ fn a_program_to_run_may_follow_two_dashes() {
 
 #[test]
 fn every_store_of_keys_lists_them_alike() {
-    for service in ["kv", "store", "cache"] {
+    for service in ["kv", "store", "redis", "cache"] {
         for words in
             ["keys", "keys a", "keys --prefix a --limit 1", "ls --prefix a", "get --prefix a"]
         {

@@ -22,11 +22,11 @@ const MAX_NAMED: u64 = 10;
 #[derive(Args, Debug)]
 #[non_exhaustive]
 pub struct MoveArgs {
-    /// Only name the gaps between the source and synod. Exits with 1 if one needs consent
+    /// Only name the gaps between the source and the target. Exits with 1 if one needs consent
     #[arg(long)]
     pub check: bool,
-    /// Only compare the source with synod. Exits with 1 if they differ
-    #[arg(long, conflicts_with_all = ["check", "accept", "replace", "delete_extra"])]
+    /// Only compare the source with the target. Exits with 1 if they differ
+    #[arg(long, conflicts_with_all = ["check", "replace", "delete_extra"])]
     pub compare: bool,
     /// Copy despite these gaps, named as the check prints them
     #[arg(long, value_name = "GAP", value_delimiter = ',')]
@@ -34,7 +34,7 @@ pub struct MoveArgs {
     /// Replace the data of a rehearsal. If synod has anything that the source lacks, report it and stop
     #[arg(long)]
     replace: bool,
-    /// Like --replace, and delete what only synod has
+    /// Like --replace, and delete what only the target has
     #[arg(long)]
     pub delete_extra: bool,
     /// The source is still in use: report the differences, and exit with 0
@@ -47,6 +47,12 @@ impl MoveArgs {
     #[must_use]
     pub fn replaces(&self) -> bool {
         self.replace || self.delete_extra
+    }
+
+    /// Whether `--accept` names this gap.
+    #[must_use]
+    pub fn accepts(&self, gap: &str) -> bool {
+        self.accept.iter().any(|accepted| accepted == gap)
     }
 
     /// Checks that `--accept` has only names among `gaps`.
@@ -83,7 +89,7 @@ pub struct Findings<'a> {
     is_json: bool,
     gaps: Vec<Value>,
     not_checked: Vec<String>,
-    unaccepted: Vec<&'static str>,
+    unaccepted: Vec<String>,
     obstacles: Vec<&'static str>,
 }
 
@@ -100,19 +106,27 @@ impl<'a> Findings<'a> {
         report(self.is_json, format_args!("check: {fact}"));
     }
 
-    /// Reports facts that could not be read.
+    /// Reports facts that could not be read. A repetition, as for each server of a cluster, is left out.
     pub fn not_checked(&mut self, what: impl Display) {
-        report(self.is_json, format_args!("not checked: {what}"));
-        self.not_checked.push(what.to_string());
+        let what = what.to_string();
+        if !self.not_checked.contains(&what) {
+            report(self.is_json, format_args!("not checked: {what}"));
+            self.not_checked.push(what);
+        }
     }
 
     /// Reports a gap that breaks clients or opens data, so that a copy needs consent.
-    pub fn gap(&mut self, name: &'static str, what: impl Display, remedy: impl Display) {
-        let is_accepted = self.args.accept.iter().any(|accepted| accepted == name);
-        if !is_accepted && !self.unaccepted.contains(&name) {
-            self.unaccepted.push(name);
+    pub fn gap(&mut self, name: &str, what: impl Display, remedy: impl Display) {
+        let is_accepted = self.args.accepts(name);
+        if !is_accepted && !self.unaccepted.iter().any(|other| other == name) {
+            self.unaccepted.push(name.into());
         }
         self.add(name, &what, &remedy, is_accepted);
+    }
+
+    /// Reports a gap that needs no consent.
+    pub fn harmless_gap(&mut self, name: &str, what: impl Display, remedy: impl Display) {
+        self.add(name, &what, &remedy, true);
     }
 
     /// Reports a gap with which no copy is possible.
@@ -147,6 +161,21 @@ impl<'a> Findings<'a> {
 
     /// Ends the check. Returns the exit code of `--check`, or `None` if the copy may begin.
     pub fn conclude(self) -> Result<Option<Exit>> {
+        let exit = self.decide()?;
+        if self.args.check && self.is_json {
+            print_json(&self.as_json());
+        }
+        Ok(exit)
+    }
+
+    /// The gaps, and the facts that could not be read.
+    #[must_use]
+    pub fn as_json(&self) -> Value {
+        json!({ "gaps": self.gaps, "not_checked": self.not_checked })
+    }
+
+    /// Like [`conclude`](Self::conclude), for a caller that prints the JSON itself.
+    pub fn decide(&self) -> Result<Option<Exit>> {
         let refusal = if !self.obstacles.is_empty() {
             Some(format!("no copy is possible with {}", self.obstacles.join(", ")))
         } else if !self.unaccepted.is_empty() {
@@ -162,10 +191,6 @@ impl<'a> Findings<'a> {
             Some(why) => self.fact(why),
             None if self.gaps.is_empty() => self.fact("no gap was found"),
             None => self.fact("every gap is accepted"),
-        }
-
-        if self.args.check && self.is_json {
-            print_json(&json!({ "gaps": self.gaps, "not_checked": self.not_checked }));
         }
         Ok(self.args.check.then_some(if refusal.is_some() { Exit::No } else { Exit::Done }))
     }

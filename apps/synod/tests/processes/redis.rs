@@ -228,9 +228,25 @@ async fn a_cluster_without_tls_can_require_a_password() {
     ];
     connect(&cluster, 1).await.expect(&steps).await;
 
-    let get = || cluster.command(&["cache", "get", "a", "--durable", "--timeout", "60s"]);
+    let get = || cluster.command(&["redis", "get", "a", "--timeout", "60s"]);
     assert!(run(&mut get()).err.contains("set REDISCLI_AUTH"));
     assert_eq!(run(get().env("REDISCLI_AUTH", "sesame")).out, "1\n");
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn the_command_of_the_sharded_cache_names_that_of_durable_redis() {
+    let cluster = start(1, "").await;
+    for (words, code) in [
+        ("cache get a", 3),
+        ("cache status", 3),
+        ("cache get a --durable", 2),
+        ("cache import dump.rdb", 2),
+        ("cache export dump.rdb --delete-extra", 2),
+    ] {
+        let ran = cluster.synod(&Vec::from_iter(words.split(' ')));
+        assert!(ran.code == Some(code) && ran.err.contains("`synod redis"), "{words}: {ran:?}");
+    }
 }
 
 #[test]
@@ -239,7 +255,7 @@ fn a_new_cluster_with_the_cache_prints_the_durable_address_first() {
     let dir = tempfile::tempdir().unwrap();
     let ask = |words: &str| run(synod(dir.path()).args(words.split(' ')));
     let printed = ask("up cache --detach --port 0 --nodes 1 --dir .").out;
-    let status = ask("cache status --durable --wait --cluster cluster.toml").out;
+    let status = ask("redis status --wait --cluster cluster.toml").out;
     assert_eq!(ask("down --dir .").code, Some(0));
     let first = printed.split("redis://").nth(1).unwrap().lines().next().unwrap();
     assert!(status.contains(first) && status.contains("leader"), "{printed}{status}");

@@ -81,7 +81,7 @@ fn a_service_that_is_not_hosted_has_one_message_and_keeps_its_exit_code() {
         ("fs ls /", "fs", 5),
         ("store get k", "store", 3),
         ("cache get k", "cache", 3),
-        ("cache get k --durable", "redis", 3),
+        ("redis get k", "redis", 3),
         ("zookeeper ls /", "zookeeper", 3),
         ("tasks ps", "tasks", 2),
         ("job list --run-on cluster", "jobs", 3),

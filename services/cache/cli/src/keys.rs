@@ -1,14 +1,17 @@
-//! `set`, `get`, `delete` and `keys`.
+//! `set`, `get`, `delete` and `keys`, which `synod redis` and `synod cache` share.
 
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
+use clap::Subcommand;
 use serde_json::json;
 use synod_cache_client::{Client, reply};
+use synod_cli::absent::AbsentArgs;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::listing::EscapeArgs;
 use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
 use synod_cli::{note, outln};
+use synod_io::duration;
 
 use crate::{read_failure, write_failure};
 
@@ -18,7 +21,77 @@ const MAX_VALUE_BYTES: usize = 64 << 20;
 /// The characters that have a meaning in a Redis pattern.
 const WILDCARDS: &[u8] = br"*?[\";
 
-pub(crate) async fn set(
+#[derive(Subcommand, Debug)]
+pub(crate) enum KeyCommand {
+    /// Write a key
+    #[command(visible_alias = "put")]
+    Set {
+        /// The key
+        #[arg(allow_negative_numbers = true)]
+        key: OsString,
+        /// The value; `-` reads it from standard input
+        #[arg(allow_negative_numbers = true)]
+        value: OsString,
+        /// Delete the key after this time
+        #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+        ttl: Option<Duration>,
+    },
+    /// Print the value of a key, or all strings with a prefix; exit code 1 if there is none
+    Get {
+        /// The key
+        #[arg(allow_negative_numbers = true)]
+        key: OsString,
+        /// Take KEY as a prefix
+        #[arg(long)]
+        prefix: bool,
+        /// Print the value's bytes and nothing else
+        #[arg(long, conflicts_with_all = ["json", "prefix", "escape"])]
+        raw: bool,
+        #[command(flatten)]
+        escape: EscapeArgs,
+    },
+    /// Delete a key; exit code 1 if there is none
+    #[command(visible_aliases = ["del", "rm"])]
+    Delete {
+        /// The key
+        #[arg(allow_negative_numbers = true)]
+        key: OsString,
+        #[command(flatten)]
+        absent: AbsentArgs,
+    },
+    /// Print keys, in no useful order
+    #[command(visible_aliases = ["list", "ls"], alias = "scan")]
+    Keys {
+        /// Only keys that match this Redis pattern, such as 'session:*'
+        #[arg(default_value = "*")]
+        pattern: OsString,
+        /// Only keys with this prefix
+        #[arg(long, conflicts_with = "pattern")]
+        prefix: Option<OsString>,
+        /// Maximum number of keys
+        #[arg(long)]
+        limit: Option<usize>,
+        #[command(flatten)]
+        escape: EscapeArgs,
+    },
+}
+
+impl KeyCommand {
+    pub(crate) async fn run(self, cache: &Client, json: bool) -> Result<Exit> {
+        match self {
+            Self::Set { key, value, ttl } => set(cache, &key, value, ttl, json).await,
+            Self::Get { key, prefix: true, escape, .. } => get_all(cache, &key, escape, json).await,
+            Self::Get { key, raw, escape, .. } => get(cache, &key, raw, escape, json).await,
+            Self::Delete { key, absent } => absent.apply(delete(cache, &key, json).await, json),
+            Self::Keys { pattern, prefix, limit, escape } => {
+                let pattern = prefix.as_deref().map_or(pattern.into_encoded_bytes(), pattern_of);
+                list(cache, &pattern, limit.unwrap_or(usize::MAX), escape, json).await
+            }
+        }
+    }
+}
+
+async fn set(
     cache: &Client,
     key: &OsStr,
     value: OsString,
@@ -42,7 +115,7 @@ pub(crate) async fn set(
     Ok(report("written", key, json))
 }
 
-pub(crate) async fn get(
+async fn get(
     cache: &Client,
     key: &OsStr,
     raw: bool,
@@ -64,7 +137,7 @@ pub(crate) async fn get(
     Ok(Exit::Done)
 }
 
-pub(crate) async fn delete(cache: &Client, key: &OsStr, json: bool) -> Result<Exit> {
+async fn delete(cache: &Client, key: &OsStr, json: bool) -> Result<Exit> {
     let count = cache.call(&[b"DEL", key.as_encoded_bytes()]).await.map_err(write_failure)?;
     match reply::integer(&count) {
         Some(0) => Err(not_found(key)),
@@ -73,12 +146,7 @@ pub(crate) async fn delete(cache: &Client, key: &OsStr, json: bool) -> Result<Ex
 }
 
 /// Prints the strings whose keys have this prefix. Keys of other types have no single value.
-pub(crate) async fn get_all(
-    cache: &Client,
-    prefix: &OsStr,
-    escape: EscapeArgs,
-    json: bool,
-) -> Result<Exit> {
+async fn get_all(cache: &Client, prefix: &OsStr, escape: EscapeArgs, json: bool) -> Result<Exit> {
     let mut exit = Exit::No;
     let mut scan = Scan::new(cache, pattern_of(prefix));
     while let Some(keys) = scan.next_page().await? {
@@ -100,7 +168,7 @@ pub(crate) async fn get_all(
     Ok(exit)
 }
 
-pub(crate) async fn list(
+async fn list(
     cache: &Client,
     pattern: &[u8],
     mut limit: usize,
@@ -129,7 +197,7 @@ pub(crate) async fn list(
 }
 
 /// The Redis pattern for all keys with this prefix.
-pub(crate) fn pattern_of(prefix: &OsStr) -> Vec<u8> {
+fn pattern_of(prefix: &OsStr) -> Vec<u8> {
     let mut pattern = Vec::new();
     for byte in prefix.as_encoded_bytes() {
         pattern.extend(WILDCARDS.contains(byte).then_some(b'\\'));

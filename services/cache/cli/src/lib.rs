@@ -1,4 +1,4 @@
-//! `synod cache`: the command line of the cache.
+//! `synod redis` for durable Redis, and `synod cache` for the sharded cache.
 //!
 //! `keys` reads and writes, `status` shows the nodes and shards, and `transfer` moves keys from
 //! and to Redis.
@@ -10,37 +10,57 @@ pub mod kit;
 mod status;
 mod transfer;
 
-use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use synod_cache_client::{Client, Error, Outcome};
-use synod_cli::absent::AbsentArgs;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::hosting;
-use synod_cli::listing::EscapeArgs;
 use synod_cli::target::ClusterArgs;
-use synod_io::duration;
 
-pub use declaration::COMMANDS;
+pub use declaration::{CACHE_COMMANDS, REDIS_COMMANDS};
+use keys::KeyCommand;
+use transfer::{ExportArgs, ImportArgs};
 
 /// Upper limit on timeouts, so that adding one to an instant cannot overflow.
 const MAX_TIMEOUT: Duration = Duration::from_secs(86_400);
 
-/// The command line of `synod cache`.
+/// The command line of `synod redis`.
 #[derive(Args, Debug)]
-pub struct CacheArgs {
+struct RedisArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Use the durable mode, which is the service `redis`, instead of the sharded cache
-    #[arg(long, global = true)]
-    durable: bool,
     #[command(subcommand)]
-    command: Command,
+    command: RedisCommand,
 }
 
 #[derive(Subcommand, Debug)]
-enum Command {
+enum RedisCommand {
+    /// Show the addresses for Redis clients, the leader, and the keys and memory of each node
+    Status {
+        /// Wait until all nodes are ready. The limit is a day, or --timeout
+        #[arg(long)]
+        wait: bool,
+    },
+    #[command(flatten)]
+    Key(KeyCommand),
+    /// Move in from a running Redis or Valkey: check, copy the keys, and compare
+    Import(ImportArgs),
+    /// Move out to a running Redis or Valkey: check, copy the keys, and compare
+    Export(ExportArgs),
+}
+
+/// The command line of `synod cache`.
+#[derive(Args, Debug)]
+struct CacheArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(subcommand)]
+    command: CacheCommand,
+}
+
+#[derive(Subcommand, Debug)]
+enum CacheCommand {
     /// Show the addresses for Redis clients, the shards, and the slots that move
     Status {
         /// Wait until all replicas are up and in sync, and no slots move. The limit is a day, or
@@ -48,110 +68,97 @@ enum Command {
         #[arg(long)]
         wait: bool,
     },
-    /// Write a key
-    #[command(visible_alias = "put")]
-    Set {
-        /// The key
-        #[arg(allow_negative_numbers = true)]
-        key: OsString,
-        /// The value; `-` reads it from standard input
-        #[arg(allow_negative_numbers = true)]
-        value: OsString,
-        /// Delete the key after this time
-        #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-        ttl: Option<Duration>,
-    },
-    /// Print the value of a key, or all strings with a prefix; exit code 1 if there is none
-    Get {
-        /// The key
-        #[arg(allow_negative_numbers = true)]
-        key: OsString,
-        /// Take KEY as a prefix
+    #[command(flatten)]
+    Key(KeyCommand),
+    /// Move in from a running Redis or Valkey: check, copy the keys, and compare
+    Import {
+        #[command(flatten)]
+        args: ImportArgs,
+        /// Required: confirms that the target is the sharded cache, and not `synod redis`
         #[arg(long)]
-        prefix: bool,
-        /// Print the value's bytes and nothing else
-        #[arg(long, conflicts_with_all = ["json", "prefix", "escape"])]
-        raw: bool,
-        #[command(flatten)]
-        escape: EscapeArgs,
+        sharded: bool,
     },
-    /// Delete a key; exit code 1 if there is none
-    #[command(visible_aliases = ["del", "rm"])]
-    Delete {
-        /// The key
-        #[arg(allow_negative_numbers = true)]
-        key: OsString,
+    /// Move out to a running Redis or Valkey: check, copy the keys, and compare
+    Export {
         #[command(flatten)]
-        absent: AbsentArgs,
-    },
-    /// Print keys, in no useful order
-    #[command(visible_aliases = ["list", "ls"], alias = "scan")]
-    Keys {
-        /// Only keys that match this Redis pattern, such as 'session:*'
-        #[arg(default_value = "*")]
-        pattern: OsString,
-        /// Only keys with this prefix
-        #[arg(long, conflicts_with = "pattern")]
-        prefix: Option<OsString>,
-        /// Maximum number of keys
+        args: ExportArgs,
+        /// Required: confirms that the source is the sharded cache, and not `synod redis`
         #[arg(long)]
-        limit: Option<usize>,
-        #[command(flatten)]
-        escape: EscapeArgs,
+        sharded: bool,
     },
-    /// Move in from a running Redis or Valkey: check, copy the keys into the durable mode, and compare
-    Import(transfer::ImportArgs),
-    /// Move out to a running Redis or Valkey: check, copy the keys of the durable mode, and compare
-    Export(transfer::ExportArgs),
 }
 
-/// Runs the command.
-pub async fn run(CacheArgs { cluster, durable, command }: CacheArgs) -> Result<Exit> {
-    let (target, json) = (cluster.target()?, cluster.json);
+impl RedisArgs {
+    async fn run(self) -> Result<Exit> {
+        let Self { cluster, command } = self;
+        let redis = client(&cluster)?.durable();
+        let json = cluster.json;
+        let result = match command {
+            RedisCommand::Status { wait } => {
+                status::show_durable(&redis, wait.then(|| wait_limit(&cluster)), json).await
+            }
+            RedisCommand::Key(command) => command.run(&redis, json).await,
+            RedisCommand::Import(args) => transfer::import(&redis, &args, json).await,
+            RedisCommand::Export(args) => transfer::export(&redis, &args, json).await,
+        };
+        result.map_err(|failure| {
+            hosting::explain(failure, "redis", cluster.cluster.as_deref()).in_json(json)
+        })
+    }
+}
+
+impl CacheArgs {
+    async fn run(self) -> Result<Exit> {
+        let Self { cluster, command } = self;
+        let json = cluster.json;
+        // In 0.1.5, these two commands used durable Redis by default. A script from that time must
+        // not copy from or into another service, least of all with --delete-extra.
+        if let CacheCommand::Import { sharded: false, .. }
+        | CacheCommand::Export { sharded: false, .. } = command
+        {
+            let what = "use `synod redis import` or `synod redis export` for durable Redis, or add \
+                        --sharded for the sharded cache; nothing was changed";
+            return Err(Failure::usage(what).in_json(json));
+        }
+
+        let cache = client(&cluster)?;
+        let result = match command {
+            CacheCommand::Status { wait } => {
+                status::show(&cache, wait.then(|| wait_limit(&cluster)), json).await
+            }
+            CacheCommand::Key(command) => command.run(&cache, json).await,
+            CacheCommand::Import { args, .. } => transfer::import(&cache, &args, json).await,
+            CacheCommand::Export { args, .. } => transfer::export(&cache, &args, json).await,
+        };
+        let Err(failure) = result else { return result };
+
+        let mut failure = hosting::explain(failure, "cache", cluster.cluster.as_deref());
+        if failure.exit == Exit::NotDone && hosts_only_redis(&cache).await {
+            failure.what += "; the cluster hosts durable Redis, whose command is `synod redis`";
+        }
+        Err(failure.in_json(json))
+    }
+}
+
+/// Whether the nodes refuse to report on a sharded cache, and report on durable Redis.
+async fn hosts_only_redis(cache: &Client) -> bool {
+    cache.status().await.is_err_and(|error| error.outcome == Outcome::Refused)
+        && cache.durable_nodes().await.iter().any(std::result::Result::is_ok)
+}
+
+/// A client of the sharded cache in the cluster that the flags name.
+fn client(cluster: &ClusterArgs) -> Result<Client> {
+    let target = cluster.target()?;
     let nodes = match &target.cluster {
         Some(cluster) => cluster.nodes.iter().filter_map(|node| node.http.clone()).collect(),
         None => target.addresses.clone(),
     };
-    let limit = |timeout_ms| Duration::from_millis(timeout_ms).min(MAX_TIMEOUT);
-    let is_durable = match &command {
-        Command::Import(transfer::ImportArgs { options, .. })
-        | Command::Export(transfer::ExportArgs { options, .. }) => {
-            if options.sharded && durable {
-                return Err(Failure::usage("give either --durable or --sharded").in_json(json));
-            }
-            !options.sharded
-        }
-        _ => durable,
-    };
-    let cache = Client::new(nodes, limit(target.options.timeout_ms));
-    let cache = if is_durable { cache.durable() } else { cache };
-    let result = match command {
-        Command::Status { wait } => {
-            let wait = wait.then(|| cluster.timeout_ms.map_or(MAX_TIMEOUT, limit));
-            match is_durable {
-                true => status::show_durable(&cache, wait, json).await,
-                false => status::show(&cache, wait, json).await,
-            }
-        }
-        Command::Set { key, value, ttl } => keys::set(&cache, &key, value, ttl, json).await,
-        Command::Get { key, prefix: true, escape, .. } => {
-            keys::get_all(&cache, &key, escape, json).await
-        }
-        Command::Get { key, raw, escape, .. } => keys::get(&cache, &key, raw, escape, json).await,
-        Command::Delete { key, absent } => {
-            absent.apply(keys::delete(&cache, &key, json).await, json)
-        }
-        Command::Keys { pattern, prefix, limit, escape } => {
-            let pattern = prefix.as_deref().map_or(pattern.into_encoded_bytes(), keys::pattern_of);
-            keys::list(&cache, &pattern, limit.unwrap_or(usize::MAX), escape, json).await
-        }
-        Command::Import(args) => transfer::import(&cache, &args, json).await,
-        Command::Export(args) => transfer::export(&cache, &args, json).await,
-    };
-    let service = if is_durable { "redis" } else { "cache" };
-    result.map_err(|failure| {
-        hosting::explain(failure, service, cluster.cluster.as_deref()).in_json(json)
-    })
+    Ok(Client::new(nodes, Duration::from_millis(target.options.timeout_ms).min(MAX_TIMEOUT)))
+}
+
+/// The limit of `status --wait`.
+fn wait_limit(cluster: &ClusterArgs) -> Duration {
+    cluster.timeout_ms.map_or(MAX_TIMEOUT, Duration::from_millis).min(MAX_TIMEOUT)
 }
 
 /// Converts the error of a command that changes nothing, whatever became of it.

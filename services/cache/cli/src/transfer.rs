@@ -29,10 +29,11 @@ use std::sync::Mutex;
 
 use synod_cache_client::{Client, reply};
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::moving::{Findings, MoveArgs};
 use synod_cli::output::{counted, print_json};
 use synod_io::sync::lock;
 
-use self::args::{Address, MoveOptions};
+use self::args::Address;
 pub(crate) use self::args::{ExportArgs, ImportArgs};
 use self::extra::Extra;
 use self::lifetime::Lifetime;
@@ -80,13 +81,14 @@ struct Move<'a> {
     /// A single server, or the primaries of a Redis Cluster.
     sources: &'a [Server<'a>],
     target: &'a Server<'a>,
-    options: &'a MoveOptions,
+    options: &'a MoveArgs,
     /// The only database that moves, if the URL names one.
     database: Option<u64>,
     /// The number of the target's databases.
     target_databases: u64,
     is_target_sharded: bool,
     survey: Mutex<Survey>,
+    findings: Mutex<Findings<'a>>,
     report: Mutex<Report>,
     /// Held while a key is read in pieces, which also bounds the memory.
     pieces: tokio::sync::Mutex<()>,
@@ -108,15 +110,16 @@ impl From<Error> for Failure {
 
 pub(crate) async fn import(cache: &Client, args: &ImportArgs, json: bool) -> Result<Exit> {
     let options = &args.options;
+    Gap::validate(options)?;
     let address = args.address().map_err(|why| unchanged(Exit::Usage, why))?;
     let sources =
         Server::open("source", &address.server, Route::Url(&address)).await?.primaries().await?;
-    let nodes = own_nodes("target", cache, options).await?;
+    let nodes = own_nodes("target", cache).await?;
     refuse_itself(&sources[0], &nodes).await?;
 
     let plan = Move {
-        target_databases: if options.sharded { 1 } else { DATABASES },
-        is_target_sharded: options.sharded,
+        target_databases: if cache.is_durable() { DATABASES } else { 1 },
+        is_target_sharded: !cache.is_durable(),
         ..Move::new(&sources, &nodes[0], &address, options, json)
     };
     plan.finish(&sources, json).await
@@ -124,6 +127,7 @@ pub(crate) async fn import(cache: &Client, args: &ImportArgs, json: bool) -> Res
 
 pub(crate) async fn export(cache: &Client, args: &ExportArgs, json: bool) -> Result<Exit> {
     let options = &args.options;
+    Gap::validate(options)?;
     let address = args.address().map_err(|why| unchanged(Exit::Usage, why))?;
     let target = Server::open("target", &address.server, Route::Url(&address)).await?;
     let flaw = if target.is_cluster {
@@ -140,7 +144,7 @@ pub(crate) async fn export(cache: &Client, args: &ExportArgs, json: bool) -> Res
     if let Some(flaw) = flaw {
         return Err(unchanged(Exit::NotDone, format!("{target} {flaw}")));
     }
-    let nodes = own_nodes("source", cache, options).await?;
+    let nodes = own_nodes("source", cache).await?;
     refuse_itself(&target, &nodes).await?;
 
     let databases = check::setting(&target, "databases").await?;
@@ -155,21 +159,17 @@ pub(crate) async fn export(cache: &Client, args: &ExportArgs, json: bool) -> Res
 }
 
 /// The nodes of this cluster that answer. The first is the one to use.
-async fn own_nodes<'a>(
-    role: &'static str,
-    cache: &'a Client,
-    options: &MoveOptions,
-) -> Result<Vec<Server<'a>>> {
+async fn own_nodes<'a>(role: &'static str, cache: &'a Client) -> Result<Vec<Server<'a>>> {
     // This call waits until a node serves, and explains why none does.
     let serving = cache.address().await.map_err(read_failure)?;
-    let mut addresses = if options.sharded {
-        let hosts = cache.status().await.map_err(read_failure)?.hosts;
-        Vec::from_iter(hosts.into_iter().filter(|host| host.up).map(|host| host.plain))
-    } else {
+    let mut addresses: Vec<_> = if cache.is_durable() {
         // The leader comes first, because any other node would only pass the commands on.
         let mut nodes = Vec::from_iter(cache.durable_nodes().await.into_iter().flatten());
         nodes.sort_by_key(|node| node.leader != Some(node.id));
         nodes.into_iter().filter(|node| node.ready).filter_map(|node| node.address).collect()
+    } else {
+        let hosts = cache.status().await.map_err(read_failure)?.hosts;
+        hosts.into_iter().filter(|host| host.up).map(|host| host.plain).collect()
     };
     addresses.extend((!addresses.contains(&serving)).then_some(serving));
 
@@ -207,7 +207,7 @@ impl<'a> Move<'a> {
         sources: &'a [Server<'a>],
         target: &'a Server<'a>,
         address: &Address,
-        options: &'a MoveOptions,
+        options: &'a MoveArgs,
         json: bool,
     ) -> Self {
         Self {
@@ -218,13 +218,14 @@ impl<'a> Move<'a> {
             target_databases: DATABASES,
             is_target_sharded: false,
             survey: Mutex::default(),
+            findings: Mutex::new(Findings::new(options, json)),
             report: Mutex::new(Report::new(json)),
             pieces: tokio::sync::Mutex::default(),
         }
     }
 
     fn accepts(&self, gap: Gap) -> bool {
-        self.options.accept.contains(&gap)
+        self.options.accepts(&gap.to_string())
     }
 
     /// Whether fields of hashes may expire in the source, and the user accepts that their copies stay.
@@ -245,15 +246,15 @@ impl<'a> Move<'a> {
 
     /// Runs the move, and prints its JSON unless it has failed before finding anything.
     async fn finish(&self, nodes: &[Server<'_>], json: bool) -> Result<Exit> {
-        let objection = self.run(nodes).await?;
+        let verdict = self.run(nodes).await?;
         if json {
-            print_json(&lock(&self.report).as_json());
+            print_json(&lock(&self.report).as_json(&lock(&self.findings)));
         }
-        objection.map_or(Ok(Exit::Done), Err)
+        verdict
     }
 
-    /// Runs the steps that the options select. Returns the reason why the result is not good.
-    async fn run(&self, nodes: &[Server<'_>]) -> Result<Option<Failure>> {
+    /// Runs the steps that the options select. The inner result is the verdict on what they found.
+    async fn run(&self, nodes: &[Server<'_>]) -> Result<Result<Exit>> {
         if self.options.compare {
             // The target's key may be large where the source's is small.
             self.measure("compare", self.sources).await?;
@@ -272,12 +273,12 @@ impl<'a> Move<'a> {
             if !self.options.check {
                 return Err(unchanged(Exit::NotDone, why));
             }
-            lock(&self.report).line(format_args!("check: {why}"));
+            lock(&self.findings).fact(why);
         }
         self.check(nodes).await?;
-        let objection = self.demand_consent();
-        if objection.is_some() || self.options.check {
-            return Ok(objection);
+        let decision = lock(&self.findings).decide();
+        if let Some(verdict) = decision.transpose() {
+            return Ok(verdict);
         }
 
         self.copy_and_compare().await.map_err(|error| {
@@ -288,20 +289,6 @@ impl<'a> Move<'a> {
             )
         })?;
         Ok(self.judge())
-    }
-
-    fn demand_consent(&self) -> Option<Failure> {
-        let report = lock(&self.report);
-        if report.open_gaps.is_empty() {
-            report.line("check: no gap needs further consent");
-            return None;
-        }
-        let names = Vec::from_iter(report.open_gaps.iter().map(Gap::to_string)).join(",");
-        let exit = if self.options.check { Exit::No } else { Exit::NotDone };
-        Some(unchanged(
-            exit,
-            format!("the copy needs consent: apply the remedies, or add --accept {names}"),
-        ))
     }
 
     async fn copy_and_compare(&self) -> link::Result<()> {
@@ -317,14 +304,14 @@ impl<'a> Move<'a> {
         for source in self.sources {
             match source.fresh_info().await?.may_have_changed(&source.info) {
                 Some(has_changed) => lock(&self.report).has_source_changed |= has_changed,
-                None => lock(&self.report).not_checked("writes to keys after their comparison, because the source does not count writes"),
+                None => lock(&self.findings).not_checked("writes to keys after their comparison, because the source does not count writes"),
             }
         }
         Ok(())
     }
 
-    /// Sums up the comparison. Returns the reason why the exit code cannot be 0.
-    fn judge(&self) -> Option<Failure> {
+    /// Sums up the comparison. Fails if the exit code cannot be 0.
+    fn judge(&self) -> Result<Exit> {
         let report = lock(&self.report);
         report.sum_up_comparison();
         let [refused, different, extra] = [Finding::Refused, Finding::Different, Finding::Extra]
@@ -345,7 +332,7 @@ impl<'a> Move<'a> {
         } else if let Some(database) = beyond {
             format!("the source has keys in database {database}, which the target lacks")
         } else if self.options.live {
-            return None;
+            return Ok(Exit::Done);
         } else if report.has_source_changed {
             format!(
                 "the source, in some database, was written during the move, so the copy may lack changes. {repeat}; or accept this with --live"
@@ -356,8 +343,8 @@ impl<'a> Move<'a> {
             // After --replace, extra keys are no failure: that flag also merges several sources.
             format!("the two sides differ in {}. {repeat}", counted(different + extra, "key"))
         } else {
-            return None;
+            return Ok(Exit::Done);
         };
-        Some(Failure::new(Exit::No, why))
+        Err(Failure::new(Exit::No, why))
     }
 }

@@ -1,4 +1,4 @@
-//! A small client of the cache, for `synod cache`, the benchmark and the torture test. Programs
+//! A small client of the cache, for `synod redis`, `synod cache`, the benchmark and the torture test. Programs
 //! should use a Redis library.
 //!
 //! [`Client`] finds the plain or durable ports through the nodes' HTTP ports. [`Connection`] and [`reply`] are
@@ -87,6 +87,12 @@ impl Client {
     #[must_use]
     pub fn durable(self) -> Self {
         Self { is_durable: true, ..self }
+    }
+
+    /// Whether calls go to the durable mode.
+    #[must_use]
+    pub fn is_durable(&self) -> bool {
+        self.is_durable
     }
 
     /// Asks each node for the state of the durable mode.

@@ -245,7 +245,7 @@ impl<'a> Reply<'a> {
                 "the durable mode stores each write, and `synod backup` saves a copy"
             }
             "replicaof" | "slaveof" | "sync" | "psync" | "migrate" => {
-                "`synod cache import` copies keys from another server"
+                "`synod redis import` copies keys from another server"
             }
             "sentinel" | "failover" => {
                 "Sentinel has a port of its own; see `sentinel_address` in [redis]"

@@ -85,7 +85,7 @@ pub static DURABLE: Service = Service {
     check_settings: |file| Settings::of(file).map(drop).map_err(String::from),
     backup: StateBackup { facts, ..StateBackup::unchanged::<Replica>() },
     startup_text: Some(startup_text),
-    hints: &["{synod} cache set greeting hello --durable{cluster}"],
+    hints: &["{synod} redis set greeting hello{cluster}"],
     ..Service::new::<Replica>(PROFILE, 15, |base, service| Ok(seed(base, service)?))
 };
 

@@ -1,4 +1,4 @@
-//! `synod cache import` and `export`, with real servers that `.ci/peers` installs.
+//! `synod redis import` and `export`, with real servers that `.ci/peers` installs.
 //! `tests/redis/move-data` compares random data with code of its own.
 
 use std::io::Write;
@@ -54,11 +54,12 @@ impl Peer {
     }
 }
 
-/// Runs `synod cache` with words such as `import --check`, and checks its exit code and its output.
+/// Runs words such as `import --check`, and checks the exit code and the output.
 #[track_caller]
 fn expect(cluster: &Cluster, server: &str, words: &str, code: i32, parts: &[&str]) -> Ran {
     let url = format!("redis://{server}");
-    let arguments = ["cache"].into_iter().chain(words.split(' ')).chain([&url[..]]);
+    let command = if words.contains("--sharded") { "cache" } else { "redis" };
+    let arguments = [command].into_iter().chain(words.split(' ')).chain([&url[..]]);
     let ran = cluster.synod_with_long_timeout(&Vec::from_iter(arguments));
     assert_eq!(ran.code, Some(code), "{words}: {ran:?}");
     for part in parts {
@@ -146,7 +147,7 @@ async fn the_check_names_what_would_break_and_the_copy_needs_consent() {
     assert!(!ran.err.contains("wrong@"), "{ran:?}");
     let gaps = "commands,functions,keyspace-events,eviction,password,users,databases,field-lifetimes,key-types";
     let lines = [
-        &format!("--accept {gaps},memory;")[..],
+        &format!("--accept {gaps},memory\n")[..],
         "refuses CLIENT TRACKING, FUNCTION LOAD, GEOADD, HEXPIRE, VADD, which",
         "gap admin-commands: the target refuses ACL SETUSER, LASTSAVE,",
     ];
@@ -265,7 +266,7 @@ async fn a_list_above_the_limit_on_requests_travels_in_pieces() {
     expect(&cluster, &own, "export --replace", 2, &["are the same"]);
     ours.expect(&[("LLEN list", ":670")]).await;
 
-    let ran = cluster.synod(&["cache", "import", "dump.rdb"]);
+    let ran = cluster.synod(&["redis", "import", "dump.rdb"]);
     assert!(ran.code == Some(2) && ran.err.contains("--dbfilename"), "{ran:?}");
 }
 
@@ -332,7 +333,7 @@ async fn a_full_target_is_foreseen_and_keeps_no_part_of_a_key() {
 
     // The import's own `RESTORE` is no gap, and only a key that stays takes room.
     expect(&cluster, server, "export --check --delete-extra", 0, &["whether clients need RESTORE"]);
-    expect(&cluster, server, "export --check --replace", 1, &["--accept memory;"]);
+    expect(&cluster, server, "export --check --replace", 1, &["--accept memory\n"]);
     expect(&cluster, server, "export --replace --accept memory", 4, &["needs more memory"]);
     peer.client.expect(&[("KEYS *", "*1 $5 other")]).await;
 }

@@ -29,8 +29,7 @@ async fn the_durable_mode_takes_plain_passwords_if_asked_and_drops_a_removed_use
     secure.done("roles grant app read,write redis app:");
     secure.done("users add ann --role app");
     let login = format!("AUTH {}", secure.done("users token ann web").trim());
-    let status: Value =
-        serde_json::from_str(&secure.done("cache status --durable --wait --json")).unwrap();
+    let status: Value = serde_json::from_str(&secure.done("redis status --wait --json")).unwrap();
     let address = status["nodes"][0]["address"].as_str().unwrap();
 
     let mut ann = Client::open(address).await;
@@ -48,7 +47,7 @@ async fn the_durable_mode_takes_plain_passwords_if_asked_and_drops_a_removed_use
     let wait =
         tokio::spawn(async move { ann.expect(&[("BLPOP app:jobs 0", "-NOAUTH ...")]).await });
     secure.done("users remove ann");
-    secure.done("cache set app:jobs 1 --durable");
+    secure.done("redis set app:jobs 1");
     timeout(MINUTE, wait).await.unwrap().unwrap();
 }
 

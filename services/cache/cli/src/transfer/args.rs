@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Arg, Args};
 use percent_encoding::percent_decode_str;
+use synod_cli::moving::MoveArgs;
 use synod_error::{Context, ErrorMessage, bail};
 use synod_tls::{Connector, Credential, Files, Tls};
 
-use super::report::Gap;
-
 #[derive(Args, Debug)]
+#[command(mut_arg("replace", merging))]
 pub(crate) struct ImportArgs {
     /// The server, or any node of a Redis Cluster: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`,
     /// or `rediss://` for TLS. Without a database, all are copied
@@ -27,10 +27,11 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "FILE", requires = "source_cert")]
     source_key: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) options: MoveOptions,
+    pub(super) options: MoveArgs,
 }
 
 #[derive(Args, Debug)]
+#[command(mut_arg("replace", merging))]
 pub(crate) struct ExportArgs {
     /// The server: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, or `rediss://` for TLS.
     /// Without a database, all are copied
@@ -48,41 +49,15 @@ pub(crate) struct ExportArgs {
     #[arg(long, value_name = "FILE", requires = "target_cert")]
     target_key: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) options: MoveOptions,
+    pub(super) options: MoveArgs,
 }
 
-#[derive(Args, Debug)]
-pub(crate) struct MoveOptions {
-    /// Only check, and change nothing; exit code 1 if a gap needs consent
-    #[arg(long, conflicts_with_all = ["compare", "live"])]
-    pub(super) check: bool,
-    /// Only compare, and change nothing; exit code 1 if the two sides differ
-    #[arg(long, conflicts_with_all = ["replace", "delete_extra"])]
-    pub(super) compare: bool,
-    /// Consent to these gaps, by the names that the check prints
-    #[arg(long, value_name = "GAP", value_delimiter = ',')]
-    pub(super) accept: Vec<Gap>,
-    /// Copy into databases that have keys, and overwrite those with the same names. Keys that only
-    /// the target has are reported, and stay
-    #[arg(long)]
-    replace: bool,
-    /// Like --replace, and delete the keys that only the target has
-    #[arg(long)]
-    pub(super) delete_extra: bool,
-    /// Succeed even if the source is written meanwhile, and only report differences. The copy then
-    /// mixes older and newer keys
-    #[arg(long)]
-    pub(super) live: bool,
-    /// Use the sharded cache instead of the durable mode
-    #[arg(long)]
-    pub(crate) sharded: bool,
-}
-
-impl MoveOptions {
-    /// Whether the target may have keys.
-    pub(super) fn replaces(&self) -> bool {
-        self.replace || self.delete_extra
-    }
+/// Redis has no revisions, so a copy is merged into the target. The other imports replace it whole.
+fn merging(replace: Arg) -> Arg {
+    replace.help(
+        "Copy into databases that have keys, and overwrite those with the same names. Keys that only \
+         the target has are reported, and stay",
+    )
 }
 
 /// A parsed URL. Messages never quote the URL, which may hold a password.

@@ -60,12 +60,17 @@ fn eviction<'a>(server: &'a Server<'_>) -> Option<&'a str> {
 }
 
 impl Move<'_> {
-    fn gap(&self, gap: Gap, text: &str) {
-        lock(&self.report).gap(gap, self.accepts(gap), text);
+    fn gap(&self, gap: Gap, what: &str, remedy: &str) {
+        let mut findings = lock(&self.findings);
+        if gap.needs_consent() {
+            findings.gap(&gap.to_string(), what, remedy);
+        } else {
+            findings.harmless_gap(&gap.to_string(), what, remedy);
+        }
     }
 
     fn not_checked(&self, what: &str) {
-        lock(&self.report).not_checked(what);
+        lock(&self.findings).not_checked(what);
     }
 
     /// The sum of a field of `INFO` over the source's servers.
@@ -150,9 +155,11 @@ impl Move<'_> {
         let names =
             Vec::from_iter(emptied.map(|database| format!("database {database}"))).join(", ");
         if !names.is_empty() {
-            self.gap(Gap::EmptySource, &format!(
-                "the source has no keys in {names}, so --delete-extra would delete all of the target's there. Check the URL, or name one database in it."
-            ));
+            self.gap(
+                Gap::EmptySource,
+                &format!("the source has no keys in {names}, so --delete-extra would delete all of the target's there"),
+                "Check the URL, or name one database in it",
+            );
         }
         Ok(())
     }
@@ -222,32 +229,47 @@ impl Move<'_> {
         let (administration, needed): (Vec<_>, Vec<_>) =
             lacking.into_iter().partition(|command| is_listed(ADMINISTRATION, command));
         if !needed.is_empty() {
-            self.gap(Gap::Commands, &format!(
-                "the target refuses {}, which the source has served. Change the clients that send these, or keep their keys on the source.",
-                listing(&needed)
-            ));
+            self.gap(
+                Gap::Commands,
+                &format!("the target refuses {}, which the source has served"),
+                "Change the clients that send these, or keep their keys on the source",
+            );
         }
         if !administration.is_empty() {
-            self.gap(Gap::AdminCommands, &format!(
-                "the target refuses {}, which tools or replicas have sent. Replace these tools; `synod backup` saves the keys.",
-                listing(&administration)
-            ));
+            self.gap(
+                Gap::AdminCommands,
+                &format!("the target refuses {}, which tools or replicas have sent"),
+                "Replace these tools; `synod backup` saves the keys",
+            );
         }
         if self.total("number_of_libraries") > 0 {
-            self.gap(Gap::Functions, "the source has functions, and FCALL fails on the target. Rewrite them as scripts for EVAL.");
+            self.gap(
+                Gap::Functions,
+                "the source has functions, and FCALL fails on the target",
+                "Rewrite them as scripts for EVAL",
+            );
         }
         if self.total("number_of_cached_scripts") > 0 {
-            self.gap(Gap::Scripts, "loaded scripts are not copied, so EVALSHA first gets NOSCRIPT. Load them again; most libraries do.");
+            self.gap(
+                Gap::Scripts,
+                "loaded scripts are not copied, so EVALSHA first gets NOSCRIPT",
+                "Load them again; most libraries do",
+            );
         }
 
         let is_cluster = self.sources[0].is_cluster;
         if is_cluster && !self.is_target_sharded {
-            self.gap(Gap::Cluster, "clients of Redis Cluster cannot connect to the durable mode. Configure them for one server or for Sentinel, or use --sharded.");
+            self.gap(
+                Gap::Cluster,
+                "clients of Redis Cluster cannot connect to the durable mode",
+                "Configure them for one server or for Sentinel, or use `synod cache import --sharded`",
+            );
         } else if !is_cluster && self.is_target_sharded && !atomic.is_empty() {
-            self.gap(Gap::Slots, &format!(
-                "the source has served {}, which fail with keys in several slots. Give such keys one hash tag, or use the durable mode.",
-                listing(&atomic)
-            ));
+            self.gap(
+                Gap::Slots,
+                &format!("the source has served {}, which fail with keys in several slots"),
+                "Give such keys one hash tag, or use the durable mode",
+            );
         }
         Ok(())
     }
@@ -262,9 +284,11 @@ impl Move<'_> {
             (Some(wanted), offered) => {
                 let offered = offered.unwrap_or_default().replace('A', ALL_EVENTS);
                 if !wanted.replace('A', ALL_EVENTS).chars().all(|class| offered.contains(class)) {
-                    self.gap(Gap::KeyspaceEvents, &format!(
-                        "subscribers miss keyspace events on the target. Run `CONFIG SET {name} {wanted}` there."
-                    ));
+                    self.gap(
+                        Gap::KeyspaceEvents,
+                        "subscribers miss keyspace events on the target",
+                        &format!("Run `CONFIG SET {name} {wanted}` there"),
+                    );
                 }
             }
         }
@@ -273,26 +297,35 @@ impl Move<'_> {
             _ if source.info.field("maxmemory_policy").is_none() => {
                 self.not_checked("eviction, because the source hides its maxmemory-policy");
             }
-            (Some(policy), None) => self.gap(Gap::Eviction, &format!(
-                "the source evicts keys (maxmemory-policy {policy}), and the target does not, so it can fill up and refuse \
-                 writes. Give the keys lifetimes, or use a target that evicts, such as the sharded cache."
-            )),
+            (Some(policy), None) => self.gap(
+                Gap::Eviction,
+                &format!("the source evicts keys (maxmemory-policy {policy}), and the target does not, so it can fill up and refuse writes"),
+                "Give the keys lifetimes, or use a target that evicts, such as the sharded cache",
+            ),
             // A user who chooses the sharded cache has asked for eviction.
-            (None, Some(policy)) if !self.is_target_sharded => self.gap(Gap::Eviction, &format!(
-                "the target evicts keys (maxmemory-policy {policy}), so it can drop jobs and locks. Set the policy noeviction there."
-            )),
+            (None, Some(policy)) if !self.is_target_sharded => self.gap(
+                Gap::Eviction,
+                &format!("the target evicts keys (maxmemory-policy {policy}), so it can drop jobs and locks"),
+                "Set the policy noeviction there",
+            ),
             _ => {}
         }
         if source.info.number("aof_enabled") > target.info.number("aof_enabled") {
-            self.gap(Gap::Persistence, "the source logs each write, and the target does not, so a crash loses more. Use the durable mode, or `appendonly yes`.");
+            self.gap(
+                Gap::Persistence,
+                "the source logs each write, and the target does not, so a crash loses more",
+                "Use the durable mode, or `appendonly yes`",
+            );
         }
 
         let clients = source.info.number("connected_clients");
         let max_clients = target.info.number("maxclients");
         if (1..clients).contains(&max_clients) {
-            self.gap(Gap::Connections, &format!(
-                "the source has {clients} clients, and the target takes {max_clients}. Raise its max_connections or maxclients."
-            ));
+            self.gap(
+                Gap::Connections,
+                &format!("the source has {clients} clients, and the target takes {max_clients}"),
+                "Raise its max_connections or maxclients",
+            );
         }
         Ok(())
     }
@@ -304,10 +337,18 @@ impl Move<'_> {
                 true => "Set password_file in the nodes' files, or use a secure cluster",
                 false => "Set requirepass there",
             };
-            self.gap(Gap::Password, &format!("the source needs a login and the target does not, so every caller that it admits could read the keys. {remedy}."));
+            self.gap(
+                Gap::Password,
+                "the source needs a login and the target does not, so every caller that it admits could read the keys",
+                remedy,
+            );
         }
         if source.has_tls() && !target.has_tls() {
-            self.gap(Gap::Tls, "the source has TLS and the target does not, so keys would travel unencrypted. Give the target TLS.");
+            self.gap(
+                Gap::Tls,
+                "the source has TLS and the target does not, so keys would travel unencrypted",
+                "Give the target TLS",
+            );
         }
 
         let users = match source.is_synod() {
@@ -328,7 +369,11 @@ impl Move<'_> {
         if let Some(users) = users {
             let remedy =
                 if target.is_synod() { "`synod users` on a secure cluster" } else { "ACL SETUSER" };
-            self.gap(Gap::Users, &format!("the users {users} are not copied, so their logins fail. Create them with {remedy}, and accept this gap."));
+            self.gap(
+                Gap::Users,
+                &format!("the users {users} are not copied, so their logins fail"),
+                &format!("Create them with {remedy}, and accept this gap"),
+            );
         }
         Ok(())
     }
@@ -336,11 +381,11 @@ impl Move<'_> {
     fn check_databases(&self) {
         let beyond = self.filled_databases().find(|database| *database >= self.target_databases);
         if let Some(database) = beyond {
-            self.gap(Gap::Databases, &format!(
-                "the source has keys in database {database}, and the target's last is {}, so these would be left out. Move them \
-                 to a lower database, or name one database in the URL.",
-                self.target_databases - 1
-            ));
+            self.gap(
+                Gap::Databases,
+                &format!("the source has keys in database {database}, and the target's last is {}, so these would be left out"),
+                "Move them to a lower database, or name one database in the URL",
+            );
         }
 
         // Redis and Valkey have different names for this figure.
@@ -352,10 +397,11 @@ impl Move<'_> {
             }
         }
         if hashes > 0 {
-            self.gap(Gap::FieldLifetimes, &format!(
-                "the source counts {} with expiring fields, which would stay forever on the target. Store such fields as keys of their own.",
-                counted(hashes, "key")
-            ));
+            self.gap(
+                Gap::FieldLifetimes,
+                &format!("the source counts {} with expiring fields, which would stay forever on the target"),
+                "Store such fields as keys of their own",
+            );
         }
     }
 
@@ -367,13 +413,7 @@ impl Move<'_> {
                 Gap::KeyTypes => "Store their data in the basic types, or keep them on the source",
                 _ => "Split them into strings of at most 64 MiB",
             };
-            self.gap(
-                gap,
-                &format!(
-                    "{} would be left out, such as {example}. {remedy}.",
-                    counted(count, "key")
-                ),
-            );
+            self.gap(gap, &format!("{} would be left out, such as {example}"), remedy);
         }
 
         let mut bytes = survey.bytes;
@@ -398,16 +438,15 @@ impl Move<'_> {
         match max_bytes {
             _ if self.is_target_sharded => self.not_checked("the memory of the shards; `synod cache status` shows it"),
             0 => self.not_checked("the target's memory, because it reports no maxmemory"),
-            max_bytes if bytes + used_bytes > max_bytes => self.gap(Gap::Memory, &format!(
-                "the keys take {} in the source, and the target has room for {}, so it may refuse writes. Raise its maxmemory, \
-                 or the service's share of memory and disk.",
-                size::format(bytes),
-                size::format(max_bytes.saturating_sub(used_bytes))
-            )),
+            max_bytes if bytes + used_bytes > max_bytes => self.gap(
+                Gap::Memory,
+                &format!("the keys take {} in the source, and the target has room for {}, so it may refuse writes"),
+                "Raise its maxmemory, or the service's share of memory and disk",
+            ),
             _ => {}
         }
-        lock(&self.report).line(format_args!(
-            "check: the source has {} in {}",
+        lock(&self.findings).fact(format_args!(
+            "the source has {} in {}",
             counted(keys, "key"),
             size::format(bytes)
         ));

@@ -1,11 +1,14 @@
-//! The findings of a move. Lines are printed as they arise, or as one JSON object at the end.
+//! The names of the gaps, and the results of the copy and the comparison.
+//!
+//! Unlike the other imports, this one reports the database and the reason for each key.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use clap::ValueEnum;
 use serde_json::{Value, json};
-use synod_cli::outln;
+use synod_cli::exit::Result;
+use synod_cli::moving::{self, Findings, MoveArgs};
 use synod_cli::output::{bytes_as_json, counted};
 
 /// The number of keys that are named for each kind of finding.
@@ -44,8 +47,14 @@ impl fmt::Display for Gap {
 }
 
 impl Gap {
+    /// Checks that `--accept` has only the names of gaps.
+    pub(super) fn validate(options: &MoveArgs) -> Result<()> {
+        let names = Vec::from_iter(Self::value_variants().iter().map(Self::to_string));
+        options.validate(&Vec::from_iter(names.iter().map(String::as_str)))
+    }
+
     /// Whether the gap breaks clients, or opens or loses data.
-    fn needs_consent(self) -> bool {
+    pub(super) fn needs_consent(self) -> bool {
         !matches!(self, Self::AdminCommands | Self::Scripts | Self::Persistence)
     }
 }
@@ -77,12 +86,8 @@ pub(super) struct Report {
     pub needs_replace: Vec<u64>,
     /// The number of keys that `--delete-extra` would delete, by database.
     pub would_delete: BTreeMap<u64, u64>,
-    /// The gaps that need consent, and do not have it.
-    pub open_gaps: Vec<Gap>,
     /// The number of keys for each [`Finding`].
     counts: [u64; 5],
-    gaps: Vec<Value>,
-    not_checked: Vec<String>,
     named: Vec<Value>,
 }
 
@@ -92,27 +97,7 @@ impl Report {
     }
 
     pub(super) fn line(&self, line: impl fmt::Display) {
-        if !self.is_json {
-            outln!("{line}");
-        }
-    }
-
-    pub(super) fn gap(&mut self, gap: Gap, is_accepted: bool, text: &str) {
-        self.line(format_args!("gap {gap}: {text}"));
-        if gap.needs_consent() && !is_accepted {
-            self.open_gaps.push(gap);
-        }
-        self.gaps.push(json!({
-            "name": gap.to_string(), "text": text, "needs_consent": gap.needs_consent(), "accepted": is_accepted,
-        }));
-    }
-
-    pub(super) fn not_checked(&mut self, what: &str) {
-        // The primaries of a cluster usually hide the same facts.
-        if !self.not_checked.iter().any(|earlier| earlier == what) {
-            self.line(format_args!("not checked: {what}"));
-            self.not_checked.push(what.into());
-        }
+        moving::report(self.is_json, line);
     }
 
     pub(super) fn count(&self, finding: Finding) -> u64 {
@@ -155,10 +140,11 @@ impl Report {
         ));
     }
 
-    pub(super) fn as_json(&self) -> Value {
+    pub(super) fn as_json(&self, findings: &Findings<'_>) -> Value {
+        let check = findings.as_json();
         json!({
-            "gaps": self.gaps,
-            "not_checked": self.not_checked,
+            "gaps": check["gaps"],
+            "not_checked": check["not_checked"],
             "needs_replace": self.needs_replace,
             "would_delete": self.would_delete,
             "keys": self.copied,

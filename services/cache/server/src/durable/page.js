@@ -22,7 +22,7 @@ export default async function (page) {
         ["Leader", status.leader === null ? "none" : `node ${status.leader}`, "runs all commands"],
       ]),
       card("Address of this node", command(status.address ?? "The port is not open.")),
-      hint("synod cache keys --durable"),
+      hint("synod redis keys"),
     );
   });
 }
