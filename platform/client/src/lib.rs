@@ -88,7 +88,7 @@ pub use error::{ConnectError, ReadError, Reason, RequestError, Trouble, WriteErr
 pub use kv::{Changes, KvClient, Range, Reads, Swap};
 pub use lease::{Granted, Lease, Lost};
 pub use lock::{Lock, LockError};
-pub use members::{Joining, NotOperated, Operator};
+pub use members::{Joining, NotOperated, Operator, Visibility};
 pub use nodes::{Node, Nodes, State};
 pub use operator::{Operated, leader_of, look, operate, status_of};
 pub use options::Options;

@@ -53,11 +53,11 @@ pub enum NotOperated {
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), synod_client::NotOperated> {
-/// use synod_client::{Joining, Operator, Options};
+/// use synod_client::{Joining, Operator, Options, Visibility};
 ///
 /// let mut operator = Operator::new(["127.0.0.1:7101"], Options::default());
 /// // The node that serves clients there was started with `join = true`. It votes once it has caught up.
-/// operator.add("127.0.0.1:7104", Joining::Voter, false).await?;
+/// operator.add("127.0.0.1:7104", Joining::Voter, Visibility::Listed).await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -73,6 +73,23 @@ pub struct Operator {
     is_patient: bool,
     accepts_data_loss: bool,
     lacks: Box<dyn FnMut(NodeId, u64) + Send + Sync>,
+}
+
+/// Whether clients learn the address of a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Visibility {
+    /// The node is advertised to clients.
+    Listed,
+    /// The node is not advertised to clients, and never leads.
+    Hidden,
+}
+
+impl Visibility {
+    /// The visibility of a member with this contact. A founding member has none, and is listed.
+    #[must_use]
+    pub fn of(contact: Option<&Contact>) -> Self {
+        if contact.is_none_or(Contact::serves_clients) { Self::Listed } else { Self::Hidden }
+    }
 }
 
 /// The role in which a node joins.
@@ -179,8 +196,7 @@ impl Operator {
         }
     }
 
-    /// Adds the node with client address `address`, and waits until it is ready. A `hidden` node is
-    /// not advertised to clients and never leads.
+    /// Adds the node with client address `address`, and waits until it is ready.
     ///
     /// # Errors
     /// [`NotOperated`].
@@ -188,10 +204,10 @@ impl Operator {
         &mut self,
         address: &str,
         joining: Joining,
-        hidden: bool,
+        visibility: Visibility,
     ) -> Result<(), NotOperated> {
         let (node, mut contact) = self.newcomer(address).await?;
-        if hidden || joining == Joining::Arbiter {
+        if visibility == Visibility::Hidden || joining == Joining::Arbiter {
             contact.client_address.clear();
         }
         if joining == Joining::Arbiter {

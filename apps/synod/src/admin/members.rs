@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
 use synod_cli::target::{self, ClusterArgs, Target};
-use synod_client::{Joining, Operator};
+use synod_client::{Joining, Operator, Visibility};
 use synod_consensus::{Change, Membership};
 use synod_engine::NodeId;
 use synod_lifecycle::ClusterCommand;
@@ -96,9 +96,10 @@ impl Session {
                     (true, false) => Joining::Learner,
                     (false, false) => Joining::Voter,
                 };
+                let visibility = if hidden { Visibility::Hidden } else { Visibility::Listed };
                 let address = target::address(&address)?;
                 self.forget_drain(&address).await?;
-                self.operator().add(&address, joining, hidden).await?;
+                self.operator().add(&address, joining, visibility).await?;
             }
             MembersCommand::Drain { node, cancel: false } => self.drain(NodeId(node)).await?,
             MembersCommand::Drain { node, cancel: true } => {

@@ -13,7 +13,7 @@ use synod_tls::authority::{Authority, CA, Issued, REVOKED, Subject, hexadecimal}
 
 /// The arguments of `synod certs`.
 #[derive(Args, Debug)]
-pub struct CertsArgs {
+pub(crate) struct CertsArgs {
     /// The directory of the authority and its certificates
     #[arg(long, global = true, default_value = "certs")]
     dir: PathBuf,

@@ -1,10 +1,8 @@
 //! The declaration of the commands, and of `synod up --secure`.
 
-use synod_cli::LogFormat;
-use synod_cli::exit::{Exit, Result};
-use synod_service::commands::{Commands, Effect, Heading, Run, UpFlag};
+use synod_service::commands::{Commands, Effect, Heading, UpFlag};
 
-use crate::{AllCommands, Command};
+use crate::Command;
 
 /// The service's part of the command line.
 pub static COMMANDS: Commands = Commands {
@@ -12,9 +10,9 @@ pub static COMMANDS: Commands = Commands {
         name: "secure",
         help: "Require TLS and check permissions; creates certificates in DIR/certs, also for an \
                existing cluster",
-        effect: Effect::Prepare(crate::secure),
+        effect: Effect::Prepare(crate::local::secure),
     }],
-    ..Commands::of::<AllCommands>(&[
+    ..Commands::of::<Command>(&[
         Heading::Operate.at(2, "init"),
         Heading::Operate.at(4, "join"),
         Heading::Operate.at(6, "connect"),
@@ -24,15 +22,3 @@ pub static COMMANDS: Commands = Commands {
         Heading::Operate.at(66, "roles"),
     ])
 };
-
-impl Run for Command {
-    fn run(self: Box<Self>, _: LogFormat) -> Result<Exit> {
-        crate::run(*self)
-    }
-}
-
-impl Run for AllCommands {
-    fn run(self: Box<Self>, _: LogFormat) -> Result<Exit> {
-        Self::run(*self)
-    }
-}

@@ -15,36 +15,14 @@ mod token;
 mod users;
 
 use clap::Subcommand;
-use synod_cli::block_on;
 use synod_cli::exit::{Exit, Result};
+use synod_cli::{LogFormat, block_on};
+use synod_service::commands::Run;
 
 pub use declaration::COMMANDS;
-pub use local::secure;
 
-/// The commands for certificates, users and roles.
 #[derive(Subcommand, Debug)]
-pub enum Command {
-    /// Make a certificate authority, and issue and revoke certificates
-    Certs(certs::CertsArgs),
-    /// Show and change the users of a secure cluster, their passwords, tokens and roles
-    Users(users::UsersArgs),
-    /// Show and change what the roles of a secure cluster may do
-    Roles(roles::RolesArgs),
-}
-
-/// Runs the command.
-pub fn run(command: Command) -> Result<Exit> {
-    let (json, done) = match command {
-        Command::Certs(args) => (args.json, certs::run(&args)),
-        Command::Users(args) => (args.at.cluster.json, block_on(users::run(args))),
-        Command::Roles(args) => (args.at.cluster.json, block_on(roles::run(args))),
-    };
-    done.map(|()| Exit::Done).map_err(|failure| failure.in_json(json))
-}
-
-/// The commands of [`COMMANDS`]. The released [`Command`] can gain no variant.
-#[derive(Subcommand, Debug)]
-enum AllCommands {
+enum Command {
     /// Start a secure cluster on its first machine, and print the command for the others
     Init(setup::init::InitArgs),
     /// Add this machine to a cluster from `synod init`, with a token
@@ -53,20 +31,25 @@ enum AllCommands {
     Connect(setup::connect::ConnectArgs),
     /// Invite machines, make credentials, rotate the authority, and list the callers of a secure cluster
     Access(access::AccessCommand),
-    #[command(flatten)]
-    Released(Command),
+    /// Make a certificate authority, and issue and revoke certificates
+    Certs(certs::CertsArgs),
+    /// Show and change the users of a secure cluster, their passwords, tokens and roles
+    Users(users::UsersArgs),
+    /// Show and change what the roles of a secure cluster may do
+    Roles(roles::RolesArgs),
 }
 
-impl AllCommands {
-    fn run(self) -> Result<Exit> {
-        let (json, exit) = match self {
+impl Run for Command {
+    fn run(self: Box<Self>, _: LogFormat) -> Result<Exit> {
+        let done = |()| Exit::Done;
+        let (json, exit) = match *self {
             Self::Init(args) => (args.is_json(), block_on(setup::init::run(args))),
             Self::Join(args) => (args.is_json(), block_on(setup::join::run(args))),
             Self::Connect(args) => (args.json, block_on(setup::connect::run(args))),
-            Self::Access(args) => {
-                (args.at.cluster.json, block_on(access::run(args)).map(|()| Exit::Done))
-            }
-            Self::Released(command) => return run(command),
+            Self::Access(args) => (args.at.cluster.json, block_on(access::run(args)).map(done)),
+            Self::Certs(args) => (args.json, certs::run(&args).map(done)),
+            Self::Users(args) => (args.at.cluster.json, block_on(users::run(args)).map(done)),
+            Self::Roles(args) => (args.at.cluster.json, block_on(roles::run(args)).map(done)),
         };
         exit.map_err(|failure| failure.in_json(json))
     }

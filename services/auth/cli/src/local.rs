@@ -19,7 +19,7 @@ const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// Secures the cluster in `dir` if `is_asked`, or if it has users, as after a restore from a secure
 /// cluster. Creates the cluster first if there is none. `cluster.toml` is changed last, so that the
 /// next call finishes an interrupted one.
-pub fn secure(dir: &Path, options: &LocalOptions, is_asked: bool) -> Result<()> {
+pub(crate) fn secure(dir: &Path, options: &LocalOptions, is_asked: bool) -> Result<()> {
     let file = dir.join(CLUSTER_FILE);
     let there = Cluster::read(&file).ok();
     let has_users = |cluster: &Cluster| {

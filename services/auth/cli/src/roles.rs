@@ -11,7 +11,7 @@ use crate::nodes::AccessArgs;
 
 /// The arguments of `synod roles`.
 #[derive(Args, Debug)]
-pub struct RolesArgs {
+pub(crate) struct RolesArgs {
     #[command(flatten)]
     pub(crate) at: AccessArgs,
     #[command(subcommand)]

@@ -9,17 +9,18 @@
 //! | `address` | finds the machine's address |
 //! | `admission` | verifies the cluster, and uses a token |
 //! | `launch`, `systemd` | start the node |
-//! | `seat` | makes the running node a member |
+//! | `enrol`, `membership` | the steps by which `join` makes a machine a member; `join` has the overview |
 //! | `worker` | runs a storage node or an agent, and renews its certificate |
 
 pub(crate) mod address;
 mod admission;
 pub(crate) mod connect;
+mod enrol;
 mod home;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod launch;
-mod seat;
+mod membership;
 mod systemd;
 mod worker;
 

@@ -21,7 +21,7 @@ const MAX_VALID_S: u64 = 100 * 365 * 86_400;
 
 /// The arguments of `synod users`.
 #[derive(Args, Debug)]
-pub struct UsersArgs {
+pub(crate) struct UsersArgs {
     #[command(flatten)]
     pub(crate) at: AccessArgs,
     #[command(subcommand)]

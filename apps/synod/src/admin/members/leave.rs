@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
-use synod_client::{Joining, NodeReport, status_of};
+use synod_client::{Joining, NodeReport, Visibility, status_of};
 use synod_consensus::Member;
 use synod_engine::NodeId;
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand, ClusterState, FeatureLevel};
@@ -72,10 +72,9 @@ impl Session {
         let can_drain = self.cluster_state().await?.level >= FeatureLevel::LIFECYCLE;
         if can_drain && departure.is_running && returning.is_none() {
             if let Some(address) = successor {
-                let hidden =
-                    member.contact.as_ref().is_some_and(|contact| !contact.serves_clients());
+                let visibility = Visibility::of(member.contact.as_ref());
                 self.forget_drain(address).await?;
-                self.operator().add(address, Joining::Voter, hidden).await?;
+                self.operator().add(address, Joining::Voter, visibility).await?;
                 self.extend(STEP_TIMEOUT);
                 self.operator().followed().await?;
             }

@@ -1,21 +1,66 @@
 //! `synod join`: makes this machine a member, a storage node or an agent.
+//!
+//! The token decides which. Storage nodes and agents only enrol and start, in `worker`. A member
+//! passes through these states, and three parts share the work:
+//!
+//! ```text
+//!  state       this command              any member                the leader's loop
+//!
+//!  new         1. check_earlier_run
+//!   │          2. enrol ── hello ──────▶ proves that it knows
+//!   │                                    the token
+//!   │                   ── join ───────▶ records the key in the
+//!   ▼                                    roster, as pending
+//!  admitted    3. start the node
+//!   ▼          4. wait_for_start
+//!  running     5. add_node ────────────▶ the log's leader adds
+//!   ▼                                    a learner
+//!  learner     6. wait_for_vote                                    ends "pending" in the roster
+//!   │          7. wait_for_roster                                  promotes learners, if that makes
+//!   ▼                                                              the number of voters odd
+//!  voter       8. end_replacement
+//! ```
+//!
+//! | part | code |
+//! |---|---|
+//! | steps 1 to 3 | `join_as_member` here, with `enrol.rs`, `admission.rs` and `launch.rs` |
+//! | steps 4 to 8 | `membership.rs` |
+//! | `hello` and `join` | `services/auth/server/src/joining.rs` |
+//! | the leader's loop | `services/auth/server/src/keeper/members.rs` |
+//!
+//! The *roster* is the replicated list of the keys that the cluster trusts, and each machine has a
+//! copy on disk. The leader's loop also ends the key of a node that was removed, or stays pending for
+//! a week.
+//!
+//! With `--replace`, step 5 gives the node the place and the vote of a dead member.
+//!
+//! # Interruptions
+//!
+//! No variable holds the state. A repeated command runs every step again, and each step finds out
+//! whether its work is done:
+//!
+//! | state | evidence |
+//! |---|---|
+//! | admitted | `node.toml` exists |
+//! | running | the node's directory is locked |
+//! | learner, voter | the cluster's list of members |
+//! | has joined before | the roster on disk has the node, and not as pending |
+//! | replaces a member | the file `replaces` exists |
 
+use std::fs;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
-use synod_auth_server::folder::Folder;
-use synod_auth_server::wire::Welcome;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::note;
 use synod_cluster::config::Node;
-use synod_rights::trust::Holder;
 
-use super::admission::{Verified, rejected};
+use super::enrol::enrol;
 use super::home::{Home, MachineArgs, REPLACES_FILE, check_data};
-use super::init::{member_process, new_table, node_of, set_names};
+use super::init::member_process;
 use super::launch::{Way, own_command};
-use super::{address, failed, refused, seat, worker};
+use super::membership::{become_member, is_member_in_roster};
+use super::{failed, refused, worker};
 use crate::token::{Kind, Token, TokenArgs};
 
 /// The arguments of `synod join`.
@@ -48,66 +93,106 @@ impl JoinArgs {
     }
 }
 
-pub(crate) async fn run(mut args: JoinArgs) -> Result<Exit> {
+pub(crate) async fn run(args: JoinArgs) -> Result<Exit> {
     let home = Home::of_machine(&args.machine)?;
     if let Some(parent) = args.renew_for {
         return worker::renew_for(parent, &home).await;
     }
+
     let ticket = args.token.read()?;
-    let kind = ticket.as_ref().map(|(_, token)| token.kind);
-    if kind == Some(Kind::User) {
-        return Err(refused("this token is for a laptop: use it with `synod connect`"));
-    }
-    let is_worker = kind.map_or(home.is_worker(), |kind| kind != Kind::Member);
+    let is_worker = match ticket.as_ref().map(|(_, token)| token.kind) {
+        Some(Kind::User) => {
+            return Err(refused("this token is for a laptop: use it with `synod connect`"));
+        }
+        Some(kind) => kind != Kind::Member,
+        // Without a token, the machine starts as what it was before.
+        None => home.is_worker(),
+    };
     if is_worker && args.replace.is_some() {
         return Err(refused("--replace needs the token of a member"));
     }
+
     let way = Way::of(&args.machine, &home)?;
     if is_worker {
-        return worker::join(&args, &home, way, ticket).await;
+        worker::join(&args, &home, way, ticket).await
+    } else {
+        join_as_member(args, &home, way, ticket).await
     }
+}
+
+/// Takes the steps of a member. `ticket` has the addresses of members, and the token.
+async fn join_as_member(
+    mut args: JoinArgs,
+    home: &Home,
+    way: Way,
+    ticket: Option<(Vec<String>, Token)>,
+) -> Result<Exit> {
     if !args.disks.is_empty() {
         return Err(refused(
             "--disk needs the token of a storage node, from `synod access invite --storage`",
         ));
     }
 
-    // An interrupted replacement goes on, or the newcomer would stay a learner beside the dead member.
-    let unfinished = || std::fs::read_to_string(home.dir.join(REPLACES_FILE)).ok()?.parse().ok();
-    args.replace = args.replace.or_else(unfinished);
+    // 1. An interrupted replacement goes on, or the newcomer would stay a learner beside the dead member.
+    args.replace = args.replace.or_else(|| unfinished_replacement(home));
     let earlier = home.node()?;
-    earlier.iter().try_for_each(|node| args.machine.check_same(&home, node))?;
-    let mut former = earlier.iter().filter(|node| seat::is_seated(&home, node));
-    former.try_for_each(
-        |node| if args.replace == Some(node.id) { Ok(()) } else { check_data(node) },
-    )?;
-    let node = match (&ticket, earlier) {
-        (Some((members, token)), earlier) => enrol(&args, &home, members, token, earlier).await?,
-        (None, Some(node)) => node,
-        (None, None) => {
-            return Err(refused(
-                "give a member's address and a token; `synod access invite` prints both",
-            ));
-        }
-    };
-    if ticket.is_some() && way == Way::Foreground {
-        return Err(continue_without_token(&args, &home));
+    if let Some(node) = &earlier {
+        check_earlier_run(&args, home, node)?;
     }
 
-    let has_joined = args.replace.is_none() && seat::is_seated(&home, &node);
-    let started = member_process(&home, &node).start(way, &home)?;
-    let work = async {
-        seat::become_member(&args, &home, &node).await.map_err(|Failure { exit, what, .. }| {
-            let advice = "repeat this command to go on; if the machines cannot reach each other, check their firewalls";
-            let id = node.id;
-            if has_joined {
-                Failure::new(exit, format!("node {id} was started, but does not serve: {what}"))
-            } else {
-                Failure::new(exit, format!("node {id} has not finished joining: {what}; {advice}"))
-            }
-        })
+    // 2. Only a machine that was admitted before can do without a token.
+    let node = match &ticket {
+        Some((members, token)) => enrol(&args, home, members, token, earlier).await?,
+        None => earlier.ok_or_else(|| {
+            refused("give a member's address and a token; `synod access invite` prints both")
+        })?,
     };
-    started.accompany(work, has_joined).await
+    if ticket.is_some() && way == Way::Foreground {
+        return Err(continue_without_token(&args, home));
+    }
+
+    // 3. The roster is read first, because the running node updates it.
+    let has_joined = args.replace.is_none() && is_member_in_roster(home, &node);
+    let started = member_process(home, &node).start(way, home)?;
+
+    // 4 to 8. These steps end early if the node's process does.
+    let steps = async {
+        let joined = become_member(&args, home, &node).await;
+        joined.map_err(|failure| explain(&failure, &node, has_joined))
+    };
+    started.accompany(steps, has_joined).await
+}
+
+/// The member that an interrupted `join --replace` was to replace.
+fn unfinished_replacement(home: &Home) -> Option<u64> {
+    fs::read_to_string(home.dir.join(REPLACES_FILE)).ok()?.parse().ok()
+}
+
+/// Checks that the command fits the node that an earlier run has set up.
+fn check_earlier_run(args: &JoinArgs, home: &Home, node: &Node) -> Result<()> {
+    args.machine.check_same(home, node)?;
+
+    // A member without its data has forgotten its votes and entries, and a volume that is not mounted
+    // looks the same. The user must confirm the loss, by naming the node in --replace.
+    let replaces_itself = args.replace == Some(node.id);
+    if is_member_in_roster(home, node) && !replaces_itself {
+        check_data(node)?;
+    }
+    Ok(())
+}
+
+/// Adds to the failure of a step whether the node has joined, and what to do next.
+fn explain(failure: &Failure, node: &Node, has_joined: bool) -> Failure {
+    let (id, what) = (node.id, &failure.what);
+    let what = if has_joined {
+        format!("node {id} was started, but does not serve: {what}")
+    } else {
+        format!(
+            "node {id} has not finished joining: {what}; repeat this command to go on; if the machines \
+             cannot reach each other, check their firewalls"
+        )
+    };
+    Failure::new(failure.exit, what)
 }
 
 /// Replaces this process, whose arguments would show the token to all users for as long as the node runs.
@@ -117,95 +202,10 @@ fn continue_without_token(args: &JoinArgs, home: &Home) -> Failure {
     arguments.extend(args.replace.map(|node| format!("--replace={node}")));
     arguments.extend(args.accept_data_loss.then(|| "--accept-data-loss".into()));
     arguments.extend(args.machine.json.then(|| "--json".into()));
-    own_command(&arguments).map_or_else(|failure| failure, |mut command| failed(command.exec()))
-}
 
-/// Verifies the cluster, and refuses one that is not the cluster of the machine's keys. Returns `None`
-/// if the token has ended and the machine has a key from an earlier run, so that the command can be repeated.
-pub(super) async fn verify(
-    home: &Home,
-    members: &[String],
-    token: &Token,
-) -> Result<Option<Verified>> {
-    let cluster = match Verified::unless_ended(members, token).await? {
-        Ok(cluster) => cluster,
-        Err(why) if home.node_file().exists() || home.is_worker() => {
-            note!("This machine goes on with its own key: {why}.");
-            return Ok(None);
-        }
-        Err(why) => return Err(rejected(why)),
-    };
-    let own = home.folder.roster().ok().flatten().filter(|roster| roster.version > 0);
-    if own.is_some_and(|roster| roster.lineage != cluster.lineage) {
-        let dir = home.dir.display();
-        return Err(refused(format!(
-            "this machine belongs to another cluster; stop it, and move {dir} and its data away"
-        )));
+    match own_command(&arguments) {
+        // `exec` returns only if it has failed.
+        Ok(mut command) => failed(command.exec()),
+        Err(failure) => failure,
     }
-    Ok(Some(cluster))
-}
-
-/// Stores the keys and the addresses that a machine has got.
-pub(super) fn store(home: &Home, welcome: &Welcome) -> Result<()> {
-    let Welcome { directory, certificate, authority_key, .. } = welcome;
-    let roster =
-        directory.roster.as_ref().ok_or_else(|| failed("the cluster has sent no roster"))?;
-    let store = || {
-        authority_key.iter().try_for_each(|key| home.folder.store_authority_key(key))?;
-        home.folder.store_certificate(certificate)?;
-        home.folder.store_cluster(directory, Folder::settings(Path::new("")))?;
-        home.folder.store_roster(roster)
-    };
-    store().map_err(failed)
-}
-
-/// Has the cluster record this machine's key, and writes the node's file.
-async fn enrol(
-    args: &JoinArgs,
-    home: &Home,
-    members: &[String],
-    token: &Token,
-    earlier: Option<Node>,
-) -> Result<Node> {
-    let client = if let Some(node) = &earlier {
-        node.me().client.clone()
-    } else {
-        home.check_unused()?;
-        let typed = args.machine.address.clone().map_or_else(|| address::towards(members), Ok)?;
-        let me = address::member(0, &address::with_port(&typed)?)?;
-        address::check_free([&me.client, &me.peer].into_iter().chain(&me.http))?;
-        me.client
-    };
-    let Some(cluster) = verify(home, members, token).await? else {
-        return earlier.ok_or_else(|| failed("another command is setting up this machine"));
-    };
-    if earlier.is_none() {
-        let table = new_table(1, cluster.services.clone())?;
-        address::check_ports(&node_of(table, home, 1, &[address::member(1, &client)?])?)?;
-    }
-
-    let _lock = home.create()?;
-    let key = home.folder.make_key().map_err(failed)?.public();
-    let welcome = cluster
-        .admit(key, Some(client.clone()), earlier.as_ref().map(|node| node.id), args.replace)
-        .await?;
-    store(home, &welcome)?;
-    args.replace.iter().try_for_each(|old| home.write(REPLACES_FILE, &old.to_string()))?;
-    if let Some(node) = earlier {
-        return Ok(node);
-    }
-
-    let Welcome { directory, holder: Holder::Member { node: id, .. }, .. } = welcome else {
-        return Err(failed("the cluster has not recorded a member"));
-    };
-    let mut nodes = directory.nodes;
-    nodes
-        .retain(|other| other.id != id && other.client != client && Some(other.id) != args.replace);
-    nodes.push(address::member(id, &client)?);
-    let mut table = new_table(directory.cluster, directory.services)?;
-    table.insert("join".into(), true.into());
-    table.insert("engine".into(), directory.engine.name().into());
-    set_names(&mut table, &directory.names);
-    let node = node_of(table, home, id, &nodes)?;
-    home.write_node(&node).map(|()| node)
 }

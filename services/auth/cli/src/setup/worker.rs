@@ -20,8 +20,9 @@ use synod_tls::address::host;
 use synod_tls::{Connector, Files, Tls};
 use tokio::time::{Instant, sleep};
 
+use super::enrol::{store, verify};
 use super::home::{Home, WORKER_FILE, check_same};
-use super::join::{JoinArgs, store, verify};
+use super::join::JoinArgs;
 use super::launch::{POLL, Process, Way, is_locked, own_command};
 use super::{address, failed, refused};
 use crate::nodes::Nodes;

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use synod_client::{Joining, Operator, status_of};
+use synod_client::{Joining, Operator, Visibility, status_of};
 use synod_codec::Hash;
 use synod_consensus::Status as Log;
 use synod_engine::NodeId;
@@ -113,7 +113,7 @@ pub(crate) async fn admit(api: &Api) {
 
             // After a failure of either step the next round continues. A newcomer that stops
             // halfway must not keep the others waiting.
-            match timeout(JOIN_TIMEOUT, operator.add(address, role, false)).await {
+            match timeout(JOIN_TIMEOUT, operator.add(address, role, Visibility::Listed)).await {
                 Ok(Ok(())) => drop(set(api, newcomer.id(), None).await),
                 Ok(Err(error)) => {
                     tracing::warn!("the member at {address} has not joined yet: {error}");
