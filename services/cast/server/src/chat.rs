@@ -56,7 +56,7 @@ enum Stage {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Shown {
     /// A line was delivered.
-    Said {
+    Line {
         /// The number of the sending process.
         by: usize,
         /// The line.
@@ -127,19 +127,7 @@ impl Chat {
     ///
     /// # Errors
     /// [`Error`], if the group cannot be joined.
-    pub fn join(order: Order, config: Config) -> Result<Self, Error> {
-        Self::join_with(order, config, &JoinOptions::default())
-    }
-
-    /// Like [`join`](Self::join), with further options.
-    ///
-    /// # Errors
-    /// [`Error`], if the group cannot be joined.
-    pub fn join_with(
-        order: Order,
-        mut config: Config,
-        options: &JoinOptions,
-    ) -> Result<Self, Error> {
+    pub fn join(order: Order, mut config: Config, options: &JoinOptions) -> Result<Self, Error> {
         config.name = format!("chat {order} {}", config.name);
         config.past_messages = PAST_LINES;
         let here = BTreeSet::from([config.member]);
@@ -298,7 +286,7 @@ impl Chat {
                 let ChatMessage::Line { text, evidence } = synod_codec::decode(&payload).ok()?;
                 self.checker.delivered(sender, number, &evidence);
                 self.report.delivered += 1;
-                Some(Shown::Said { by: sender.0 as usize, text })
+                Some(Shown::Line { by: sender.0 as usize, text })
             }
             Event::Earlier { sender, payload, .. } => {
                 let ChatMessage::Line { text, .. } = synod_codec::decode(&payload).ok()?;

@@ -68,8 +68,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 pub use options::{OneWay, ReceiveOptions, SendOptions};
-pub use receive::{Arrival, Receiving, receive, receive_with};
-pub use send::{Progress, Sending, Served, Summary, send, send_with};
+pub use receive::{Arrival, Receiving, receive};
+pub use send::{Progress, Sending, Served, Summary, send};
 pub use stream::{StreamError, StreamProgress, receive_stream, send_stream};
 
 /// The name under which datagrams are sealed with a key.

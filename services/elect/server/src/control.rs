@@ -45,8 +45,7 @@ pub struct Status {
     pub stopping: bool,
     /// The first floating address, if the node has one configured.
     pub address: Option<String>,
-    /// All floating addresses. Empty for a node of a version that has only one.
-    #[serde(default)]
+    /// All floating addresses.
     pub addresses: Vec<String>,
     /// The reason why the node is sick.
     pub problem: Option<String>,

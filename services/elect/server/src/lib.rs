@@ -33,7 +33,7 @@
 //! The node repeatedly sends the command's deadline to the watchdog. The watchdog stops the command
 //! in time even if the node fails.
 //!
-//! [`run_with`] takes [`Options`]: health checks, priorities and floating addresses. The [`control`]
+//! [`run`] takes [`Options`]: health checks, priorities and floating addresses. The [`control`]
 //! module talks to a running node.
 //!
 //! With Raft and Paxos, at most one copy is active at a time, provided that no clock runs one
@@ -69,8 +69,8 @@ pub use campaign::{Campaign, LeaderStatus};
 pub use command::Ended;
 pub use config::{Algorithm, Command, Config, Error};
 pub use event::Event;
-pub use node::{run, run_with};
-pub use options::{CampaignOptions, Checks, FloatingAddress, FloatingAddresses, Options};
+pub use node::run;
+pub use options::{CampaignOptions, Checks, FloatingAddresses, Options};
 pub use orphans::adopt_orphans;
 pub use synod_election::Leadership;
 pub use synod_key::KeyFile;

@@ -39,20 +39,9 @@ const MAX_TICK: Duration = Duration::from_millis(200);
 /// command exits successfully by itself.
 ///
 /// # Errors
-/// [`Error`], also if the command exits by itself with a failure.
+/// [`Error`], also if the command exits by itself with a failure. Options that cannot work are
+/// refused with [`Error::Senseless`].
 pub async fn run<T>(
-    config: &Config,
-    stop_request: impl Future<Output = T>,
-    report: impl FnMut(Event),
-) -> Result<Option<T>, Error> {
-    run_with(config, &Options::default(), stop_request, report).await
-}
-
-/// Like [`run`], with options.
-///
-/// # Errors
-/// As [`run`]. Options that cannot work are refused with [`Error::Senseless`].
-pub async fn run_with<T>(
     config: &Config,
     options: &Options,
     stop_request: impl Future<Output = T>,
@@ -113,7 +102,7 @@ pub async fn run_with<T>(
 
 /// Checks the floating addresses before this node can be elected. Returns each with its interface.
 fn prepare_addresses(options: &Options) -> Result<Vec<(IpAddr, String)>, Error> {
-    let Some(floating) = options.floating() else { return Ok(Vec::new()) };
+    let Some(floating) = &options.addresses else { return Ok(Vec::new()) };
     let prepare = |ip: &IpAddr| match address::prepare(*ip, floating.interface.as_deref()) {
         Ok(interface) => Ok((*ip, interface)),
         Err(error) => Err(Error::Senseless(format!("--address {ip}: {error}"))),
@@ -324,7 +313,8 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
     /// Starts the command and takes the address, as far as the node has them.
     fn begin(&mut self, leadership: Leadership, until: Instant) -> Result<(), Error> {
         let command = self.config.command.as_ref();
-        let of_addresses = || self.options.floating().map(|floating| floating.synod);
+        let of_addresses =
+            || self.options.addresses.as_ref().map(|floating| floating.synod.clone());
         let synod = command.map(|command| command.synod.clone()).or_else(of_addresses);
         let Some(synod) = synod else { return Ok(()) };
         let duty = Duty {

@@ -1,6 +1,6 @@
 //! The optional features of a node, beyond its [`Config`].
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use synod_key::KeyFile;
@@ -32,7 +32,7 @@ pub struct CampaignOptions {
     pub(crate) is_standby: bool,
 }
 
-/// The options of [`run_with`](crate::run_with).
+/// The options of [`run`](crate::run).
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
@@ -50,9 +50,7 @@ pub struct Options {
     /// Time that the command may take to stop in a planned handover. The node keeps its lease
     /// meanwhile. Needs Raft or Paxos. The default is [`Config::stop_ms`].
     pub planned_stop_ms: Option<u64>,
-    /// The address that the leader holds. Needs Raft or Paxos, on Linux.
-    pub address: Option<FloatingAddress>,
-    /// In place of `address`: several addresses, also of IPv6.
+    /// The addresses that the leader holds. Needs Raft or Paxos, on Linux.
     pub addresses: Option<FloatingAddresses>,
 }
 
@@ -79,26 +77,6 @@ impl Default for Checks {
     }
 }
 
-/// An IPv4 address that moves with the leadership.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct FloatingAddress {
-    /// The address.
-    pub ip: Ipv4Addr,
-    /// The Ethernet interface on which the address is announced. The default is the one whose
-    /// subnet contains the address.
-    pub interface: Option<String>,
-    /// The path of the `synod` binary, whose `watchdog` subcommand holds the address.
-    pub synod: PathBuf,
-}
-
-impl FloatingAddress {
-    /// Creates an address that is announced on the interface of its subnet.
-    pub fn new(ip: Ipv4Addr, synod: impl Into<PathBuf>) -> Self {
-        Self { ip, interface: None, synod: synod.into() }
-    }
-}
-
 /// IPv4 and IPv6 addresses that move together with the leadership.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -110,13 +88,6 @@ pub struct FloatingAddresses {
     pub interface: Option<String>,
     /// The path of the `synod` binary, whose `watchdog` subcommand holds the addresses.
     pub synod: PathBuf,
-}
-
-impl FloatingAddresses {
-    /// Creates addresses that are announced on the interfaces of their subnets.
-    pub fn new(ips: impl IntoIterator<Item = IpAddr>, synod: impl Into<PathBuf>) -> Self {
-        Self { ips: ips.into_iter().collect(), interface: None, synod: synod.into() }
-    }
 }
 
 impl Algorithm {
@@ -158,14 +129,6 @@ impl CampaignOptions {
 }
 
 impl Options {
-    /// The floating addresses, from whichever field has them.
-    pub(crate) fn floating(&self) -> Option<FloatingAddresses> {
-        let single = self.address.clone().map(|FloatingAddress { ip, interface, synod }| {
-            FloatingAddresses { ips: vec![ip.into()], interface, synod }
-        });
-        single.or_else(|| self.addresses.clone())
-    }
-
     /// Rejects options that the algorithm cannot support, or that would have no effect.
     pub(crate) fn check(&self, config: &Config) -> Result<(), Error> {
         self.campaign.check(config)?;
@@ -181,7 +144,7 @@ impl Options {
         }
 
         let with_lease = [
-            (self.floating().is_some(), "--address"),
+            (self.addresses.is_some(), "--address"),
             (self.planned_stop_ms.is_some(), "--planned-stop-ms"),
         ];
         let flag = first(with_lease).filter(|_| !algorithm.has_lease())?;
@@ -207,7 +170,6 @@ impl Options {
         let ips = self.addresses.as_ref().map(|addresses| &addresses.ips);
         let repeats = |ips: &Vec<IpAddr>| (1..ips.len()).any(|at| ips[..at].contains(&ips[at]));
         let faults = [
-            (ips.is_some() && self.address.is_some(), "set either `address` or `addresses`"),
             (
                 ips.is_some_and(|ips| !(1..=MAX_ADDRESSES).contains(&ips.len())),
                 "--address takes from 1 to 32 addresses",

@@ -14,7 +14,7 @@ mod kill_timer;
 
 use std::ffi::OsString;
 use std::io::Write;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -77,32 +77,11 @@ pub(crate) fn arguments(
 /// COMMAND` must exec the command when its standard input closes, and must die with this process.
 /// Linux kills this process if it has not stopped the command by the deadline.
 ///
-/// # Errors
-/// If the command cannot be started.
-pub async fn watch(until_ns: u64, stop_ms: u64, words: &[OsString]) -> std::io::Result<()> {
-    watch_with_addresses(until_ns, stop_ms, words, &[]).await
-}
-
-/// Like [`watch`], and also holds an address, which is announced on the named interface. With an
-/// address, `words` may be empty.
-///
-/// # Errors
-/// If the address cannot be taken, or the command cannot be started.
-pub async fn watch_with_address(
-    until_ns: u64,
-    stop_ms: u64,
-    words: &[OsString],
-    address: Option<(Ipv4Addr, &str)>,
-) -> std::io::Result<()> {
-    let address = address.map(|(ip, interface)| (ip.into(), interface.to_owned()));
-    watch_with_addresses(until_ns, stop_ms, words, address.as_slice()).await
-}
-
-/// Like [`watch_with_address`], for any number of IPv4 and IPv6 addresses.
+/// The watchdog also holds `addresses`, each on its interface. With an address, `words` may be empty.
 ///
 /// # Errors
 /// If an address cannot be taken, or the command cannot be started.
-pub async fn watch_with_addresses(
+pub async fn watch(
     until_ns: u64,
     stop_ms: u64,
     words: &[OsString],

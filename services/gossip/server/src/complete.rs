@@ -7,9 +7,6 @@ use tokio::time::Instant;
 
 use crate::Member;
 
-/// Periods for which the facts of an earlier release are collected.
-const COLLECT_PERIODS: u32 = 10;
-
 /// Periods after which a new member is reported although its facts are missing.
 const MAX_WAIT_PERIODS: u32 = 50;
 
@@ -18,12 +15,8 @@ const MAX_WAIT_PERIODS: u32 = 50;
 pub(crate) enum Facts {
     /// The member's current process had exactly these facts.
     Complete,
-    /// The facts do not match the member's digest.
+    /// The member's digest has not arrived, or the facts do not match it.
     Partial,
-    /// The member runs a release that publishes no digest.
-    Unverifiable,
-    /// Nothing has arrived that shows the member's release.
-    Unknown,
 }
 
 /// The filter of a [complete watch](crate::Mesh::watch_complete).
@@ -42,7 +35,6 @@ pub(crate) struct Filter {
 #[derive(Debug)]
 struct Held {
     member: Member,
-    facts: Facts,
     deadline: Instant,
 }
 
@@ -71,16 +63,14 @@ impl Filter {
             self.report(Member { facts: last.facts.clone(), ..member.clone() });
         }
         // Further changes do not extend the wait, or a busy member would never be reported.
-        let periods = if facts == Facts::Unverifiable { COLLECT_PERIODS } else { MAX_WAIT_PERIODS };
-        let deadline = now + self.period * periods;
+        let deadline = now + self.period * MAX_WAIT_PERIODS;
         let deadline = earlier.map_or(deadline, |earlier| earlier.deadline.min(deadline));
         self.deadlines.insert((deadline, member.name.clone()));
-        self.held.insert(member.name.clone(), Held { member, facts, deadline });
+        self.held.insert(member.name.clone(), Held { member, deadline });
     }
 
     fn depart(&mut self, mut member: Member, facts: Facts, earlier: Option<Held>) {
-        let was_live = earlier.is_some() || self.reported.contains_key(&member.name);
-        if facts == Facts::Partial || facts != Facts::Complete && was_live {
+        if facts == Facts::Partial {
             member.facts = self.last_of(&member).map(|last| last.facts.clone()).unwrap_or_default();
         }
 
@@ -102,10 +92,8 @@ impl Filter {
     /// Reports the members that have waited long enough.
     pub(crate) fn expire(&mut self, now: Instant) {
         while let Some((_, name)) = self.deadlines.first().filter(|(at, _)| *at <= now).cloned() {
-            let Held { member, facts, .. } = self.release(&name).expect("it has a deadline");
-            if facts != Facts::Partial {
-                self.report(member);
-            } else if self.last_of(&member).is_none() {
+            let Held { member, .. } = self.release(&name).expect("it has a deadline");
+            if self.last_of(&member).is_none() {
                 // A part of the facts could mislead. All of them follow as a change.
                 self.report(Member { facts: BTreeMap::new(), ..member });
             }
@@ -133,7 +121,7 @@ impl Filter {
 
 #[cfg(test)]
 mod tests {
-    use super::Facts::{Complete, Partial, Unknown, Unverifiable};
+    use super::Facts::{Complete, Partial};
     use super::*;
     use crate::Health::{self, Alive, Dead, Suspect};
 
@@ -161,7 +149,7 @@ mod tests {
     #[test]
     fn a_mixture_is_never_reported_and_health_does_not_wait() {
         let states = [
-            (Alive, "", Unknown),
+            (Alive, "", Partial),
             (Alive, "a", Partial),
             (Alive, "ab", Complete),
             (Suspect, "abx", Partial),
@@ -177,13 +165,5 @@ mod tests {
     fn a_member_whose_facts_never_arrive_is_reported_without_them() {
         assert_eq!(reports(&[(Alive, "a", Partial), (Dead, "a", Partial)]), ["alive ", "dead "]);
         assert_eq!(reports(&[(Alive, "a", Partial)]), ["alive "]);
-    }
-
-    #[test]
-    fn the_facts_of_an_earlier_release_are_collected_for_a_limited_time() {
-        let mut states = vec![(Alive, "", Unknown), (Alive, "a", Unverifiable)];
-        states.extend([(Alive, "ab", Unverifiable); COLLECT_PERIODS as usize]);
-        states.push((Dead, "ab", Unverifiable));
-        assert_eq!(reports(&states), ["alive ab", "dead ab"]);
     }
 }

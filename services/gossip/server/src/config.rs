@@ -41,8 +41,7 @@ pub struct Options {
 
 impl Options {
     /// Refuses an address beyond loopback, unless there is a key or the process is `insecure`.
-    #[doc(hidden)]
-    pub fn check_listen(&self, address: SocketAddr) -> Result<(), Error> {
+    pub(crate) fn check_listen(&self, address: SocketAddr) -> Result<(), Error> {
         synod_key::check_listen(self.key.as_ref(), address)
             .map_err(|why| Error::Invalid(why.to_string()))
     }

@@ -120,8 +120,7 @@ impl Mesh {
     /// Like [`watch`](Self::watch), but yields only sets of facts that the member really had.
     ///
     /// A member that joins, returns or moves is yielded when the facts of that process are complete. If it
-    /// departs first, or after 50 periods, it is yielded without facts. The facts of a member of
-    /// release 0.1.3 or earlier cannot be verified, and are yielded after a delay.
+    /// departs first, or after 50 periods, it is yielded without facts.
     pub async fn watch_complete(&self) -> Result<Watch, Error> {
         let filter = Filter::new(self.call(|node| node.period()).await?);
         Ok(Watch { changes: self.subscribe().await?, filter: Some(filter) })

@@ -27,8 +27,6 @@ use published::{Published, Run};
 
 /// A watcher that is this many changes behind starts again from the present state.
 const WATCH_BACKLOG: usize = 256;
-/// Periods for which a member that changed its address shows no facts, unless its run is known.
-const MOVE_PERIODS: u64 = 20;
 /// A member warns if it had to refute this many suspicions within [`FLAP_PERIODS`].
 const FLAP_SUSPICIONS: u64 = 3;
 const FLAP_PERIODS: u64 = 25;
@@ -67,10 +65,6 @@ pub(crate) struct Node {
     seeds: BTreeMap<NodeId, SocketAddr>,
     /// The replica's values, by member.
     published: BTreeMap<String, Published>,
-    /// The last reported address of each member.
-    addresses: BTreeMap<NodeId, Vec<u8>>,
-    /// Members that changed their address, with the end of their [`MOVE_PERIODS`].
-    moved: BTreeMap<NodeId, Instant>,
     /// Members that had facts but were not alive at the last sweep, nor since.
     absent: BTreeSet<String>,
     /// Departed members that are hidden, and not contacted.
@@ -118,8 +112,6 @@ impl Node {
             replica: Host::new(id, Vec::new(), Replica::new(replica), random),
             seeds,
             published: BTreeMap::new(),
-            addresses: BTreeMap::new(),
-            moved: BTreeMap::new(),
             absent: BTreeSet::new(),
             forgotten: BTreeSet::new(),
             next_sweep: Instant::START + config.retention,
@@ -186,7 +178,6 @@ impl Node {
         self.step_swim(None);
         self.renew_digest();
         self.step_replica(None);
-        self.end_moves();
         self.warn_if_flapping();
         if self.now() >= self.next_sweep {
             self.next_sweep = self.now() + self.config.retention;
@@ -214,19 +205,6 @@ impl Node {
         }
     }
 
-    /// Shows the facts of moved members that never published a run: they run an older version.
-    fn end_moves(&mut self) {
-        let now = self.now();
-        let ended: Vec<_> = self.moved.extract_if(.., |_, until| *until <= now).collect();
-        for member in ended.iter().filter_map(|(node, _)| self.swim.engine().member(*node)) {
-            let published =
-                split::<SocketAddr>(&member.address).and_then(|(name, _)| self.published.get(name));
-            if published.is_some_and(|published| !published.has_run()) {
-                self.notify(member);
-            }
-        }
-    }
-
     pub(crate) fn take_outbox(&mut self) -> Vec<(SocketAddr, Datagram)> {
         mem::take(&mut self.outbox)
     }
@@ -248,7 +226,7 @@ impl Node {
 
     pub(crate) fn as_change(&self, member: Member) -> Change {
         let facts =
-            self.published.get(&member.name).map_or(Facts::Unknown, |all| all.check(&member));
+            self.published.get(&member.name).map_or(Facts::Partial, |all| all.check(&member));
         Change { member, facts, cause: Cause::Membership }
     }
 
@@ -257,15 +235,7 @@ impl Node {
             return None;
         }
         let (name, address) = split(&member.address)?;
-        // A process may have ended before its run arrived here, but after some of its facts did.
-        let is_attributable =
-            |all: &&Published| all.has_run() || !self.moved.contains_key(&member.node);
-        let facts = self
-            .published
-            .get(name)
-            .filter(is_attributable)
-            .into_iter()
-            .flat_map(|all| all.facts_at(address));
+        let facts = self.published.get(name).into_iter().flat_map(|all| all.facts_at(address));
         let facts = facts.map(|(key, value)| (key.clone(), value.clone())).collect();
         Some(Member {
             name: name.into(),
@@ -299,7 +269,6 @@ impl Node {
                     }
                 }
                 Event::Forgot(member) => {
-                    self.addresses.remove(&member.node);
                     self.forgotten.remove(&member.node);
                 }
                 Event::Left => self.ended = Some(Error::Left),
@@ -308,11 +277,6 @@ impl Node {
     }
 
     fn changed(&mut self, member: &synod_detector::Member) {
-        let before = self.addresses.insert(member.node, member.address.to_vec());
-        if before.is_some_and(|before| before != member.address) {
-            let wait = Duration::from_millis(MOVE_PERIODS * self.config.period_ms);
-            self.moved.insert(member.node, self.now() + wait);
-        }
         if member.health.is_live() {
             self.forgotten.remove(&member.node);
         }

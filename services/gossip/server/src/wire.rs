@@ -30,7 +30,7 @@ pub(crate) struct Datagram {
 pub(crate) enum Body {
     Membership(synod_detector::Message),
     Facts(anti_entropy::Message),
-    /// Earlier releases send this message in place of `Age`.
+    /// No supported release sends this. It keeps the number of `Age`.
     Claim {
         started_us: u64,
     },

@@ -166,14 +166,9 @@ pub async fn ask_any(
     Err(Unreachable(errors))
 }
 
-/// Queries the status of the node at `address`. Returns `None` if it does not answer in time.
-pub async fn status(address: SocketAddr) -> Option<Status> {
-    status_or_refusal(address).await?.ok()
-}
-
-/// Like [`status`], but also returns the reason of a node that refuses.
-#[doc(hidden)]
-pub async fn status_or_refusal(address: SocketAddr) -> Option<Result<Status, ErrorMessage>> {
+/// Queries the status of the node at `address`. Returns `None` if it does not answer in time, and
+/// the reason if it refuses.
+pub async fn status(address: SocketAddr) -> Option<Result<Status, ErrorMessage>> {
     let mut conversation = Conversation::ask(address, &Question::Status).await.ok()?;
     match timeout(TIMEOUT, conversation.receive()).await.ok()?.ok()?? {
         Answer::Status(status) => Some(Ok(status)),

@@ -231,14 +231,17 @@ impl Move<'_> {
         if !needed.is_empty() {
             self.gap(
                 Gap::Commands,
-                &format!("the target refuses {}, which the source has served"),
+                &format!("the target refuses {}, which the source has served", listing(&needed)),
                 "Change the clients that send these, or keep their keys on the source",
             );
         }
         if !administration.is_empty() {
             self.gap(
                 Gap::AdminCommands,
-                &format!("the target refuses {}, which tools or replicas have sent"),
+                &format!(
+                    "the target refuses {}, which tools or replicas have sent",
+                    listing(&administration)
+                ),
                 "Replace these tools; `synod backup` saves the keys",
             );
         }
@@ -267,7 +270,10 @@ impl Move<'_> {
         } else if !is_cluster && self.is_target_sharded && !atomic.is_empty() {
             self.gap(
                 Gap::Slots,
-                &format!("the source has served {}, which fail with keys in several slots"),
+                &format!(
+                    "the source has served {}, which fail with keys in several slots",
+                    listing(&atomic)
+                ),
                 "Give such keys one hash tag, or use the durable mode",
             );
         }
@@ -383,7 +389,10 @@ impl Move<'_> {
         if let Some(database) = beyond {
             self.gap(
                 Gap::Databases,
-                &format!("the source has keys in database {database}, and the target's last is {}, so these would be left out"),
+                &format!(
+                    "the source has keys in database {database}, and the target's last is {}, so these would be left out",
+                    self.target_databases - 1
+                ),
                 "Move them to a lower database, or name one database in the URL",
             );
         }
@@ -399,7 +408,7 @@ impl Move<'_> {
         if hashes > 0 {
             self.gap(
                 Gap::FieldLifetimes,
-                &format!("the source counts {} with expiring fields, which would stay forever on the target"),
+                &format!("the source counts {} with expiring fields, which would stay forever on the target", counted(hashes, "key")),
                 "Store such fields as keys of their own",
             );
         }
@@ -413,7 +422,11 @@ impl Move<'_> {
                 Gap::KeyTypes => "Store their data in the basic types, or keep them on the source",
                 _ => "Split them into strings of at most 64 MiB",
             };
-            self.gap(gap, &format!("{} would be left out, such as {example}"), remedy);
+            self.gap(
+                gap,
+                &format!("{} would be left out, such as {example}", counted(count, "key")),
+                remedy,
+            );
         }
 
         let mut bytes = survey.bytes;
@@ -435,12 +448,17 @@ impl Move<'_> {
         {
             used_bytes = used_bytes.saturating_sub(self.freed_bytes().await?);
         }
+        let room_bytes = max_bytes.saturating_sub(used_bytes);
         match max_bytes {
             _ if self.is_target_sharded => self.not_checked("the memory of the shards; `synod cache status` shows it"),
             0 => self.not_checked("the target's memory, because it reports no maxmemory"),
             max_bytes if bytes + used_bytes > max_bytes => self.gap(
                 Gap::Memory,
-                &format!("the keys take {} in the source, and the target has room for {}, so it may refuse writes"),
+                &format!(
+                    "the keys take {} in the source, and the target has room for {}, so it may refuse writes",
+                    size::format(bytes),
+                    size::format(room_bytes)
+                ),
                 "Raise its maxmemory, or the service's share of memory and disk",
             ),
             _ => {}

@@ -371,7 +371,7 @@ impl<R: Rules> Primary<R> {
         if follower.sync == SyncState::OutOfSync && end - offset <= self.settings.join_lag_bytes {
             follower.sync = SyncState::Joining(end);
         }
-        if let SyncState::Joining(required) = follower.standing
+        if let SyncState::Joining(required) = follower.sync
             && (offset >= required || !self.rules.replica_joins_without_a_gap())
         {
             follower.sync = SyncState::InSync;

@@ -45,7 +45,7 @@ impl Plan {
     ///
     /// # Errors
     /// A message that names the problem and its location.
-    pub fn read(bytes: &[u8]) -> Result<Self, String> {
+    pub fn read(bytes: &[u8]) -> Result<Self, ErrorMessage> {
         let text = text(bytes)?;
         let mut names = match (toml::from_str::<Table>(&text), python::assigned(&text)) {
             (Ok(names), _) | (Err(_), Ok(names)) => names,
@@ -54,11 +54,10 @@ impl Plan {
                     let rest = line.strip_prefix("config").map(str::trim_start);
                     rest.is_some_and(|rest| rest.starts_with(['=', '[', '.']))
                 });
-                return Err(if is_python {
-                    python.to_string()
-                } else {
-                    toml.to_string().trim_end().into()
-                });
+                if is_python {
+                    bail!("{python}");
+                }
+                bail!("{}", toml.to_string().trim_end());
             }
         };
         let written = match names.remove("config") {
@@ -66,7 +65,7 @@ impl Plan {
             Some(_) => return Err("config must be {'hosts': […], 'ordering': '…'}".into()),
             None => names,
         };
-        Ok(Self::of(written)?)
+        Self::of(written)
     }
 
     fn of(written: Table) -> Result<Self, ErrorMessage> {
@@ -145,15 +144,7 @@ fn host(written: &Value) -> Result<String, ErrorMessage> {
 
 /// Decodes a file's text. Accepts a byte order mark, UTF-16 and typographic quotes.
 fn text(bytes: &[u8]) -> Result<String, ErrorMessage> {
-    let wide = |of: fn([u8; 2]) -> u16, bytes: &[u8]| {
-        let units = bytes.chunks_exact(2).map(|pair| of([pair[0], pair[1]]));
-        char::decode_utf16(units).map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-    };
-    let text: String = match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(u16::from_le_bytes, rest),
-        [0xfe, 0xff, rest @ ..] => wide(u16::from_be_bytes, rest),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
-    };
+    let (text, _, _) = encoding_rs::UTF_8.decode(bytes);
     if text.contains('\0') {
         bail!("the file is not text");
     }
@@ -195,14 +186,14 @@ mod tests {
                 text.replace("\"total\"", "'total'").into_bytes(),
             ] {
                 let shown = String::from_utf8_lossy(&saved).into_owned();
-                assert_eq!(Plan::read(&saved).as_ref(), Ok(&plan), "{shown}");
+                assert_eq!(Plan::read(&saved).unwrap(), plan, "{shown}");
             }
         }
     }
 
     #[test]
     fn omitted_settings_have_defaults() {
-        assert_eq!(Plan::read(b""), Ok(Plan::default()));
+        assert_eq!(Plan::read(b"").unwrap(), Plan::default());
         let casual = Plan::read(b"config = {'ordering': 'casual'}").unwrap();
         assert_eq!(casual, Plan { ordering: Order::Causal, ..Plan::default() });
         let six = Plan::read(b"hosts = [['::1', 7], [\"a\", \"8\"], '[::1]:9']").unwrap();
@@ -228,7 +219,7 @@ mod tests {
             ("hosts = [", "line 1"),
             ("config = open('/etc/passwd')", "not run"),
         ] {
-            let error = Plan::read(text.as_bytes()).unwrap_err();
+            let error = Plan::read(text.as_bytes()).unwrap_err().to_string();
             assert!(error.contains(named), "{text}: {error}");
         }
         assert!(Plan::read(&[0, 1, 2]).is_err());

@@ -43,7 +43,7 @@ impl Process {
                         }
                     },
                     event = chat.next() => match event.unwrap() {
-                        Some(Shown::Said { by, text }) => shows.lock().unwrap().push(format!("{by} {text}")),
+                        Some(Shown::Line { by, text }) => shows.lock().unwrap().push(format!("{by} {text}")),
                         Some(_) => *is_here.lock().unwrap() = chat.here().count(),
                         None => return chat.report(),
                     },
@@ -95,7 +95,7 @@ async fn three(order: Order, faults: Faults) -> [Process; 3] {
         let config = Config { faults, ..Config::new(member, hosts.clone()) };
         // On a busy machine a thread waits long for its turn.
         let config = Config { silence: Duration::from_secs(3), ..config };
-        Process::start(Chat::join(order, config).unwrap())
+        Process::start(Chat::join(order, config, &JoinOptions::default()).unwrap())
     });
     until(|| all.iter().all(|process| *process.here.lock().unwrap() == 3)).await;
     all
@@ -139,7 +139,8 @@ async fn causal_order_delivers_a_question_before_its_answer() {
 #[tokio::test]
 async fn a_line_does_not_wait_until_the_last_one_is_shown() {
     let [host] = free_hosts();
-    let mut chat = Chat::join(Order::Total, Config::new(0, [host])).unwrap();
+    let mut chat =
+        Chat::join(Order::Total, Config::new(0, [host]), &JoinOptions::default()).unwrap();
     for line in ["a", "b", "c"] {
         chat.send_line(line);
         assert!(chat.has_room(), "after {line}");
@@ -164,7 +165,7 @@ async fn a_process_without_faults_tolerates_the_faults_of_another() {
     let [mut clean, _lossy] = [(0, Faults::default()), (1, lossy)].map(|(member, faults)| {
         let silence = Duration::from_millis(80);
         let config = Config { faults, silence, ..Config::new(member, hosts.clone()) };
-        Chat::join(Order::Total, config).unwrap()
+        Chat::join(Order::Total, config, &JoinOptions::default()).unwrap()
     });
     assert_eq!(clean.next().await.unwrap(), Some(Shown::Changed { came: vec![1], went: vec![] }));
     let change = tokio::time::timeout(Duration::from_millis(1_500), clean.next()).await;
@@ -180,7 +181,7 @@ async fn two_chats_with_one_multicast_address_ignore_each_other() {
     for hosts in [&hosts[..2], &hosts[2..4]] {
         let pair = [0, 1].map(|member| {
             let config = Config { multicast, silence: TIMEOUT, ..Config::new(member, hosts) };
-            Process::start(Chat::join(Order::Total, config).unwrap())
+            Process::start(Chat::join(Order::Total, config, &JoinOptions::default()).unwrap())
         });
         until(|| pair.iter().all(|process| *process.here.lock().unwrap() == 2)).await;
         chats.push(pair);
@@ -201,7 +202,7 @@ async fn two_chats_with_one_multicast_address_ignore_each_other() {
 fn with_key(config: Config, key: Option<&std::path::Path>) -> Chat {
     let key = key.map(|path| KeyFile::open(path).or_else(|_| KeyFile::create(path)).unwrap());
     let config = Config { silence: Duration::from_secs(3), ..config };
-    Chat::join_with(Order::Total, config, &JoinOptions { key }).unwrap()
+    Chat::join(Order::Total, config, &JoinOptions { key }).unwrap()
 }
 
 #[tokio::test]

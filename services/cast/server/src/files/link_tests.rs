@@ -110,7 +110,7 @@ struct Host {
 
 /// The state of a receiver whose blocks are empty and whose storage is ready.
 fn reception(layout: Layout) -> Reception {
-    let mut reception = Reception::new(layout, 0, true);
+    let mut reception = Reception::new(layout, 0);
     reception.open();
     reception
 }

@@ -1,8 +1,7 @@
 //! The description of a transfer that precedes its data: the file list, and what the files are part of.
 //!
-//! Plain files, which have the mode 0644, are described by their list alone, which every release
-//! reads. Anything else appends to the list. Release 0.1.2 refuses a list with a suffix, so it never
-//! stores half of a folder.
+//! Plain files, which have the mode 0644, are described by their list alone. Anything else
+//! appends to the list.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
@@ -21,9 +20,6 @@ pub(crate) const MAX_PATH_BYTES: usize = 4_095;
 
 /// Maximum size of a segment of a stream. Senders and receivers hold two segments in memory.
 pub(crate) const MAX_SEGMENT_BYTES: usize = 16 << 20;
-
-/// A receiver's reason for refusing a list. Release 0.1.2 sends exactly this text.
-pub(crate) const INVALID: &str = "its list of files is invalid, or names files in other folders";
 
 /// The contents of a transfer.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -267,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn the_earlier_release_reads_plain_lists_and_no_others() {
+    fn only_plain_files_are_encoded_as_a_bare_list() {
         let read = |manifest: &Manifest| synod_codec::decode::<Vec<Listed>>(&manifest.encode());
         let plain = Manifest { files: vec![listed("a")], extension: None };
         assert_eq!(read(&plain), Ok(plain.files));

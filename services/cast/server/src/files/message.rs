@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   sender ──▶ Offer, Query, Keepalive, End, blocks, parity ──▶ receivers (multicast, or a copy to each)
-//!   sender ◀── Join, Lack or Needs, Progress, Working, Done ◀── each receiver
+//!   sender ◀── Join, Needs, Progress, Working, Done ◀────────── each receiver
 //!
 //!   sender ──▶ Announce, End, blocks, parity ─────────────────▶ receivers of a one-way transfer
 //! ```
@@ -10,13 +10,12 @@
 //! Peers are identified by ids in the message, not by source address, because there may be relays
 //! on the path.
 //!
-//! Earlier releases drop frame kinds and enum variants that they do not know, so new variants go at
-//! the end. They also ignore the frame's `group` field, in which control messages carry [`FEATURES`].
+//! A peer drops frame kinds and enum variants that it does not know, so new variants go at the end.
+//! Control messages carry [`FEATURES`] in the frame's `group` field.
 
 use serde::{Deserialize, Serialize};
 use synod_codec::frame;
 
-use super::bits::Bits;
 use super::parity::Piece;
 
 /// The block size that fits Ethernet's 1,500 bytes with the headers of IPv6 and UDP.
@@ -44,14 +43,13 @@ const FROM_SENDER: u8 = 21;
 const FROM_RECEIVER: u8 = 22;
 const PARITY: u8 = 23;
 
-/// The feature bit of a sender that can send parity, and understands `Needs`.
-pub(crate) const HAS_PARITY: u32 = 1;
+/// The feature bits of 0.1.5 and later: 1 for parity with `Needs`, and 2 for `Working`.
+const FEATURES: u32 = 1 | 2;
 
-/// The feature bit of a sender that understands `Working`.
-pub(crate) const TIMES_WORK: u32 = 2;
-
-/// The feature bits of this release.
-pub(crate) const FEATURES: u32 = HAS_PARITY | TIMES_WORK;
+/// Whether a peer with these feature bits has all that this program uses.
+pub(crate) fn is_supported(features: u32) -> bool {
+    features & FEATURES == FEATURES
+}
 
 /// A control message from the sender, to all receivers or to one that did not answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -102,15 +100,15 @@ pub(crate) enum FromReceiver {
         /// Whether IP multicast reaches the receiver.
         gets_multicast: bool,
     },
-    /// The missing blocks of a section, one bit per block. Empty if none is missing.
-    Lack { section: u32, round: u32, missing: Vec<u8> },
+    /// No supported receiver sends this. It keeps the numbers of the following variants.
+    Retired,
     /// A keepalive that carries only the block counts.
     Progress,
     /// The receiver has finished, with the numbers of complete and failed files and the first
     /// failure.
     Done { whole: u32, failed: u32, why: String },
-    /// Like `Lack`, from a receiver that decodes parity. `needs` has the number of further pieces
-    /// that complete each stripe of the section, or 0 if the receiver takes no parity for it.
+    /// The missing blocks of a section, one bit per block, or empty if none is missing. `needs` has the
+    /// number of further pieces that complete each stripe, or 0 if the receiver takes no parity for it.
     Needs { section: u32, round: u32, missing: Vec<u8>, needs: Vec<u16> },
     /// Like `Progress`. `steps` changes whenever the receiver's disk or output has done some work.
     Working { steps: u64 },
@@ -247,16 +245,10 @@ pub(crate) fn from_receiver(
     out
 }
 
-impl FromReceiver {
-    /// Builds the report of a section's missing blocks.
-    pub(crate) fn lack(section: u32, round: u32, lacking: &Bits) -> Self {
-        Self::Lack { section, round, missing: lacking.to_report() }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::files::bits::Bits;
     use crate::files::parity::{LENGTH_BYTES, STRIPE};
     use crate::socket::MAX_DATAGRAM_BYTES;
 

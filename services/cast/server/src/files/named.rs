@@ -35,11 +35,14 @@ impl Unanswered {
     /// Handles a message from a receiver that has joined.
     pub(crate) fn on_message(&mut self, from: SocketAddr, content: &FromReceiver) {
         match content {
-            FromReceiver::Lack { round, .. } | FromReceiver::Needs { round, .. } => {
+            FromReceiver::Needs { round, .. } => {
                 self.0.remove(round);
             }
             FromReceiver::Join { .. } => self.0.retain(|_, address| *address != from),
-            FromReceiver::Progress | FromReceiver::Working { .. } | FromReceiver::Done { .. } => {}
+            FromReceiver::Retired
+            | FromReceiver::Progress
+            | FromReceiver::Working { .. }
+            | FromReceiver::Done { .. } => {}
         }
     }
 }
@@ -56,7 +59,12 @@ mod tests {
     fn only_the_receiver_at_a_named_address_answers_for_it() {
         let mut unanswered = Unanswered::new(&[host(2), host(3), host(2)]);
         let join = FromReceiver::Join { name: "a".into(), room: 8, gets_multicast: true };
-        let lack = |round| FromReceiver::Lack { section: 0, round, missing: Vec::new() };
+        let lack = |round| FromReceiver::Needs {
+            section: 0,
+            round,
+            missing: Vec::new(),
+            needs: Vec::new(),
+        };
         unanswered.on_message(host(2), &join);
         // An unnamed receiver has the same port number.
         unanswered.on_message(host(4), &join);

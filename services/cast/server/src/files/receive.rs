@@ -78,18 +78,6 @@ pub enum Arrival {
 /// [`Error`], if the receiver cannot listen or cannot write to its folder.
 pub async fn receive<T>(
     config: &Receiving,
-    stop: impl Future<Output = T>,
-    on_event: impl FnMut(Arrival),
-) -> Result<Option<T>, Error> {
-    receive_with(config, &ReceiveOptions::default(), stop, on_event).await
-}
-
-/// Like [`receive()`], with further options.
-///
-/// # Errors
-/// As for [`receive()`].
-pub async fn receive_with<T>(
-    config: &Receiving,
     options: &ReceiveOptions,
     stop: impl Future<Output = T>,
     mut on_event: impl FnMut(Arrival),

@@ -13,9 +13,7 @@ use super::block_run::BlockRun;
 use super::chain::{Chain, index_in};
 use super::list::Listed;
 use super::manifest::Manifest;
-use super::message::{
-    self, Datagram, FromReceiver, FromSender, HAS_PARITY, Offer, PROGRESS_BLOCKS, TIMES_WORK,
-};
+use super::message::{self, Datagram, FromReceiver, FromSender, Offer, PROGRESS_BLOCKS};
 use super::parity::{OwnedBlock, Piece};
 use super::store::{Finished, Store};
 use super::transfer::Transfer;
@@ -36,8 +34,9 @@ pub(crate) enum Work {
 
 pub(crate) struct Receiver<'a> {
     config: &'a Receiving,
-    /// Whether the receiver sends nothing, and the last transfer that it ignored for that reason.
+    /// Whether the receiver sends nothing.
     is_silent: bool,
+    /// The last transfer that was ignored with a warning.
     ignored: Option<u64>,
     me: u64,
     random: Random,
@@ -138,10 +137,10 @@ impl<'a> Receiver<'a> {
             assert!(!self.is_silent, "a silent receiver takes only one-way transfers");
             let counts = known.reception.report();
             let content = match (content, &self.chain) {
-                (FromReceiver::Progress, Some(chain)) if known.reports_steps => {
+                (FromReceiver::Progress, Some(chain)) => {
                     &FromReceiver::Working { steps: chain.output.written_bytes() }
                 }
-                (FromReceiver::Progress, None) if known.reports_steps => {
+                (FromReceiver::Progress, None) => {
                     &FromReceiver::Working { steps: known.steps.count() }
                 }
                 _ => content,
@@ -288,8 +287,14 @@ impl<'a> Receiver<'a> {
             chain.saw(id, content == FromSender::End);
         }
         match content {
-            FromSender::Offer(_) if self.is_silent => return self.ignore(from, id),
-            FromSender::Offer(offer) => return self.offered(from, by_group, id, offer, features),
+            FromSender::Offer(_) if !message::is_supported(features) => {
+                return self.ignore(from, id, "is older than 0.1.5: upgrade it");
+            }
+            FromSender::Offer(_) if self.is_silent => {
+                let why = "needs replies: a silent receiver needs --one-way at the sender";
+                return self.ignore(from, id, why);
+            }
+            FromSender::Offer(offer) => return self.offered(from, by_group, id, offer),
             FromSender::Announce(offer) => return self.announced(from, id, offer),
             FromSender::Query { .. } | FromSender::Keepalive | FromSender::End => {}
         }
@@ -311,13 +316,7 @@ impl<'a> Receiver<'a> {
     }
 
     /// Finds or begins a transfer. `None` if it cannot be taken.
-    fn begin(
-        &mut self,
-        from: SocketAddr,
-        id: u64,
-        offer: Offer,
-        features: u32,
-    ) -> Option<&mut Transfer> {
+    fn begin(&mut self, from: SocketAddr, id: u64, offer: Offer) -> Option<&mut Transfer> {
         if !self.transfers.contains_key(&id) {
             if !self.admits(id) {
                 return None;
@@ -326,7 +325,7 @@ impl<'a> Receiver<'a> {
                 tracing::warn!(%from, "{MAX_TRANSFERS} transfers are running, so this sender must wait");
                 return None;
             }
-            let Some(transfer) = Transfer::new(from, offer, features & HAS_PARITY != 0) else {
+            let Some(transfer) = Transfer::new(from, offer) else {
                 tracing::warn!(%from, "ignoring an offer that exceeds the size limits");
                 return None;
             };
@@ -337,22 +336,21 @@ impl<'a> Receiver<'a> {
         Some(transfer)
     }
 
-    fn ignore(&mut self, from: SocketAddr, id: u64) {
+    fn ignore(&mut self, from: SocketAddr, id: u64, why: &str) {
         if self.ignored.replace(id) != Some(id) {
-            tracing::warn!(%from, "ignoring a sender that needs replies: a silent receiver needs --one-way at the sender");
+            tracing::warn!(%from, "ignoring a sender that {why}");
         }
     }
 
     fn announced(&mut self, from: SocketAddr, id: u64, offer: Offer) {
-        if let Some(transfer) = self.begin(from, id, offer, HAS_PARITY) {
+        if let Some(transfer) = self.begin(from, id, offer) {
             transfer.is_one_way = true;
         }
     }
 
-    fn offered(&mut self, from: SocketAddr, by_group: bool, id: u64, offer: Offer, features: u32) {
-        let Some(transfer) = self.begin(from, id, offer, features) else { return };
+    fn offered(&mut self, from: SocketAddr, by_group: bool, id: u64, offer: Offer) {
+        let Some(transfer) = self.begin(from, id, offer) else { return };
         transfer.gets_multicast |= by_group;
-        transfer.reports_steps = features & TIMES_WORK != 0;
         let gets_multicast = transfer.gets_multicast;
         let (name, room) = (self.config.name.clone(), self.room);
         self.reply(id, &FromReceiver::Join { name, room, gets_multicast });

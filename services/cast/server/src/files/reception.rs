@@ -18,8 +18,6 @@ const MAX_STRIPES: usize = 3 * SECTION / STRIPE;
 pub(crate) struct Reception {
     layout: Layout,
     block_bytes: usize,
-    /// Whether the sender can send parity.
-    has_parity: bool,
     /// The current block counters. `reported` holds the ones last reported to the sender.
     counts: BlockCounts,
     reported: BlockCounts,
@@ -54,12 +52,10 @@ impl Stripe {
 }
 
 impl Reception {
-    pub(crate) fn new(layout: Layout, block_bytes: u16, has_parity: bool) -> Self {
+    pub(crate) fn new(layout: Layout, block_bytes: u16) -> Self {
         Self {
             layout,
             block_bytes: block_bytes.into(),
-            // The code works on pairs of bytes.
-            has_parity: has_parity && block_bytes.is_multiple_of(2),
             counts: BlockCounts::default(),
             reported: BlockCounts::default(),
             stripes: Vec::new(),
@@ -98,8 +94,9 @@ impl Reception {
                 (STRIPE + piece.index(), bytes.len() == self.block_bytes + LENGTH_BYTES)
             }
         };
-        if !self.has_parity || !is_valid || blocks.is_empty() || self.finished.has(number as usize)
-        {
+        // The code works on pairs of bytes, and no sender chooses an odd size.
+        let is_valid = is_valid && self.block_bytes.is_multiple_of(2);
+        if !is_valid || blocks.is_empty() || self.finished.has(number as usize) {
             return Vec::new();
         }
 
@@ -166,10 +163,6 @@ impl Reception {
 
     /// The reply to a query for a section, of which the storage lacks the blocks in `missing`.
     pub(crate) fn answer(&mut self, section: u32, round: u32, missing: &Bits) -> FromReceiver {
-        if !self.has_parity {
-            return FromReceiver::lack(section, round, missing);
-        }
-
         let first = section * (SECTION / STRIPE) as u32;
         let mut needs = Vec::new();
         for (index, number) in (first..).take(SECTION / STRIPE).enumerate() {
@@ -204,7 +197,7 @@ mod tests {
     #[test]
     fn one_parity_block_restores_any_one_block_with_its_length() {
         for lost in 0..3 {
-            let mut reception = Reception::new(LAYOUT, 6, true);
+            let mut reception = Reception::new(LAYOUT, 6);
             reception.open();
             for (block, bytes) in (FIRST..).zip(BLOCKS).filter(|(at, _)| *at != FIRST + lost) {
                 // A duplicate does not count twice.
@@ -218,7 +211,7 @@ mod tests {
 
     #[test]
     fn pieces_are_held_until_the_storage_is_open_and_invalid_ones_are_dropped() {
-        let mut reception = Reception::new(LAYOUT, 6, true);
+        let mut reception = Reception::new(LAYOUT, 6);
         for (piece, bytes) in [
             (Piece::Block(FIRST + 3), &b"beyond"[..]),
             (Piece::Block(u32::MAX), b"probe"),
@@ -239,16 +232,10 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_however_many_stripes_stay_unfinished() {
-        let mut reception = Reception::new(Layout { end: 100 * FIRST, ..LAYOUT }, 6, true);
+        let mut reception = Reception::new(Layout { end: 100 * FIRST, ..LAYOUT }, 6);
         for block in (FIRST..100 * FIRST).step_by(STRIPE) {
             reception.on_piece(Piece::Block(block), b"x");
         }
         assert_eq!(reception.stripes.len(), MAX_STRIPES);
-    }
-
-    #[test]
-    fn a_sender_without_parity_gets_the_reply_that_it_knows() {
-        let reply = Reception::new(LAYOUT, 6, false).answer(1, 0, &Bits::all(3));
-        assert!(matches!(reply, FromReceiver::Lack { .. }));
     }
 }

@@ -43,11 +43,9 @@ pub(crate) struct Recipient {
     pub(crate) name: String,
     pub(crate) address: SocketAddr,
     /// Whether an offer has reached the receiver by IP multicast.
-    pub(crate) heard_multicast: bool,
+    pub(crate) received_multicast: bool,
     /// Whether blocks sent by IP multicast have failed to reach the receiver.
     lost_multicast: bool,
-    /// Whether the receiver has shown that it decodes parity.
-    pub(crate) decodes_parity: bool,
     pub(crate) joined_at: Duration,
     last_seen: Duration,
     /// The time of the last keepalive or report.
@@ -112,9 +110,8 @@ impl Recipient {
         Self {
             name: String::new(),
             address,
-            heard_multicast: false,
+            received_multicast: false,
             lost_multicast: false,
-            decodes_parity: false,
             joined_at: now,
             last_seen: now,
             keepalive_at: now,
@@ -138,7 +135,7 @@ impl Recipient {
 
     /// Whether IP multicast reaches the receiver. If not, it gets unicast copies.
     pub(crate) fn gets_multicast(&self) -> bool {
-        self.heard_multicast && !self.lost_multicast
+        self.received_multicast && !self.lost_multicast
     }
 
     /// Whether blocks are sent to the receiver: it is unfinished, and not deaf.

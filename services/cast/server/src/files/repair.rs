@@ -69,13 +69,6 @@ impl Repair {
         self.requests.is_empty()
     }
 
-    /// Turns the replies into a round without parity.
-    pub(crate) fn plain_round(&mut self) -> Round {
-        let mut blocks = Bits::none(self.blocks);
-        self.requests.drain(..).for_each(|request| blocks.unite(&request.missing));
-        Round { blocks, parity: Vec::new() }
-    }
-
     /// Turns the replies into the shortest round. `spare_sixteenths` of further parity make up for
     /// the parity that is lost, which saves a round trip.
     pub(crate) fn round(&mut self, spare_sixteenths: usize) -> Round {

@@ -27,8 +27,8 @@ pub struct Sending {
     pub receivers: usize,
     /// Maximum time to wait for receivers to join.
     pub wait: Duration,
-    /// The receiver timeout: a receiver that is silent or gets no data for this long is dropped from the transfer.
-    pub patience: Duration,
+    /// A receiver that is silent or gets no data for this long is dropped from the transfer.
+    pub receiver_timeout: Duration,
 }
 
 /// A progress event of a sender.
@@ -92,18 +92,6 @@ pub struct Served {
 /// # Errors
 /// [`Error`]: a file cannot be read, too few receivers joined, or the transfer was stopped.
 pub async fn send(
-    config: &Sending,
-    stop: impl Future<Output = ()>,
-    on_event: impl FnMut(Progress),
-) -> Result<Summary, Error> {
-    send_with(config, &SendOptions::default(), stop, on_event).await
-}
-
-/// Like [`send()`], with further options.
-///
-/// # Errors
-/// As for [`send()`].
-pub async fn send_with(
     config: &Sending,
     options: &SendOptions,
     stop: impl Future<Output = ()>,

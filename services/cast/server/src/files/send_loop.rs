@@ -9,7 +9,6 @@ use tokio::time::sleep;
 
 use super::congestion::Congestion;
 use super::list::Layout;
-use super::manifest::INVALID;
 use super::message::{self, Datagram, FromReceiver, FromSender, Offer};
 use super::named::Unanswered;
 use super::pacer::Pacer;
@@ -40,9 +39,6 @@ const STUCK: &str = "answered, but its disk or output made no progress within --
 
 /// A receiver that is stuck for this long is named in a warning.
 const WARN_AFTER: Duration = Duration::from_secs(5);
-
-/// The outcome for a receiver that cannot read the manifest of a folder or stream.
-const TOO_OLD: &str = "its synod is too old for folders, permissions and streams: upgrade it";
 
 /// The first interval between offers of a later segment of a stream. The stream pauses meanwhile.
 const GATHER_INTERVAL: Duration = Duration::from_millis(4);
@@ -79,7 +75,8 @@ impl<'a> Run<'a> {
         let layout = Layout::of(&offer).ok_or(Error::TooMuch)?;
         let writer = Writer::new(transfer, layout, offer.block_bytes);
         let pacer = port.pacer(options, writer.datagram_bytes());
-        let mut sender = Sender::new(layout, config.patience, config.place.via.is_loopback());
+        let mut sender =
+            Sender::new(layout, config.receiver_timeout, config.place.via.is_loopback());
         sender.block_time = pacer.as_ref().map_or(Duration::ZERO, Pacer::block_time);
         sender.stall_timeout = options.stall_timeout;
         Ok(Self {
@@ -187,7 +184,7 @@ impl<'a> Run<'a> {
             self.receive(now, on_event)?;
             let missing = expected.iter().filter(|(id, _)| !self.sender.receivers.contains_key(id));
             let missing: Vec<_> = missing.map(|(_, address)| *address).collect();
-            if missing.is_empty() || now > self.config.patience {
+            if missing.is_empty() || now > self.config.receiver_timeout {
                 return Ok(());
             }
 
@@ -218,11 +215,6 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// A receiver's reason for its failure. An old receiver cannot know the real one.
-    pub(crate) fn explain<'w>(&self, why: &'w str) -> &'w str {
-        if self.source.is_extended && why == INVALID { TOO_OLD } else { why }
-    }
-
     fn block_bytes(&self) -> usize {
         self.source.block_bytes.into()
     }
@@ -238,11 +230,16 @@ impl<'a> Run<'a> {
     fn receive(&mut self, now: Duration, on_event: &mut impl FnMut(Progress)) -> io::Result<()> {
         let (sender, unanswered, mine) = (&mut self.sender, &mut self.unanswered, self.transfer);
         let mut take = |from: SocketAddr, datagram: &[u8]| {
-            if let Some(Datagram::FromReceiver { transfer, receiver, counts, content, .. }) =
+            if let Some(Datagram::FromReceiver { transfer, receiver, counts, features, content }) =
                 message::read(datagram)
                 && transfer == mine
                 && !self.ignored.contains(&receiver)
             {
+                if !message::is_supported(features) {
+                    tracing::warn!(%from, "ignoring a receiver that is older than 0.1.5: upgrade it");
+                    self.ignored.insert(receiver);
+                    return;
+                }
                 // A receiver whose `Join` was lost is not served yet.
                 if matches!(content, FromReceiver::Join { .. })
                     || sender.receivers.contains_key(&receiver)
@@ -342,7 +339,6 @@ impl<'a> Run<'a> {
             let (at, outcome) = match &receiver.end {
                 Some((at, End::Done { failed: 0, .. })) => (*at, Ok(())),
                 Some((at, End::Done { whole, failed, why })) => {
-                    let why = self.explain(why);
                     (*at, Err(format!("{failed} of {} files failed: {why}", whole + failed)))
                 }
                 Some((at, End::Lost)) => (*at, Err("was silent for too long".to_owned())),

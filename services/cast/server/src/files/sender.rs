@@ -163,7 +163,7 @@ impl Sender {
         receiver.on_counts(now, counts, self.stamp, &self.timing, self.rules);
 
         match content {
-            FromReceiver::Join { .. } | FromReceiver::Progress => {}
+            FromReceiver::Join { .. } | FromReceiver::Progress | FromReceiver::Retired => {}
             FromReceiver::Working { steps } => receiver.on_steps(steps),
             FromReceiver::Done { whole, failed, why } => {
                 if !matches!(receiver.end, Some((_, End::Done { .. }))) {
@@ -171,11 +171,7 @@ impl Sender {
                 }
                 self.settle_all(now);
             }
-            FromReceiver::Lack { section, round, missing } => {
-                self.answer(now, id, section, round, &missing, Vec::new());
-            }
             FromReceiver::Needs { section, round, missing, needs } => {
-                receiver.decodes_parity = true;
                 self.answer(now, id, section, round, &missing, needs);
             }
         }
@@ -202,7 +198,7 @@ impl Sender {
             Recipient::new(now, address, room, self.stamp, sections, congestion)
         });
         (receiver.name, receiver.address) = (name, address);
-        receiver.heard_multicast = gets_multicast;
+        receiver.received_multicast = gets_multicast;
     }
 
     /// Forgets the earlier processes of a restarted receiver: the result for its folder is that of the new process.
@@ -259,20 +255,13 @@ impl Sender {
             return;
         }
         let copies = self.copies(now);
-        // A receiver of an earlier release drops parity, and its reports would show that as loss.
-        let mut served = self.receivers.values().filter(|receiver| receiver.gets_blocks());
-        let all_decode = served.all(|receiver| receiver.decodes_parity);
         let section = self.open.get_mut(&number).expect("it is open");
         if section.repair.is_empty() {
             self.open.remove(&number);
             return;
         }
 
-        let round = if all_decode {
-            section.repair.round(copies - 1)
-        } else {
-            section.repair.plain_round()
-        };
+        let round = section.repair.round(copies - 1);
         section.todo = round.blocks;
         section.parity = round.parity.into();
         let extra_copies = if (1..=FEW).contains(&section.todo.count()) { copies - 1 } else { 0 };

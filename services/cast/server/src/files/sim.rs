@@ -46,7 +46,6 @@ pub const POINTS: &[&str] = &[
     "queue overflowed",
     "datagram too large",
     "deaf receiver given up",
-    "receiver without parity",
     "rate limited",
     "one-way transfer received",
     "sent again",

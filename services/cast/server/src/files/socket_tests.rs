@@ -33,7 +33,7 @@ fn sending(place: Network, receivers: usize) -> Sending {
         to: Vec::new(),
         receivers,
         wait: TIMEOUT,
-        patience: TIMEOUT,
+        receiver_timeout: TIMEOUT,
     }
 }
 

@@ -18,8 +18,6 @@ const MAX_OPEN: usize = 64;
 pub(crate) struct Source {
     /// The encoded manifest.
     list: Vec<u8>,
-    /// Whether the manifest is more than a list of plain files.
-    pub(crate) is_extended: bool,
     pub(crate) files: Vec<Listed>,
     pub(crate) bytes: u64,
     /// Total number of blocks in the files.
@@ -63,7 +61,6 @@ impl Source {
         let (starts, blocks) = list::starts(&manifest.files).ok_or(Error::TooMuch)?;
         Ok(Self {
             list: manifest.encode(),
-            is_extended: manifest.extension.is_some(),
             bytes: manifest.files.iter().map(|file| file.size_bytes).sum(),
             files: manifest.files,
             blocks,

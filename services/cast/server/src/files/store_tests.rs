@@ -198,7 +198,7 @@ fn a_plain_file_keeps_the_permissions_of_the_one_that_it_replaces() {
         let dir = tempfile::tempdir().unwrap();
         let file = listed("a", b"new");
         write(&dir.path().join("a"), before);
-        // An earlier release has left a part that all users can read.
+        // A receiver of 0.1.5 has left a part that all users can read.
         write(&dir.path().join(part(&file)), 0o644);
         fs::write(dir.path().join(part(&file)), "").unwrap();
 

@@ -59,7 +59,7 @@ impl<'a> StreamRun<'a> {
         on_event: &mut impl FnMut(StreamProgress),
     ) -> Result<(), StreamError> {
         let block_bytes = self.port.block_bytes(self.config);
-        let timeout_seconds = self.config.patience.as_secs().try_into().unwrap_or(u32::MAX);
+        let timeout_seconds = self.config.receiver_timeout.as_secs().try_into().unwrap_or(u32::MAX);
         let mut spare = Vec::new();
         loop {
             let cut = input.next(spare).await;
@@ -125,7 +125,7 @@ impl<'a> StreamRun<'a> {
         for ((id, recipient), mut served) in run.recipients().iter().zip(&mut results) {
             // A stream has no count of failed files, so only the reason is shown.
             if let Some((_, End::Done { failed: 1.., why, .. })) = &recipient.end {
-                served.outcome = Err(run.explain(why).into());
+                served.outcome = Err(why.clone());
             }
             let earlier = self.members.get(id);
             let joined_at =

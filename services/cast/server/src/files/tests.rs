@@ -1,5 +1,5 @@
 //! Tests of the sender in virtual time, with lost datagrams and with receivers that join late,
-//! stall or leave. The receivers reply as those of the first release do, which know no parity.
+//! stall or leave. The receivers ask for no parity.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -127,7 +127,8 @@ impl Simulation {
             FromSender::Query { section, round } => {
                 let blocks = self.layout.blocks_of(*section);
                 let range = blocks.start as usize..blocks.end as usize;
-                FromReceiver::lack(*section, *round, &self.receivers[&id].have.lacking(range))
+                let missing = self.receivers[&id].have.lacking(range).to_report();
+                FromReceiver::Needs { section: *section, round: *round, missing, needs: Vec::new() }
             }
             _ if self.is_whole(id) => {
                 FromReceiver::Done { whole: 1, failed: 0, why: String::new() }
@@ -248,7 +249,9 @@ fn a_receiver_that_waits_for_the_file_list_is_not_stuck() {
     let (mut sender, reply) = with_stall_timeout();
     sender.take(MS, usize::MAX);
     reply(&mut sender, MS, FromReceiver::Progress);
-    reply(&mut sender, MS, FromReceiver::Lack { section: 0, round: 0, missing: Vec::new() });
+    let needs =
+        FromReceiver::Needs { section: 0, round: 0, missing: Vec::new(), needs: Vec::new() };
+    reply(&mut sender, MS, needs);
     sender.take(MS, usize::MAX);
 
     // Like a receiver that joins late, it lacks the list while files are queried.

@@ -8,7 +8,7 @@ use synod_error::ErrorMessage;
 use super::bits::Bits;
 use super::folder::Steps;
 use super::list::{Layout, Listed};
-use super::manifest::{INVALID, Manifest};
+use super::manifest::Manifest;
 use super::message::{FromReceiver, Offer};
 use super::receive::Arrival;
 use super::reception::Reception;
@@ -36,8 +36,7 @@ pub(crate) struct Transfer {
     last_seen: Instant,
     pub(crate) noted_at: Instant,
     pub(crate) gets_multicast: bool,
-    /// Whether the sender understands reports of `steps`, the work on this transfer's files.
-    pub(crate) reports_steps: bool,
+    /// The work on this transfer's files.
     pub(crate) steps: Steps,
     /// Whether the sender has sent `End`.
     pub(crate) is_over: bool,
@@ -63,20 +62,19 @@ enum Stage {
 
 impl Transfer {
     /// Begins a transfer. `None` if the offer exceeds the limits.
-    pub(crate) fn new(sender: SocketAddr, offer: Offer, has_parity: bool) -> Option<Self> {
+    pub(crate) fn new(sender: SocketAddr, offer: Offer) -> Option<Self> {
         let (layout, now) = (Layout::of(&offer)?, Instant::now());
         let (have, bytes) = (Bits::none(layout.list as usize), vec![0; offer.list_bytes as usize]);
         Some(Self {
             sender,
             offer,
             layout,
-            reception: Reception::new(layout, offer.block_bytes, has_parity),
+            reception: Reception::new(layout, offer.block_bytes),
             is_one_way: false,
             began_at: now,
             last_seen: now,
             noted_at: now,
             gets_multicast: false,
-            reports_steps: false,
             steps: Steps::default(),
             is_over: false,
             stage: Stage::List { have, bytes },
@@ -113,7 +111,8 @@ impl Transfer {
                     return None;
                 }
                 let Some(manifest) = Manifest::decode(bytes, &self.offer) else {
-                    self.opened(Err(INVALID.into()), events);
+                    let why = "its list of files is invalid, or names files in other folders";
+                    self.opened(Err(why.into()), events);
                     return None;
                 };
                 self.stage = Stage::Opening;

@@ -70,7 +70,7 @@ pub(crate) fn list(
         tracing::warn!("receivers drop the set-id bits of {count} entries, such as {first}");
     }
 
-    // An earlier release takes any attributes for `--preserve`, so ordinary files go without them.
+    // A receiver of 0.1.5 takes any attributes for `--preserve`, so ordinary files go without them.
     let is_plain = handling == Handling::Single
         && walk.tree.files.iter().all(|file| file.mode() == Attributes::PLAIN.mode());
     let extension = (!is_plain).then_some(Extension::Tree(walk.tree));

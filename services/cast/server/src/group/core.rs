@@ -318,7 +318,7 @@ impl Out {
         content: Datagram<Message>,
     ) -> Option<(NodeId, Message)> {
         if let Datagram::Notice(Notice::Taken { incarnation, by }) = content {
-            // An older release in another group takes this member for a duplicate of its own.
+            // Only a member of this group can decide that this process is a duplicate.
             let is_from_member = from.group == self.me.group && self.peers.is_at(from, source);
             if incarnation == self.me.incarnation && is_from_member {
                 let member = self.me.member as usize;

@@ -41,13 +41,11 @@ fn describe_leader(status: &Status) -> String {
 }
 
 fn print_status(status: &Status) {
-    // A node of an earlier version reports only `address`.
-    let all = Some(status.addresses.join(", ")).filter(|all| !all.is_empty());
-    let activity = match (status.active, status.stopping, all.or(status.address.clone())) {
-        (false, ..) => String::new(),
-        (true, true, _) => " and is stopping its work".to_owned(),
-        (true, false, Some(address)) => format!(" and is active on {address}"),
-        (true, false, None) => " and is active".to_owned(),
+    let activity = match (status.active, status.stopping) {
+        (false, _) => String::new(),
+        (true, true) => " and is stopping its work".to_owned(),
+        (true, false) if status.addresses.is_empty() => " and is active".to_owned(),
+        (true, false) => format!(" and is active on {}", status.addresses.join(", ")),
     };
     outln!("{}", describe_leader(status));
     let is_unable = |member: &MemberStatus| {

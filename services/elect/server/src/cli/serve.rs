@@ -25,7 +25,7 @@ async fn serve(args: &ElectArgs) -> Result<Exit> {
     let stop = stop_signal()?;
     let since_us = now_us();
     let report = |event| print_event(args, id, since_us, event);
-    let ended = crate::run_with(&config, &options, stop, report).await;
+    let ended = crate::run(&config, &options, stop, report).await;
     if !args.json && matches!(ended, Ok(None) | Err(Error::Ended(_))) {
         note!("this node leaves the election with its program; --stay keeps its vote");
     }
@@ -67,9 +67,9 @@ fn options(args: &ElectArgs) -> Result<Options> {
 
     if !args.address.is_empty() {
         let synod = watchdog::this_program().map_err(cannot_run)?;
-        let mut addresses = FloatingAddresses::new(args.address.iter().copied(), synod);
-        addresses.interface.clone_from(&args.interface);
-        options.addresses = Some(addresses);
+        let ips = args.address.clone();
+        options.addresses =
+            Some(FloatingAddresses { ips, interface: args.interface.clone(), synod });
     }
     Ok(options)
 }

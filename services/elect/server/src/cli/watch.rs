@@ -61,8 +61,7 @@ pub fn watch(args: &WatchdogArgs) -> Result<Exit> {
     }
     let addresses: Vec<_> = args.address.iter().copied().zip(args.interface.clone()).collect();
     block_on(async {
-        let watched =
-            watchdog::watch_with_addresses(args.until, args.stop_ms, &args.command, &addresses);
+        let watched = watchdog::watch(args.until, args.stop_ms, &args.command, &addresses);
         watched.await.map_err(cannot_run)?;
         Ok(Exit::Done)
     })

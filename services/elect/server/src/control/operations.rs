@@ -50,9 +50,7 @@ pub(super) async fn handover(shared: &Shared, to: Option<u64>) -> Result<(), Con
         Some(new) if new == to => Ok(()),
         Some(new) => Err(Unknown(format!("node {new} leads instead of node {to}"))),
         None if leads_again() => Err(Unknown(format!("node {leader} leads again, not node {to}"))),
-        None => Err(Unknown(format!(
-            "node {to} does not lead yet; see the log of node {leader}, which may also need an upgrade"
-        ))),
+        None => Err(Unknown(format!("node {to} does not lead yet; see the log of node {leader}"))),
     }
 }
 

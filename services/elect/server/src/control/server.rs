@@ -59,10 +59,10 @@ impl Server {
     /// Starts to listen. The caller must hold the lock of the directory.
     pub(crate) fn start(config: &Config, options: &Options) -> Self {
         let stop = Duration::from_millis(options.planned_stop_ms.unwrap_or(config.stop_ms));
-        let ips = options.floating().map(|floating| floating.ips).unwrap_or_default();
+        let ips = options.addresses.iter().flat_map(|floating| &floating.ips);
         let shared = Arc::new(Shared {
             config: config.clone(),
-            addresses: ips.iter().map(ToString::to_string).collect(),
+            addresses: ips.map(ToString::to_string).collect(),
             request_timeout: Duration::from_secs(20) + config.timeout() * 10 + stop,
             view: watch::Sender::default(),
             local_handover: watch::Sender::default(),

@@ -102,7 +102,7 @@ impl Participation {
             return Ok(());
         }
         self.lock = None;
-        let is_local = options.floating().is_some();
+        let is_local = options.addresses.is_some();
         let campaign_options = CampaignOptions { is_local, ..options.campaign.clone() };
         let campaign = self.campaign.insert(Campaign::start_with(config, &campaign_options)?);
 

@@ -2,7 +2,7 @@
 //!
 //! The detector keeps its record of such a member, because a late report that the member is alive
 //! would otherwise bring it back. The member is only hidden, and no longer contacted. The request
-//! spreads as an entry among the member's facts, which earlier releases pass on and do not show.
+//! spreads as an entry among the member's facts.
 
 use synod_engine::NodeId;
 

@@ -22,16 +22,12 @@ impl Node {
         let own_us = self.run.started_us;
         match *body {
             // A seed may be this very process under another address.
-            Body::Age { started_us, .. } | Body::Claim { started_us } if started_us == own_us => {}
+            Body::Age { started_us, .. } if started_us == own_us => {}
             Body::Age { started_us, age_us, .. } if self.is_younger(started_us, age_us) => {
                 self.ended = Some(Error::NameTaken(source));
             }
-            Body::Age { is_reply: true, .. } => {}
+            Body::Age { is_reply: true, .. } | Body::Claim { .. } => {}
             Body::Age { is_reply: false, .. } => self.send_age(source, true),
-            Body::Claim { started_us } if started_us < own_us => {
-                self.ended = Some(Error::NameTaken(source));
-            }
-            Body::Claim { .. } => self.send_to_namesake(source, Body::Claim { started_us: own_us }),
             Body::Membership(_) | Body::Facts(_) => self.claim_name(source),
         }
     }
@@ -51,10 +47,6 @@ impl Node {
 
     fn send_age(&mut self, address: SocketAddr, is_reply: bool) {
         let body = Body::Age { started_us: self.run.started_us, age_us: self.age_us(), is_reply };
-        self.send_to_namesake(address, body);
-    }
-
-    fn send_to_namesake(&mut self, address: SocketAddr, body: Body) {
         self.outbox.push((address, Datagram { from: self.id, to: Some(self.id), body }));
     }
 }
@@ -95,15 +87,5 @@ mod tests {
     fn one_of_two_processes_that_start_together_stops() {
         assert_eq!(contest(process(1, 0, 5), process(2, 0, 9)), [false, true]);
         assert_eq!(contest(process(2, 0, 9), process(1, 0, 5)), [true, false]);
-    }
-
-    #[test]
-    fn a_process_of_an_earlier_release_is_answered_in_its_own_terms() {
-        let (mut node, source) = (process(1, 0, 5), ([127, 0, 0, 1], 2).into());
-        node.meet_namesake(source, &Body::Claim { started_us: 9 });
-        let sent = node.take_outbox();
-        assert!(matches!(sent[..], [(_, Datagram { body: Body::Claim { started_us: 5 }, .. })]));
-        node.meet_namesake(source, &Body::Claim { started_us: 1 });
-        assert!(matches!(node.ended, Some(Error::NameTaken(_))));
     }
 }

@@ -13,7 +13,7 @@ use std::str::FromStr;
 use crate::Member;
 use crate::complete::Facts;
 
-/// The key of the [`Run`]. No fact can have it, so versions without runs pass the entry on and do not show it.
+/// The key of the [`Run`]. No fact can have it.
 pub(super) const RUN_KEY: &str = "=run";
 
 /// The key of a request to forget the member. Its value is the last incarnation that it covers.
@@ -40,7 +40,7 @@ pub(super) struct Run {
 
 impl fmt::Display for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The sign announces a digest. Earlier releases read the same number with or without it.
+        // Members of 0.1.5 check the digest only if the number has this sign.
         write!(f, "{} +{}", self.address, self.started_us)
     }
 }
@@ -62,10 +62,6 @@ impl FromStr for Run {
 pub(super) struct Published(pub(super) BTreeMap<String, (String, u64)>);
 
 impl Published {
-    pub(super) fn has_run(&self) -> bool {
-        self.0.contains_key(RUN_KEY)
-    }
-
     pub(super) fn forgotten_incarnation(&self) -> Option<u64> {
         self.0.get(FORGOTTEN_KEY)?.0.parse().ok()
     }
@@ -79,20 +75,16 @@ impl Published {
         let is_current = |(incarnation, hash)| {
             incarnation >= member.incarnation && hash == digest(member.address, &member.facts)
         };
-        match self.0.get(RUN_KEY) {
-            Some((run, _)) if !run.contains('+') => Facts::Unverifiable,
-            _ if published.is_some_and(is_current) => Facts::Complete,
-            None if published.is_none() => Facts::Unknown,
-            Some(_) | None => Facts::Partial,
-        }
+        if published.is_some_and(is_current) { Facts::Complete } else { Facts::Partial }
     }
 
-    /// The facts of the process at `address`; all facts if the member has published no run.
+    /// The facts of the process at `address`. There are none until its run has arrived, because
+    /// they could be those of an earlier process.
     pub(super) fn facts_at(&self, address: SocketAddr) -> impl Iterator<Item = (&String, &String)> {
         let run = self.0.get(RUN_KEY).and_then(|(run, _)| run.parse::<Run>().ok());
         self.0.iter().filter_map(move |(key, (value, time_us))| {
             let is_current =
-                run.is_none_or(|run| run.address == address && *time_us >= run.started_us);
+                run.is_some_and(|run| run.address == address && *time_us >= run.started_us);
             (is_current && !is_internal(key)).then_some((key, value))
         })
     }

@@ -1,6 +1,6 @@
 //! `synod paxos status`: what each node has promised, has accepted and knows.
 
-use crate::console::status_or_refusal;
+use crate::console;
 use crate::seen::{ballot_json, proposal_json, value_json};
 use serde_json::json;
 use synod_cli::exit::{Exit, Result};
@@ -12,7 +12,7 @@ use super::{StatusArgs, unreachable};
 pub(super) async fn run(args: StatusArgs) -> Result<Exit> {
     let mut statuses = Vec::new();
     for (node, address) in &args.peers.find()?.addresses {
-        let answer = status_or_refusal(*address).await;
+        let answer = console::status(*address).await;
         if let Some(Err(why)) = &answer {
             note!("node {} refuses: {why}", node.0);
         }

@@ -111,7 +111,7 @@ async fn receive_files(config: &Receiving, options: &ReceiveOptions, json: bool)
         note!("receiving into {} from the group {group}, via {via}", config.dir.display());
     }
     let (mut has_failed, mut has_ended) = (false, false);
-    let ended = files::receive_with(config, options, stop.requested(), |arrival| {
+    let ended = files::receive(config, options, stop.requested(), |arrival| {
         has_failed |=
             matches!(arrival, Arrival::Failed { .. } | Arrival::Ended { failed: 1.., .. });
         has_ended |= matches!(arrival, Arrival::Ended { .. });

@@ -76,7 +76,7 @@ pub struct SendArgs {
     pub(super) place: NetworkArgs,
 }
 
-/// Parses a duration. A bare number is in seconds, as in earlier releases.
+/// Parses a duration. A bare number is in seconds.
 fn parse_duration(text: &str) -> std::result::Result<Duration, ErrorMessage> {
     Ok(text.parse().map(Duration::from_secs).or_else(|_| duration::parse(text))?)
 }
@@ -92,7 +92,7 @@ pub(super) async fn run(args: &SendArgs) -> Result<Exit> {
         to: args.to.clone(),
         receivers: args.receivers.unwrap_or(0),
         wait: args.wait,
-        patience: args.patience,
+        receiver_timeout: args.patience,
     };
     let (options, json) = (args.options()?, args.place.json);
 
@@ -142,7 +142,7 @@ async fn send_files(
     let mut stop = Stop::listen()?;
     let is_one_way = options.one_way.is_some();
     let mut has_begun = false;
-    let summary = files::send_with(config, options, stop.requested(), |progress| match progress {
+    let summary = files::send(config, options, stop.requested(), |progress| match progress {
         Progress::Calls { files, bytes } => {
             bar.set_length(bytes);
             bar.set_message(format!("{}, looking for receivers", counted(files, "file")));
@@ -236,7 +236,7 @@ fn show(summary: &Summary, is_stream: bool) {
         return outln!("a one-way transfer is not confirmed: see each receiver's result");
     }
 
-    // Scripts may look for the capitals of earlier releases.
+    // Scripts may look for the capitals that 0.1.5 prints.
     let mut rows = table(&match std::io::stdout().is_terminal() {
         true => ["receiver", "address", "time", "lost on the way", "result"],
         false => ["RECEIVER", "ADDRESS", "TIME", "LOST ON THE WAY", "RESULT"],

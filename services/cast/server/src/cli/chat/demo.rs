@@ -66,7 +66,7 @@ pub(super) async fn run(args: &ChatArgs, count: &str) -> Result<Exit> {
         let (lines, typed) = mpsc::channel(16);
         inputs.push(lines);
         tokio::spawn(run_member(
-            Chat::join_with(order, config, &options).map_err(failure)?,
+            Chat::join(order, config, &options).map_err(failure)?,
             typed,
             events_out.clone(),
         ));
@@ -114,7 +114,7 @@ async fn show(
         let reads = has_more && sentences.is_empty() && inputs[next % count].capacity() > 0;
         tokio::select! {
             event = events.recv() => match event {
-                Some(MemberEvent::Shown(member, Shown::Said { by, text })) => {
+                Some(MemberEvent::Shown(member, Shown::Line { by, text })) => {
                     let text = format!("{by}: {}", String::from_utf8_lossy(&escape_for_terminal(text.as_bytes())));
                     outln!("{}", row(vec![String::new(); member].into_iter().chain([text.clone()])));
                     seen[member].push(text);

@@ -132,7 +132,7 @@ async fn talk(args: &ChatArgs) -> Result<Exit> {
     let mut config = Config::new(member, plan.hosts);
     (config.multicast, config.faults) = (plan.multicast, faults);
     config.silence = plan.silence.unwrap_or(config.silence);
-    let mut chat = Chat::join_with(plan.ordering, config, &args.options()?).map_err(failure)?;
+    let mut chat = Chat::join(plan.ordering, config, &args.options()?).map_err(failure)?;
     note!("process {member} of {count}, {} order; /who, /quit", plan.ordering);
 
     // A process that is blocked in a write could neither report that nor be interrupted.
@@ -251,7 +251,7 @@ fn show_who(chat: &Chat, json: bool) {
 fn show(event: &Shown, json: bool) {
     if json {
         return print_json(&match event {
-            Shown::Said { by, text } => json!({ "event": "said", "by": by, "text": text }),
+            Shown::Line { by, text } => json!({ "event": "said", "by": by, "text": text }),
             Shown::Earlier { by, text } => json!({ "event": "earlier", "by": by, "text": text }),
             Shown::Changed { came, went } => {
                 json!({ "event": "changed", "came": came, "went": went })
@@ -261,7 +261,7 @@ fn show(event: &Shown, json: bool) {
         });
     }
     match event {
-        Shown::Said { by, text } => {
+        Shown::Line { by, text } => {
             outln!("{by} says: {}", String::from_utf8_lossy(&escape_for_terminal(text.as_bytes())));
         }
         Shown::Earlier { by, text } => {

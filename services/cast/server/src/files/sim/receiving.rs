@@ -104,8 +104,6 @@ impl Receiving {
             context.emit_now("has all blocks".into());
             if self.scenario.one_way.is_some() {
                 findings.points.insert("one-way transfer received");
-            } else if !self.link.knows_parity {
-                findings.points.insert("receiver without parity");
             }
             self.reply(context, &self.status());
         }
@@ -142,7 +140,6 @@ impl Receiving {
         findings: &mut Findings,
     ) {
         match message::read(datagram).expect("the sender writes valid datagrams") {
-            Datagram::Piece { piece: Piece::Parity(_), .. } if !self.link.knows_parity => {}
             Datagram::Piece { transfer, stamp, piece, bytes } => {
                 let Some(known) = self.transfer.as_mut().filter(|known| known.id == transfer)
                 else {
@@ -188,7 +185,7 @@ impl Receiving {
             if self.transfer.as_ref().is_none_or(|known| known.id != id)
                 && !self.closed.contains(&id)
             {
-                let reception = Reception::new(layout, BLOCK_BYTES, self.link.knows_parity);
+                let reception = Reception::new(layout, BLOCK_BYTES);
                 let earlier = self.transfer.replace(Transfer { id, reception, stage: Stage::List });
                 self.closed.extend(earlier.map(|earlier| earlier.id));
                 context.cancel_timer(Timer::Opened);

@@ -36,8 +36,6 @@ pub(super) struct Link {
     pub(super) loss_per_million: u32,
     /// Whether the link drops datagrams with a full block.
     pub(super) has_small_mtu: bool,
-    /// Whether the receiver is of a release that knows parity.
-    pub(super) knows_parity: bool,
     /// The time that the receiver takes to open its folder.
     pub(super) opening: Duration,
 }
@@ -76,8 +74,11 @@ impl Scenario {
                 queue_datagrams: one_of(random, &[12, 44, 200]),
                 loss_per_million: one_of(random, &[0, worst_loss, worst_loss]),
                 has_small_mtu: !is_one_way && random.chance(60_000),
-                knows_parity: is_one_way || !random.chance(60_000),
-                opening: random.duration(Duration::ZERO, Duration::from_millis(50)),
+                opening: {
+                    // The seeds of the regression tests were found with one more draw here.
+                    let _ = is_one_way || random.chance(60_000);
+                    random.duration(Duration::ZERO, Duration::from_millis(50))
+                },
             })
             .collect();
         links[0].bits_per_second = slowest;
@@ -124,11 +125,7 @@ impl Scenario {
     /// The number of pieces that a sender with replies may send on steady links.
     pub(super) fn max_pieces(&self) -> u64 {
         let losses = self.links.iter().map(|link| f64::from(link.loss_per_million) / 1e6);
-        // Without parity, each receiver's losses are repaired separately.
-        let loss_factor = match self.links.iter().all(|link| link.knows_parity) {
-            true => 1.0 / (1.0 - losses.fold(0.0, f64::max)),
-            false => 1.0 + losses.map(|loss| loss / (1.0 - loss)).sum::<f64>(),
-        };
+        let loss_factor = 1.0 / (1.0 - losses.fold(0.0, f64::max));
         // Finding the size of a queue, or a deaf receiver, costs the same for any size of file.
         let deaf_links = self.links.iter().filter(|link| link.has_small_mtu).count() as u64;
         (f64::from(self.offer.blocks) * loss_factor * 1.2) as u64 + 400 + deaf_links * 400

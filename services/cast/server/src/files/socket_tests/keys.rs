@@ -14,8 +14,8 @@ use tokio::{join, select};
 use super::streams::Captured;
 use super::{free_address, in_time, network, outcome, receiving, sending, until};
 use crate::files::{
-    Error, OneWay, ReceiveOptions, Receiving, SendOptions, Sending, receive_stream, receive_with,
-    send_stream, send_with,
+    Error, OneWay, ReceiveOptions, Receiving, SendOptions, Sending, receive, receive_stream, send,
+    send_stream,
 };
 use crate::socket::MAX_DATAGRAM_BYTES;
 
@@ -66,8 +66,8 @@ async fn record_and_replay(has_key: bool) -> (bool, bool) {
 
     let recording = RefCell::default();
     let transfer = async {
-        let sent = send_with(&sender, &for_sender, in_time(), drop);
-        join!(sent, receive_with(&receiver, &for_receiver, in_time(), drop)).0
+        let sent = send(&sender, &for_sender, in_time(), drop);
+        join!(sent, receive(&receiver, &for_receiver, in_time(), drop)).0
     };
     select! {
         sent = transfer => assert_eq!(outcome(&sent.unwrap(), "a"), Ok(())),
@@ -87,7 +87,7 @@ async fn record_and_replay(has_key: bool) -> (bool, bool) {
         }
     };
     let mut events = 0;
-    receive_with(&receiver, &for_receiver, replay, |_| events += 1).await.unwrap();
+    receive(&receiver, &for_receiver, replay, |_| events += 1).await.unwrap();
     let is_readable = recording.concat().windows(SECRET.len()).any(|window| window == SECRET);
     assert_eq!(events > 0, copy.exists());
     (is_readable, copy.exists())
@@ -112,7 +112,7 @@ async fn a_wrong_or_missing_key_is_named_and_nothing_arrives() {
         // On a busy machine, the refusal may come after the sender's short wait.
         let refused = async {
             loop {
-                match send_with(&sender, &send_options(for_sender), in_time(), drop).await {
+                match send(&sender, &send_options(for_sender), in_time(), drop).await {
                     Err(Error::Nobody { refused: None, .. }) => {}
                     result => return result.unwrap_err().to_string(),
                 }
@@ -121,7 +121,7 @@ async fn a_wrong_or_missing_key_is_named_and_nothing_arrives() {
         let options = receive_options(for_receiver);
         select! {
             message = refused => assert!(message.contains(why), "{message}"),
-            _ = receive_with(&receiver, &options, in_time(), |event| panic!("{event:?}")) => panic!(),
+            _ = receive(&receiver, &options, in_time(), |event| panic!("{event:?}")) => panic!(),
         }
     }
 }
@@ -138,8 +138,8 @@ async fn a_silent_receiver_takes_a_transfer_with_a_key() {
     let for_receiver = ReceiveOptions { is_silent: true, ..receive_options(Some(&key)) };
     // The receiver is polled first, so it listens before the sender begins.
     let (received, sent) = join!(
-        receive_with(&receiver, &for_receiver, in_time(), drop),
-        send_with(&sender, &for_sender, in_time(), drop),
+        receive(&receiver, &for_receiver, in_time(), drop),
+        send(&sender, &for_sender, in_time(), drop),
     );
     assert!(received.is_ok() && sent.is_ok());
     assert_eq!(std::fs::read(receiver.dir.join("file")).unwrap(), SECRET.repeat(1_000));

@@ -10,8 +10,7 @@ use super::{free_address, in_time, network, outcome, receiving, sending, until};
 use crate::files::message::{self, Datagram};
 use crate::files::parity::Piece;
 use crate::files::{
-    Arrival, Error, OneWay, ReceiveOptions, Receiving, SendOptions, Sending, receive, receive_with,
-    send, send_with,
+    Arrival, Error, OneWay, ReceiveOptions, Receiving, SendOptions, Sending, receive, send,
 };
 
 /// A folder with files of several lengths, and the settings for sending them.
@@ -71,8 +70,8 @@ async fn send_through_lossy_relay(options: &SendOptions) -> (bool, Vec<Arrival>)
             Arrival::Failed { .. } | Arrival::Ended { .. } | Arrival::Broken => reports.push(event),
             _ => {}
         };
-        let received = receive_with(&receiver, &for_receiver, in_time(), on_event);
-        join!(biased; received, send_with(&sender, options, in_time(), drop))
+        let received = receive(&receiver, &for_receiver, in_time(), on_event);
+        join!(biased; received, send(&sender, options, in_time(), drop))
     };
     let (received, sent) = select! {
         ended = transfer => ended,
@@ -103,9 +102,9 @@ async fn a_receiver_that_starts_late_is_served_by_later_rounds() {
     let (options, reports) = (one_way(0, u32::MAX), std::cell::Cell::new(0));
     let late = async {
         until(|| reports.get() > 2).await;
-        receive(&receiver, in_time(), drop).await.unwrap();
+        receive(&receiver, &ReceiveOptions::default(), in_time(), drop).await.unwrap();
     };
-    let sent = send_with(&sender, &options, late, |_| reports.set(reports.get() + 1)).await;
+    let sent = send(&sender, &options, late, |_| reports.set(reports.get() + 1)).await;
     assert!(matches!(sent, Err(Error::Stopped)) && has_all(&receiver, &sender));
 }
 
@@ -114,8 +113,9 @@ async fn a_silent_receiver_does_not_answer_an_ordinary_sender() {
     let (dir, mut sender) = prepare(1);
     sender.wait = Duration::from_millis(200);
     let receiver = receiving(sender.place, "a", &dir.path().join("inbox"));
-    let sent = send(&sender, in_time(), drop);
-    let sent = receive_with(&receiver, &silent(), sent, |event| panic!("{event:?}")).await;
+    let for_sender = SendOptions::default();
+    let sent = send(&sender, &for_sender, in_time(), drop);
+    let sent = receive(&receiver, &silent(), sent, |event| panic!("{event:?}")).await;
     assert!(matches!(sent, Ok(Some(Err(Error::Nobody { found: 0, .. })))));
 }
 
@@ -127,11 +127,12 @@ async fn lossy_receivers_get_the_files_no_faster_than_the_rate_limit() {
         ..receiving(sender.place, name, &dir.path().join(name))
     });
     let options = SendOptions { rate_bits_per_second: Some(8_000_000), ..SendOptions::default() };
+    let defaults = ReceiveOptions::default();
     let (sent, ..) = join!(
-        send_with(&sender, &options, in_time(), drop),
-        receive(&a, in_time(), drop),
-        receive(&b, in_time(), drop),
-        receive(&c, in_time(), drop),
+        send(&sender, &options, in_time(), drop),
+        receive(&a, &defaults, in_time(), drop),
+        receive(&b, &defaults, in_time(), drop),
+        receive(&c, &defaults, in_time(), drop),
     );
     let summary = sent.unwrap();
     for receiver in [a, b, c] {
@@ -154,7 +155,7 @@ async fn options_that_cannot_be_obeyed_are_refused() {
         (0, one_way(20, 0), "round"),
         (2, one_way(20, 1), "count receivers"),
     ] {
-        let sent = send_with(&sending(network(), receivers), &options, in_time(), drop).await;
+        let sent = send(&sending(network(), receivers), &options, in_time(), drop).await;
         assert!(sent.unwrap_err().to_string().contains(word), "{word}");
     }
 }

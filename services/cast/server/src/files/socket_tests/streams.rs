@@ -149,11 +149,12 @@ async fn receivers_that_cannot_take_the_stream_fail_with_a_reason_and_delay_no_o
         drop(typed);
         late
     };
+    let options = ReceiveOptions::default();
     let (sent, good, broken, _, late) = join!(
         send_to(place, 3, input),
         receive_as(place, "good", output.clone()),
         receive_as(place, "closed", closed),
-        receive(&folder, in_time(), drop),
+        receive(&folder, &options, in_time(), drop),
         late,
     );
 
@@ -173,8 +174,9 @@ async fn a_receiver_of_a_stream_refuses_files() {
     let (place, file) = (network(), tempfile::NamedTempFile::new().unwrap());
     let mut config = sending(place, 1);
     config.files.push(file.path().into());
+    let options = SendOptions::default();
     let (sent, received) =
-        join!(send(&config, pending(), drop), receive_as(place, "a", io::sink()));
+        join!(send(&config, &options, pending(), drop), receive_as(place, "a", io::sink()));
     assert!(outcome(&sent.unwrap(), "a").unwrap_err().contains("expects a stream"));
     assert!(received.unwrap_err().to_string().contains("expects a stream"));
 }
