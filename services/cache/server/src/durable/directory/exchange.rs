@@ -148,9 +148,10 @@ async fn ask<T: DeserializeOwned>(
 }
 
 async fn connect(node: &Node, leader: NodeId) -> io::Result<Stream> {
+    // An attempt to reach a leader that the log cannot reach would only run into its timeout.
     let peers = node.log().status().peers;
-    if !peers.iter().any(|peer| peer.node == leader && peer.version >= Some(FIRST_VERSION)) {
-        return Err(io::ErrorKind::Unsupported.into());
+    if !peers.iter().any(|peer| peer.node == leader && peer.version.is_some()) {
+        return Err(io::ErrorKind::NotConnected.into());
     }
     let address = node.log().peer_address(leader).ok_or(io::ErrorKind::NotFound)?;
     let mut stream = node.serving().connector.connect(&address).await?;
