@@ -120,7 +120,7 @@ const LIBRARIES: &[&str] = &[
 
 /// Third-party crates that a pure crate may use. None of them does I/O.
 const PURE_THIRD_PARTY: &[&str] =
-    &["bytes", "imbl", "postcard", "rand_core", "rand_pcg", "serde", "xxhash-rust"];
+    &["bytes", "hex", "imbl", "postcard", "rand_core", "rand_pcg", "serde", "xxhash-rust"];
 
 /// Layers in which every crate is pure.
 pub const PURE_LAYERS: &[&str] = &["core", "protocols", "examples"];

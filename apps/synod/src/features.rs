@@ -1,5 +1,6 @@
 //! Explains what a build without some features lacks, and how to get it.
 
+use synod_cli::program::shell_word;
 use std::sync::LazyLock;
 
 /// Whether a feature is built, and its words: `COMMAND`, or `COMMAND ARGUMENT`.
@@ -62,7 +63,7 @@ fn explain_with<'a>(
         is_command && feature.commands.contains(&typed)
             || feature.arguments.contains(&(command, typed))
     })?;
-    let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
+    let words: Vec<_> = words.iter().map(|word| shell_word(word)).collect();
     // These two have aliases in Cargo, which need no full build.
     if is_command && ["demo", "lab"].contains(&typed) {
         let from_command = words.iter().skip_while(|word| *word != typed);
@@ -83,16 +84,6 @@ fn explain_with<'a>(
                     it again with `cargo up`; it keeps its data.";
     }
     Some(message)
-}
-
-/// Quotes a word for a shell, if it needs that.
-pub(crate) fn quote(word: &str) -> String {
-    let is_plain =
-        |character: char| character.is_alphanumeric() || "/._-+:,@%=".contains(character);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }
 
 /// A line for `--help`, if this build lacks commands.

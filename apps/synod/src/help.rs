@@ -40,12 +40,6 @@ const GROUPS: [(Heading, &str, &[&str]); 5] = [
     ),
 ];
 
-/// The released order of commands in completion scripts and suggestions. All other commands take
-/// the place of `*`, so a new one needs no entry.
-const COMPLETION_ORDER: &str = "up down ui node kv queue store cache members certs users roles \
-    status log repair recover backup restore doctor fs chat cast gossip job tasks vm * etcd-load \
-    version reference completions";
-
 const MORE: &str = "`synod COMMAND --help` describes a command.";
 
 const CONVENTIONS: &str = "\
@@ -54,8 +48,7 @@ Durations and sizes take units everywhere: 500ms, 2m, 64K. A program to run foll
 
 /// The definition of the whole command line.
 pub(crate) fn command() -> Command {
-    let cli = in_completion_order(Cli::command());
-    let cli = notes::add_notes(timeout::add_flag(aliases::add(cli)));
+    let cli = notes::add_notes(timeout::add_flag(aliases::add(Cli::command())));
     let (heading, name) = (Style::new().bold().underline(), Style::new().bold());
     let mut list = String::new();
     for (title, commands) in groups(&cli) {
@@ -101,10 +94,3 @@ pub(crate) fn summary(command: &Command) -> String {
     about.split([';', ':']).next().unwrap_or_default().to_owned()
 }
 
-fn in_completion_order(cli: Command) -> Command {
-    let position = |name: &str| COMPLETION_ORDER.split(' ').position(|listed| listed == name);
-    let mut names = Vec::from_iter(cli.get_subcommands().map(|inner| inner.get_name().to_owned()));
-    names.sort_by_cached_key(|name| position(name).or_else(|| position("*")));
-    // `mut_subcommand` moves the command to the end.
-    names.iter().fold(cli, |cli, name| cli.mut_subcommand(name, |command| command))
-}

@@ -11,6 +11,7 @@ mod tests;
 
 use std::ffi::OsString;
 
+use synod_cli::program::shell_word;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use clap::{Arg, Command};
 
@@ -241,5 +242,5 @@ fn question(candidates: impl Iterator<Item = String>) -> Option<String> {
 
 /// A command line as it is typed into a shell.
 fn typed(words: &[&str]) -> String {
-    words.iter().fold("synod".to_owned(), |line, word| line + " " + &features::quote(word))
+    words.iter().fold("synod".to_owned(), |line, word| line + " " + &shell_word(word))
 }

@@ -12,12 +12,10 @@ extern crate alloc;
 mod density;
 pub mod frame;
 mod hash;
-mod hex;
 mod value;
 
 pub use density::check_density;
 pub use hash::{Hash, hash, hash_chained};
-pub use hex::hex;
 #[doc(hidden)]
 pub use value::try_encode;
 pub use value::{Malformed, decode, encode};

@@ -3,8 +3,7 @@
 //! An [`ErrorMessage`] can be printed and given more [`Context`], but not examined. Where a caller
 //! decides by the kind of an error, for example whether to retry, the operation has an error enum.
 //!
-//! A message always prints with all its causes, and converts from and to `String`, which released
-//! functions return. `anyhow` does neither.
+//! A message always prints with all its causes, and converts from and to `String`. `anyhow` does neither.
 
 #![no_std]
 

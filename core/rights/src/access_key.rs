@@ -8,7 +8,6 @@ use alloc::format;
 use alloc::string::String;
 use core::ops::RangeInclusive;
 
-use synod_codec::hex;
 
 use crate::Digest;
 
@@ -49,13 +48,13 @@ impl AccessKey {
     /// The name that clients send.
     #[must_use]
     pub fn id(&self) -> String {
-        format!("{ID_PREFIX}{}", hex(&self.0[MARK.len()..ID_END]).to_uppercase())
+        format!("{ID_PREFIX}{}", hex::encode(&self.0[MARK.len()..ID_END]).to_uppercase())
     }
 
     /// The secret with which clients sign.
     #[must_use]
     pub fn secret(&self) -> String {
-        hex(&self.0[ID_END..])
+        hex::encode(&self.0[ID_END..])
     }
 
     /// The digest of the key's token.

@@ -12,7 +12,6 @@ use crate::raw_peer::{
 };
 use bytes::BytesMut;
 use synod_codec::frame::{self, Frame};
-use synod_codec::hex;
 use synod_engine::Incarnation;
 use synod_runtime::{NodeConfig, PeerVersion, StartError};
 
@@ -72,15 +71,15 @@ async fn call(request: Vec<u8>) -> (Incarnation, Vec<u8>, Frame) {
 
 #[test]
 fn the_test_helpers_write_the_bytes_of_version_2() {
-    assert_eq!(hex(&hello(2, CLUSTER, 1, 2)), HELLO_2);
-    assert_eq!(hex(&ready(2)), READY_2);
-    assert_eq!(hex(&welcome(2, Incarnation(9))), WELCOME_2);
+    assert_eq!(hex::encode(&hello(2, CLUSTER, 1, 2)), HELLO_2);
+    assert_eq!(hex::encode(&ready(2)), READY_2);
+    assert_eq!(hex::encode(&welcome(2, Incarnation(9))), WELCOME_2);
 }
 
 #[tokio::test]
 async fn a_peer_of_version_2_is_answered_in_version_2() {
     let (incarnation, answer, first) = call([bytes(HELLO_2), bytes(READY_2)].concat()).await;
-    assert_eq!(hex(&answer), hex(&welcome(2, incarnation)));
+    assert_eq!(hex::encode(&answer), hex::encode(&welcome(2, incarnation)));
     assert_eq!(first.kind, MESSAGE);
 }
 
@@ -89,7 +88,7 @@ async fn a_peer_of_a_later_version_is_answered_in_that_version() {
     for version in 3..=PeerVersion::NEWEST.0 {
         let request = [hello(version, CLUSTER, 1, 2), ready(version)].concat();
         let (incarnation, answer, first) = call(request).await;
-        assert_eq!(hex(&answer), hex(&welcome(version, incarnation)));
+        assert_eq!(hex::encode(&answer), hex::encode(&welcome(version, incarnation)));
         assert_eq!(first.kind, if version < 5 { MESSAGES } else { CONTACTS });
     }
 }
@@ -120,9 +119,9 @@ async fn a_peer_that_refuses_a_newer_version_is_dialled_in_its_own() {
         assert_eq!(offered.payload[8..10], PeerVersion::NEWEST.0.to_le_bytes());
         stream.write_all(&bytes(REFUSED_2)).unwrap();
         let (mut stream, _) = listener.accept().unwrap();
-        assert_eq!(hex(&next_bytes(&mut stream)), hex(&hello_of(incarnation, 2, CLUSTER, 1, 2)));
+        assert_eq!(hex::encode(&next_bytes(&mut stream)), hex::encode(&hello_of(incarnation, 2, CLUSTER, 1, 2)));
         stream.write_all(&bytes(WELCOME_2)).unwrap();
-        assert_eq!(hex(&next_bytes(&mut stream)), READY_2);
+        assert_eq!(hex::encode(&next_bytes(&mut stream)), READY_2);
         next(&mut stream).kind
     });
     assert_eq!(met.await.unwrap(), MESSAGE, "it asks for votes, in version 2");

@@ -1,6 +1,6 @@
 //! The kinds of denial.
 //!
-//! The released protocols have no message for a denial: servers send a text with a fixed prefix.
+//! The protocols have no message for a denial: servers send a text with a fixed prefix.
 //! This module decodes that prefix, and all other code decides by [`Denial`].
 
 use std::fmt;

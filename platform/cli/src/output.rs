@@ -214,7 +214,7 @@ pub fn write_raw(bytes: &[u8]) {
 pub fn bytes_as_json(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!(text),
-        Err(_) => json!({ "hex": synod_io::hex(bytes) }),
+        Err(_) => json!({ "hex": hex::encode(bytes) }),
     }
 }
 

@@ -24,12 +24,12 @@ fn command_name(me: &Path, mut path: impl Iterator<Item = PathBuf>) -> String {
 /// Makes a path absolute and quotes it for a shell.
 pub fn shell_quote(path: &Path) -> String {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let text = path.to_string_lossy();
-    let is_plain = |character: char| character.is_alphanumeric() || "/._-+:,@%".contains(character);
-    if text.chars().all(is_plain) {
-        return text.into_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
+    shell_word(&path.to_string_lossy())
+}
+
+/// Quotes a word for a shell, if it needs that.
+pub fn shell_word(word: &str) -> String {
+    shlex::try_quote(word).expect("no path or argument contains a NUL").into()
 }
 
 #[cfg(test)]
@@ -61,7 +61,7 @@ mod tests {
     #[test]
     fn paths_are_quoted_for_the_shell() {
         assert_eq!(shell_quote(Path::new("/a/b-c.toml")), "/a/b-c.toml");
-        assert_eq!(shell_quote(Path::new("/my files/it's")), r"'/my files/it'\''s'");
+        assert_eq!(shell_quote(Path::new("/my files/it's")), r#""/my files/it's""#);
         assert!(shell_quote(Path::new("here")).ends_with("/here"));
     }
 }

@@ -1,6 +1,9 @@
 //! The `Location` header of redirects.
 
-use std::fmt::Write;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+/// The ASCII characters that RFC 3986 permits in neither a path nor a query.
+const FORBIDDEN: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>').add(b'[').add(b'\\').add(b']').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
 
 /// Percent-encodes the bytes of a request's path or query that a URI may not contain. Existing escapes
 /// are kept.
@@ -9,15 +12,7 @@ use std::fmt::Write;
 /// would lead them to another name.
 #[must_use]
 pub fn escape_target(target: &str) -> String {
-    let mut escaped = String::with_capacity(target.len());
-    for byte in target.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@/?%".contains(&byte) {
-            escaped.push(byte.into());
-        } else {
-            write!(escaped, "%{byte:02X}").expect("writing to a string cannot fail");
-        }
-    }
-    escaped
+    utf8_percent_encode(target, FORBIDDEN).to_string()
 }
 
 #[cfg(test)]

@@ -58,4 +58,3 @@ pub mod sync;
 #[cfg(feature = "tokio")]
 pub mod task;
 
-pub use synod_codec::hex;

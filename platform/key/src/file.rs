@@ -148,7 +148,7 @@ impl fmt::Debug for KeyFile {
 
 fn fingerprints(keys: &Keys) -> Vec<(Role, String)> {
     keys.all()
-        .map(|(role, key)| (role, synod_io::hex(&key.derive("fingerprint", &[])[..4])))
+        .map(|(role, key)| (role, hex::encode(&key.derive("fingerprint", &[])[..4])))
         .collect()
 }
 

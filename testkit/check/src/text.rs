@@ -102,7 +102,7 @@ pub(crate) mod list {
 fn text(bytes: &Bytes) -> Text {
     match str::from_utf8(bytes) {
         Ok(text) => Text::Plain(text.into()),
-        Err(_) => Text::Hex { hex: synod_codec::hex(bytes) },
+        Err(_) => Text::Hex { hex: hex::encode(bytes) },
     }
 }
 

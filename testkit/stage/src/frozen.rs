@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use synod_codec::hex;
 use synod_consensus::{Contact, Member, MemberRole, Membership};
 use synod_engine::{Incarnation, NodeId};
 
@@ -21,11 +20,11 @@ where
 {
     let lines: Vec<_> = frozen.lines().collect();
     let encoded: Vec<_> = values.iter().map(encoded).collect();
-    let digits: Vec<_> = encoded.iter().map(|bytes| hex(bytes)).collect();
+    let digits: Vec<_> = encoded.iter().map(|bytes| hex::encode(bytes)).collect();
     assert_eq!(digits, lines, "encoded");
     for (value, bytes) in values.iter().zip(encoded) {
         let decoded = synod_codec::decode::<T>(&bytes);
-        assert_eq!(decoded.as_ref(), Ok(value), "decoded from {}", hex(&bytes));
+        assert_eq!(decoded.as_ref(), Ok(value), "decoded from {}", hex::encode(&bytes));
     }
 }
 

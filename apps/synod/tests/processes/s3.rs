@@ -15,7 +15,6 @@ use ring::{digest, hmac};
 use serde_json::Value;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
-use synod_tls::authority::hexadecimal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::cluster::{Cluster, TIMEOUT, until};
@@ -63,12 +62,12 @@ fn sign_for(region: &str, request: &str, headers: &[(&str, &str)], keys: Option<
         let canonical = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{payload}");
         let time = all.iter().find(|(name, _)| *name == "x-amz-date").unwrap().1;
         let scope = format!("{}/{region}/s3/aws4_request", &time[..8]);
-        let hash = hexadecimal(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
+        let hash = hex::encode(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
         let statement = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{hash}");
         let mac = |key: Vec<u8>, text: &str| {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
         };
-        let signature = hexadecimal(
+        let signature = hex::encode(
             &scope.split('/').chain([&*statement]).fold(format!("AWS4{secret}").into(), mac),
         );
         head += &format!(

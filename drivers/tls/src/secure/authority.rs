@@ -65,7 +65,7 @@ pub struct Authority {
 
 impl Authority {
     /// Creates an authority in `dir`. Fails if there is one.
-    pub fn create(dir: &Path, valid: Duration) -> Result<Self, String> {
+    pub fn create(dir: &Path, valid: Duration) -> Result<Self, ErrorMessage> {
         let mut builder = DirBuilder::new();
         #[cfg(unix)]
         builder.mode(0o700);
@@ -76,7 +76,7 @@ impl Authority {
             return Err(Defect::HasAuthority.of(dir).into());
         }
 
-        let key = Key::generate().map_err(|error| error.to_string())?;
+        let key = Key::generate().map_err(ErrorMessage::new)?;
         let params = authority_params(&new_name()?, BasicConstraints::Constrained(0), valid)?;
         let certificate = params.self_signed(&key.0).map_err(Error::from)?;
         write(&dir.join(KEY), &key.pem(), 0o600)?;
@@ -89,7 +89,7 @@ impl Authority {
     }
 
     /// Opens the authority in `dir`.
-    pub fn open(dir: &Path) -> Result<Self, String> {
+    pub fn open(dir: &Path) -> Result<Self, ErrorMessage> {
         let (path, key_path) = (dir.join(CA), dir.join(KEY));
         if !key_path.exists() {
             return Err(Defect::LacksAuthority.of(dir).into());
@@ -98,7 +98,7 @@ impl Authority {
         let key = read(&key_path)?;
         check_unencrypted(&key_path, &key)?;
         let key = Key::parse(&key_path, &String::from_utf8_lossy(&key));
-        let key = key.map_err(|error| error.to_string())?;
+        let key = key.map_err(ErrorMessage::new)?;
 
         // While one authority replaces another, the file has both.
         let roots: Vec<CertificateDer<'_>> = all(&path, &read(&path)?, "certificate")?;
@@ -119,7 +119,7 @@ impl Authority {
         name: &str,
         subject: Subject<'_>,
         valid: Duration,
-    ) -> Result<Certificate, String> {
+    ) -> Result<Certificate, ErrorMessage> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
         if !(1..=64).contains(&name.len()) || !name.bytes().all(is_plain) || name.starts_with('.') {
             return Err(Error::BadName(name.into()).into());
@@ -132,11 +132,11 @@ impl Authority {
             Subject::User => Order { name, unit: None, hosts: None, valid },
             Subject::Node(hosts) => Order { name: NODE, unit: None, hosts: Some(hosts), valid },
         };
-        let key = Key::generate().map_err(|error| error.to_string())?;
+        let key = Key::generate().map_err(ErrorMessage::new)?;
         let signed = self.signer.sign(&key.0, order)?;
         let path = self.dir.join(format!("{name}.pem"));
         let certificate = describe(&path, signed.der())?;
-        let kept = format!("{ISSUED}/{name}.{}.pem", hexadecimal(&certificate.serial));
+        let kept = format!("{ISSUED}/{name}.{}.pem", hex::encode(&certificate.serial));
         write(&self.dir.join(kept), &signed.pem(), 0o644)?;
         write(&path.with_extension("key"), &key.pem(), 0o600)?;
         write(&path, &signed.pem(), 0o644)?;
@@ -144,7 +144,7 @@ impl Authority {
     }
 
     /// All issued certificates, sorted by name and expiry.
-    pub fn issued(&self) -> Result<Vec<Issued>, String> {
+    pub fn issued(&self) -> Result<Vec<Issued>, ErrorMessage> {
         let (dir, revoked, mut issued) = (self.dir.join(ISSUED), self.revoked()?, Vec::new());
         let unreadable = |error| Error::Read(dir.clone(), ErrorMessage::new(error));
         for entry in fs::read_dir(&dir).map_err(unreadable)? {
@@ -165,9 +165,9 @@ impl Authority {
 
     /// Revokes the certificate with this serial number, or all issued under this name. Returns
     /// their number.
-    pub fn revoke(&self, which: &str) -> Result<usize, String> {
+    pub fn revoke(&self, which: &str) -> Result<usize, ErrorMessage> {
         let is_meant =
-            |entry: &Issued| entry.name == which || hexadecimal(&entry.certificate.serial) == which;
+            |entry: &Issued| entry.name == which || hex::encode(&entry.certificate.serial) == which;
         let meant: Vec<_> = self.issued()?.into_iter().filter(is_meant).collect();
         if meant.is_empty() {
             return Err(Error::UnknownCertificate(which.into()).into());
@@ -206,12 +206,6 @@ impl Authority {
         let text = list.signed_by(&self.signer.issuer).and_then(|list| list.pem())?;
         write(&self.dir.join(REVOKED), &text, 0o644)
     }
-}
-
-/// Formats bytes as hexadecimal digits.
-#[must_use]
-pub fn hexadecimal(bytes: &[u8]) -> String {
-    synod_io::hex(bytes)
 }
 
 /// Locks the directory. Two concurrent commands would otherwise lose each other's revocations.

@@ -198,7 +198,7 @@ fn attribute(bytes: &[u8]) -> Option<String> {
     let first = arcs.next()?;
     let top = (first / 40).min(2);
     let arcs = [top, first - 40 * top].into_iter().chain(arcs).map(|arc| arc.to_string());
-    let encoded = synod_io::hex(bytes.get(2 + kind.len()..)?);
+    let encoded = hex::encode(bytes.get(2 + kind.len()..)?);
     Some(format!("{}=#{encoded}", Vec::from_iter(arcs).join(".")))
 }
 

@@ -136,15 +136,14 @@ impl From<rcgen::Error> for Error {
     }
 }
 
-/// The released functions of the authority return text.
-impl From<Error> for String {
-    fn from(error: Error) -> Self {
-        error.to_string()
-    }
-}
-
 impl From<Error> for std::io::Error {
     fn from(error: Error) -> Self {
         Self::other(error)
+    }
+}
+
+impl From<Error> for ErrorMessage {
+    fn from(error: Error) -> Self {
+        Self::new(error)
     }
 }

@@ -15,7 +15,7 @@ use rcgen::{
 use ring::rand::{SystemRandom, generate};
 use rustls::pki_types::{CertificateDer, ServerName};
 use synod_error::ErrorMessage;
-use synod_io::{clock, hex};
+use synod_io::{clock};
 
 use super::der;
 use super::error::{Defect, Error};
@@ -58,7 +58,7 @@ impl Key {
     /// The public key.
     #[must_use]
     pub fn public(&self) -> String {
-        hex(&self.0.subject_public_key_info())
+        hex::encode(&self.0.subject_public_key_info())
     }
 }
 
@@ -67,11 +67,11 @@ struct PublicKey(Vec<u8>);
 impl PublicKey {
     fn parse(text: &str) -> Option<Self> {
         let digits = text.strip_prefix(KEY_PREFIX)?;
-        let byte = |at| u8::from_str_radix(digits.get(2 * at..2 * at + 2)?, 16).ok();
-        let coordinates: Vec<u8> = (0..COORDINATE_BYTES).map(byte).collect::<Option<_>>()?;
+        let mut coordinates = [0; COORDINATE_BYTES];
+        hex::decode_to_slice(digits, &mut coordinates).ok()?;
 
         // A key must have one spelling, because the roster compares the text.
-        (hex(&coordinates) == digits).then(|| Self([&[4], &coordinates[..]].concat()))
+        (hex::encode(&coordinates) == digits).then(|| Self([&[4], &coordinates[..]].concat()))
     }
 }
 
@@ -215,7 +215,7 @@ pub(super) fn issued_at(certificate: &[u8]) -> Option<SystemTime> {
 }
 
 pub(super) fn new_name() -> Result<String, Error> {
-    Ok(format!("{MADE_HERE}{}", hex(&random()?[..4])))
+    Ok(format!("{MADE_HERE}{}", hex::encode(&random()?[..4])))
 }
 
 pub(super) fn authority_params(

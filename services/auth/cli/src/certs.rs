@@ -9,7 +9,7 @@ use serde_json::json;
 use synod_cli::exit::{Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
-use synod_tls::authority::{Authority, CA, Issued, REVOKED, Subject, hexadecimal};
+use synod_tls::authority::{Authority, CA, Issued, REVOKED, Subject};
 
 /// The arguments of `synod certs`.
 #[derive(Args, Debug)]
@@ -104,7 +104,7 @@ fn list(issued: &[Issued], json: bool) {
     let mut table = table(&["name", "for", "serial", "expires", "state"]);
     for Issued { name, certificate, is_revoked } in issued {
         let (serial, expires) = (
-            hexadecimal(&certificate.serial),
+            hex::encode(&certificate.serial),
             format_rfc3339_seconds(certificate.expires).to_string(),
         );
         let owner = if certificate.is_node() { "node" } else { "user" };

@@ -10,7 +10,6 @@ use clap::Args;
 use synod_auth_server::secrets::{digest_of, random};
 use synod_cli::exit::{Failure, Result};
 use synod_cli::input::read_file_or_stdin;
-use synod_io::hex;
 use synod_rights::Digest;
 
 /// The variable that may hold the token.
@@ -46,11 +45,11 @@ pub(crate) struct Token {
 
 impl Token {
     pub(crate) fn new_secret() -> String {
-        hex(&random::<16>())
+        hex::encode(&random::<16>())
     }
 
     pub(crate) fn pin_of(authority: &str) -> String {
-        hex(&digest_of(authority))
+        hex::encode(&digest_of(authority))
     }
 
     pub(crate) fn digest(&self) -> Digest {
@@ -71,7 +70,7 @@ impl Token {
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = format!("synod-{}-{}-{}", self.kind.name(), self.pin, self.secret);
-        write!(f, "{text}-{}", hex(&digest_of(&text)[..3]))
+        write!(f, "{text}-{}", hex::encode(&digest_of(&text)[..3]))
     }
 }
 

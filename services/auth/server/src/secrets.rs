@@ -3,7 +3,6 @@
 use argon2::{Algorithm, Argon2, Params, Version};
 use ring::digest::{SHA256, digest};
 use synod_rights::{Digest, Password};
-use synod_tls::authority::hexadecimal;
 
 const MIN_PASSWORD_CHARS: usize = 8;
 const MAX_PASSWORD_BYTES: usize = 1_024;
@@ -65,7 +64,7 @@ fn salted(password: &str, salt: [u8; 16]) -> Password {
 /// A new token. Its prefix lets scanners find one that has leaked.
 #[must_use]
 pub fn token() -> String {
-    format!("synod_{}", hexadecimal(&random::<24>()))
+    format!("synod_{}", hex::encode(&random::<24>()))
 }
 
 /// Hashes a token for storage. Tokens are long and random, so a fast hash suffices.

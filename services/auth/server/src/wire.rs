@@ -8,7 +8,6 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use synod_cluster::config::Member;
 use synod_engines::EngineName;
-use synod_io::hex;
 use synod_rights::Digest;
 use synod_rights::trust::{Holder, Invitation, Role, Roster};
 
@@ -23,7 +22,7 @@ pub fn key_id(public_key: &str) -> String {
 /// The name of a token, which reveals too little of its hash to be of use.
 #[must_use]
 pub fn token_id(digest: &Digest) -> String {
-    hex(&digest[..6])
+    hex::encode(&digest[..6])
 }
 
 /// The answer of `/auth/hello` to the id of a token. It travels over an unverified connection.
@@ -41,7 +40,7 @@ impl Hello {
     #[must_use]
     pub fn sign(token: &Digest, introduction: &str) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, token);
-        hex(hmac::sign(&key, introduction.as_bytes()).as_ref())
+        hex::encode(hmac::sign(&key, introduction.as_bytes()).as_ref())
     }
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use md5::{Digest, Md5};
-use synod_io::hex;
 
 /// The realm of every ZooKeeper server.
 const REALM: &str = "zk-sasl-md5";
@@ -47,7 +46,7 @@ impl Challenge {
     pub(crate) fn new() -> Self {
         let mut random = [0; 20];
         synod_io::random::fill(&mut random);
-        Self { nonce: hex(&random) }
+        Self { nonce: hex::encode(&random) }
     }
 
     pub(crate) fn text(&self) -> String {
@@ -74,8 +73,8 @@ impl Challenge {
         let digest = |login: &[u8], method: &[u8]| {
             let session =
                 Vec::from_iter([login, nonce, cnonce].into_iter().chain(field("authzid")));
-            let (session, request) = (hex(&hash(&session)), hex(&hash(&[method, uri])));
-            hex(&hash(&[session.as_bytes(), nonce, count, cnonce, b"auth", request.as_bytes()]))
+            let (session, request) = (hex::encode(&hash(&session)), hex::encode(&hash(&[method, uri])));
+            hex::encode(&hash(&[session.as_bytes(), nonce, count, cnonce, b"auth", request.as_bytes()]))
         };
 
         // Section 2.1.2.1 asks for ISO 8859-1 where that is possible. Some clients keep UTF-8.
