@@ -29,11 +29,7 @@ pub(crate) fn plan(
     let cwd = std::env::current_dir().map_err(JobError::system("find the current folder"))?;
     let shipped = shipped::resolve(&spec.shipped_files, &cwd)?;
     check(&spec, &cwd, &shipped, worker.is_empty())?;
-    let mut files = input::find(&spec, &cwd)?;
-    if builtin::tabular::adopt_sort(&mut spec, &files) {
-        // The line ends of a table follow another rule.
-        files = input::find(&spec, &cwd)?;
-    }
+    let files = input::find(&spec, &cwd)?;
     builtin::tabular::prepare(&mut spec, &files)?;
     let splits = input::cut(&files, &spec);
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);

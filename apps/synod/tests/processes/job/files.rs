@@ -48,9 +48,9 @@ fn sort_and_grep_print_the_original_bytes() {
 #[ignore = "ci: starts real processes"]
 fn an_unsupported_format_is_refused_before_a_job_exists() {
     let site = Site::new();
-    site.write("in.zip", "PK\x03\x04word");
+    site.write("in.zip", "PK\x03\x04\x14\0word");
     let error = site.refused(&["grep", "word", "in.zip"]);
-    assert!(error.contains("in.zip") && error.contains("zip archive"), "{error}");
+    assert!(error.contains("in.zip") && error.contains("binary data"), "{error}");
     assert!(!site.path("jobs").exists());
 }
 

@@ -6,18 +6,10 @@
 
 use std::borrow::Cow;
 
+use encoding_rs::{Encoding, WINDOWS_1252};
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::warnings::{Kind, Warnings};
-
-/// The characters of Windows-1252 from 0x80 to 0x9f. Unassigned bytes keep their number.
-const WINDOWS_1252: [char; 32] = [
-    '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}',
-    '\u{90}', '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
-];
-
-/// Number of bytes that are tested for ASCII at once.
-const BLOCK_BYTES: usize = 256;
 
 pub(super) struct Pattern {
     pub(super) regex: Regex,
@@ -61,22 +53,8 @@ fn matches_only_ascii(pattern: &str) -> bool {
 }
 
 /// Like `str::from_utf8`, but faster for a text that is mostly ASCII.
-fn is_utf8(mut text: &[u8]) -> bool {
-    while let Some((block, rest)) = text.split_first_chunk::<BLOCK_BYTES>() {
-        // The compiler turns this loop into vector instructions, because it has no early exit.
-        if block.iter().fold(0_u8, |bits, byte| bits | byte).is_ascii() {
-            text = rest;
-            continue;
-        }
-        // A character may continue after the block.
-        let more = rest.iter().take_while(|byte| matches!(byte, 0x80..0xc0)).count();
-        let characters;
-        (characters, text) = text.split_at(BLOCK_BYTES + more);
-        if std::str::from_utf8(characters).is_err() {
-            return false;
-        }
-    }
-    std::str::from_utf8(text).is_ok()
+fn is_utf8(text: &[u8]) -> bool {
+    Encoding::utf8_valid_up_to(text) == text.len()
 }
 
 /// Converts a text, and takes the bytes that are not UTF-8 for Windows-1252.
@@ -84,33 +62,7 @@ pub(super) fn to_utf8(text: &[u8]) -> String {
     let mut converted = String::with_capacity(text.len() + 16);
     for chunk in text.utf8_chunks() {
         converted.push_str(chunk.valid());
-        converted.extend(chunk.invalid().iter().map(|byte| match byte {
-            0x80..0xa0 => WINDOWS_1252[usize::from(byte - 0x80)],
-            _ => char::from(*byte),
-        }));
+        converted.push_str(&WINDOWS_1252.decode_without_bom_handling(chunk.invalid()).0);
     }
     converted
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn characters_are_validated_across_the_borders_of_blocks() {
-        let samples: [&[u8]; 5] =
-            ["ü€😀".as_bytes(), b"\xfc", b"\x80", b"\xf0\x9f\x98", b"\xc3\xbc\xbc"];
-        for sample in samples {
-            for at in BLOCK_BYTES - 10..BLOCK_BYTES + 2 {
-                for after in [0, BLOCK_BYTES] {
-                    let text = [&vec![b'a'; at], sample, &vec![b'a'; after]].concat();
-                    assert_eq!(
-                        is_utf8(&text),
-                        std::str::from_utf8(&text).is_ok(),
-                        "{sample:?} at {at}"
-                    );
-                }
-            }
-        }
-    }
 }

@@ -141,7 +141,7 @@ impl Streaming {
         let needs_offsets = self.input == InputFormat::Text && self.passes_keys;
         match needs_offsets || self.framing != Framing::Lines {
             true => Mode::WholeFiles,
-            false => Mode::OriginalLines,
+            false => Mode::HadoopLines,
         }
     }
 

@@ -5,16 +5,15 @@ use std::io::{self, Read, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
-use super::detect::{self, Encoding, HEAD_BYTES};
 use super::pattern::Subfolders;
 use super::stamp::Stamp;
-use super::{Format, InputFile, Mode, Piece, Reader, open, pattern, read_up_to, zlib};
+use super::{Format, InputFile, Mode, Piece, Reader, open, pattern, read_up_to, text, zlib};
 use crate::hadoop::splits::line_starts;
 use crate::remote::Remote;
 use crate::{JobError, Spec, store};
 
-/// Number of compressed files whose content is examined before the job starts. Decompressing the
-/// start of every file would take too long; each task examines its own files.
+/// Number of compressed or UTF-16 files whose content is examined before the job starts. Decoding
+/// the start of every file would take too long; each task examines its own files.
 const PROBED_FILES: usize = 16;
 
 /// The input files in the order of their names in `spec`. Relative names start at `cwd`.
@@ -40,8 +39,8 @@ pub(crate) fn find(spec: &Spec, cwd: &Path) -> Result<Vec<InputFile>, JobError> 
         let starts = line_starts(spec, file, || open(&file.path));
         file.split_starts = starts.map_err(JobError::unreadable(&file.path))?;
     }
-    let compressed = files.iter().zip(0..).filter(|(file, _)| file.compression().is_some());
-    for (file, number) in compressed.take(PROBED_FILES) {
+    let encoded = files.iter().zip(0..).filter(|(file, _)| !file.is_splittable());
+    for (file, number) in encoded.take(PROBED_FILES) {
         let (split, read) =
             ([Piece { file: number, offset: 0, bytes: file.bytes }], AtomicU64::new(0));
         let probed = Reader::new(&files, &split, mode, &read).read(&mut [0]);
@@ -98,15 +97,16 @@ fn examine(path: &Path, spec: &Spec) -> io::Result<InputFile> {
     let stamp = Some(Stamp::of(&path, &mut file, bytes)?);
     let format = Format::of_file(&mut file)?;
     file.seek(SeekFrom::Start(0))?;
-    // `--whole-files` has always passed zlib on as it is stored.
+    // `--whole-files` passes zlib on as it is stored.
     let is_zlib = !spec.whole_files && zlib::is_zlib(&path, &read_up_to(&mut file, 2)?);
-    let is_table = spec.table.is_some();
     let mut needs_conversion = is_zlib;
     if format == Format::Plain && !is_zlib && Mode::of(spec) != Mode::WholeFiles {
         file.seek(SeekFrom::Start(0))?;
-        let head = read_up_to(&mut file, HEAD_BYTES)?;
-        needs_conversion = detect::encoding(&path, format, &head)? != Encoding::Bytes
-            || detect::has_cr_line_ends(&head, is_table);
+        let head = read_up_to(&mut file, text::HEAD_BYTES)?;
+        needs_conversion = text::marked_utf16(&head).is_some();
+        if !needs_conversion {
+            text::check(&head, Mode::of(spec))?;
+        }
     }
     let status = Remote::named(&path).map(|remote| remote.status()).transpose()?;
     let chunk_bytes = status.and_then(|status| Some(status.layout?.chunk_bytes.into()));
@@ -118,7 +118,6 @@ fn examine(path: &Path, spec: &Spec) -> io::Result<InputFile> {
         split_starts,
         needs_conversion,
         is_zlib,
-        is_table,
         stamp,
         chunk_bytes,
     })

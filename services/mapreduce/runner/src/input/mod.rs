@@ -5,11 +5,10 @@
 //!
 //! ```text
 //!   find, pattern ─▶ files ─▶ cut ─▶ splits
-//!   read:  stored bytes ─▶ compression ─▶ detect ─▶ text ─▶ lines that end with LF
+//!   read:  stored bytes ─▶ compression ─▶ text ─▶ lines that end with LF
 //! ```
 
 mod chunks;
-mod detect;
 mod find;
 pub(crate) mod pattern;
 mod read;
@@ -29,7 +28,7 @@ use crate::{Code, Spec};
 pub(crate) use find::find;
 pub(crate) use read::Reader;
 pub(crate) use synod_archive::Format;
-pub(crate) use text::BYTE_ORDER_MARK;
+pub(crate) use text::{BYTE_ORDER_MARK, CR_LINE_ENDS};
 
 /// An open file, local or remote.
 pub(crate) trait Source: Read + Seek + Send {}
@@ -67,15 +66,12 @@ pub(crate) struct InputFile {
     /// The offsets at which the splits of Hadoop's `NLineInputFormat` start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) split_starts: Vec<u64>,
-    /// The stored lines do not end with the byte LF: the file is UTF-16, or uses CR alone.
+    /// The stored lines do not end with the byte LF: the file is UTF-16 or zlib.
     #[serde(default)]
     needs_conversion: bool,
     /// The file is compressed with zlib. `format` is then `Plain`, since zlib has no signature.
     #[serde(default)]
     is_zlib: bool,
-    /// The job reads the file as a table, whose line end is the more frequent of CR and LF.
-    #[serde(default)]
-    is_table: bool,
     /// The version of the file that was planned. Plans of older releases have none.
     #[serde(default)]
     stamp: Option<stamp::Stamp>,
@@ -122,6 +118,8 @@ pub(crate) enum Mode {
     Lines,
     /// Lines that end with LF or CR LF, as in the file.
     OriginalLines,
+    /// Like `OriginalLines`, for a reader that also ends a line at a CR alone.
+    HadoopLines,
     /// Each file is decompressed and otherwise unchanged. It may hold anything.
     WholeFiles,
 }

@@ -42,7 +42,7 @@ impl<'a> Reader<'a> {
         }
         if !planned.is_splittable() {
             let stream = planned.decompress(counted);
-            return text::decode(stream, planned, self.mode);
+            return text::decode(stream, self.mode);
         }
         let length = counted.file.seek(SeekFrom::End(0))?;
         let begin = line_after(&mut counted.file, piece.offset, length)?;

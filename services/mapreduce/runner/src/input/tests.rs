@@ -89,11 +89,8 @@ fn every_line_is_read_once_whatever_the_split_size() {
     let windows = format!("\u{feff}{}", unix.replace('\n', "\r\n"));
     let contents = [
         unix.into(),
-        unix.replace('\n', "\r").into_bytes(),
         utf16(&windows, u16::to_le_bytes),
         utf16(&windows, u16::to_be_bytes),
-        utf16(unix, u16::to_le_bytes),
-        utf16(unix, u16::to_be_bytes),
         gzip(&utf16(&windows, u16::to_le_bytes)),
         windows.into_bytes(),
     ];
@@ -168,18 +165,20 @@ fn a_truncated_file_is_an_error_that_names_it() {
 }
 
 #[test]
-fn other_formats_are_refused_by_name_unless_files_are_read_whole() {
+fn binary_data_and_cr_line_ends_are_refused_unless_files_are_read_whole() {
     let tar = [&[b'x'; 257][..], b"ustar\x0000"].concat();
-    let noise: Vec<_> = (0..500_u64).map(|at| synod_codec::hash(&at.to_le_bytes()) as u8).collect();
-    let files: [(&[u8], &str); 8] = [
-        (b"PK\x03\x04\x14\0", "zip archive"),
-        (b"PAR1\x15\x04\x15", "Parquet"),
-        (b"ORC\n\x06\0\0", "ORC"),
-        (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),
-        (b"a\0\0\0\n\0\0\0", "UTF-32"),
-        (&gzip(&tar), "gzip file is a tar archive"),
-        (&gzip(XZ), "gzip file is compressed with xz"),
+    let noise: Vec<_> =
+        (0..5_000_u64).map(|at| synod_codec::hash(&at.to_le_bytes()) as u8).collect();
+    let files: [(&[u8], &str); 9] = [
+        (b"PK\x03\x04\x14\0", "binary data"),
+        (b"PAR1\x15\0\x15", "binary data"),
+        (b"\xff\xfe\0\0a\0\0\0", "binary data"),
+        (b"a\0\0\0\n\0\0\0", "binary data"),
+        (&utf16("no mark\n", u16::to_le_bytes), "binary data"),
+        (&gzip(&tar), "binary data"),
+        (&gzip(XZ), "binary data"),
         (&noise, "binary data"),
+        (b"one\rtwo\r", "CR alone"),
     ];
     for (content, name) in files {
         let mut input = Input::new(content);

@@ -3,42 +3,68 @@
 
 use std::io::{self, Cursor, Read};
 
-use super::detect::{self, Encoding, HEAD_BYTES};
-use super::{InputFile, Mode, Stream, invalid_data, read_up_to};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+
+use super::{Mode, Stream, invalid_data, read_up_to};
 
 const CHUNK_BYTES: u64 = 256 << 10;
+/// Number of bytes at the start of a file that must look like text.
+pub(super) const HEAD_BYTES: u64 = 64 << 10;
 pub(crate) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// The lines of a whole file, in any supported encoding.
-pub(super) fn decode<'a>(
-    mut stream: Stream<'a>,
-    file: &InputFile,
-    mode: Mode,
-) -> io::Result<Stream<'a>> {
-    let mut head = read_up_to(&mut stream, HEAD_BYTES)?;
-    let encoding = detect::encoding(&file.path, file.format, &head)?;
-    if encoding != Encoding::Bytes {
-        stream = converted(Box::new(Cursor::new(head).chain(stream)), Utf16(encoding));
-        head = read_up_to(&mut stream, HEAD_BYTES)?;
-    }
-    let cr_ends_line = detect::has_cr_line_ends(&head, file.is_table);
-    let stream = Box::new(Cursor::new(head).chain(stream));
-    Ok(converted(stream, LineEnds::new(mode, true, cr_ends_line)))
+/// The encoding of a text that starts with the byte order mark of UTF-16.
+pub(super) fn marked_utf16(head: &[u8]) -> Option<&'static Encoding> {
+    Encoding::for_bom(head).map(|(encoding, _)| encoding).filter(|encoding| *encoding != UTF_8)
 }
 
-/// The lines of a piece of a splittable file.
+/// Refuses a file whose start cannot be cut into lines.
+pub(super) fn check(head: &[u8], mode: Mode) -> io::Result<()> {
+    // Binary formats have single NUL bytes. A log has them only in long runs, after a crash.
+    let is_binary = memchr::memchr(0, head).is_some_and(|first| {
+        head[first..].split(|byte| *byte != 0).any(|run| (1..4).contains(&run.len()))
+    });
+    if is_binary {
+        return Err(invalid_data(
+            "the file holds binary data, such as an archive, Parquet, UTF-32, or UTF-16 without a \
+             byte order mark. Unpack it or convert it to UTF-8, or give it unchanged to your own \
+             program with `job run --whole-files`",
+        ));
+    }
+    if mode != Mode::HadoopLines && !head.contains(&b'\n') && head.trim_ascii_end().contains(&b'\r')
+    {
+        return Err(invalid_data(CR_LINE_ENDS));
+    }
+    Ok(())
+}
+
+/// The error for the line ends of classic Mac OS.
+pub(crate) const CR_LINE_ENDS: &str = r"its lines end with CR alone; convert it with tr '\r' '\n'";
+
+/// The lines of a whole file.
+pub(super) fn decode(mut stream: Stream<'_>, mode: Mode) -> io::Result<Stream<'_>> {
+    let mut head = read_up_to(&mut stream, HEAD_BYTES)?;
+    if let Some(encoding) = marked_utf16(&head) {
+        let decoder = encoding.new_decoder_without_bom_handling();
+        stream = converted(Box::new(Cursor::new(head).chain(stream)), decoder);
+        head = read_up_to(&mut stream, HEAD_BYTES)?;
+    }
+    check(&head, mode)?;
+    lines(Box::new(Cursor::new(head).chain(stream)), mode, true)
+}
+
+/// The lines of a file or piece that needs no conversion.
 pub(super) fn lines(
     mut stream: Stream<'_>,
     mode: Mode,
     is_file_start: bool,
 ) -> io::Result<Stream<'_>> {
-    if mode == Mode::OriginalLines {
+    if mode != Mode::Lines {
         let start = read_up_to(&mut stream, BYTE_ORDER_MARK.len() as u64)?;
         let start = if is_file_start && start == BYTE_ORDER_MARK { Vec::new() } else { start };
         let source = Box::new(Cursor::new(start).chain(stream));
         return Ok(Box::new(Unchanged { source, is_in_line: false }));
     }
-    Ok(converted(stream, LineEnds::new(mode, is_file_start, false)))
+    Ok(converted(stream, LineEnds { is_file_start, is_in_line: false }))
 }
 
 /// Passes lines on without copying them, and ends the last one.
@@ -96,45 +122,26 @@ impl<C: Convert> Read for Converted<'_, C> {
     }
 }
 
-/// Converts UTF-16 to UTF-8.
-struct Utf16(Encoding);
-
-impl Convert for Utf16 {
+impl Convert for Decoder {
     fn convert(&mut self, input: &[u8], is_last: bool, out: &mut Vec<u8>) -> io::Result<usize> {
-        let (mut pairs, odd_byte) = input.as_chunks::<2>();
-        if is_last && !odd_byte.is_empty() {
-            return Err(invalid_data("the UTF-16 text ends inside a character"));
+        let start = out.len();
+        let room = self.max_utf8_buffer_length_without_replacement(input.len());
+        out.resize(start + room.expect("a chunk is small"), 0);
+        let (result, used, written) =
+            self.decode_to_utf8_without_replacement(input, &mut out[start..], is_last);
+        out.truncate(start + written);
+        if result != DecoderResult::InputEmpty {
+            return Err(invalid_data("the text is not valid UTF-16"));
         }
-        if let [rest @ .., last] = pairs
-            && !is_last
-            && (0xd800..0xdc00).contains(&self.0.unit(*last))
-        {
-            // The second half of this surrogate pair is in the next chunk.
-            pairs = rest;
-        }
-        for character in char::decode_utf16(pairs.iter().map(|pair| self.0.unit(*pair))) {
-            let character =
-                character.map_err(|error| invalid_data(format!("invalid UTF-16: {error}")))?;
-            out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
-        }
-        Ok(pairs.len() * 2)
+        Ok(used)
     }
 }
 
-/// Normalizes line ends, and drops the byte order mark at the start of a file.
+/// Replaces CR LF by LF, and drops the byte order mark at the start of a file.
 struct LineEnds {
     is_file_start: bool,
-    keeps_crlf: bool,
-    cr_ends_line: bool,
     /// The output so far ends inside a line.
     is_in_line: bool,
-}
-
-impl LineEnds {
-    fn new(mode: Mode, is_file_start: bool, cr_ends_line: bool) -> Self {
-        let keeps_crlf = mode == Mode::OriginalLines;
-        Self { is_file_start, keeps_crlf, cr_ends_line, is_in_line: false }
-    }
 }
 
 impl Convert for LineEnds {
@@ -146,11 +153,9 @@ impl Convert for LineEnds {
         let used = input.len() - usize::from(!is_last && input.ends_with(b"\r"));
         for at in memchr::memchr_iter(b'\r', &input[..used]) {
             let replacement: &[u8] = match input.get(at + 1) {
-                Some(b'\n') if self.keeps_crlf => continue,
                 Some(b'\n') => b"",
-                None if !self.keeps_crlf => b"\n",
-                _ if self.cr_ends_line => b"\n",
-                _ => continue,
+                None => b"\n",
+                Some(_) => continue,
             };
             out.extend_from_slice(&input[copied..at]);
             out.extend_from_slice(replacement);

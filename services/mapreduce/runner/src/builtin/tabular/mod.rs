@@ -38,11 +38,11 @@ pub(crate) use task::map;
 /// Number of files whose columns are checked before the job starts. Each task checks its own.
 const CHECKED_FILES: usize = 16;
 
-/// Makes a sort of lines read a table if a file is named like CSV. Returns whether it did so.
-pub(crate) fn adopt_sort(spec: &mut Spec, files: &[InputFile]) -> bool {
-    let Code::Sort(order) = &mut spec.code else { return false };
+/// Makes a sort of lines read a table if a file is named like CSV.
+fn adopt_sort(spec: &mut Spec, files: &[InputFile]) {
+    let Code::Sort(order) = &mut spec.code else { return };
     if spec.table.is_some() || spec.sorts_lines || !files.iter().any(has_csv_extension) {
-        return false;
+        return;
     }
     // The number at the start of a line is that of the first column.
     let column = order.field.take().or(order.is_numeric.then_some(1));
@@ -50,7 +50,6 @@ pub(crate) fn adopt_sort(spec: &mut Spec, files: &[InputFile]) -> bool {
     let (separator, numbers_are_names) = (order.separator.take(), Some(false));
     let options = TableOptions { columns, separator, numbers_are_names, ..TableOptions::default() };
     spec.table = Some(TableOptions { is_table_assumed: true, ..options });
-    true
 }
 
 /// Warns if a built-in job takes apart the lines of what looks like CSV. Only the first file of a
@@ -73,6 +72,7 @@ pub(crate) fn check_lines(plan: &Plan, map: u32, out: &mut Emit<'_>) {
 
 /// Checks the table options of a job against its input, and completes them.
 pub(crate) fn prepare(spec: &mut Spec, files: &[InputFile]) -> Result<(), JobError> {
+    adopt_sort(spec, files);
     let Some(options) = &mut spec.table else { return Ok(()) };
     check(&spec.code, options).map_err(JobError::usage)?;
     let is_open = options.format.is_none() && options.has_header.is_none();
