@@ -21,8 +21,8 @@ enum SelectBy {
 
 #[derive(Args, Debug)]
 pub struct TableArgs {
-    /// The table's format [default: recognized]. `text` has no quotes, and a header only with
-    /// --header or names of columns
+    /// The table's format [default: by the extension and the first line]. `text` has no quotes, and
+    /// a header only with --header or names of columns
     #[arg(long, value_enum, group = "table_format", help_heading = HEADING)]
     format: Option<Format>,
     /// Short for --format csv
@@ -34,10 +34,10 @@ pub struct TableArgs {
     /// Short for --format jsonl
     #[arg(long, group = "table_format", help_heading = HEADING)]
     jsonl: bool,
-    /// The field separator; by default white space in text, and recognized in CSV (, ; | or tab)
+    /// The field separator; by default white space in text, and in CSV that of the first record (, ; | or tab)
     #[arg(long, alias = "delimiter", value_name = "CHARACTER", value_parser = super::args::byte, help_heading = HEADING)]
     separator: Option<u8>,
-    /// The character before a quote inside quotes: `"` or `\` [default: recognized]
+    /// The character before a quote inside quotes: `"` or `\` [default: "]
     #[arg(long, value_name = "CHARACTER", value_parser = super::args::byte, help_heading = HEADING)]
     escape: Option<u8>,
     /// Remove the white space around the values of CSV
@@ -46,7 +46,7 @@ pub struct TableArgs {
     /// The meaning of a column that is given as a number, if the header has such names
     #[arg(long, value_enum, help_heading = HEADING)]
     select_by: Option<SelectBy>,
-    /// The first record names the columns; the default for CSV, unless it looks like data
+    /// The first record names the columns; the default for CSV
     #[arg(long, help_heading = HEADING)]
     header: bool,
     /// The first record is data; columns are numbered from 1

@@ -1,4 +1,4 @@
-//! Each built-in job reads the output of each, with random keys and without a stated format.
+//! Each built-in job reads the output of each, with random keys.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,13 @@ fn produce(site: &Site, round: u64, command: &str, name: &str) {
 
 /// Runs each job over `name`, whose columns `key` and `value` hold `expected`. Returns the standard
 /// error of each job whose result is wrong or missing.
-fn misreadings(site: &Site, name: &str, [key, value]: [&str; 2], expected: &Counts) -> Vec<String> {
+fn misreadings(
+    site: &Site,
+    name: &str,
+    [key, value]: [&str; 2],
+    flags: &[&str],
+    expected: &Counts,
+) -> Vec<String> {
     let once: Counts = expected.keys().map(|key| (key.clone(), 1)).collect();
     let readers = [
         (format!("sum --by {key} --value {value}"), Some(("sum", expected))),
@@ -48,7 +54,8 @@ fn misreadings(site: &Site, name: &str, [key, value]: [&str; 2], expected: &Coun
         (format!("grep ^[0-9]+$ -c {value}"), None),
     ];
     let misread = |(command, table): (String, Option<(&str, &Counts)>)| {
-        let ran = site.run(&Vec::from_iter(command.split(' ').chain([name, "--json"])));
+        let words = Vec::from_iter(command.split(' ').chain([name, "--json"]));
+        let ran = site.run(&[&words, flags].concat());
         let rows = serde_json::Deserializer::from_slice(&ran.stdout).into_iter::<Value>();
         let rows = Vec::from_iter(rows.map(Result::unwrap));
         let is_right = ran.status.success()
@@ -80,8 +87,8 @@ fn the_output_of_jobs_over_tables_is_read_exactly() {
             ("counted", "count -c key in", ["1", "2"]),
             ("top", "top -n 999 -c key in", ["1", "2"]),
             ("summed", "sum --by key --value value in", ["key", "sum"]),
-            ("sorted", "sort -n -c 2 counted", ["1", "2"]),
-            ("found", "grep . -c 2 counted", ["1", "2"]),
+            ("sorted", "sort -n -c 2 --tsv --no-header counted", ["1", "2"]),
+            ("found", "grep . -c 2 --tsv --no-header counted", ["1", "2"]),
             ("sorted-sums", "sort -n -c sum summed", ["key", "sum"]),
             ("found-sums", "grep . -c sum summed", ["key", "sum"]),
             ("counted-json", "count -c key in --json", ["key", "count"]),
@@ -89,7 +96,10 @@ fn the_output_of_jobs_over_tables_is_read_exactly() {
             ("summed-json", "sum --by key --value value in --json", ["key", "sum"]),
         ] {
             produce(&site, round, command, name);
-            assert_eq!(misreadings(&site, name, columns, &counts(&keys)), [""; 0], "round {round}");
+            // Without a header, only the flags show that keys may be quoted.
+            let flags: &[&str] = if columns[0] == "1" { &["--tsv", "--no-header"] } else { &[] };
+            let misread = misreadings(&site, name, columns, flags, &counts(&keys));
+            assert_eq!(misread, [""; 0], "round {round}");
         }
     }
 }
@@ -114,8 +124,8 @@ fn the_output_of_jobs_over_words_and_lines_is_read_exactly_unless_a_key_has_a_ta
             produce(&site, round, command, "out");
 
             // Keys of words and lines are never quoted, so a tab in one looks like a further column.
-            for errors in misreadings(&site, "out", ["1", "2"], &counts(&keys)) {
-                let is_noticed = errors.contains("refused") || errors.contains("white space");
+            for errors in misreadings(&site, "out", ["1", "2"], &[], &counts(&keys)) {
+                let is_noticed = errors.contains("refused") || errors.contains("warning");
                 assert!(kinds == line && is_noticed, "round {round}, {command}: {errors}");
             }
         }

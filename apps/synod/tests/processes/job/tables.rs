@@ -73,10 +73,12 @@ fn files_are_read_as_spreadsheets_save_them() {
         .collect();
     for (text, flags) in [
         (&utf16[..], ""),
-        (b"city,note,amount\rRome,\"a\nb\",1200.5\r", ""),
         (b"sep=:\r\ncity:amount\r\nRome:1200.5\r\n", ""),
-        (b"Sales, 2026;;\n;;\nCity;St\xfcck; Amount \nRome;1;1.200,50\n;;\n", " --decimal-mark ,"),
-        (b"amount,city\r\"1,200.50\",Rome,\rNA,Rome\r", " --decimal-mark . --missing NA"),
+        (
+            b"Sales, 2026;;\n;;\nCity;St\xfcck; Amount \nRome;1;1.200,50\n;;\n",
+            " --decimal-mark , --skip-lines 1",
+        ),
+        (b"amount,city\n\"1,200.50\",Rome,\nNA,Rome\n", " --decimal-mark . --missing NA"),
         (b"city, amount\nRome, 1200.5\n\xef\xbb\xbfcity, amount\n", ""),
         (b"city,amount\nRome,amount\ncity|amount\nRome|1200.5\n", " --skip-lines 2"),
     ] {
@@ -167,9 +169,10 @@ fn a_bad_record_is_named_with_its_file_and_line() {
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn the_more_frequent_of_cr_and_lf_ends_the_records_of_a_table() {
-    let table = "city,amount,note\rrome,5,a\roslo,7,b\n";
-    assert_eq!(over(table, "count --column city"), "oslo\t1\nrome\t1\n");
+fn a_table_whose_records_end_with_cr_is_refused() {
+    for table in ["city,note\rrome,a\r", "city,note\rrome,\"a\nb\"\r", "city,note\rrome,a\n"] {
+        assert!(error(table, "count --column city").contains("CR alone"), "{table:?}");
+    }
     assert_eq!(over("city,note\nrome,a\rb\noslo,c\n", "count --column city"), "oslo\t1\nrome\t1\n");
     assert_eq!(over("1 %\r2 %\rdone\n", "grep done"), "1 %\r2 %\rdone\n", "a log is no table");
 }
@@ -178,7 +181,6 @@ fn the_more_frequent_of_cr_and_lf_ends_the_records_of_a_table() {
 #[ignore = "ci: starts real processes"]
 fn a_header_that_may_have_swallowed_records_gets_a_warning() {
     for (text, command, warning) in [
-        ("a,b\r1,2\n3,4\n5,6\n", "count --column a", Some("headers that contain a CR")),
         ("a,b\n", "count --column a", Some("a header and no record")),
         ("city,2020\r\nrome,5\r\n", "sum --value 2020 --by city", None),
     ] {

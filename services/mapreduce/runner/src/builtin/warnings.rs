@@ -1,6 +1,6 @@
 //! Counts the lines that a built-in job probably reads differently from what the user means.
 //!
-//! Files whose layout was a guess are counted too. Each kind of line or file has a counter whose
+//! Files that allow another layout are counted too. Each kind of line or file has a counter whose
 //! name starts with [`WARNING`], and the first such line of a task is written to the task's log.
 
 use std::io::{self, Write};
@@ -23,61 +23,43 @@ pub(super) enum Kind {
     TotalRow,
     AbsentPath,
     AmbiguousPoint,
-    CrInHeader,
     OnlyHeader,
     RecordAsHeader,
     HeaderAsRecord,
-    SkippedLines,
+    Title,
     Separator,
-    CutAtSpaces,
-    Backslash,
     BlankRecord,
-    SortedAsLines,
     ReadAsLines,
     NotUtf8,
-    SparseStart,
-    SecondHeader,
     Padding,
     SimilarKeys,
-    CommentAsHeader,
-    NameAsValue,
-    LateBackslash,
-    UnclearQuotes,
-    UnlikeStart,
+    Backslash,
+    PlainQuotes,
     TabInKey,
 }
 
 /// The description of each [`Kind`], in the same order.
-const DESCRIPTIONS: [&str; 30] = [
+const DESCRIPTIONS: [&str; 21] = [
     "lines without that field (check --field and --separator)",
-    "lines that were cut inside quotes (--csv reads quotes)",
+    "lines that were cut inside quotes (--column with --csv reads quotes)",
     "lines without a plain number such as -1234.5 (sorted by their leading digits, or as 0)",
     "records with fewer fields than the first",
     "repeated headers (left out)",
     "records that start with \"Total\" (read like any other)",
     "records without that key (read as empty)",
     "numbers such as 1.234 that were read as fractions (--decimal-mark says how they are meant)",
-    "headers that contain a CR (if it ends records, convert the file's line ends)",
     "files with a header and no record",
     "files whose first record was taken for a header (pass --header or --no-header)",
     "files whose first record was read as data (pass --header or --no-header)",
-    "files whose first lines were left out as comments or titles (pass --skip-lines)",
-    "files that may have another separator (pass --separator)",
-    "files with separators that were cut at white space (pass --csv or --format text)",
-    r#"files whose \" was not read as an escape (pass --escape '\' or --escape '"')"#,
+    "files whose first record may be a title or comment (--skip-lines leaves it out)",
+    "files that may have another separator or a title (pass --format, --separator or --skip-lines)",
     "records whose fields are all blank (left out)",
-    "files that look like CSV but were sorted as lines (pass --csv or --lines)",
-    "files that look like CSV but were read as lines (pass --csv, or --format text --no-header)",
+    "files that are named like CSV but were read as lines (--column reads them as tables)",
     "texts that are not UTF-8 and were searched as Windows-1252 (iconv converts other encodings)",
-    "files whose first record has few values and may be a title (pass --skip-lines)",
-    "files whose second record looks like a header too (read as data)",
     "records with spaces around a value (kept; --trim removes them)",
     "tasks with keys that differ only in case, Unicode form or a last period (kept apart)",
-    "files whose last comment may be the header (left out; pass --header or --skip-lines)",
-    "records with a value of the first, which was taken for a header (pass --header or --no-header)",
     r#"records whose \" was not read as an escape (pass --escape '\' or --escape '"')"#,
-    "files or records whose quotes may or may not enclose fields (pass --tsv --no-header, or --format text with a tab as --separator)",
-    "lines with tabs or more fields, unlike the first lines (pass --separator, or --format text for white space)",
+    "records whose quotes were read as plain characters (pass --tsv --no-header, or --format text with a tab as --separator)",
     "keys with a tab, which another job would read as several columns (--json keeps them whole)",
 ];
 

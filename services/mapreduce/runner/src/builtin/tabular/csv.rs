@@ -92,8 +92,7 @@ pub(super) struct Records<'a> {
     ends: Vec<usize>,
     start: usize,
     has_escapes: bool,
-    /// The offsets of the last quote that opened a field, and of the last one inside an unquoted field.
-    opening_quote: Option<usize>,
+    /// The offset of the last quote inside an unquoted field.
     inner_quote: Option<usize>,
 }
 
@@ -114,7 +113,6 @@ impl<'a> Records<'a> {
             ends,
             start: 0,
             has_escapes: false,
-            opening_quote: None,
             inner_quote: None,
         }
     }
@@ -166,7 +164,6 @@ impl<'a> Records<'a> {
             let byte = self.text[at];
             if byte == b'"' {
                 if at == field && self.has_quotes {
-                    self.opening_quote = Some(at);
                     self.close_quote()?;
                 } else {
                     self.inner_quote = Some(at);
@@ -270,12 +267,6 @@ impl<'a> Records<'a> {
         self.ends.len()
     }
 
-    /// Whether the current record has a quoted field. Known only without escapes and padding.
-    #[inline(always)]
-    pub(super) fn has_quoted_field(&self) -> bool {
-        self.opening_quote.is_some_and(|at| at >= self.start)
-    }
-
     /// Whether the current record has a quote inside an unquoted field.
     #[inline(always)]
     pub(super) fn has_inner_quote(&self) -> bool {
@@ -284,7 +275,7 @@ impl<'a> Records<'a> {
 
     /// The offset of a field, before its quote or padding.
     #[inline(always)]
-    pub(super) fn field_start(&self, index: usize) -> usize {
+    fn field_start(&self, index: usize) -> usize {
         if index == 0 { self.start } else { self.ends[index - 1] + 1 }
     }
 

@@ -1,11 +1,13 @@
-//! The first records of a table: which of them names the columns, and where each column is.
+//! The first records of a table, and the position of each column in them.
 
 use synod_error::{ErrorMessage, message};
 
 use super::TableOptions;
+use super::csv::{Dialect, QuoteError, Records};
+use crate::builtin::pattern::to_utf8;
 
-/// Texts that commonly stand for no value. They say nothing about the type of their column.
-const NO_VALUES: [&str; 8] = ["", "na", "n/a", "nan", "null", "none", "-", "?"];
+/// Number of records that are compared with the first.
+pub(super) const SAMPLE_RECORDS: usize = 30;
 
 /// One of the first records of a file.
 pub(super) struct Row {
@@ -14,93 +16,65 @@ pub(super) struct Row {
     pub(super) names: Vec<String>,
 }
 
-/// The role that the content of a table's first row suggests.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Role {
-    /// The row has no number, and has text above a column of numbers.
-    Header,
-    /// The row has a number, and no text above a column of numbers.
-    Record,
-    Unclear,
+/// The first records of a file in one dialect. Blank records are left out.
+pub(super) struct Sample {
+    pub(super) dialect: Dialect,
+    pub(super) rows: Vec<Row>,
+    /// The error that ended the records early.
+    pub(super) error: Option<QuoteError>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Cell {
-    Empty,
-    Text,
-    /// A number or a time.
-    Number,
-    /// A year, or a date that starts with one. Columns are often named so.
-    Year,
-}
-
-impl Cell {
-    fn of(text: &str, options: &TableOptions) -> Self {
-        let text = text.trim();
-        if NO_VALUES.iter().any(|none| none.eq_ignore_ascii_case(text))
-            || options.missing.iter().any(|missing| missing == text)
-        {
-            return Self::Empty;
-        }
-        let is_numeric = |letter: char| !letter.is_alphabetic() || "eETZ".contains(letter);
-        if text.starts_with(char::is_alphabetic)
-            || !text.contains(|letter: char| letter.is_ascii_digit())
-            || !text.chars().all(is_numeric)
-        {
-            return Self::Text;
-        }
-        match text.split(['-', '/']).next().map(str::parse) {
-            Some(Ok(1900..2100_u32)) => Self::Year,
-            _ => Self::Number,
-        }
-    }
-}
-
-impl Role {
-    /// Compares the first row with those below it.
-    pub(super) fn of_first(rows: &[Row], options: &TableOptions) -> Self {
-        Self::with_evidence(rows, options).0
-    }
-
-    /// Like [`of_first`](Self::of_first), with the first column that has text above numbers.
-    pub(super) fn with_evidence(rows: &[Row], options: &TableOptions) -> (Self, Option<usize>) {
-        let Some((first, rest)) = rows.split_first() else { return (Self::Unclear, None) };
-        // pandas names the columns 0, 1, 2 and so on by default, after the empty name of its index.
-        let names = &first.names[usize::from(first.names.first().is_some_and(String::is_empty))..];
-        if names.len() > 2 && names.iter().enumerate().all(|(at, name)| *name == at.to_string()) {
-            return (Self::Unclear, None);
-        }
-
-        // Files that were concatenated repeat their header.
-        let rest: Vec<_> = rest.iter().filter(|row| row.names != first.names).collect();
-        let (mut named, mut has_number, mut has_doubt) = (None, false, false);
-        for (index, name) in first.names.iter().enumerate() {
-            let below = || rest.iter().filter_map(|row| row.names.get(index));
-            let count = |kind| below().filter(|text| Cell::of(text, options) == kind).count();
-            match Cell::of(name, options) {
-                Cell::Empty => {}
-                Cell::Text if below().any(|text| text == name) => has_doubt = true,
-                Cell::Text if count(Cell::Number) + count(Cell::Year) > count(Cell::Text) => {
-                    named = named.or(Some(index));
-                }
-                Cell::Text => {}
-                Cell::Year if count(Cell::Year) == 0 => has_doubt = true,
-                Cell::Year | Cell::Number => has_number = true,
+impl Sample {
+    pub(super) fn new(lines: &[u8], dialect: Dialect) -> Self {
+        let mut records = Records::new(lines, dialect);
+        let mut rows = Vec::new();
+        while records.position() < lines.len() && rows.len() < SAMPLE_RECORDS {
+            let start = records.position();
+            if let Err(error) = records.advance() {
+                return Self { dialect, rows, error: Some(error) };
             }
+            let name = |index| match records.field(index) {
+                (content, false) => to_utf8(content),
+                (content, true) => {
+                    let mut plain = Vec::new();
+                    dialect.push_unescaped(content, &mut plain);
+                    to_utf8(&plain)
+                }
+            };
+            let names = (0..records.width()).map(name).collect();
+            let row = Row { start, end: records.position(), names };
+            rows.extend((row.filled() > 0).then_some(row));
         }
-        let role = match (named.is_some(), has_number) {
-            (true, false) if !has_doubt => Self::Header,
-            (false, true) => Self::Record,
-            _ => Self::Unclear,
-        };
-        (role, named)
+        Self { dialect, rows, error: None }
     }
+
+    /// Number of fields in the first record.
+    pub(super) fn width(&self) -> usize {
+        self.rows.first().map_or(0, |row| row.names.len())
+    }
+
+    /// Whether the first record has all wanted columns.
+    pub(super) fn has_columns(&self, options: &TableOptions) -> bool {
+        self.rows.first().is_some_and(|row| row.has_columns(options))
+    }
+}
+
+/// Whether the first row has no number, and the second has one.
+pub(super) fn starts_with_names(rows: &[Row]) -> bool {
+    matches!(rows, [first, second, ..] if !first.has_number() && second.has_number())
 }
 
 impl Row {
     /// Number of fields that are not blank.
     pub(super) fn filled(&self) -> usize {
         self.names.iter().filter(|name| !name.trim_ascii().is_empty()).count()
+    }
+
+    /// Whether a field has a digit and starts with no letter, as numbers and dates do.
+    pub(super) fn has_number(&self) -> bool {
+        self.names.iter().map(|name| name.trim()).any(|name| {
+            !name.starts_with(char::is_alphabetic) && name.bytes().any(|byte| byte.is_ascii_digit())
+        })
     }
 
     /// Whether this row has all wanted columns, if it is the header.
@@ -165,7 +139,8 @@ impl Row {
                 Err(message!("without a header there is no column {column:?}; use numbers from 1"))
             }
             [] => Err(message!(
-                "there is no column {column:?}; the first record has {:?}",
+                "there is no column {column:?}; the first record has {:?}. Pass --skip-lines N if a \
+                 title or comments precede the header, or --separator if it was cut wrongly",
                 self.names.iter().take(50).map(|name| format!("{name:.60}")).collect::<Vec<_>>()
             )),
         }

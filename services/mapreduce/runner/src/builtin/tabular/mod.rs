@@ -1,7 +1,7 @@
 //! The built-in jobs over tables: CSV, JSON Lines, and text with numbered fields.
 //!
 //! ```text
-//!   layout (reading, header, tabs) ─▶ boundary ─▶ rows (csv, json, guess) ─▶ mappers (number)
+//!   layout (header) ─▶ boundary ─▶ rows (csv, json) ─▶ mappers (number)
 //! ```
 //!
 //! Each [`task`] reads the layout from the start of its file, so files may order their columns
@@ -9,16 +9,13 @@
 
 mod boundary;
 mod csv;
-mod guess;
 mod header;
 mod json;
 mod layout;
 mod mappers;
 mod number;
 mod options;
-mod reading;
 mod rows;
-mod tabs;
 mod task;
 
 use std::io;
@@ -52,22 +49,19 @@ fn adopt_sort(spec: &mut Spec, files: &[InputFile]) {
     spec.table = Some(TableOptions { is_table_assumed: true, ..options });
 }
 
-/// Warns if a built-in job takes apart the lines of what looks like CSV. Only the first file of a
-/// map task is examined.
+/// Warns if a job counts the fields of plain lines in a file that is named like CSV.
 pub(crate) fn check_lines(plan: &Plan, map: u32, out: &mut Emit<'_>) {
-    let (kind, minds_header) = match plan.spec.code {
-        Code::Sort(_) if !plan.spec.sorts_lines => (Kind::SortedAsLines, true),
-        Code::Count(Items::Field(..)) | Code::Top(Items::Field(..), _) => (Kind::ReadAsLines, true),
-        Code::Grep { .. } => (Kind::ReadAsLines, false),
-        _ => return,
-    };
-    let first = plan.splits[map as usize].first().filter(|piece| piece.offset == 0);
-    let file = first.map(|piece| &plan.files[piece.file as usize]);
-    if let Some(line) = file.and_then(|file| layout::start_of_csv(file, minds_header)) {
-        let mut warnings = Warnings::default();
-        warnings.note(kind, &line);
-        warnings.report(out);
+    if !matches!(plan.spec.code, Code::Count(Items::Field(..)) | Code::Top(Items::Field(..), _)) {
+        return;
     }
+    let mut warnings = Warnings::default();
+    for piece in &plan.splits[map as usize] {
+        let file = &plan.files[piece.file as usize];
+        if piece.offset == 0 && has_csv_extension(file) {
+            warnings.note(Kind::ReadAsLines, file.path.as_os_str().as_encoded_bytes());
+        }
+    }
+    warnings.report(out);
 }
 
 /// Checks the table options of a job against its input, and completes them.
@@ -133,8 +127,12 @@ fn check(code: &Code, options: &TableOptions) -> Result<(), &'static str> {
 
 /// Whether a file is named like `a.csv` or `a.tsv.gz`.
 fn has_csv_extension(file: &InputFile) -> bool {
-    let name = file.path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-    name.split('.').skip(1).any(|extension| matches!(extension, "csv" | "tsv"))
+    has_extension(file, "csv") || has_extension(file, "tsv")
+}
+
+fn has_extension(file: &InputFile, wanted: &str) -> bool {
+    let name = file.path.file_name().unwrap_or_default().to_string_lossy();
+    name.split('.').skip(1).any(|extension| extension.eq_ignore_ascii_case(wanted))
 }
 
 /// The layout of a file. Jobs that print whole rows need the same header in all files.

@@ -10,13 +10,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TableOptions {
-    /// The format of all files. By default each file's format is recognized.
+    /// The format of all files. By default it follows from each file's extension and first line.
     pub format: Option<TableFormat>,
-    /// The separator of fields. By default that of CSV is recognized, and text has white space.
+    /// The separator of fields. By default CSV has that of its first record, and text has white
+    /// space.
     pub separator: Option<u8>,
     /// Whether CSV starts with column names. By default it does if a column is given by name.
-    /// Otherwise the format or a file's extension must say CSV, and the first record must not look
-    /// like data. A doubtful case is counted as a warning.
+    /// Otherwise the format or a file's extension must say CSV. That is counted as a warning, and a
+    /// first record with a number is refused.
     pub has_header: Option<bool>,
     /// Number of lines to ignore at the start of each file.
     pub skip_lines: u32,
@@ -30,11 +31,10 @@ pub struct TableOptions {
     pub decimal_mark: Option<u8>,
     /// Texts that stand for a missing number, besides the empty text.
     pub missing: Vec<String>,
-    /// The character that escapes a quote in CSV: `"` or `\`. By default it is recognized.
+    /// The character that escapes a quote in CSV: `"` or `\`. The default is `"`.
     #[serde(default)]
     pub escape: Option<u8>,
-    /// Removes the white space around the values of CSV. By default that happens only if a space
-    /// follows every separator.
+    /// Removes the white space around the values of CSV.
     #[serde(default)]
     pub trims: bool,
     /// Whether a column that is given as a number is a name or a position. By default it may be

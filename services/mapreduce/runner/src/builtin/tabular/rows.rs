@@ -23,8 +23,6 @@ pub(super) struct Rows<'a> {
     /// The offsets of the current row and of the next.
     start: usize,
     end: usize,
-    /// The offset of a tab that is still to be checked, or the end of the text.
-    next_tab: usize,
     /// The wanted columns of the current row, as they are in the text.
     cells: Vec<&'a [u8]>,
     /// The content of each cell that has escapes. Empty for other cells.
@@ -40,9 +38,7 @@ impl<'a> Rows<'a> {
             Syntax::Text(text) => (text.indexes.len(), b','.into()),
         };
         let (cells, decoded) = (vec![&text[..0]; columns], vec![Vec::new(); columns]);
-        let checks_tabs = matches!(&layout.syntax, Syntax::Text(text) if text.checks_tabs);
         Self {
-            next_tab: if checks_tabs { next_tab(text, 0) } else { text.len() },
             text,
             layout,
             records: Records::new(text, dialect),
@@ -93,7 +89,7 @@ impl<'a> Rows<'a> {
             let is_row = match &self.layout.syntax {
                 Syntax::Csv(layout) => self.read_csv(layout, warnings)?,
                 Syntax::Json { paths } => self.read_json(paths, warnings)?,
-                Syntax::Text(layout) => self.read_text(layout, warnings)?,
+                Syntax::Text(layout) => self.read_text(layout)?,
             };
             if is_row {
                 return Ok(true);
@@ -130,12 +126,14 @@ impl<'a> Rows<'a> {
         if self.records.width() != layout.width && !layout.indexes.is_empty() {
             self.check_width(layout, warnings)?;
         }
-        layout.guesses.check(self.text, &self.records, warnings);
+        if layout.checks_quotes && self.records.has_inner_quote() {
+            self.check_quotes(layout, warnings);
+        }
         for ((index, cell), decoded) in
             layout.indexes.iter().zip(&mut self.cells).zip(&mut self.decoded)
         {
             let (content, has_escapes) = self.records.field(*index);
-            *cell = if layout.is_padded { content.trim_ascii() } else { content };
+            *cell = if layout.dialect.is_padded { content.trim_ascii() } else { content };
             decoded.clear();
             if has_escapes {
                 layout.dialect.push_unescaped(cell, decoded);
@@ -150,6 +148,19 @@ impl<'a> Rows<'a> {
         text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text) == without_cr(&self.layout.header)
     }
 
+    /// Warns if a quote that was read as a plain character may have another meaning.
+    #[cold]
+    fn check_quotes(&self, layout: &CsvLayout, warnings: &mut Warnings) {
+        let starts_with_quote = |index| self.records.field(index).0.starts_with(b"\"");
+        if layout.dialect.has_quotes {
+            if memchr::memmem::find(self.text(), b"\\\"").is_some() {
+                warnings.note(Kind::Backslash, self.text());
+            }
+        } else if (0..self.records.width()).any(starts_with_quote) {
+            warnings.note(Kind::PlainQuotes, self.text());
+        }
+    }
+
     /// Accepts extra fields that are empty, and missing fields that are not wanted.
     #[cold]
     fn check_width(&self, layout: &CsvLayout, warnings: &mut Warnings) -> Result<(), BadRow> {
@@ -158,7 +169,8 @@ impl<'a> Rows<'a> {
             || layout.indexes.iter().any(|index| *index >= width)
         {
             return Err(BadRow::Content(format!(
-                "expected {} fields separated by {:?}, found {width}",
+                "expected {} fields separated by {:?}, found {width} (check --format, --separator \
+                 and --skip-lines)",
                 layout.width,
                 char::from(layout.dialect.separator)
             )));
@@ -198,7 +210,7 @@ impl<'a> Rows<'a> {
         Ok(true)
     }
 
-    fn read_text(&mut self, layout: &TextLayout, warnings: &mut Warnings) -> Result<bool, BadRow> {
+    fn read_text(&mut self, layout: &TextLayout) -> Result<bool, BadRow> {
         if !self.read_line() {
             return Ok(false);
         }
@@ -208,37 +220,7 @@ impl<'a> Rows<'a> {
                 BadRow::Content(format!("there is no field {} (for CSV, pass --csv)", index + 1))
             })?;
         }
-
-        // Counting the fields of every line would cost more than cutting out the wanted ones.
-        let ends_early =
-            |last: usize| self.cells[last].as_ptr_range().end != line.as_ptr_range().end;
-        if self.next_tab < self.end || layout.last.is_some_and(ends_early) {
-            self.check_cut(layout, warnings);
-        }
         Ok(true)
-    }
-
-    /// Warns if the current line shows that a wanted field may be only a part of a value.
-    #[cold]
-    fn check_cut(&mut self, layout: &TextLayout, warnings: &mut Warnings) {
-        let line = without_cr(self.text());
-        let has_more = layout.last.is_some_and(|last| {
-            let end = self.cells[last].as_ptr_range().end.addr() - line.as_ptr().addr();
-            line[end..]
-                .iter()
-                .any(|byte| !byte.is_ascii_whitespace() && Some(*byte) != layout.separator)
-        });
-
-        // Tabs that only indent a line separate nothing.
-        let has_tabs = self.next_tab < self.end && line.trim_ascii().contains(&b'\t');
-        let differs =
-            |(index, cell): (&usize, &&[u8])| field(line, *index, Some(b'\t')) != Some(cell);
-        if has_more || has_tabs && layout.indexes.iter().zip(&self.cells).any(differs) {
-            warnings.note(Kind::UnlikeStart, line);
-        }
-        if self.next_tab < self.end {
-            self.next_tab = next_tab(self.text, self.end);
-        }
     }
 
     /// Ends the current row at the next LF. Returns false if the row is blank.
@@ -247,9 +229,4 @@ impl<'a> Rows<'a> {
         self.end = self.start + memchr::memchr(b'\n', rest).map_or(rest.len(), |end| end + 1);
         !self.text().trim_ascii().is_empty()
     }
-}
-
-/// The offset of the first tab from `from` on, or the length of the text.
-fn next_tab(text: &[u8], from: usize) -> usize {
-    memchr::memchr(b'\t', &text[from..]).map_or(text.len(), |at| from + at)
 }

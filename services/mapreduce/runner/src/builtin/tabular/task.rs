@@ -14,7 +14,7 @@ use super::rows::{BadRow, Rows};
 use crate::builtin::print::Printer;
 use crate::builtin::warnings::{Kind, Warnings};
 use crate::failure::{Try, bad_input};
-use crate::functions::{Emit, without_cr};
+use crate::functions::Emit;
 use crate::input::{BYTE_ORDER_MARK, InputFile, Mode, Piece, Reader};
 use crate::plan::Plan;
 
@@ -108,12 +108,8 @@ impl MapTask<'_, '_> {
     /// after the file's first piece.
     fn check_header(&mut self, layout: &Layout, is_whole_file: bool) {
         layout.doubts.iter().for_each(|(kind, text)| self.warnings.note(*kind, text));
-        let doubts = [
-            (Kind::CrInHeader, without_cr(&layout.header).contains(&b'\r')),
-            (Kind::OnlyHeader, is_whole_file && self.rows == 0),
-        ];
-        for (kind, _) in doubts.into_iter().filter(|(_, applies)| *applies) {
-            self.warnings.note(kind, &layout.header);
+        if is_whole_file && self.rows == 0 {
+            self.warnings.note(Kind::OnlyHeader, &layout.header);
         }
     }
 
