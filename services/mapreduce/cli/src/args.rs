@@ -121,9 +121,12 @@ pub enum BuiltIn {
         /// Print the lines that do not match
         #[arg(long, short = 'v')]
         invert: bool,
+        /// Search only this field of each line; the first is 1
+        #[arg(long, short, value_name = "N", value_parser = field, conflicts_with = "column")]
+        field: Option<u32>,
         /// Search only this column. It is a name, a number from 1, or a path such as `user.name`.
         /// May be given more than once
-        #[arg(long, short, value_name = "COLUMN", alias = "field", short_alias = 'f')]
+        #[arg(long, short, value_name = "COLUMN")]
         column: Vec<String>,
         #[command(flatten)]
         common: Common,
@@ -137,8 +140,8 @@ pub struct ItemArgs {
     /// The input, as with --input
     inputs: Vec<PathBuf>,
     /// Count this field of each line; the first is 1
-    #[arg(long, short, value_name = "N")]
-    field: Option<String>,
+    #[arg(long, short, value_name = "N", value_parser = field)]
+    field: Option<u32>,
     /// Count this column of CSV or JSON Lines: a name, a number from 1, or a path such as `user.name`. May be given more than once
     #[arg(
         long,
@@ -166,8 +169,12 @@ pub struct SumArgs {
     /// The input, as with --input
     inputs: Vec<PathBuf>,
     /// The column of numbers. It is a name, a number from 1, or a path such as `order.total`
-    #[arg(long, visible_alias = "column", alias = "field", short_aliases = ['c', 'f'], value_name = "COLUMN")]
-    value: String,
+    #[arg(long, visible_alias = "column", short_alias = 'c', value_name = "COLUMN")]
+    #[arg(required_unless_present = "field")]
+    value: Option<String>,
+    /// Sum this field of each line; the first is 1
+    #[arg(long, short, value_name = "N", value_parser = field, conflicts_with = "value")]
+    field: Option<u32>,
     /// Group by this column; repeatable
     #[arg(long, alias = "key", value_name = "COLUMN")]
     by: Vec<String>,
@@ -184,8 +191,8 @@ pub struct SortArgs {
     /// The input, as with --input
     inputs: Vec<PathBuf>,
     /// Sort by this field, then by the whole line. The first field is 1
-    #[arg(long, short, value_name = "N")]
-    field: Option<String>,
+    #[arg(long, short, value_name = "N", value_parser = field)]
+    field: Option<u32>,
     /// Sort by this column. It is a name, a number from 1, or a path such as `user.name`. May be
     /// given more than once. Each output file starts with the header
     #[arg(
@@ -313,6 +320,17 @@ impl ItemArgs {
     }
 }
 
+impl SumArgs {
+    fn spec(self) -> Result<(Spec, bool)> {
+        let mut options = self.numbers.apply(match self.field {
+            Some(_) => self.table.field_options(self.by)?,
+            None => self.table.options(self.by),
+        });
+        options.summed = self.value.or(self.field.map(|field| field.to_string()));
+        Ok(self.common.built_in(Code::Count(Items::Lines), self.inputs, &self.table, Some(options)))
+    }
+}
+
 impl SortArgs {
     fn spec(self) -> Result<(Spec, bool)> {
         let (field, separator, options) = match self.table.select(self.field, self.column)? {
@@ -347,21 +365,18 @@ impl BuiltIn {
         let job = match self {
             Self::Count(items) => items.spec(Code::Count),
             Self::Top { most, items } => items.spec(|items| Code::Top(items, most)),
-            Self::Sum(SumArgs { inputs, value, by, common, table, numbers }) => {
-                let mut options = numbers.apply(table.options(by));
-                options.summed = Some(value);
-                Ok(common.built_in(Code::Count(Items::Lines), inputs, &table, Some(options)))
-            }
+            Self::Sum(args) => args.spec(),
             Self::Sort(args) => args.spec(),
-            Self::Grep { pattern, inputs, invert, column, common, table } => {
-                table.select(None, column).map(|selection| {
-                    let options = match selection {
-                        Selection::Table(options) => Some(options),
-                        Selection::Text(..) => None,
-                    };
-                    let code = Code::Grep { pattern, is_inverted: invert };
-                    common.built_in(code, inputs, &table, options)
-                })
+            Self::Grep { pattern, inputs, invert, field, column, common, table } => {
+                let options = table.select(field, column).and_then(|selection| match selection {
+                    Selection::Table(options) => Ok(Some(options)),
+                    Selection::Text(Some(field), _) => {
+                        table.field_options(vec![field.to_string()]).map(Some)
+                    }
+                    Selection::Text(None, _) => Ok(None),
+                });
+                let code = Code::Grep { pattern, is_inverted: invert };
+                options.map(|options| common.built_in(code, inputs, &table, options))
             }
         };
         job.and_then(|(spec, prints_json)| check_reduces(&spec).map(|()| (spec, prints_json)))
@@ -379,6 +394,11 @@ fn check_reduces(spec: &Spec) -> Result<()> {
         return Err(Failure::usage(what));
     }
     Ok(())
+}
+
+fn field(text: &str) -> std::result::Result<u32, ErrorMessage> {
+    let number = text.parse().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| "fields are counted from 1; for a name, use --column".into())
 }
 
 pub(super) fn byte(text: &str) -> std::result::Result<u8, ErrorMessage> {

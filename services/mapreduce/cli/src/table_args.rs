@@ -81,9 +81,8 @@ pub(super) enum Selection {
 }
 
 impl TableArgs {
-    /// Decides whether the input is a table. A numbered `--field` alone keeps it lines of text.
-    pub(super) fn select(&self, field: Option<String>, columns: Vec<String>) -> Result<Selection> {
-        let number = field.as_deref().map(str::parse::<u32>);
+    /// Decides whether the input is a table. `--field` alone keeps it lines of text.
+    pub(super) fn select(&self, field: Option<u32>, columns: Vec<String>) -> Result<Selection> {
         let is_table = self.format().is_some()
             || self.header
             || self.no_header
@@ -92,17 +91,31 @@ impl TableArgs {
             || self.select_by.is_some()
             || self.skip_lines.is_some()
             || self.skip_bad_records.is_some()
-            || !columns.is_empty()
-            || matches!(number, Some(Err(_)));
+            || !columns.is_empty();
         if is_table {
-            return Ok(Selection::Table(self.options(field.into_iter().chain(columns).collect())));
+            return Ok(Selection::Table(match field {
+                Some(field) => self.field_options(vec![field.to_string()])?,
+                None => self.options(columns),
+            }));
         }
-        if self.separator.is_some() && number.is_none() {
+        if self.separator.is_some() && field.is_none() {
             return Err(Failure::usage(
                 "--separator needs --field or --column; nothing was changed",
             ));
         }
-        Ok(Selection::Text(number.and_then(std::result::Result::ok), self.separator))
+        Ok(Selection::Text(field, self.separator))
+    }
+
+    /// Like [`options`](Self::options), for a job with `--field`, which always reads plain text.
+    pub(super) fn field_options(&self, columns: Vec<String>) -> Result<TableOptions> {
+        let mut options = self.options(columns);
+        if *options.format.get_or_insert(TableFormat::Text) != TableFormat::Text {
+            return Err(Failure::usage(
+                "--field is for plain text; use --column for CSV and JSON Lines; nothing was changed",
+            ));
+        }
+        options.numbers_are_names = Some(false);
+        Ok(options)
     }
 
     pub(super) fn options(&self, columns: Vec<String>) -> TableOptions {

@@ -108,11 +108,25 @@ fn columns_are_found_in_each_file_by_name_or_by_number() {
     site.write("c", "{\"city\":\"Rome\",\"year\":2026}\n");
     let printed = |command| String::from_utf8(site.printed(&words(command))).unwrap();
     assert_eq!(printed("count -c city -c year a.csv b c"), "Rome\t2025\t1\nRome\t2026\t3\n");
-    assert_eq!(printed("top -n 1 --field year a.csv b c"), "2026\t3\n");
+    assert_eq!(printed("top -n 1 --column year a.csv b c"), "2026\t3\n");
     assert_eq!(printed("count --column 1 a.csv"), "Rome\t2\n");
     assert_eq!(printed("count --column 1 --no-header a.csv"), "Rome\t2\ncity\t1\n");
     assert_eq!(printed("count --field 1 --separator , a.csv"), "Rome\t2\ncity\t1\n");
     assert!(site.refused(&words("sort -c city a.csv b")).contains("b: its header differs"));
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn a_field_is_plain_text_in_every_job() {
+    let text = "\"a 1\t5\"\nb 1\t7\n";
+    assert_eq!(over(text, "top --field 2"), "1\t2\n");
+    assert_eq!(over(text, "grep ^\"a$ --field 1"), "\"a 1\t5\"\n");
+    assert!(over(text, "sum --field 2").ends_with("\n2\t2\t1\t1\t1\n"));
+    for job in ["top", "grep a", "sum"] {
+        for flags in ["--field name", "--field 1 --csv"] {
+            assert!(error(text, &format!("{job} {flags}")).contains("use --column"), "{job}");
+        }
+    }
 }
 
 #[test]

@@ -217,7 +217,10 @@ impl<'a> Rows<'a> {
         let line = without_cr(self.text());
         for (index, cell) in layout.indexes.iter().zip(&mut self.cells) {
             *cell = field(line, *index, layout.separator).ok_or_else(|| {
-                BadRow::Content(format!("there is no field {} (for CSV, pass --csv)", index + 1))
+                BadRow::Content(format!(
+                    "there is no field {} (for CSV, pass --csv and --column)",
+                    index + 1
+                ))
             })?;
         }
         Ok(true)
