@@ -13,7 +13,7 @@ use super::table_args::{NumberArgs, Selection, TableArgs};
 
 /// The options that all jobs share.
 #[derive(Args, Debug)]
-pub struct Common {
+pub(crate) struct Common {
     /// Files, folders, patterns or `synod://HOST:PORT/PATH`: plain, gzip, zstd, bzip2, xz or lz4. May be given more than once. `-` or no input reads standard input
     #[arg(long, short, value_name = "FILE|FOLDER|PATTERN", num_args = 1..)]
     input: Vec<PathBuf>,
@@ -45,7 +45,7 @@ pub struct Common {
 
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
-pub struct RunArgs {
+pub(crate) struct RunArgs {
     #[command(subcommand)]
     built_in: Option<BuiltIn>,
     #[command(flatten)]
@@ -94,7 +94,7 @@ pub struct RunArgs {
 }
 
 #[derive(Subcommand, Debug)]
-pub enum BuiltIn {
+pub(crate) enum BuiltIn {
     /// Count the occurrences of each word, field, line or match
     Count(ItemArgs),
     /// Find the most frequent words, fields, lines or matches
@@ -136,7 +136,7 @@ pub enum BuiltIn {
 }
 
 #[derive(Args, Debug)]
-pub struct ItemArgs {
+pub(crate) struct ItemArgs {
     /// The input, as with --input
     inputs: Vec<PathBuf>,
     /// Count this field of each line; the first is 1
@@ -165,7 +165,7 @@ pub struct ItemArgs {
 }
 
 #[derive(Args, Debug)]
-pub struct SumArgs {
+pub(crate) struct SumArgs {
     /// The input, as with --input
     inputs: Vec<PathBuf>,
     /// The column of numbers. It is a name, a number from 1, or a path such as `order.total`
@@ -187,7 +187,7 @@ pub struct SumArgs {
 }
 
 #[derive(Args, Debug)]
-pub struct SortArgs {
+pub(crate) struct SortArgs {
     /// The input, as with --input
     inputs: Vec<PathBuf>,
     /// Sort by this field, then by the whole line. The first field is 1

@@ -44,7 +44,7 @@ without a scheme, if SYNOD_CLUSTER is set or fs.defaultFS starts with hdfs://.";
 /// The arguments of `synod job hadoop`.
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
-pub struct HadoopCommand {
+pub(crate) struct HadoopCommand {
     /// The words that follow `hadoop`, `mapred` or `hdfs`
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     words: Vec<String>,

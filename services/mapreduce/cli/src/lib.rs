@@ -4,7 +4,7 @@
 mod args;
 mod cluster;
 mod declaration;
-pub mod hadoop;
+mod hadoop;
 #[cfg(feature = "kit")]
 pub mod kit;
 mod place;
@@ -29,28 +29,16 @@ pub use declaration::COMMANDS;
 
 /// The arguments of `synod job`.
 #[derive(Args, Debug)]
-pub struct JobArgs {
+struct JobArgs {
     #[command(flatten)]
     place: PlaceArgs,
     #[command(subcommand)]
-    job: Command,
-}
-
-/// All subcommands. [`Job`] is public and exhaustive, so it cannot gain any.
-#[derive(Subcommand, Debug)]
-enum Command {
-    #[command(flatten)]
-    Job(Box<Job>),
-    /// End a running job, and keep what it has finished; `cancel` frees that
-    ///
-    /// A job on this machine continues with `resume`. A job that runs on a cluster or on Spark cannot
-    /// pause, and is cancelled. A job that does not run is left as it is.
-    Stop(stop::StopArgs),
+    job: Job,
 }
 
 /// The subcommands of `synod job`.
 #[derive(Subcommand, Debug)]
-pub enum Job {
+enum Job {
     /// Run programs as map and reduce over files; Hadoop Streaming's flags are understood too
     Run(Box<RunArgs>),
     /// Run a job that needs no code
@@ -125,6 +113,11 @@ pub enum Job {
     /// Execute steps of a job; started by a cluster's worker
     #[command(hide = true)]
     ClusterStep,
+    /// End a running job, and keep what it has finished; `cancel` frees that
+    ///
+    /// A job on this machine continues with `resume`. A job that runs on a cluster or on Spark cannot
+    /// pause, and is cancelled. A job that does not run is left as it is.
+    Stop(stop::StopArgs),
 }
 
 /// The arguments with which a job starts its workers.
@@ -147,14 +140,11 @@ fn find_nodes_like_other_commands() {
 }
 
 /// Runs `synod job`.
-pub fn run(args: JobArgs) -> Result<Exit> {
+fn run(args: JobArgs) -> Result<Exit> {
     find_nodes_like_other_commands();
     let JobArgs { place, job } = args;
-    let job = match job {
-        Command::Job(job) => *job,
-        Command::Stop(args) => return stop::run(&place, &args),
-    };
     match &job {
+        Job::Stop(args) => return stop::run(&place, args),
         Job::Worker(_) if Launch::is_worker() => Launch::serve(),
         Job::Worker(args) => return worker::run(&place, args),
         Job::ClusterStep => {
@@ -207,7 +197,7 @@ fn run_locally(job: Job) -> Result<Exit> {
             job.try_task(&task).map_err(failure)?;
             Ok(Exit::Done)
         }
-        Job::Worker(_) | Job::Workers { .. } | Job::ClusterStep => {
+        Job::Stop(_) | Job::Worker(_) | Job::Workers { .. } | Job::ClusterStep => {
             unreachable!("`run` handles these")
         }
     }

@@ -20,7 +20,7 @@ enum SelectBy {
 }
 
 #[derive(Args, Debug)]
-pub struct TableArgs {
+pub(crate) struct TableArgs {
     /// The table's format [default: by the extension and the first line]. `text` has no quotes, and
     /// a header only with --header or names of columns
     #[arg(long, value_enum, group = "table_format", help_heading = HEADING)]

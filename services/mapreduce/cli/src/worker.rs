@@ -24,7 +24,7 @@ const MAX_WORKERS: u32 = 1_024;
 
 /// The arguments of `synod job worker`.
 #[derive(Args, Debug)]
-pub struct WorkerArgs {
+pub(crate) struct WorkerArgs {
     /// Number of tasks at a time; by default one per core
     #[arg(long, value_name = "N")]
     slots: Option<NonZeroU16>,

@@ -17,8 +17,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub const ROUTE: &str = "/jobs/link";
 /// The name and version of the protocol.
 pub const PROTOCOL: &str = "synod-jobs/1";
-/// The header by which a worker declares that it enforces a job's trust. Its value, `true` or `false`,
-/// is whether the worker isolates programs.
+/// The header that says whether the worker isolates programs: `true` or `false`. A worker without it
+/// would ignore a job's trust, and is refused.
 pub const ISOLATES: HeaderName = HeaderName::from_static("synod-isolates");
 
 const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(1), Duration::from_secs(2));
@@ -42,39 +42,16 @@ pub enum Down {
     Orders(Orders),
 }
 
-/// Connects to the leader. Tries each node once.
+/// Connects to the leader, and returns the id of its founding, if it has one. Tries each node once.
 ///
 /// # Errors
 /// If no leader is found, or it refuses the worker.
-pub async fn connect(nodes: &Failover) -> Result<Framed<Stream>, Error> {
-    upgrade(nodes, &Request::post(ROUTE, "").upgrade(PROTOCOL)).await.map(|(link, _)| link)
-}
-
-/// Like [`connect`], for a worker that enforces a job's trust.
-///
-/// # Errors
-/// If no leader is found, or it refuses the worker.
-pub async fn connect_enforcing(
-    nodes: &Failover,
-    is_isolating: bool,
-) -> Result<Framed<Stream>, Error> {
-    connect_named(nodes, is_isolating).await.map(|(link, _)| link)
-}
-
-/// Like [`connect_enforcing`], and returns the id of the leader's founding, if it has one.
-#[doc(hidden)]
-pub async fn connect_named(
+pub async fn connect(
     nodes: &Failover,
     is_isolating: bool,
 ) -> Result<(Framed<Stream>, Option<u64>), Error> {
     let value = if is_isolating { "true" } else { "false" };
-    upgrade(nodes, &Request::post(ROUTE, "").upgrade(PROTOCOL).header(ISOLATES, value)).await
-}
-
-async fn upgrade(
-    nodes: &Failover,
-    request: &Request,
-) -> Result<(Framed<Stream>, Option<u64>), Error> {
+    let request = &Request::post(ROUTE, "").upgrade(PROTOCOL).header(ISOLATES, value);
     let client = &Client::new(Connector::current(), TIMEOUTS);
     let attempt = |address: String| async move {
         let response = crate::checked(client.send(&address, request).await?, &address)?;

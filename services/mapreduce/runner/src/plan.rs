@@ -56,28 +56,9 @@ pub(crate) struct Plan {
     pub(crate) isolation: Option<Arc<Isolation>>,
 }
 
-/// The way from the maps of a job to its reduces.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Shuffle {
-    /// Through files on this machine.
-    Local,
-    /// Through the network, to workers that may run an older release.
-    Remote,
-    /// The job has no reduces, and the records of the maps are its result.
-    Absent,
-}
-
 impl Plan {
     /// The name of the plan's file in the job's folder.
     pub(crate) const FILE: &'static str = "job.json";
-
-    pub(crate) fn shuffle(&self) -> Shuffle {
-        match (self.reduces, self.is_unpacked) {
-            (0, _) => Shuffle::Absent,
-            (_, true) => Shuffle::Remote,
-            (_, false) => Shuffle::Local,
-        }
-    }
 
     /// The stored size of a split, in bytes.
     pub(crate) fn split_bytes(&self, number: u32) -> u64 {

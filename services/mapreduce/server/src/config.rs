@@ -11,22 +11,21 @@ const FILE: &str = "jobs.toml";
 /// The settings of a node's worker.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Config {
+pub(crate) struct Config {
     /// Whether the node runs a worker.
-    pub worker: bool,
+    pub(crate) worker: bool,
     /// Maximum number of attempts at a time. The default is one per core.
-    pub slots: Option<NonZeroU16>,
+    pub(crate) slots: Option<NonZeroU16>,
     /// The port at which other workers fetch map output. With the default, 0, the node chooses.
-    pub port: u16,
+    pub(crate) port: u16,
     /// Whether a worker that can isolate programs does so.
-    pub switch_user: bool,
+    pub(crate) switch_user: bool,
     /// The names of further variables that programs inherit from the node.
-    pub pass_env: Vec<String>,
+    pub(crate) pass_env: Vec<String>,
     /// Maximum memory of an attempt. The default is the machine's memory divided by the slots.
-    pub memory_bytes: Option<u64>,
+    pub(crate) memory_bytes: Option<u64>,
     /// The parent cgroups of attempts. The default is that of the cluster manager's agent.
-    pub cgroups: Option<Vec<PathBuf>>,
+    pub(crate) cgroups: Option<Vec<PathBuf>>,
 }
 
 impl Default for Config {
@@ -48,7 +47,7 @@ impl Config {
     ///
     /// # Errors
     /// A message for the operator if the file is unreadable or invalid.
-    pub fn read(dir: &Path) -> Result<Self, String> {
+    pub(crate) fn read(dir: &Path) -> Result<Self, String> {
         let path = dir.join(FILE);
         let config = match std::fs::read_to_string(&path) {
             Ok(text) => toml::from_str(&text).map_err(|error| error.to_string()),

@@ -30,8 +30,6 @@ pub(crate) struct Front {
     addresses: BTreeMap<NodeId, String>,
     pub(crate) group: Handle<Jobs, Oneshot<Jobs>>,
     pub(crate) draining: watch::Sender<BTreeSet<NodeId>>,
-    /// The reason why some member may not enforce a job's trust yet, if there is one.
-    pub(crate) why_trust_is_unsafe: Mutex<Option<String>>,
     pub(crate) link_permits: Arc<Semaphore>,
     /// Knows the users. Set before the node serves requests.
     pub(crate) security: OnceLock<Arc<Security>>,
@@ -53,17 +51,7 @@ impl Front {
     ) -> Arc<Self> {
         let (draining, security, run) = Default::default();
         let link_permits = Arc::new(Semaphore::new(MAX_LINKS));
-        let why_trust_is_unsafe = Mutex::new(Some("the feature level is not known yet".into()));
-        Arc::new(Self {
-            me,
-            addresses,
-            group,
-            draining,
-            why_trust_is_unsafe,
-            link_permits,
-            security,
-            run,
-        })
+        Arc::new(Self { me, addresses, group, draining, link_permits, security, run })
     }
 
     /// The HTTP address of a node.
@@ -108,13 +96,12 @@ impl Front {
         }
     }
 
-    /// Serves a worker's link until it breaks or the run ends. `is_isolating` is `None` for a
-    /// worker of an older release.
+    /// Serves a worker's link until it breaks or the run ends.
     pub(crate) async fn serve_link(
         &self,
         run: &Run,
         link: Framed<Stream>,
-        is_isolating: Option<bool>,
+        is_isolating: bool,
     ) -> io::Result<()> {
         let (mut reader, mut writer) = link.split();
         let members = self.group.status().log.members;
@@ -131,12 +118,7 @@ impl Front {
                         if let Some(sender) = sender.take() {
                             lock(&run.links).insert(*worker.insert(report.info.id), sender);
                         }
-                        match is_isolating {
-                            Some(is_isolating) => {
-                                DutyInput::EnforcingReport { report, is_isolating }
-                            }
-                            None => DutyInput::Report(report),
-                        }
+                        DutyInput::Report { report, is_isolating }
                     }
                     Up::Left(worker) => DutyInput::Left(worker),
                 };

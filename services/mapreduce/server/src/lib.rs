@@ -25,22 +25,21 @@ use synod_http::JsonService;
 use synod_mapreduce_core::cluster::{DutyInput, Jobs, Orders, WorkerId};
 use synod_runtime::{DutiesHandle, Handle, Oneshot};
 
-pub use config::Config;
-pub use lifecycle::JobsLifecycle;
+use config::Config;
+use lifecycle::JobsLifecycle;
 pub use service::DECLARATION;
 
 /// The name of the service.
-pub const SERVICE: &str = "jobs";
+const SERVICE: &str = "jobs";
 
 /// The server's connection to the leader's duties.
-pub type Duties = DutiesHandle<DutyInput, (WorkerId, Orders)>;
+type Duties = DutiesHandle<DutyInput, (WorkerId, Orders)>;
 
 /// Starts the server on the current tokio runtime. Returns the routes for the node's HTTP server,
 /// and the lifecycle of the node whose worker uses `worker_dir`.
 ///
 /// `addresses` has the configured HTTP addresses of the nodes.
-#[must_use]
-pub fn start(
+fn start(
     me: NodeId,
     addresses: BTreeMap<NodeId, String>,
     group: Handle<Jobs, Oneshot<Jobs>>,

@@ -10,7 +10,7 @@ use synod_http::backup::external::ExternalData;
 use synod_http::{AnnouncedPort, Lifecycle, Page, Setup};
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
-use synod_lifecycle::{ClusterState, Departure, DiskUsage, FeatureLevel, Health, Problem};
+use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_mapreduce_core::cluster::{Answer, Query, Stage, WorkerView};
 use synod_runtime::Outcome;
 
@@ -21,7 +21,7 @@ use crate::front::Front;
 const MEASURE_PAUSE_FACTOR: u32 = 50;
 
 /// The [`Lifecycle`] of the coordinator and the worker on one node.
-pub struct JobsLifecycle {
+pub(crate) struct JobsLifecycle {
     pub(crate) front: Arc<Front>,
     worker_dir: PathBuf,
     /// The size of that directory, and the time of the next measurement. `None` while one runs.
@@ -39,8 +39,7 @@ impl JobsLifecycle {
     }
 
     /// The place for the reason why the node's worker does not run.
-    #[must_use]
-    pub fn worker_error(&self) -> Arc<Mutex<Option<String>>> {
+    pub(crate) fn worker_error(&self) -> Arc<Mutex<Option<String>>> {
         self.worker_error.clone()
     }
 
@@ -114,8 +113,6 @@ impl Lifecycle for JobsLifecycle {
     }
 
     async fn follow(&self, cluster: &ClusterState) {
-        *lock(&self.front.why_trust_is_unsafe) =
-            cluster.require(FeatureLevel::OBJECTS).err().map(|why| why.to_string());
         self.front.draining.send_if_modified(|nodes| {
             std::mem::replace(nodes, cluster.draining.clone()) != cluster.draining
         });

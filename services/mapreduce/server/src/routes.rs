@@ -26,7 +26,6 @@ use serde_json::json;
 use synod_fs_client::Path;
 use synod_http::{Caller, Calls, JsonService, Needs, RequestContext, refuse};
 use synod_io::clock;
-use synod_io::sync::lock;
 use synod_mapreduce_client::{About, Resume, link};
 use synod_mapreduce_core::cluster::{
     Answer, Command, Grant, JobId, Jobs, Paths, Query, Stage, Submission, Trust,
@@ -88,7 +87,6 @@ async fn submit(
     let submission: Submission = parse(&headers, &body)?;
     submission.check().map_err(bad)?;
     let grant = front.mark_owner(authorize(&caller, &submission.paths, trust)?);
-    require_enforcement(&front, &grant)?;
     write(&front, SUBMIT, &Command::Submit { submission, grant, now_ms: clock::now_ms() }).await
 }
 
@@ -121,7 +119,6 @@ async fn resume(
             grant = Grant::clone(&first);
         }
     }
-    require_enforcement(&front, &grant)?;
     write(&front, RESUME, &Command::Resume { job, run, grant, seal }).await
 }
 
@@ -158,18 +155,6 @@ fn authorize(caller: &Caller, paths: &Paths, trust: Trust) -> Reply<Grant> {
     let readable = readable.filter(|right| right.covers(Kind::Read.on(FS, Names::Any)));
     let readable = readable.map(|right| right.prefix).collect();
     Ok(Grant::new(caller.name().map(str::to_owned), readable, trust))
-}
-
-/// Refuses a job without full trust while an older member could lead, and give it to any worker.
-fn require_enforcement(front: &Front, grant: &Grant) -> Reply<()> {
-    match lock(&front.why_trust_is_unsafe).as_ref().filter(|_| grant.trust() != Trust::Full) {
-        Some(why) => {
-            let why =
-                format!("narrow rights on jobs cannot be used yet: {why}; nothing was changed");
-            Err(refuse(StatusCode::SERVICE_UNAVAILABLE, why))
-        }
-        None => Ok(()),
-    }
 }
 
 pub(crate) fn json_response(value: &impl Serialize) -> Response {
@@ -228,11 +213,14 @@ async fn upgrade(
         let why = "a worker sees the data of all jobs, so it needs a node's certificate";
         return Err(caller.deny(why.into()).into_response());
     }
+    let Some(is_isolating) = request.headers().get(link::ISOLATES).map(|value| value == "true")
+    else {
+        return Err(bad("this worker is older than 0.1.5; upgrade it"));
+    };
     let run = front.run().ok_or_else(|| to_leader(&front, link::ROUTE))?;
     let Ok(permit) = front.link_permits.clone().try_acquire_owned() else {
         return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, "the cluster has too many workers"));
     };
-    let is_isolating = request.headers().get(link::ISOLATES).map(|value| value == "true");
     let stopping = context.stopping();
     let named = context.server().founding_named();
     synod_http::serve_upgraded(request, move |upgraded| async move {

@@ -140,6 +140,7 @@ async fn a_job_outlives_its_submitter_and_the_leader_and_keeps_its_finished_redu
     // Only the leader accepts a worker's link, and all other nodes redirect.
     let client = synod_net::http::Client::new(Default::default(), TIMEOUTS);
     let request = synod_net::http::Request::post("/jobs/link", "").upgrade("synod-jobs/1");
+    let request = request.header("synod-isolates".parse().unwrap(), "false");
     let leader = until("a node leads the jobs", async || {
         for (address, node) in cluster.https.iter().zip(1..) {
             if client.send(address, &request).await.ok()?.status() == 101 {

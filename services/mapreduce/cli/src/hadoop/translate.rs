@@ -42,7 +42,7 @@ const OWN_FORMAT: &[&str] = &["--separator", "--key-fields", "--partition-fields
 
 /// The command line in synod's words. A streaming job becomes `synod job run`, and any other command
 /// of Hadoop becomes `synod job hadoop`.
-pub fn translated(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
+pub(crate) fn translated(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut words: Vec<_> = words.collect();
     let text = |at: usize| words.get(at).and_then(|word| word.to_str()).unwrap_or_default();
     let program = Path::new(text(0)).file_name().and_then(|name| name.to_str());

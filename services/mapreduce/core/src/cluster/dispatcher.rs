@@ -24,21 +24,10 @@ const MAX_FINISH_TRIES: u32 = 20;
 /// Time for which a failed job can be resumed, and a result that was not fetched is kept.
 const RETENTION_MS: u64 = 7 * 24 * 3_600_000;
 
-/// The extent to which a worker protects its machine from a job.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Protection {
-    /// The worker runs any job's programs as its own user.
-    None,
-    /// The worker refuses the programs of jobs without full trust.
-    Checks,
-    /// The worker also isolates programs.
-    Isolates,
-}
-
 /// A live worker.
 struct Member {
     info: WorkerInfo,
-    protection: Protection,
+    is_isolating: bool,
     is_full: bool,
     last_report: Instant,
     /// The work in the worker's last report.
@@ -137,7 +126,7 @@ impl<R: Rules> Dispatcher<R> {
         core::mem::take(&mut self.changes)
     }
 
-    pub(super) fn on_report(&mut self, report: Report, protection: Protection, now: Instant) {
+    pub(super) fn on_report(&mut self, report: Report, is_isolating: bool, now: Instant) {
         let Report { info, work, is_full } = report;
         let mut assigned = match self.workers.remove(&info.id) {
             Some(member) => member.assigned,
@@ -169,7 +158,7 @@ impl<R: Rules> Dispatcher<R> {
         }
         let member = Member {
             info,
-            protection,
+            is_isolating,
             is_full,
             last_report: now,
             reported,
@@ -291,10 +280,6 @@ impl<R: Rules> Dispatcher<R> {
         let seeks_stragglers = core::mem::take(&mut self.has_ticked);
         let mut jobs = Vec::new();
         for (id, job) in &mut self.jobs {
-            let members = self.workers.values();
-            for member in members.filter(|member| member.protection == Protection::None) {
-                job.exclude_unless_trusted(&member.info);
-            }
             let fit = job.fit(&usable);
             job.fail_if_hopeless(now, &fit, any_is_full);
             job.settle_homes(*id, &fit);
@@ -418,7 +403,7 @@ impl<R: Rules> Dispatcher<R> {
                     running: member.running(),
                     is_full: member.is_full,
                     is_draining: is_draining(&member.info, &self.draining),
-                    is_isolating: member.protection == Protection::Isolates,
+                    is_isolating: member.is_isolating,
                 });
                 let mut workers: Vec<_> = workers.collect();
                 workers.sort_by(|one, other| one.name.cmp(&other.name));

@@ -10,7 +10,7 @@ use synod_consensus::Epoch;
 use synod_engine::{Instant, NodeId, Sound};
 use synod_replica::{Duties, InteractiveDuties};
 
-use super::dispatcher::{Dispatcher, Protection};
+use super::dispatcher::Dispatcher;
 use super::job::Change;
 use super::state::{Batch, Mark};
 use super::{Answer, Command, JobId, Jobs, Orders, Query, Report, Response, WorkerId};
@@ -37,10 +37,8 @@ pub enum DutyInput {
         /// The current time, in milliseconds since 1970.
         now_ms: u64,
     },
-    /// The report of a worker that ignores a job's [`Trust`](super::Trust), as older releases do.
-    Report(Report),
-    /// The report of a worker that enforces a job's trust.
-    EnforcingReport {
+    /// The report of a worker.
+    Report {
         /// The worker's state.
         report: Report,
         /// Whether the worker isolates programs.
@@ -164,13 +162,8 @@ impl<R: Rules> InteractiveDuties<Jobs<R>> for Duty<R> {
                 self.dispatcher = Some(Dispatcher::new(state, incarnation, now, now_ms));
                 proposals.set_timer((), TICK);
             }
-            (DutyInput::Report(report), Some(dispatcher)) => {
-                dispatcher.on_report(report, Protection::None, now);
-            }
-            (DutyInput::EnforcingReport { report, is_isolating }, Some(dispatcher)) => {
-                let protection =
-                    if is_isolating { Protection::Isolates } else { Protection::Checks };
-                dispatcher.on_report(report, protection, now);
+            (DutyInput::Report { report, is_isolating }, Some(dispatcher)) => {
+                dispatcher.on_report(report, is_isolating, now);
             }
             (DutyInput::Left(worker), Some(dispatcher)) => dispatcher.remove_worker(worker),
             (DutyInput::Draining(nodes), Some(dispatcher)) => dispatcher.draining = nodes,

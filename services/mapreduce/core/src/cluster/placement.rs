@@ -12,7 +12,7 @@ use core::time::Duration;
 use synod_engine::{Instant, NodeId};
 
 use super::job::{Change, Job, Live};
-use super::{JobId, Prefetch, Split, Trust, WorkerId, WorkerInfo};
+use super::{JobId, Prefetch, Split, WorkerId, WorkerInfo};
 use crate::rules::Rules;
 use crate::scheduler::Scheduler;
 use crate::{Attempt, Config, End, Fact, Failure, Output, Phase, Source, Storage, Task};
@@ -61,7 +61,6 @@ pub(super) struct Placement<R> {
     pub(super) scheduler: Scheduler<R>,
     splits: Arc<[Split]>,
     max_running: usize,
-    trust: Trust,
     hosts: BTreeMap<NodeId, HostQueue>,
     /// The scheduler's count of requeues for which the queues of `hosts` are valid.
     requeues: u64,
@@ -106,7 +105,6 @@ impl<R: Rules> Placement<R> {
         let finished = live.tasks.sources().to_vec();
         Self {
             run: job.run,
-            trust: job.grant.trust(),
             scheduler,
             splits: live.splits.clone(),
             max_running: job.submission.max_running.map_or(usize::MAX, |count| count as usize),
@@ -227,19 +225,6 @@ impl<R: Rules> Placement<R> {
             .values_mut()
             .for_each(|record| record.failed_fetches.retain(|other| *other != worker));
         self.scheduler.remove_worker(worker.holder());
-    }
-
-    /// Keeps a job without full trust off a worker that would run any program for it.
-    pub(super) fn exclude_unless_trusted(&mut self, worker: &WorkerInfo) {
-        if self.trust == Trust::Full {
-            return;
-        }
-        let task = self.scheduler.ready().next().unwrap_or(Task { phase: Phase::Map, number: 0 });
-        let attempt = Attempt { task, epoch: self.scheduler.tasks.epoch(), nth: 0 };
-        self.record(worker.id).fatal.get_or_insert_with(|| {
-            let why = "is too old for a submitter with narrow rights; upgrade it";
-            (attempt, Failure::Fatal(format!("the worker {} {why}", worker.name)))
-        });
     }
 
     /// The workers among `usable` that are fit for this job. Only fatal failures exclude all.

@@ -173,7 +173,6 @@ impl<R> Jobs<R> {
     }
 
     /// Like [`grants`](Self::grants), for the jobs that run or wait.
-    #[doc(hidden)]
     pub fn running_grants(&self) -> impl Iterator<Item = (JobId, &Arc<Grant>)> {
         self.grants().filter(|(id, _)| self.contents.jobs[id].stage == Stage::Running)
     }

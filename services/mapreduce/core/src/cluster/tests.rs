@@ -1,16 +1,13 @@
-//! Tests of the leader's choice of workers, and of a worker's batches of fetches.
+//! Tests of a job's trust, and of a worker's batches of fetches.
 
 mod extremes;
 
-use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use synod_consensus::{Index, StateMachine};
-use synod_engine::{Instant, Sound};
+use synod_engine::Sound;
 
-use super::dispatcher::{Dispatcher, Protection};
 use super::*;
 use crate::{Attempt, Phase, Source, Task};
 
@@ -25,36 +22,9 @@ fn info(id: u64) -> WorkerInfo {
 }
 
 #[test]
-fn only_a_job_with_full_trust_runs_on_a_worker_of_an_older_release() {
-    for (trust, expected) in
-        [(Trust::Full, &[1, 2][..]), (Trust::Isolated, &[2]), (Trust::BuiltIn, &[2])]
-    {
-        let submission = Submission {
-            what: "count".into(),
-            paths: Paths { folder: "/.job-1".into(), target: None, seal: Seal::default() },
-            output: None,
-            splits: vec![Split { bytes: 1, hosts: Vec::new() }; 4],
-            reduces: 1,
-            max_attempts: 1,
-            backups: false,
-            max_running: None,
-        };
-        // A prefix of the submitter's own cannot pass for a mark.
-        let grant = Grant::new(None, vec!["trust:built-in".into()], trust);
-        assert_eq!(grant.trust(), trust);
-        let mut jobs = Jobs::default();
-        jobs.apply(Index(0), &Command::Submit { submission, grant, now_ms: 0 }.encoded());
-
-        let now = Instant::default();
-        let mut dispatcher = Dispatcher::new(&jobs, 0, now, 0);
-        for (id, protection) in [(1, Protection::None), (2, Protection::Checks)] {
-            let report = Report { info: info(id), work: BTreeMap::new(), is_full: false };
-            dispatcher.on_report(report, protection, now);
-        }
-        let orders = dispatcher.dispatch(&jobs, now).into_iter();
-        let busy =
-            orders.filter(|(_, orders)| !orders.start.is_empty()).map(|(worker, _)| worker.0);
-        assert_eq!(busy.collect::<Vec<_>>(), expected, "{trust:?}");
+fn a_prefix_of_the_submitter_cannot_pass_for_a_mark_of_trust() {
+    for trust in [Trust::Full, Trust::Isolated, Trust::BuiltIn] {
+        assert_eq!(Grant::new(None, vec!["trust:built-in".into()], trust).trust(), trust);
     }
 }
 

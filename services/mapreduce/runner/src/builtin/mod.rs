@@ -16,17 +16,11 @@ use synod_mapreduce_core::Task;
 
 use self::pattern::Pattern;
 use crate::functions::MapReduce;
-use crate::plan::Shuffle;
 use crate::{Code, JobError, Spec};
 
 /// Creates a built-in job's code for one task, limited to `max_bytes` of memory. `None` if the job
 /// is not built in. The maps over a table are in [`tabular`] instead.
-pub(crate) fn make(
-    spec: &Spec,
-    task: Task,
-    max_bytes: usize,
-    shuffle: Shuffle,
-) -> Option<Box<dyn MapReduce>> {
+pub(crate) fn make(spec: &Spec, task: Task, max_bytes: usize) -> Option<Box<dyn MapReduce>> {
     let printer = print::Printer::new(spec, task);
     let is_sum = spec.table.as_ref().is_some_and(|table| table.summed.is_some());
     Some(match &spec.code {
@@ -37,7 +31,7 @@ pub(crate) fn make(
             Box::new(count::Count::new(items, Some(*most), max_bytes, printer))
         }
         Code::Sort(order) => {
-            Box::new(sort::Sort::new(*order, sort::is_plain(spec, *order), shuffle, printer))
+            Box::new(sort::Sort::new(*order, sort::is_plain(spec, *order), printer))
         }
         Code::Grep { pattern, is_inverted } => {
             Box::new(grep::Grep::new(compile_checked(pattern), *is_inverted, printer))

@@ -157,8 +157,7 @@ fn push_json(bytes: &[u8], line: &mut Vec<u8>) {
     let written = match std::str::from_utf8(bytes) {
         Ok(text) => serde_json::to_writer(line, text),
         Err(_) => {
-            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            serde_json::to_writer(line, &serde_json::json!({ "hex": hex }))
+            serde_json::to_writer(line, &serde_json::json!({ "hex": synod_codec::hex(bytes) }))
         }
     };
     written.expect("a vector accepts all writes");

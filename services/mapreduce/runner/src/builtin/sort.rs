@@ -14,7 +14,6 @@ use super::print::Printer;
 use super::warnings::Warnings;
 use crate::failure::Try;
 use crate::functions::{Emit, Failed, MapReduce, lines, without_cr};
-use crate::plan::Shuffle;
 use crate::sort::key::{Decimal, invert, push_text};
 use crate::sort::source::{Source, Values};
 use crate::spec::{Order, Spec};
@@ -25,7 +24,6 @@ const IN_KEY: u8 = b'\n';
 pub(crate) struct Sort {
     order: Order,
     is_plain: bool,
-    shuffle: Shuffle,
     warnings: Warnings,
     printer: Printer,
     /// Holds the current key of a map, or the current line of a reduce.
@@ -33,9 +31,9 @@ pub(crate) struct Sort {
 }
 
 impl Sort {
-    pub(super) fn new(order: Order, is_plain: bool, shuffle: Shuffle, printer: Printer) -> Self {
+    pub(super) fn new(order: Order, is_plain: bool, printer: Printer) -> Self {
         let (warnings, buffer) = (Warnings::default(), Vec::new());
-        Self { order, is_plain, shuffle, warnings, printer, buffer }
+        Self { order, is_plain, warnings, printer, buffer }
     }
 
     /// The key of a line outside a task. No warning is logged.
@@ -43,7 +41,7 @@ impl Sort {
         if order.is_plain() {
             return without_cr(line).to_vec();
         }
-        let mut sort = Self::new(order, false, Shuffle::Local, Printer::default());
+        let mut sort = Self::new(order, false, Printer::default());
         sort.set_fields(without_cr(line));
         end_key(&mut sort.buffer, line, order);
         sort.buffer
@@ -99,20 +97,13 @@ pub(super) fn end_key(key: &mut Vec<u8>, line: &[u8], order: Order) {
 
 /// Completes a key that has the fields of `line`, and emits the record.
 #[inline]
-pub(super) fn emit(
-    key: &mut Vec<u8>,
-    line: &[u8],
-    order: Order,
-    shuffle: Shuffle,
-    out: &mut Emit<'_>,
-) {
+pub(super) fn emit(key: &mut Vec<u8>, line: &[u8], order: Order, out: &mut Emit<'_>) {
     let start = key.len();
     end_key(key, line, order);
     let text_bytes = without_cr(line).len();
     let has_escapes = key.len() > start + text_bytes + 1;
     match u8::try_from(start) {
-        // An older release prints every value as it is.
-        Ok(start) if shuffle == Shuffle::Local && !has_escapes => {
+        Ok(start) if !has_escapes => {
             out.emit(key, &[IN_KEY, start, b'\r'][..2 + line.len() - text_bytes]);
         }
         _ => out.emit(key, line),
@@ -129,7 +120,7 @@ pub(crate) fn print_all(
 ) -> Try<()> {
     assert!(!order.is_unique, "equal lines are kept");
     let printer = Printer::new(spec, task);
-    let mut sort = Sort::new(order, is_plain(spec, order), Shuffle::Local, printer);
+    let mut sort = Sort::new(order, is_plain(spec, order), printer);
     sort.printer.begin(out);
     while out.failure.is_none() && records.advance()? {
         sort.print(records.key(), records.value(), out);
@@ -144,7 +135,7 @@ impl MapReduce for Sort {
             out.emit(text, &line[text.len()..]);
         } else {
             self.set_fields(text);
-            emit(&mut self.buffer, line, self.order, self.shuffle, out);
+            emit(&mut self.buffer, line, self.order, out);
         }
         Ok(())
     }

@@ -29,7 +29,7 @@ fn mapped(code: &Code, text: impl AsRef<[u8]>) -> Vec<String> {
     let (mut kept, mut counters) = (Kept::default(), Counters::new());
     let task = Task { phase: synod_mapreduce_core::Phase::Map, number: 0 };
     let spec = Spec::new(code.clone(), Vec::new(), None);
-    let mut job = make(&spec, task, 1 << 20, Shuffle::Local).unwrap();
+    let mut job = make(&spec, task, 1 << 20).unwrap();
     let mut out = Emit::new(&mut kept, &mut counters);
     job.map_lines(text.as_ref(), &mut out).unwrap();
     job.end(&mut out).unwrap();
@@ -185,23 +185,17 @@ fn sorted_lines_come_back_from_maps_of_both_record_forms() {
         let order = Order { field: Some(2), is_reversed, ..Order::default() };
         let spec = Spec::new(Code::Sort(order), Vec::new(), None);
         let task = Task { phase: synod_mapreduce_core::Phase::Map, number: 0 };
-        let (mut records, mut counters) = (Kept::default(), Counters::new());
+        let mut counters = Counters::new();
         let folder = tempfile::tempdir().unwrap();
         let mut sorter = Sorter::new(&folder.path().join("run"), 1, 1 << 20, None);
-        for shuffle in [Shuffle::Local, Shuffle::Remote] {
-            let mut job = make(&spec, task, 1 << 20, shuffle).unwrap();
-            job.map_lines(text.as_bytes(), &mut Emit::new(&mut sorter, &mut counters)).unwrap();
-        }
-        let mut job = make(&spec, task, 1 << 20, Shuffle::Remote).unwrap();
-        job.map(b"z a", &mut Emit::new(&mut records, &mut counters)).unwrap();
-        assert!(records.0[0].ends_with("=z a"), "an older release needs the line as the value");
+        let mut job = make(&spec, task, 1 << 20).unwrap();
+        job.map_lines(text.as_bytes(), &mut Emit::new(&mut sorter, &mut counters)).unwrap();
 
         let mut printed = Kept::default();
         let mut run = sorter.finish().unwrap().read(0).unwrap();
         let mut out = Emit::new(&mut printed, &mut counters);
         sort::print_all(&spec, order, task, &mut run, &mut out).unwrap();
-        let mut expected: Vec<_> =
-            ascending.iter().flat_map(|line| [line; 2]).map(|line| format!("{line}=")).collect();
+        let mut expected: Vec<_> = ascending.iter().map(|line| format!("{line}=")).collect();
         if is_reversed {
             expected.reverse();
         }
@@ -215,7 +209,7 @@ fn similar_fields_cause_a_warning_and_similar_words_do_not() {
         let (mut kept, mut counters) = (Kept::default(), Counters::new());
         let task = Task { phase: synod_mapreduce_core::Phase::Map, number: 0 };
         let spec = Spec::new(Code::Count(items), Vec::new(), None);
-        let mut job = make(&spec, task, 1 << 20, Shuffle::Local).unwrap();
+        let mut job = make(&spec, task, 1 << 20).unwrap();
         let mut out = Emit::new(&mut kept, &mut counters);
         job.map_lines(b"Rome\nROME\n", &mut out).unwrap();
         job.end(&mut out).unwrap();

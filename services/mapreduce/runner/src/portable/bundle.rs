@@ -15,9 +15,9 @@ use super::shipment::{self, Entry};
 use crate::plan::Plan;
 use crate::{Code, Job, JobError, Spec, prepare};
 
-const MAGIC: &[u8; 16] = b"synod job 1    \n";
-/// Starts a bundle with options that release 0.1.3 would ignore. Its workers refuse the bundle.
-const MAGIC_2: &[u8; 16] = b"synod job 2    \n";
+const MAGIC: &[u8; 16] = b"synod job 2    \n";
+/// Starts some bundles that earlier releases have stored. The format is the same.
+const MAGIC_1: &[u8; 16] = b"synod job 1    \n";
 const MAX_HEADER_BYTES: u64 = 256 << 20;
 
 /// A planned job, and the list of the files that its programs need.
@@ -71,12 +71,7 @@ impl Bundle {
     /// If a file cannot be read or has changed its size, or `out` fails.
     pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
         let header = serde_json::to_vec(self)?;
-        let spec = &self.plan.spec;
-        let has_new_options = spec.pads_names
-            || (spec.table.as_ref()).is_some_and(|table| {
-                table.trims || table.escape.is_some() || table.numbers_are_names.is_some()
-            });
-        out.write_all(if has_new_options { MAGIC_2 } else { MAGIC })?;
+        out.write_all(MAGIC)?;
         out.write_all(&(header.len() as u64).to_le_bytes())?;
         out.write_all(&header)?;
         for entry in &self.entries {
@@ -98,7 +93,7 @@ impl Bundle {
         from.read_exact(&mut magic)?;
         from.read_exact(&mut length)?;
         let length = u64::from_le_bytes(length);
-        if ![MAGIC, MAGIC_2].contains(&&magic) || length > MAX_HEADER_BYTES {
+        if ![MAGIC, MAGIC_1].contains(&&magic) || length > MAX_HEADER_BYTES {
             return Err(io::Error::new(ErrorKind::InvalidData, "this is not a job's bundle"));
         }
         let mut header = Vec::new();

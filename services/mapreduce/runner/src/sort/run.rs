@@ -32,8 +32,7 @@ const PIECE_BYTES: usize = 512 << 10;
 /// Number of blocks stored uncompressed after a block that did not shrink.
 const INCOMPRESSIBLE: u32 = 15;
 
-/// The seed of the index's hash. Releases up to 0.1.2 use none, so they refuse runs with values
-/// that they would misread, and repeat the map.
+/// The seed of the index's hash. The stored runs of releases up to 0.1.2 have none.
 const INDEX_SEED: u64 = 2;
 
 /// The byte range of a partition in its file.

@@ -23,7 +23,7 @@ use synod_mapreduce_core::{Failure, Output, Phase, Work};
 use crate::builtin;
 use crate::failure::Try;
 use crate::functions::{Emit, MapReduce};
-use crate::plan::{Plan, Shuffle};
+use crate::plan::Plan;
 use crate::portable::Segment;
 use crate::sort::sorter::{Combine, Sorter};
 
@@ -130,8 +130,7 @@ impl TaskContext<'_> {
     /// Creates a new instance of the job's code.
     fn code(&self) -> Box<dyn MapReduce> {
         let Self { plan, work, .. } = self;
-        let built_in =
-            builtin::make(&plan.spec, work.attempt.task, self.memory() / 4, plan.shuffle());
+        let built_in = builtin::make(&plan.spec, work.attempt.task, self.memory() / 4);
         let own = || self.factory.map(|make| make());
         built_in.or_else(own).expect("the worker of a job of functions has a factory")
     }
@@ -139,10 +138,11 @@ impl TaskContext<'_> {
     /// Creates the sorter of a map task, which writes its run at `path`.
     fn sorter<'c>(&self, path: &Path, combine: Option<Box<Combine<'c>>>) -> Sorter<'c> {
         let sorter = Sorter::new(path, self.plan.reduces as usize, self.memory(), combine);
-        match self.plan.shuffle() {
-            Shuffle::Local => sorter.plain_up_to(PLAIN_JOB_BYTES / self.plan.splits.len()),
-            Shuffle::Remote | Shuffle::Absent => sorter,
+        if self.plan.is_unpacked {
+            // The run will cross the network.
+            return sorter;
         }
+        sorter.plain_up_to(PLAIN_JOB_BYTES / self.plan.splits.len())
     }
 
     /// Bytes for sorting.

@@ -25,7 +25,7 @@ pub(super) async fn run(
     let mut nodes = Failover::new(known.clone());
     let mut connector = Connector::current();
     loop {
-        let connected = connector.clone().scope(link::connect_named(&nodes, is_isolating)).await;
+        let connected = connector.clone().scope(link::connect(&nodes, is_isolating)).await;
         match connected.and_then(|connected| check_leader(&connected.0).map(|()| connected)) {
             Ok((link, founding)) => {
                 // The leader of another founding would end this worker's attempts, and discard its

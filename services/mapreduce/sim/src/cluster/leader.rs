@@ -126,7 +126,7 @@ impl Front<DutyInput, Output> for Server {
         let latest = self.links.entry(report.info.id).or_insert(caller);
         if latest.call <= caller.call {
             *latest = caller;
-            if port.send(DutyInput::Report(report)).is_err() {
+            if port.send(DutyInput::Report { report, is_isolating: true }).is_err() {
                 port.answer(caller, Down::NotLeader);
             }
         }

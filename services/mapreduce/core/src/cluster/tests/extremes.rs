@@ -64,7 +64,7 @@ fn no_command_report_or_query_panics() {
             extremes.sending(&report);
             let input = match extremes.one_in(40) {
                 true => DutyInput::Left(report.info.id),
-                false => DutyInput::EnforcingReport { report, is_isolating: true },
+                false => DutyInput::Report { report, is_isolating: true },
             };
             for (worker, orders) in master.exchange(input) {
                 extremes.received(&Vec::from_iter(orders.start.iter().map(|one| one.id)));

@@ -14,7 +14,6 @@ use crate::builtin::sum::{Decimal, Partials};
 use crate::builtin::table::Table;
 use crate::builtin::warnings::Warnings;
 use crate::functions::{Emit, without_cr};
-use crate::plan::Shuffle;
 use crate::sort::key::{self, push_text};
 use crate::{Code, Order};
 
@@ -29,21 +28,16 @@ pub(super) struct Mapper<'a> {
 enum Job {
     Count(Table),
     Sum(Partials),
-    Sort(Order, Shuffle),
+    Sort(Order),
     Grep { pattern: Pattern, is_inverted: bool, printer: Printer },
 }
 
 impl<'a> Mapper<'a> {
-    pub(super) fn new(
-        code: &Code,
-        options: &'a TableOptions,
-        shuffle: Shuffle,
-        printer: Printer,
-    ) -> Self {
+    pub(super) fn new(code: &Code, options: &'a TableOptions, printer: Printer) -> Self {
         let job = match code {
             Code::Count(_) if options.summed.is_some() => Job::Sum(Partials::default()),
             Code::Count(_) | Code::Top(..) => Job::Count(Table::default()),
-            Code::Sort(order) => Job::Sort(*order, shuffle),
+            Code::Sort(order) => Job::Sort(*order),
             Code::Grep { pattern, is_inverted } => {
                 Job::Grep { pattern: compile_checked(pattern), is_inverted: *is_inverted, printer }
             }
@@ -64,7 +58,7 @@ impl<'a> Mapper<'a> {
     ) -> Result<(), ErrorMessage> {
         let Self { options, job, key, .. } = self;
         let columns = options.columns.len();
-        if !matches!(job, Job::Sort(Order { is_numeric: true, .. }, _)) {
+        if !matches!(job, Job::Sort(Order { is_numeric: true, .. })) {
             row.check_padding(columns, warnings);
         }
         match job {
@@ -78,9 +72,9 @@ impl<'a> Mapper<'a> {
                     Number::Long(number) => partials.add_long(key, &number, out),
                 }
             }
-            Job::Sort(order, shuffle) => {
+            Job::Sort(order) => {
                 start_sort_key(row, *order, options, warnings, key)?;
-                sort::emit(key, row.text(), *order, *shuffle, out);
+                sort::emit(key, row.text(), *order, out);
             }
             Job::Grep { pattern, is_inverted, printer } => {
                 let mut is_match =

@@ -33,8 +33,7 @@ pub(crate) fn map(
     read: &AtomicU64,
     out: &mut Emit<'_>,
 ) -> Try<()> {
-    let mapper =
-        Mapper::new(&plan.spec.code, options, plan.shuffle(), Printer::new(&plan.spec, task));
+    let mapper = Mapper::new(&plan.spec.code, options, Printer::new(&plan.spec, task));
     let split = &plan.splits[task.number as usize];
     let mut task =
         MapTask { plan, mapper, warnings: Warnings::default(), max_bytes, read, out, rows: 0 };

@@ -120,7 +120,6 @@ fn the_index_of_an_older_release_is_read() {
     let mut file = fs::read(&path).unwrap();
     let (index, tail) = file[run.parts[0].end as usize..].split_at_mut(24);
     let unseeded = synod_codec::hash(index).to_le_bytes();
-    assert_ne!(tail[..8], unseeded, "an older release refuses the new run");
     tail[..8].copy_from_slice(&unseeded);
     fs::write(&path, file).unwrap();
     assert_eq!(Run::open(&path, 1).unwrap().parts, run.parts);

@@ -329,7 +329,10 @@ impl App<Endpoint> for Host {
                 coordinator.attend(shared, context);
                 coordinator.nodes.extend(report.info.node.map(|node| (report.info.id, node)));
                 let run = shared.replica.run().expect("a lone leader always runs its duties");
-                shared.replica.receive(run, DutyInput::Report(report)).expect("the run is current");
+                shared
+                    .replica
+                    .receive(run, DutyInput::Report { report, is_isolating: true })
+                    .expect("the run is current");
                 coordinator.attend(shared, context);
             }
             (Role::Worker(machine), Packet::Orders(orders)) => {
