@@ -18,7 +18,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::{note, outln};
 
 pub(crate) use flags::HadoopArgs;
-pub use translate::translated;
+pub(crate) use translate::translated;
 
 /// The release of Hadoop whose behaviour the commands follow.
 const VERSION: &str = "3.3.4";

@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 use core::time::Duration;
 
-use synod_engine::{ConfigError, NodeId, Sound};
+use synod_engine::{NodeId, Sound};
 
 /// A job's tasks, timeouts and retry limits. Workers use only the node ids and the heartbeat.
 #[derive(Clone, Debug)]
@@ -82,39 +82,7 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks that the settings are consistent.
-    ///
-    /// # Errors
-    /// [`ConfigError`], naming the setting.
-    pub fn check(&self) -> Result<(), ConfigError> {
-        ConfigError::among([
-            (self.maps.len() > u32::MAX as usize, "maps must be fewer than 2^32"),
-            (self.heartbeat_ms == 0, "heartbeat_ms must be above 0"),
-            (
-                self.silence_ms < 3 * self.heartbeat_ms,
-                "silence_ms must be at least three times heartbeat_ms",
-            ),
-            (self.max_failures == 0, "max_failures must be above 0"),
-            (self.max_deaths == 0, "max_deaths must be above 0"),
-        ])
-    }
-
     pub(crate) fn heartbeat(&self) -> Duration {
         Duration::from_millis(self.heartbeat_ms)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use alloc::string::ToString;
-
-    use super::*;
-
-    #[test]
-    fn the_defaults_are_valid_and_an_invalid_setting_is_named() {
-        let config = || Config::new(NodeId(1), NodeId(1), [1, 2], 3);
-        assert_eq!(config().check(), Ok(()));
-        let silence = Config { silence_ms: 1_000, ..config() };
-        assert!(silence.check().unwrap_err().to_string().starts_with("silence_ms"));
     }
 }

@@ -15,7 +15,6 @@ use std::{fmt, io};
 
 use synod_fs_client::Options;
 use synod_mapreduce_client::{Client, Error as RequestError};
-use synod_mapreduce_core::Tally;
 use synod_mapreduce_core::cluster::{JobId, JobView, Stage, WorkerView};
 use synod_tls::Connector;
 
@@ -239,12 +238,6 @@ fn no_job(id: impl fmt::Display) -> JobError {
 }
 
 fn status(view: JobView) -> Status {
-    let phase = |tally: Tally| Phase {
-        tasks: tally.tasks as u64,
-        done: tally.done as u64,
-        bytes: tally.bytes,
-        bytes_done: tally.bytes_done,
-    };
     let workers = view.running.iter().zip(1..).map(|(running, number)| Worker {
         number,
         pid: 0,
@@ -264,8 +257,8 @@ fn status(view: JobView) -> Status {
             Stage::Failed => State::Failed,
             Stage::Cancelled => State::Cancelled,
         },
-        maps: phase(view.maps),
-        reduces: phase(view.reduces),
+        maps: Phase::of(view.maps),
+        reduces: Phase::of(view.reduces),
         workers: workers.collect(),
         worker_names: view.running.into_iter().map(|running| running.worker).collect(),
         local_maps: Some(view.local_maps),

@@ -191,12 +191,6 @@ impl Coordinator<'_> {
         let View::Job { maps, reduces, workers } = self.driver.engine().view() else {
             return Status::default();
         };
-        let phase = |tally: synod_mapreduce_core::Tally| Phase {
-            tasks: tally.tasks as u64,
-            done: tally.done as u64,
-            bytes: tally.bytes,
-            bytes_done: tally.bytes_done,
-        };
         let tasks = workers.iter().filter_map(|(_, running)| Some(running.as_ref()?.attempt.task));
         let tasks: Vec<_> = tasks.collect();
         let workers = workers.iter().map(|(node, running)| Worker {
@@ -221,8 +215,8 @@ impl Coordinator<'_> {
             id: self.job.id.clone(),
             what: describe(&self.plan.spec),
             state: State::Running,
-            maps: phase(maps),
-            reduces: phase(reduces),
+            maps: Phase::of(maps),
+            reduces: Phase::of(reduces),
             workers: workers.collect(),
             worker_names: Vec::new(),
             stalled_ms: BTreeMap::new(),

@@ -14,7 +14,7 @@ mod bundle;
 mod shipment;
 
 pub(crate) use attempt::WORK_FOLDER;
-pub use attempt::{AttemptOptions, Finished, Segment, TIMEOUT_EXIT_CODE, Unpacked};
+pub use attempt::{AttemptOptions, Finished, Segment, Unpacked};
 pub use bundle::Bundle;
 pub(crate) use shipment::words as possible_file_names;
 pub use synod_mapreduce_core::{Attempt, Counters, Failure, Output, Phase, Task};

@@ -85,6 +85,17 @@ pub struct Phase {
     pub bytes_done: u64,
 }
 
+impl Phase {
+    pub(crate) fn of(tally: synod_mapreduce_core::Tally) -> Self {
+        Self {
+            tasks: tally.tasks as u64,
+            done: tally.done as u64,
+            bytes: tally.bytes,
+            bytes_done: tally.bytes_done,
+        }
+    }
+}
+
 /// The status of one worker.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Worker {

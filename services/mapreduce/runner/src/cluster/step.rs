@@ -26,14 +26,12 @@ use super::folder::Folder;
 use crate::failure::{Try, cannot_read, cannot_write};
 use crate::join::{self, Part};
 use crate::plan::Plan;
-use crate::portable::{self, AttemptOptions, Finished, Segment, Unpacked};
+use crate::portable::{AttemptOptions, Finished, Segment, Unpacked};
 use crate::remote::{self, Remote, wait};
 use crate::worker::kill_own_group;
 
 /// Interval between reports of progress, and between samples of the attempt's memory.
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
-const _: () =
-    assert!(portable::TIMEOUT_EXIT_CODE == synod_mapreduce_client::step::TIMEOUT_EXIT_CODE);
 
 /// Executes the steps that the worker writes to standard input, and exits when that ends.
 pub fn run_step() -> ! {

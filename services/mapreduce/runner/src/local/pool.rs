@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 
 use synod_engine::{Engine, NodeId};
 use synod_io::process::{BlockingGroup, Signal, describe_exit};
+use synod_mapreduce_client::step::TIMEOUT_EXIT_CODE;
 use synod_mapreduce_core::{Failure, Message, Node, View};
 
 use crate::plan::Plan;
-use crate::work::timeout;
 use crate::worker::{FOLDER, NUMBER};
 use crate::{JobError, Kind, link};
 
@@ -141,7 +141,7 @@ impl<'a> WorkerPool<'a> {
         let last = String::from_utf8_lossy(&log[log.len().saturating_sub(2_000)..]).into_owned();
         let output = if last.is_empty() { String::new() } else { format!("; it printed:\n{last}") };
         Some(Failure::Task(match self.plan.spec.timeout_ms {
-            Some(timeout_ms) if status.code() == Some(timeout::EXIT_CODE) => format!(
+            Some(timeout_ms) if status.code() == Some(TIMEOUT_EXIT_CODE) => format!(
                 "the task read nothing, printed nothing and reported nothing for {timeout_ms} ms \
                  (--task-timeout, mapreduce.task.timeout){output}"
             ),

@@ -11,10 +11,7 @@ use super::Bundle;
 use crate::failure::{cannot_read, cannot_write};
 use crate::plan::Plan;
 use crate::sort::run::Run;
-use crate::work::{Progress, TaskContext, timeout};
-
-/// The exit code of a process whose attempt has exceeded `mapreduce.task.timeout`.
-pub const TIMEOUT_EXIT_CODE: i32 = timeout::EXIT_CODE;
+use crate::work::{Progress, TaskContext};
 
 /// The folder of the programs and side files, within the folder of an unpacked bundle.
 pub(crate) const WORK_FOLDER: &str = "work";
@@ -118,7 +115,7 @@ impl Unpacked {
     /// Runs an attempt. A reduce task reads `segments`, one of each map in the order of their
     /// numbers. A map task takes none.
     ///
-    /// After a timeout the process exits with [`TIMEOUT_EXIT_CODE`], and the caller's parent must
+    /// After a timeout the process exits with `TIMEOUT_EXIT_CODE`, and the caller's parent must
     /// kill its process group.
     ///
     /// # Errors

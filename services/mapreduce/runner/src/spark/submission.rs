@@ -17,11 +17,12 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 use serde_json::json;
 use synod_io::process::BlockingGroup;
+use synod_mapreduce_client::step::TIMEOUT_EXIT_CODE;
 use synod_mapreduce_core::{Attempt, Failure, Output};
 
 use super::Spark;
 use crate::plan::Plan;
-use crate::portable::{Bundle, TIMEOUT_EXIT_CODE};
+use crate::portable::Bundle;
 use crate::{JobError, Kind};
 
 const DRIVER: &str = include_str!("driver.py");

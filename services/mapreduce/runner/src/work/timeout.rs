@@ -8,10 +8,10 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use synod_mapreduce_client::step::TIMEOUT_EXIT_CODE;
+
 use super::TaskContext;
 
-/// Exit code of a worker whose task has timed out.
-pub(crate) const EXIT_CODE: i32 = 124;
 /// Interval between checks for progress.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -40,7 +40,7 @@ pub(super) fn supervise<T>(context: &TaskContext<'_>, task: impl FnOnce() -> T) 
                         std::mem::forget(std::io::stdout().lock());
                         synod_sandbox::descendants::end();
                     }
-                    std::process::exit(EXIT_CODE);
+                    std::process::exit(TIMEOUT_EXIT_CODE);
                 }
             }
         });
