@@ -30,7 +30,7 @@ fn a_first_record_with_a_number_needs_a_flag() {
         ("grep 8 -c 1", "8,183,1\n"),
         ("sort -n -c 1", "1,85,0\n6,148,1\n8,183,1\n"),
     ] {
-        check(text, command, "", "--header or --no-header");
+        check(text, command, "", "--no-header");
         check(text, &format!("{command} --no-header"), result, "");
     }
 }
@@ -69,6 +69,7 @@ fn other_doubts_name_their_remedy() {
         (b"a,b\nsay \\\"hi\\\",1\n", "count -c a", "--escape"),
         (b"a,b\n,\nx,1\n", "count -c a", "all blank"),
         (b"a,b\n x ,1\n", "count -c a", "--trim"),
+        (b"a,b\n,kg\nx,1\n", "count -c a", "looks like a header too"),
         (b"Sales,,\nx,1,2\ny,3,4\n", "count -c 1 --no-header", "may be a title"),
         (b"a,b\nRome,1\nROME,2\n", "count -c a", "differ only in case"),
         (b"a,b\nRome,1\nRome.,2\n", "sum --by a --value b", "differ only in case"),

@@ -27,6 +27,7 @@ pub(super) enum Kind {
     RecordAsHeader,
     HeaderAsRecord,
     Title,
+    SecondHeader,
     Separator,
     BlankRecord,
     ReadAsLines,
@@ -39,7 +40,7 @@ pub(super) enum Kind {
 }
 
 /// The description of each [`Kind`], in the same order.
-const DESCRIPTIONS: [&str; 21] = [
+const DESCRIPTIONS: [&str; 22] = [
     "lines without that field (check --field and --separator)",
     "lines that were cut inside quotes (--column with --csv reads quotes)",
     "lines without a plain number such as -1234.5 (sorted by their leading digits, or as 0)",
@@ -52,6 +53,7 @@ const DESCRIPTIONS: [&str; 21] = [
     "files whose first record was taken for a header (pass --header or --no-header)",
     "files whose first record was read as data (pass --header or --no-header)",
     "files whose first record may be a title or comment (--skip-lines leaves it out)",
+    "files whose second record looks like a header too (read as data; check --skip-lines)",
     "files that may have another separator or a title (pass --format, --separator or --skip-lines)",
     "records whose fields are all blank (left out)",
     "files that are named like CSV but were read as lines (--column reads them as tables)",

@@ -236,7 +236,12 @@ impl Layout {
             && stated.is_none()
             && width == 1
             && (most_lines_have(&SEPARATORS, lines) || is_positional && line.contains(&b' '));
+        let has_second_header = has_header
+            && reads_columns
+            && starts_with_names(later)
+            && later[0].names != first.names;
         let doubts = [
+            (has_second_header, Kind::SecondHeader),
             (is_header_open && has_header && (reads_columns || !has_names), Kind::RecordAsHeader),
             (is_header_open && !has_header && has_names, Kind::HeaderAsRecord),
             (may_be_title, Kind::Title),
