@@ -8,7 +8,6 @@ use synod_error::{ErrorMessage, message};
 ///
 /// # Errors
 /// If the directory has the runtime's file `rejected-GROUP`. Its snapshot may then hold a wrong state.
-#[doc(hidden)]
 pub fn check_not_rejected(dir: &Path) -> Result<(), ErrorMessage> {
     match synod_runtime::survivor::rejection_marker(dir) {
         None => Ok(()),

@@ -10,7 +10,7 @@ use synod_net::http::{Response, StatusCode};
 use synod_tls::Credential;
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::http::{failure_reason, get_as};
+use crate::http::get_as;
 use crate::survey::Node;
 
 /// The node in which this process takes scheduled backups.
@@ -61,7 +61,7 @@ impl Download {
         let status = response.status();
         match status.is_success() {
             true => Ok(Self::Remote(Box::new(response))),
-            false => Err(refused((status, failure_reason(response, "/backup").await))),
+            false => Err(refused((status, response.into_error().await.reason))),
         }
     }
 

@@ -8,7 +8,7 @@ use synod_cli::target::Target;
 use synod_error::{Context, ErrorMessage};
 use synod_net::Error;
 use synod_net::http::header::AUTHORIZATION;
-use synod_net::http::{Client, Request, Response, StatusCode, Timeouts};
+use synod_net::http::{Client, Request, Response, Timeouts};
 use synod_tls::{Connector, Credential};
 
 use crate::args::node_timeout;
@@ -49,28 +49,18 @@ pub(crate) async fn get_as(
     send(target, address, &request).await
 }
 
-/// Explains a response with an error status.
-pub(crate) async fn failure_reason(response: Response, path: &str) -> String {
-    match response.status() {
-        status @ StatusCode::NOT_FOUND => {
-            format!("{path}: {status} (is this a node of an older version?)")
-        }
-        _ => response.into_error().await.reason,
-    }
-}
-
 /// Fetches a page. The error is a reason without the address.
 pub(crate) async fn get_page(
     target: &Target,
     address: &str,
     path: &str,
 ) -> Result<Bytes, ErrorMessage> {
-    page_of(get(target, address, path).await.map_err(|error| error.reason)?, path).await
+    page_of(get(target, address, path).await.map_err(|error| error.reason)?).await
 }
 
-async fn page_of(response: Response, path: &str) -> Result<Bytes, ErrorMessage> {
+async fn page_of(response: Response) -> Result<Bytes, ErrorMessage> {
     if !response.status().is_success() {
-        return Err(failure_reason(response, path).await.into());
+        return Err(response.into_error().await.reason.into());
     }
     response.bytes(MAX_PAGE_BYTES).await.map_err(|error| error.reason.into())
 }
@@ -81,13 +71,9 @@ pub(crate) async fn get_json<T: DeserializeOwned>(
     address: &str,
     path: &str,
 ) -> Result<T, ErrorMessage> {
-    json_of(get(target, address, path).await.map_err(|error| error.reason)?, path).await
+    json_of(get(target, address, path).await.map_err(|error| error.reason)?).await
 }
 
-pub(crate) async fn json_of<T: DeserializeOwned>(
-    response: Response,
-    path: &str,
-) -> Result<T, ErrorMessage> {
-    serde_json::from_slice(&page_of(response, path).await?)
-        .context("the server is not a synod node")
+pub(crate) async fn json_of<T: DeserializeOwned>(response: Response) -> Result<T, ErrorMessage> {
+    serde_json::from_slice(&page_of(response).await?).context("the server is not a synod node")
 }

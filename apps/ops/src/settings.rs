@@ -81,7 +81,7 @@ pub(crate) async fn collect(
     let requests = members.map(async |node| {
         let path = "/backup/settings";
         let response = get_as(target, &node.address, path, login).await.ok()?;
-        json_of::<NodeSettings>(response, path).await.ok()
+        json_of::<NodeSettings>(response).await.ok()
     });
     let mut size_bytes = 0;
     let fits = |settings: &NodeSettings| {

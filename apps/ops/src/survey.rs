@@ -48,10 +48,8 @@ impl Status {
 pub(crate) struct Tls {
     pub(crate) mode: String,
     pub(crate) revoked: u64,
-    /// A warning about a certificate that expires soon.
-    pub(crate) warning: Option<String>,
-    /// All findings, including that warning. Releases up to 0.1.4 report none.
-    pub(crate) problems: Option<Vec<synod_lifecycle::Problem>>,
+    #[serde(default)]
+    pub(crate) problems: Vec<synod_lifecycle::Problem>,
 }
 
 /// The status of one service on a node.
@@ -153,7 +151,7 @@ impl Survey {
         let ask = async |address: &String| match get(target, address, "/status").await {
             Ok(response) => {
                 let is_refused = response.status() == StatusCode::FORBIDDEN;
-                (json_of::<Status>(response, "/status").await, false, is_refused)
+                (json_of::<Status>(response).await, false, is_refused)
             }
             Err(error) => (Err(error.reason.into()), error.outcome == Outcome::Denied, false),
         };

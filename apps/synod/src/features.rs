@@ -1,7 +1,7 @@
 //! Explains what a build without some features lacks, and how to get it.
 
-use synod_cli::program::shell_word;
 use std::sync::LazyLock;
+use synod_cli::program::shell_word;
 
 /// Whether a feature is built, and its words: `COMMAND`, or `COMMAND ARGUMENT`.
 type Row = (bool, &'static [&'static str]);

@@ -93,4 +93,3 @@ pub(crate) fn summary(command: &Command) -> String {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     about.split([';', ':']).next().unwrap_or_default().to_owned()
 }
-

@@ -11,9 +11,9 @@ mod tests;
 
 use std::ffi::OsString;
 
-use synod_cli::program::shell_word;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use clap::{Arg, Command};
+use synod_cli::program::shell_word;
 
 use crate::{arguments, features, help, units};
 use line::{Line, visible};

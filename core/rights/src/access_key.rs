@@ -8,7 +8,6 @@ use alloc::format;
 use alloc::string::String;
 use core::ops::RangeInclusive;
 
-
 use crate::Digest;
 
 /// The beginning of the digest. The bytes of the id and of the secret follow.

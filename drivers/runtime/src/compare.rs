@@ -38,12 +38,12 @@ use synod_consensus::Snapshot;
 use synod_engine::{GroupId, Instant, NodeId};
 use tracing::warn;
 
+use crate::AnySeed;
 use crate::api::groups::GroupSlot;
 use crate::blobs::Claim;
 use crate::core::Core;
 use crate::core::inbox::Arrived;
 use crate::transport::{Net, kind};
-use crate::{AnySeed, PeerVersion};
 use board::{Board, Standing};
 use lane::Step;
 use marker::Marker;
@@ -108,12 +108,12 @@ impl Trust {
         matches!(self, Self::Outvoted | Self::Rejected)
     }
 
-    /// The kind of frame that offers the snapshot to a peer of this version, if that peer may get it.
+    /// The kind of frame that offers the snapshot to a peer, if it may be sent.
     /// An unmarked copy of a wrong snapshot could make the wrong state a majority.
-    pub(crate) fn snapshot_offer(self, version: Option<PeerVersion>) -> Option<u8> {
+    pub(crate) fn snapshot_offer(self) -> Option<u8> {
         match self {
             Self::Trusted | Self::Unchecked => Some(kind::OFFER),
-            Self::Disputed => version?.marks_copies().then_some(kind::DISPUTED_OFFER),
+            Self::Disputed => Some(kind::DISPUTED_OFFER),
             Self::Outvoted | Self::Rejected | Self::Unsaved => None,
         }
     }
@@ -391,10 +391,8 @@ impl Core {
         }
     }
 
-    /// Whether `peer` has a session in which it understands these messages.
-    fn can_compare(&self, peer: NodeId) -> bool {
-        let version = self.shared.links.get(&peer).and_then(|link| link.outbox.version());
-        version.is_some_and(PeerVersion::compares)
+    fn is_connected(&self, peer: NodeId) -> bool {
+        self.shared.links.get(&peer).is_some_and(|link| link.outbox.is_open())
     }
 
     /// The other members that hold a state of the group at `slot`.
@@ -404,10 +402,10 @@ impl Core {
         nodes.filter(|node| *node != self.shared.net.me && !members.is_arbiter(*node))
     }
 
-    /// Sends a message if the peer can read it. Timers make up for a lost one.
+    /// Sends a message if the peer is connected. Timers make up for a lost one.
     fn send_compare(&self, to: NodeId, group: GroupId, message: &Message) {
-        if self.can_compare(to) {
-            self.shared.links[&to].outbox.push_control(kind::COMPARE, &(group, message));
+        if let Some(link) = self.shared.links.get(&to) {
+            link.outbox.push_control(kind::COMPARE, &(group, message));
         }
     }
 }

@@ -81,10 +81,8 @@ impl Founding {
         }
         let is_new = !identity.had_log() && !identity.is_repaired();
         // An earlier release may have linked or repaired a pending directory.
-        let may_found = members.contains(config.node)
-            && config.peer_version.has_founding()
-            && !identity.has_met_peers()
-            && !identity.is_repaired();
+        let may_found =
+            members.contains(config.node) && !identity.has_met_peers() && !identity.is_repaired();
 
         let state = match file::read(dir).map_err(failed)? {
             // Two such founders would serve empty logs under the old id.
@@ -128,7 +126,6 @@ impl Founding {
     ///
     /// # Errors
     /// If the file cannot be written.
-    #[doc(hidden)]
     pub fn waive(dir: &Path) -> io::Result<()> {
         file::write(dir, State::new(Stage::Unnamed))
     }

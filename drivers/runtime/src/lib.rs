@@ -53,29 +53,24 @@ mod transport;
 
 pub use api::bounds::{HostedDuties, HostedEngine, HostedLog, HostedState, HostedWorker};
 pub use api::config::{Limits, NodeConfig};
-#[doc(hidden)]
 pub use api::control::NodeControl;
 pub use api::duties::{DutiesHandle, DutiesSender, DutiesSession, InputRefused};
 pub use api::engine_group::EngineHandle;
 pub use api::freeze::{Freezer, Frozen};
 pub use api::groups::{AnySeed, Seed, SoundLog};
 pub use api::handle::{Call, Disk, Handle, Look, NodeStatus, Operation, PeerStatus};
-#[doc(hidden)]
 pub use api::health::{FaultReport, Health, Unfit};
-#[doc(hidden)]
 pub use api::node::start_on_volumes;
 pub use api::node::{AnyNode, Node, StopReason, start, start_at, start_groups, start_mixed};
 pub use api::reply::{Oneshot, Reply};
 pub use api::start_error::StartError;
 pub use blobs::file::read_snapshot;
 pub use compare::CompareSchedule;
-#[doc(hidden)]
 pub use compare::board::{Comparison, Standing};
-#[doc(hidden)]
 pub use founding::Founding;
 pub use metrics::IoMetrics;
 pub use offline::{force, repair, restore, survivor};
-#[doc(hidden)]
+pub use requests::gate::Gate;
 pub use resources::budget;
 pub use resources::disk::{FreeSpace, LogDisk};
 pub use resources::memory::{MemoryQuota, MemoryReservation, QuotaExceeded};
@@ -83,9 +78,7 @@ pub use resources::reserve::DiskReserve;
 pub use storage::group_kinds::GroupKind;
 pub use storage::identity::{FORMAT, Identity, IdentityError, Lock};
 pub use storage::private;
-#[doc(hidden)]
 pub use storage::sealed::SealedFile;
-#[doc(hidden)]
 pub use storage::volumes;
 pub use synod_consensus::Outcome;
 pub use synod_io::fault::FaultKind;

@@ -2,5 +2,6 @@
 
 pub(crate) mod admission;
 pub(crate) mod commit_timer;
+pub(crate) mod gate;
 pub(crate) mod queue;
 pub(crate) mod user;

@@ -70,36 +70,35 @@ pub(crate) mod kind {
     pub(crate) const WELCOME: u8 = 2;
     pub(crate) const REFUSED: u8 = 3;
     pub(crate) const READY: u8 = 4;
-    pub(crate) const MESSAGE: u8 = 16;
     pub(crate) const BEAT: u8 = 17;
     pub(crate) const MESSAGES: u8 = 18;
-    /// From version 5 on: the advertised addresses of nodes.
+    /// The advertised addresses of nodes.
     pub(crate) const CONTACTS: u8 = 19;
-    /// From version 5 on: there is a snapshot to be fetched.
+    /// There is a snapshot to be fetched.
     pub(crate) const FETCH: u8 = 20;
-    /// From version 12 on: a part of a long message.
+    /// A part of a long message.
     pub(crate) const PIECE: u8 = 21;
-    /// From version 12 on: the sender has ended the session for one group, which begins a new one
+    /// The sender has ended the session for one group, which begins a new one
     /// once both sides have sent this frame.
     pub(crate) const RESET: u8 = 22;
-    /// From version 12 on: whether the sender's disk is low.
+    /// Whether the sender's disk is low.
     pub(crate) const DISK: u8 = 23;
-    /// From version 13 on: the sender's founding.
+    /// The sender's founding.
     pub(crate) const FOUNDING: u8 = 24;
-    /// From version 12 on: a message about the comparison of replicas.
+    /// A message about the comparison of replicas.
     pub(crate) const COMPARE: u8 = 28;
-    /// From version 13 on: the sender's disk stalls. Repeated for as long as it does.
+    /// The sender's disk stalls. Repeated for as long as it does.
     pub(crate) const STALL: u8 = 29;
-    /// From version 13 on: a panic has stopped this group at the sender. Repeated likewise.
+    /// A panic has stopped this group at the sender. Repeated likewise.
     pub(crate) const STOPPED: u8 = 30;
     pub(crate) const OFFER: u8 = 32;
     pub(crate) const RESUME: u8 = 33;
     pub(crate) const CHUNK: u8 = 34;
     pub(crate) const DONE: u8 = 35;
     pub(crate) const FAILED: u8 = 36;
-    /// From version 12 on, in place of `OFFER`: a state for a replica that differs.
+    /// In place of `OFFER`: a state for a replica that differs.
     pub(crate) const STATE: u8 = 37;
-    /// From version 13 on, in place of `OFFER`: the snapshot of a replica that is in dispute.
+    /// In place of `OFFER`: the snapshot of a replica that is in dispute.
     pub(crate) const DISPUTED_OFFER: u8 = 38;
 }
 
@@ -200,11 +199,6 @@ impl Net {
         self.round_trip.iter().for_each(|callback| callback(peer, took));
     }
 
-    /// The versions that are spoken.
-    pub(crate) fn versions(&self) -> RangeInclusive<PeerVersion> {
-        PeerVersion::OLDEST..=self.newest_version
-    }
-
     /// The versions that a new session may speak.
     pub(crate) fn session_versions(&self) -> RangeInclusive<PeerVersion> {
         PeerVersion(self.oldest_session_version.load(Ordering::Relaxed))..=self.newest_version
@@ -232,9 +226,7 @@ impl Net {
     /// Reports the state of this node's disk to a peer. Runs on the core's thread, like the
     /// sessions, so neither the session nor the state changes meanwhile.
     fn report_disk(&self, outbox: &Outbox) {
-        if outbox.version().is_some_and(PeerVersion::reports_disk) {
-            outbox.push_control(kind::DISK, &self.disk_low.load(Ordering::Relaxed));
-        }
+        outbox.push_control(kind::DISK, &self.disk_low.load(Ordering::Relaxed));
     }
 
     /// The node stops: all sessions end, transfers too.

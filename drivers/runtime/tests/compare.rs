@@ -9,8 +9,8 @@ use synod_consensus::{Index, RestoreError, Role, StateMachine};
 use synod_engine::{GroupId, NodeId};
 use synod_raft::Raft;
 use synod_runtime::{
-    AnyNode, AnySeed, CompareSchedule, Endpoints, Handle, NodeConfig, Oneshot, Outcome,
-    PeerVersion, Seed, Standing, start_mixed,
+    AnyNode, AnySeed, CompareSchedule, Endpoints, Handle, NodeConfig, Oneshot, Outcome, Seed,
+    Standing, start_mixed,
 };
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -335,42 +335,23 @@ async fn a_follower_catches_up_during_a_dispute_but_has_no_say_even_after_a_rest
 }
 
 #[tokio::test]
-async fn a_follower_of_an_earlier_release_gets_no_disputed_snapshot() {
-    let mut members = dispute().await;
-    members[2].config.peer_version = PeerVersion(12);
-    members[2].start();
-    let is_due =
-        |member: &Member| member.handle().status().log.peers.iter().any(|peer| peer.installs);
-    until("the third needs a snapshot", || members.iter().any(is_due)).await;
-    for _ in 0..100 {
-        write(&members, "more").await;
-        assert_eq!(members[2].handle().status().log.snapshot, Index::ZERO);
-    }
-}
-
-#[tokio::test]
 async fn a_node_of_another_release_is_not_compared() {
-    let others: [fn(&mut Member); 2] =
-        [|member| member.version = 1, |member| member.config.peer_version = PeerVersion(11)];
-    for other in others {
-        let is_other = |member: &Member| member.config.node == NodeId(3);
-        let members = cluster(None, |member| {
-            if is_other(member) {
-                other(member);
-            }
-        })
-        .await;
-        members[2].change_first("another encoding").await;
-
-        // Only a leader that knows comparisons can hold one.
-        while members[2].leads() {
-            members[2].handle().operate(synod_runtime::Operation::Transfer(None)).await;
+    let members = cluster(None, |member| {
+        if member.config.node == NodeId(3) {
+            member.version = 1;
         }
-        members[0].compare_until(&Standing::Agrees).await;
-        members[2].handle().node().compare().await;
-        assert_eq!(members[2].standing(), Standing::Unknown);
-        members[2].until_first_is("another encoding").await;
+    })
+    .await;
+    members[2].change_first("another encoding").await;
+
+    // A round compares the digests that have the version of the leader's.
+    while members[2].leads() {
+        members[2].handle().operate(synod_runtime::Operation::Transfer(None)).await;
     }
+    members[0].compare_until(&Standing::Agrees).await;
+    members[2].handle().node().compare().await;
+    assert_eq!(members[2].standing(), Standing::Unknown);
+    members[2].until_first_is("another encoding").await;
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use synod_engine::{FoundingId, GroupId, NodeId};
 use synod_raft::Raft;
-use synod_runtime::{Endpoints, Founding, Identity, NodeConfig, PeerVersion, Seed, start_at};
+use synod_runtime::{Endpoints, Founding, Identity, NodeConfig, Seed, start_at};
 use tempfile::TempDir;
 
 use crate::harness::{LineNode, Lines, addresses, begin, config, lines, raft, until, write};
@@ -141,18 +141,18 @@ async fn new_nodes_found_nothing_beside_a_cluster_that_does_not_list_them() {
 #[tokio::test]
 async fn a_cluster_gets_its_id_when_its_last_member_is_upgraded() {
     let (_dir, configs) = three();
-    let earlier = |config: &NodeConfig| {
-        begin(&NodeConfig { peer_version: PeerVersion(12), ..config.clone() }).unwrap()
-    };
-    let mut nodes = Vec::from(configs.each_ref().map(earlier));
-    for config in &configs {
-        write(&Vec::from_iter(&nodes), &config.node.to_string()).await;
-        assert!(nodes.iter().all(|node| founding(node).id().is_none()));
-        nodes.remove(0).shutdown().await;
-        nodes.push(start(config));
+    let earlier = configs.each_ref().map(|config| begin(config).unwrap());
+    write(&earlier.each_ref(), "n1").await;
+    for node in earlier {
+        node.shutdown().await;
     }
+
+    let mut nodes = vec![start(&configs[0]), start(&configs[1])];
+    write(&Vec::from_iter(&nodes), "n2").await;
+    assert!(nodes.iter().all(|node| founding(node).id().is_none()));
+    nodes.push(start(&configs[2]));
 
     let nodes = Vec::from_iter(&nodes);
     assert!(common_id(&nodes).await.is_upgraded());
-    assert_eq!(lines(&nodes).await, ["n1", "n2", "n3"]);
+    assert_eq!(lines(&nodes).await, ["n1", "n2"]);
 }

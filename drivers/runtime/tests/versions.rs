@@ -1,21 +1,19 @@
-//! Tests of two protocol versions in one cluster.
+//! Tests of the handshake with peers of other releases.
 //!
-//! These bytes were written by the release that introduced each version. Never change them: a
+//! These bytes are those of released versions. Never change them: a
 //! failure means that compatibility is broken.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
-use crate::harness::{CLUSTER, LineNode, TIMEOUT, addresses, begin, config, lines, until, write};
-use crate::raw_peer::{
-    CONTACTS, MESSAGE, MESSAGES, WELCOME, admit, exchange, hello, hello_of, leaderless, ready,
-};
+use crate::harness::{CLUSTER, TIMEOUT, addresses, begin, config, write};
+use crate::raw_peer::{CONTACTS, REFUSED, WELCOME, admit, exchange, hello, leaderless, ready};
 use bytes::BytesMut;
 use synod_codec::frame::{self, Frame};
 use synod_engine::Incarnation;
 use synod_runtime::{NodeConfig, PeerVersion, StartError};
 
-/// The hello of node 1 (cluster 5eed, incarnation 7) to node 2, in version 2.
+/// The hello of node 1 (cluster 5eed, incarnation 7) to node 2, in version 2, which transfers still use.
 const HELLO_2: &str = "1f000000f45d18633b6a9d7c01010000000073796e6f642f70320200edbd0101020700";
 /// The welcome of node 2, incarnation 9.
 const WELCOME_2: &str = "190000006d90cf43f66516fd01020000000073796e6f642f7032020009";
@@ -70,61 +68,47 @@ async fn call(request: Vec<u8>) -> (Incarnation, Vec<u8>, Frame) {
 }
 
 #[test]
-fn the_test_helpers_write_the_bytes_of_version_2() {
-    assert_eq!(hex::encode(&hello(2, CLUSTER, 1, 2)), HELLO_2);
-    assert_eq!(hex::encode(&ready(2)), READY_2);
-    assert_eq!(hex::encode(&welcome(2, Incarnation(9))), WELCOME_2);
+fn the_test_helpers_write_the_released_bytes() {
+    assert_eq!(hex::encode(hello(2, CLUSTER, 1, 2)), HELLO_2);
+    assert_eq!(hex::encode(ready(2)), READY_2);
+    assert_eq!(hex::encode(welcome(2, Incarnation(9))), WELCOME_2);
 }
 
 #[tokio::test]
-async fn a_peer_of_version_2_is_answered_in_version_2() {
-    let (incarnation, answer, first) = call([bytes(HELLO_2), bytes(READY_2)].concat()).await;
-    assert_eq!(hex::encode(&answer), hex::encode(&welcome(2, incarnation)));
-    assert_eq!(first.kind, MESSAGE);
+async fn a_peer_of_version_13_is_answered_in_version_13() {
+    let (incarnation, answer, first) = call([hello(13, CLUSTER, 1, 2), ready(13)].concat()).await;
+    assert_eq!(hex::encode(answer), hex::encode(welcome(13, incarnation)));
+    assert_eq!(first.kind, CONTACTS);
 }
 
 #[tokio::test]
-async fn a_peer_of_a_later_version_is_answered_in_that_version() {
-    for version in 3..=PeerVersion::NEWEST.0 {
-        let request = [hello(version, CLUSTER, 1, 2), ready(version)].concat();
-        let (incarnation, answer, first) = call(request).await;
-        assert_eq!(hex::encode(&answer), hex::encode(&welcome(version, incarnation)));
-        assert_eq!(first.kind, if version < 5 { MESSAGES } else { CONTACTS });
-    }
-}
-
-#[tokio::test]
-async fn a_version_that_nobody_speaks_is_refused_and_the_newest_is_named() {
+async fn any_other_version_is_refused_and_the_newest_is_named() {
     let (_dir, node, address) = leaderless();
-    for unknown in [0, 1, PeerVersion::NEWEST.0 + 1, u16::MAX] {
+    admit(&node).await;
+    for unknown in [0, 1, 2, 12, PeerVersion::NEWEST.0 + 1, u16::MAX] {
         let frames = exchange(address, &hello(unknown, CLUSTER, 1, 2)).unwrap();
+        assert_eq!(frames[0].kind, REFUSED);
         let named = &frames[0].payload[8..10];
         assert_eq!(named, PeerVersion::NEWEST.0.to_le_bytes(), "to version {unknown}");
     }
     write(&[&node], "unharmed").await;
 }
 
-/// Node 2 listens here as a program of version 2 does; node 1 must come to speak that with it.
+/// Node 2 listens here as a program of version 2 does.
 #[tokio::test]
-async fn a_peer_that_refuses_a_newer_version_is_dialled_in_its_own() {
+async fn a_peer_of_an_older_release_is_never_dialled_in_its_own_version() {
     let dir = tempfile::tempdir().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let old = listener.local_addr().unwrap();
-    let config = config(1, dir.path(), &[addresses(1)[0], old]);
-    let node = begin(&config).unwrap();
-    let incarnation = node.identity().incarnation;
-    let met = tokio::task::spawn_blocking(move || {
-        let (mut stream, _) = listener.accept().unwrap();
-        let offered = next(&mut stream);
-        assert_eq!(offered.payload[8..10], PeerVersion::NEWEST.0.to_le_bytes());
-        stream.write_all(&bytes(REFUSED_2)).unwrap();
-        let (mut stream, _) = listener.accept().unwrap();
-        assert_eq!(hex::encode(&next_bytes(&mut stream)), hex::encode(&hello_of(incarnation, 2, CLUSTER, 1, 2)));
-        stream.write_all(&bytes(WELCOME_2)).unwrap();
-        assert_eq!(hex::encode(&next_bytes(&mut stream)), READY_2);
-        next(&mut stream).kind
+    let _node = begin(&config(1, dir.path(), &[addresses(1)[0], old])).unwrap();
+    let refuse = tokio::task::spawn_blocking(move || {
+        for _ in 0..3 {
+            let (mut stream, _) = listener.accept().unwrap();
+            assert_eq!(next(&mut stream).payload[8..10], PeerVersion::NEWEST.0.to_le_bytes());
+            stream.write_all(&bytes(REFUSED_2)).unwrap();
+        }
     });
-    assert_eq!(met.await.unwrap(), MESSAGE, "it asks for votes, in version 2");
+    refuse.await.unwrap();
 }
 
 #[test]
@@ -135,46 +119,5 @@ fn a_node_configured_with_an_unknown_version_does_not_start() {
         let config = NodeConfig { peer_version: unknown, ..config(1, dir.path(), &addresses(1)) };
         let refused = begin(&config).map(drop).unwrap_err();
         assert!(matches!(refused, StartError::Version(version) if version == unknown));
-    }
-}
-
-#[tokio::test]
-async fn a_cluster_is_upgraded_node_by_node_and_back_and_loses_nothing() {
-    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let addresses = addresses(3);
-    let start = |node: usize, version: u16| {
-        let config = config(node as u64 + 1, dirs[node].path(), &addresses);
-        begin(&NodeConfig { peer_version: PeerVersion(version), ..config }).unwrap()
-    };
-    let mut versions = [2, 2, 2];
-    let mut nodes: Vec<LineNode> = (0..3).map(|node| start(node, 2)).collect();
-    let mut count = 0;
-    for (node, version) in [(0, 3), (1, 4), (2, 4), (1, 2), (1, 3)] {
-        write_some(&nodes, &mut count).await;
-        nodes.remove(node).shutdown().await;
-        write_some(&nodes, &mut count).await;
-        nodes.insert(node, start(node, version));
-        versions[node] = version;
-        until("each pair speaks the newest that both know", || {
-            (0..3).all(|me| {
-                let with = |peer: usize| Some(PeerVersion(versions[me].min(versions[peer])));
-                let status = nodes[me].handle().status();
-                let spoken = status.peers.iter().map(|peer| peer.version);
-                spoken.eq((0..3).filter(|peer| *peer != me).map(with))
-            })
-        })
-        .await;
-    }
-    write_some(&nodes, &mut count).await;
-    let wrote: Vec<String> = (0..count).map(|line| line.to_string()).collect();
-    assert_eq!(lines(&nodes.iter().collect::<Vec<_>>()).await, wrote);
-}
-
-/// Writes some more lines, each the number of lines before it.
-async fn write_some(nodes: &[LineNode], count: &mut usize) {
-    let nodes: Vec<_> = nodes.iter().collect();
-    for _ in 0..10 {
-        *count += 1;
-        assert_eq!(write(&nodes, &(*count - 1).to_string()).await, *count);
     }
 }

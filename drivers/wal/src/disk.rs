@@ -52,13 +52,11 @@ pub trait DiskFile: Send {
     /// Makes everything written durable.
     fn sync(&self) -> io::Result<()>;
     /// Drops the cached pages before `end`, so that the next read comes from the disk.
-    #[doc(hidden)]
     fn evict(&self, end: u64) {
         let _ = end;
     }
     /// A handle of the same file that makes small writes durable at less cost, if there is one. All
     /// writes must be synced before this call, and all later ones must use the new handle.
-    #[doc(hidden)]
     fn for_appending(&self) -> Option<Box<dyn DiskFile>> {
         None
     }

@@ -68,7 +68,6 @@ impl HorizonWatch {
 
 impl Log {
     /// Follows the horizon of this log.
-    #[doc(hidden)]
     #[must_use]
     pub fn horizon(&self) -> HorizonWatch {
         self.horizon.clone()

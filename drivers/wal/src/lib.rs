@@ -68,22 +68,18 @@ mod direct;
 pub mod disk;
 mod error;
 mod format;
-#[doc(hidden)]
 pub mod horizon;
 mod ledger;
 mod log;
 mod opening;
 mod options;
-#[doc(hidden)]
 pub mod pace;
 mod read_ahead;
 mod reader;
 mod recovery;
 mod replay;
-#[doc(hidden)]
 pub mod salvage;
 mod scan;
-#[doc(hidden)]
 pub mod scrub;
 mod segment;
 mod supply;

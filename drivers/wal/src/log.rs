@@ -133,7 +133,6 @@ impl Log {
     }
 
     /// The log's activity, by which other writers on its disk can pace themselves.
-    #[doc(hidden)]
     #[must_use]
     pub fn activity(&self) -> Activity {
         self.supply.activity().clone()
@@ -214,28 +213,24 @@ impl Log {
     }
 
     /// The file and offset of each batch in which recovery has corrected a changed byte.
-    #[doc(hidden)]
     #[must_use]
     pub fn corrected(&self) -> &[(PathBuf, u64)] {
         &self.corrected
     }
 
     /// Bytes of all files of the log.
-    #[doc(hidden)]
     #[must_use]
     pub fn allocated_bytes(&self) -> u64 {
         self.supply.allocated_bytes()
     }
 
     /// The bytes that can still be written, if the disk has no room for the next segment.
-    #[doc(hidden)]
     #[must_use]
     pub fn last_room_bytes(&self) -> Option<u64> {
         self.supply.is_short().then(|| self.left_bytes())
     }
 
     /// Replaces [`Options::copy_above_bytes`], and from now on keeps the spare segments within it too.
-    #[doc(hidden)]
     pub fn trim_above(&mut self, bytes: u64) {
         self.options.copy_above_bytes = bytes;
         self.trims_spares = true;
@@ -247,7 +242,6 @@ impl Log {
     ///
     /// # Errors
     /// As [`sync`](Self::sync).
-    #[doc(hidden)]
     pub fn probe(&mut self) -> Result<(), SyncError> {
         if self.poisoned {
             return Err(SyncError::Poisoned);
@@ -288,7 +282,6 @@ impl Log {
     ///
     /// # Errors
     /// As [`sync`](Self::sync).
-    #[doc(hidden)]
     pub fn probe_low_disk(&mut self) -> Result<(), SyncError> {
         // On a full file system that copies on write, even an overwrite can fail.
         if self.poisoned || self.disk.free_bytes().is_ok_and(|bytes| bytes >= 4 << 20) {

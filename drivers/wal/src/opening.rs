@@ -58,7 +58,6 @@ impl Log {
     ///
     /// # Errors
     /// [`OpenError`], as [`open`](Self::open).
-    #[doc(hidden)]
     pub fn examine_up_to(path: &Path, horizon: Horizon) -> Result<Option<Recovered>, OpenError> {
         let disk = match Directory::existing(path) {
             Ok(disk) => disk,
@@ -93,7 +92,6 @@ impl Log {
     ///
     /// # Errors
     /// As [`open`](Self::open).
-    #[doc(hidden)]
     pub fn open_up_to(
         disk: Arc<dyn Disk>,
         options: Options,

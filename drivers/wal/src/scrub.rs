@@ -62,7 +62,6 @@ pub(crate) enum BadBatch {
 
 impl Log {
     /// Returns a scrubber. From now on, the log does not fail on damage, but waits for its repair.
-    #[doc(hidden)]
     pub fn scrubber(&mut self) -> Scrubber {
         let scrub = self.copier.scrub.get_or_insert_default().clone();
         self.older.iter().for_each(|segment| scrub.set_durable(*segment));

@@ -87,7 +87,6 @@ pub fn is_adopting(node_dir: &Path) -> bool {
 
 /// Blocks while `node_dir` has a log or snapshots but no identity, for a command that derives the
 /// node's settings from that identity. `report` gets the reason once.
-#[doc(hidden)]
 pub fn await_identity(node_dir: &Path, report: impl FnOnce(&dyn fmt::Display)) {
     let is_missing = || matches!(Identity::stored(node_dir), Ok(None));
     if is_missing()

@@ -24,15 +24,12 @@ pub fn local() -> Option<PathBuf> {
 }
 
 /// The folder of a machine's configuration, if root runs `synod init` or `synod join`.
-#[doc(hidden)]
 pub const SYSTEM_HOME: &str = "/etc/synod";
 
 /// The folder below such a home that holds the machine's keys and its `cluster.toml`.
-#[doc(hidden)]
 pub const TLS_FOLDER: &str = "tls";
 
 /// The home of `synod connect`, and of `init` and `join` for any user but root.
-#[doc(hidden)]
 #[must_use]
 pub fn user_home() -> Option<PathBuf> {
     let configured = std::env::var_os("XDG_CONFIG_HOME").filter(|dir| !dir.is_empty());
@@ -42,7 +39,6 @@ pub fn user_home() -> Option<PathBuf> {
 }
 
 /// The `cluster.toml` of the cluster that this user has connected to, or that this machine belongs to.
-#[doc(hidden)]
 #[must_use]
 pub fn joined() -> Option<PathBuf> {
     let homes = user_home().into_iter().chain([SYSTEM_HOME.into()]);

@@ -36,6 +36,7 @@ pub mod discovery;
 pub mod distance;
 mod error;
 pub mod founding;
+pub mod gate;
 pub mod layout;
 pub mod lifecycle;
 pub mod listening;
@@ -44,11 +45,9 @@ pub mod lock;
 pub mod notify;
 pub mod ports;
 pub mod processes;
-#[doc(hidden)]
 pub mod rejoin;
 mod removed;
 pub mod running;
-#[doc(hidden)]
 pub mod secured;
 
 pub use background::Background;

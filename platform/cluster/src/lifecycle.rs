@@ -22,15 +22,9 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The oldest peer version whose programs support `level`; `None` if this program does not.
 #[must_use]
 pub fn peer_version_of(level: FeatureLevel) -> Option<PeerVersion> {
+    // Each further level gets a row of its own.
     match level {
-        FeatureLevel::INITIAL => Some(PeerVersion::OLDEST),
-        FeatureLevel::LIFECYCLE => Some(PeerVersion(6)),
-        FeatureLevel::LEASES => Some(PeerVersion(7)),
-        FeatureLevel::INODES => Some(PeerVersion(8)),
-        FeatureLevel::MIGRATION => Some(PeerVersion(10)),
-        FeatureLevel::OBJECTS => Some(PeerVersion(11)),
-        FeatureLevel::DISCOVERY => Some(PeerVersion(12)),
-        FeatureLevel::FOUNDING => Some(PeerVersion(13)),
+        _ if level <= FeatureLevel::FOUNDING => Some(PeerVersion::OLDEST),
         _ => None,
     }
 }
@@ -86,7 +80,6 @@ pub async fn end_restart(config: &Node, http: &HttpServer) -> Infallible {
 }
 
 /// Hands the services that this node leads to other nodes, which spares their clients an election.
-#[doc(hidden)]
 pub async fn hand_over_services(http: &HttpServer) {
     let Some(control) = http.node_control() else { return };
     let leads = |status: &NodeStatus| status.log.leader == Some(status.log.node);
@@ -113,7 +106,8 @@ pub async fn hand_over_services(http: &HttpServer) {
 /// Gives up as soon as the cluster has no majority, as happens when all nodes are stopped together.
 pub async fn announce_restart(config: &Node, http: &HttpServer) {
     let is_possible = || http.services().next().is_some_and(|(_, status)| has_majority(&status));
-    if http.cluster().level < FeatureLevel::LIFECYCLE {
+    // Below this level no service runs that could wait, and the old release may not know the command.
+    if http.cluster().level < FeatureLevel::FOUNDING {
         return;
     }
     let impossible = async {

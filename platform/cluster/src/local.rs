@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use synod_client::{Options, Surveyed, ask_admin, survey};
 use synod_consensus::Role;
 use synod_engine::ClusterId;
-use synod_lifecycle::{AdminReply, AdminRequest};
+use synod_lifecycle::{AdminReply, AdminRequest, FeatureLevel};
 use synod_tls::Connector;
 use tokio::time::sleep;
 
@@ -112,7 +112,8 @@ pub(crate) fn ready(
             let is_late = begin.elapsed() > READY_TIMEOUT;
             let is_ready = (is_late || reports().all(|report| report.is_ready))
                 && services.names().all(|name| serves(name, &nodes, is_late))
-                && (is_late || !needs_health || are_services_ready(&nodes, &options).await);
+                && (!(is_late || needs_health)
+                    || are_services_ready(&nodes, &options, is_late).await);
             match reports().find(|report| report.log.role == Role::Leader) {
                 Some(leader) if is_ready => return leader.log.node.0,
                 _ => sleep(pause).await,
@@ -121,15 +122,19 @@ pub(crate) fn ready(
     })
 }
 
-/// Whether no node reports a service that is not ready.
-async fn are_services_ready(nodes: &[Surveyed], options: &Options) -> bool {
+/// Whether no node reports a service that is not ready. If `is_late`, the feature level of one node
+/// is enough.
+async fn are_services_ready(nodes: &[Surveyed], options: &Options, is_late: bool) -> bool {
+    let mut are_ready = true;
     for node in nodes {
         let reply = ask_admin(&node.address, &AdminRequest::Health, options).await;
-        if matches!(reply, Ok(AdminReply::Health(health)) if health.not_ready.is_some()) {
-            return false;
+        let Ok(AdminReply::Health(health)) = reply else { continue };
+        if is_late && health.cluster.level >= FeatureLevel::FOUNDING {
+            return true;
         }
+        are_ready &= health.not_ready.is_none();
     }
-    true
+    are_ready
 }
 
 /// Whether a service has a leader that all nodes know. If `is_late`, a leader is enough.
@@ -139,7 +144,7 @@ fn serves(name: &str, nodes: &[Surveyed], is_late: bool) -> bool {
         reports.filter(|service| service.name == name).map(|service| &service.log).collect();
     match logs.iter().find(|log| log.role == Role::Leader) {
         Some(leader) => is_late || logs.iter().all(|log| log.leader == Some(leader.node)),
-        // A service without a log of its own is in no report.
+        // A front end has no log of its own.
         None => logs.is_empty(),
     }
 }

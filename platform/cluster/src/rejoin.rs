@@ -2,7 +2,7 @@
 //! [`synod_consensus::rejoin`].
 //!
 //! The node changes the members as an operator does: through the client port, with the node's own
-//! certificate if it has one. It needs no new right, and the leader may run an earlier release.
+//! certificate if it has one. It needs no new right.
 //!
 //! | file in the node's directory | contents |
 //! |---|---|

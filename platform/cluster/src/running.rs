@@ -1,8 +1,7 @@
 //! Completes a local cluster that another `synod up` already runs.
 //!
 //! A node must be a child of that process, so that it ends with the cluster. The empty file
-//! `nodeN.start` asks for its start, and the answer is the node's pid in that file. A signal would
-//! kill a `synod up` of an earlier release.
+//! `nodeN.start` asks for its start, and the answer is the node's pid in that file.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -19,7 +19,6 @@ mod history;
 mod merge;
 mod recovery;
 
-#[doc(hidden)]
 pub use merge::{AfterLoss, Merge, Merged};
 pub use recovery::{Choice, LogEnd, Recovery};
 

@@ -66,7 +66,6 @@ impl<'a> Recovery<'a> {
     ///
     /// # Errors
     /// As [`plan`](Self::plan).
-    #[doc(hidden)]
     pub fn plan_up_to(
         founder: &'a Survivor,
         others: &'a [Survivor],

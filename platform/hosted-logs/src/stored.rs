@@ -53,7 +53,6 @@ impl StoredLog {
     ///
     /// # Errors
     /// A message for the operator, if the snapshot is unreadable or damaged.
-    #[doc(hidden)]
     pub fn restore<S: HostedState>(&self, empty: &S) -> Result<Option<S>, String> {
         let Some(snapshot) = self.history.snapshot else { return Ok(None) };
         let path = self.blobs.join(format!("{:016x}", snapshot.blob.id));
@@ -63,7 +62,6 @@ impl StoredLog {
     }
 
     /// The commands after the snapshot.
-    #[doc(hidden)]
     pub fn commands(&self) -> impl Iterator<Item = (Index, &[u8])> {
         self.history.tail().filter_map(|(index, _, payload)| match payload {
             Payload::Command(command) => Some((index, &command[..])),

@@ -95,7 +95,6 @@ impl Connection {
 
 impl Buffers {
     /// An account outside any node, for the tests of a protocol.
-    #[doc(hidden)]
     #[must_use]
     pub fn alone(limit_bytes: usize) -> Self {
         let pool = BufferPool::with_limit(Budget::default(), limit_bytes);

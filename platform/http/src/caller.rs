@@ -102,7 +102,6 @@ impl Caller {
     }
 
     /// The service for which the caller works, if it is a storage node or the like.
-    #[doc(hidden)]
     #[must_use]
     pub fn worker_service(&self) -> Option<&str> {
         let Identity::Worker(name) = &self.identity else { return None };

@@ -48,7 +48,6 @@ pub(crate) async fn compare(
 
 impl HttpServer {
     /// The comparisons of this node's replica of the service `name`.
-    #[doc(hidden)]
     #[must_use]
     pub fn comparison(&self, name: &str) -> Option<Comparison> {
         self.node_control()?.comparison(name)

@@ -12,7 +12,6 @@ pub(crate) const REPAIR_WARNING_TIME: Duration = Duration::from_hours(24);
 
 impl HttpServer {
     /// The node that runs the services.
-    #[doc(hidden)]
     #[must_use]
     pub fn node_control(&self) -> Option<&NodeControl> {
         self.services[0].service.node_control()

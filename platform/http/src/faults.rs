@@ -18,7 +18,6 @@ use crate::{Hosted, HttpServer, refuse};
 impl HttpServer {
     /// The verdict on the service `name`, for its front ends. It is always fit if there is no such
     /// service.
-    #[doc(hidden)]
     #[must_use]
     pub fn health_of(&self, name: &str) -> Health {
         let hosted = self.services.iter().find(|hosted| hosted.service.name() == name);
@@ -31,9 +30,12 @@ impl Hosted {
         self.service.health().cloned().unwrap_or_default()
     }
 
-    /// The service's fault on `node`. A hung disk is left out, because the node reports it once.
+    /// The service's fault on `node`. Those of the whole node are left out, because it reports them once.
     pub(crate) fn fault_problem(&self, NodeId(node): NodeId) -> Option<Problem> {
-        let fault = self.health().fault().filter(|fault| *fault != Unfit::DiskHung)?;
+        let fault = self
+            .health()
+            .fault()
+            .filter(|fault| ![Unfit::DiskHung, Unfit::Gated].contains(fault))?;
         let report = fault.report()?;
         let what = format!("node {node} does not serve: {fault}");
         Some(Problem::error(report.kind, what, report.advice))
@@ -59,7 +61,6 @@ pub(crate) async fn run(health: Option<Health>, request: Request, next: Next) ->
 }
 
 /// Middleware that turns the panic of a route into an error response.
-#[doc(hidden)]
 pub async fn contain_panics(request: Request, next: Next) -> Response {
     respond(request.method().is_safe(), pin!(next.run(request))).await
 }

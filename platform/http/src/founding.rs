@@ -74,7 +74,6 @@ impl HttpServer {
 
     /// Completes when an upgrade gives the cluster its founding id, and never if it has one. A link
     /// to an agent ends then, because the agent learns the id only when it connects.
-    #[doc(hidden)]
     pub fn founding_named(&self) -> impl Future<Output = FoundingId> + Send + use<> {
         let unnamed = self.founding().filter(|founding| founding.id().is_none());
         async move {
@@ -85,7 +84,6 @@ impl HttpServer {
 
     /// Whether a link from `node` may be served. The proof is a peer session with that node, whose
     /// handshake has compared the foundings.
-    #[doc(hidden)]
     pub async fn shares_founding_with(&self, node: NodeId) -> bool {
         let is_unknown = |founding: Founding| !founding.is_pending() && founding.id().is_none();
         let connected = async {

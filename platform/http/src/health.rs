@@ -9,7 +9,7 @@ use synod_engine::NodeId;
 use synod_io::task::next_tick;
 use synod_lifecycle::{ClusterState, Departure, FeatureLevel, NodeHealth, Problem, ServiceHealth};
 use synod_rights::{CLUSTER, Kind, Names};
-use synod_runtime::{DiskReserve, PeerVersion, Unfit};
+use synod_runtime::{DiskReserve, NodeStatus, PeerVersion, Unfit};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -118,6 +118,8 @@ impl HttpServer {
         while !self.services[0].has_caught_up() && !is_final() {
             sleep(FOLLOW_INTERVAL / 10).await;
         }
+        // No service runs below this level. The wait fails only when the node stops.
+        changes.wait_for(|cluster| cluster.level >= FeatureLevel::FOUNDING).await.ok();
         loop {
             let cluster = changes.borrow_and_update().clone();
             if is_founded(hosted) {
@@ -180,7 +182,9 @@ impl HttpServer {
             )
         }));
         let mut versions = status.peers.iter().filter_map(|peer| peer.version);
-        if cluster.level < FeatureLevel::SUPPORTED
+        if let Some(problem) = self.gate_problem(&cluster, &status) {
+            problems.push(problem);
+        } else if cluster.level < FeatureLevel::SUPPORTED
             && versions.any(|version| version < PeerVersion::NEWEST)
         {
             problems.push(Problem::warning(
@@ -193,6 +197,25 @@ impl HttpServer {
             ));
         }
         problems
+    }
+
+    /// The reason why the gate stays closed. A node that only catches up has no such problem.
+    fn gate_problem(&self, cluster: &ClusterState, status: &NodeStatus) -> Option<Problem> {
+        let first = &self.services[0];
+        let report = first.health().fault().filter(|fault| *fault == Unfit::Gated)?.report()?;
+        if status.log.leader.is_some() && !first.has_caught_up() {
+            return None;
+        }
+
+        let mut what = format!(
+            "the cluster is at feature level {}, and serves no client below level {}",
+            cluster.level,
+            FeatureLevel::FOUNDING
+        );
+        for peer in status.peers.iter().filter(|peer| peer.version.is_none()) {
+            what += &format!("; node {} is down or runs a release before 0.1.5", peer.node.0);
+        }
+        Some(Problem::error(report.kind, what, report.advice))
     }
 
     pub(crate) fn disk_size_bytes(&self) -> Option<u64> {

@@ -71,7 +71,6 @@ impl<S: StateMachine> JsonService<S> {
     }
 
     /// Serves this full path even while the node has a fault.
-    #[doc(hidden)]
     #[must_use]
     pub fn despite_faults(mut self, path: &'static str) -> Self {
         self.despite_faults.push(path);
@@ -79,7 +78,6 @@ impl<S: StateMachine> JsonService<S> {
     }
 
     /// Serves this full path without a login: see [`Service::is_public`].
-    #[doc(hidden)]
     #[must_use]
     pub fn public(mut self, path: &'static str) -> Self {
         self.public.push(path);
@@ -87,7 +85,6 @@ impl<S: StateMachine> JsonService<S> {
     }
 
     /// Admits the service's workers at this full path: see [`Service::is_for_workers`].
-    #[doc(hidden)]
     #[must_use]
     pub fn for_workers(mut self, path: &'static str) -> Self {
         self.for_workers.push(path);

@@ -37,7 +37,6 @@ mod bodies;
 mod browser;
 mod buffers;
 mod caller;
-#[doc(hidden)]
 pub mod callers;
 mod calls;
 mod certificates;
@@ -49,7 +48,6 @@ mod download;
 mod exposition;
 mod faults;
 mod forward;
-#[doc(hidden)]
 pub mod founding;
 mod health;
 mod health_metrics;
@@ -67,7 +65,6 @@ mod page;
 mod pages;
 mod ports;
 mod readiness;
-#[doc(hidden)]
 pub mod rejoin;
 mod releases;
 mod request;

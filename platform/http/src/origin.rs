@@ -46,7 +46,6 @@ impl Origin {
     }
 
     /// The service for which the caller works, if it is a storage node or the like.
-    #[doc(hidden)]
     #[must_use]
     pub fn worker_service(&self) -> Option<&str> {
         // Another authority may give a user any name.
@@ -96,7 +95,6 @@ impl Origin {
 
     /// Lists the connection as that of a user, or of an anonymous caller. Identifying the caller
     /// with this origin does that too.
-    #[doc(hidden)]
     pub fn report_user(&self, user: Option<&str>) {
         if self.presence.is_some() && user != Some(NODE) {
             self.report(user.map_or(Login::Anonymous, |user| Login::User(user.into())));
@@ -104,7 +102,6 @@ impl Origin {
     }
 
     /// Lists the connection under this login.
-    #[doc(hidden)]
     pub fn report(&self, login: Login) {
         let Some(presence) = &self.presence else { return };
         let is_by_certificate =

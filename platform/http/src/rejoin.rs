@@ -51,14 +51,12 @@ pub struct DamagedNode {
 
 impl HttpServer {
     /// Reports a rejoin in the node's health. The node is not ready until it is finished.
-    #[doc(hidden)]
     pub fn report_rejoin(&self, progress: Progress) {
         *lock(&self.common.rejoin) = Some(progress);
     }
 
     /// The reason why the node is not ready, while it rejoins. Its vote may not count yet, so an
     /// operator must not go on to stop another node.
-    #[doc(hidden)]
     #[must_use]
     pub fn unfinished_rejoin(&self) -> Option<String> {
         let is_unfinished = lock(&self.common.rejoin).as_ref()?.finished_at_s.is_none();
@@ -147,7 +145,6 @@ pub async fn find_waiting<'a>(addresses: impl Iterator<Item = &'a str>) -> Vec<D
 
 /// The cluster and the id of the node that has sent these headers, if it is damaged or waits for a
 /// volume. Such a node has a past, but runs no service.
-#[doc(hidden)]
 #[must_use]
 pub fn held_up(headers: &HeaderMap) -> Option<(ClusterId, NodeId)> {
     sender(headers, HEADER).or_else(|| sender(headers, WAITING_HEADER))

@@ -217,7 +217,6 @@ impl Security {
     }
 
     /// The node's TLS, if it has any.
-    #[doc(hidden)]
     #[must_use]
     pub fn tls(&self) -> Option<&Tls> {
         self.tls.get()
@@ -225,14 +224,12 @@ impl Security {
 
     /// Reads the origin of a stream. In a secure cluster, [`callers`](Self::callers) lists the
     /// connection from its caller's identification until the last clone is dropped.
-    #[doc(hidden)]
     #[must_use]
     pub fn origin(&self, protocol: &'static str, stream: &Stream) -> Origin {
         self.speaking(protocol, Origin::of(stream))
     }
 
     /// The same origin for the requests of another protocol on its connection.
-    #[doc(hidden)]
     #[must_use]
     pub fn speaking(&self, protocol: &'static str, origin: Origin) -> Origin {
         let presence = || Arc::new(Presence::new(&self.callers, protocol));
@@ -240,14 +237,12 @@ impl Security {
     }
 
     /// The clients since the node's start.
-    #[doc(hidden)]
     #[must_use]
     pub fn callers(&self) -> Vec<(Client, Activity)> {
         self.callers.list()
     }
 
     /// Has `synod doctor` report a weakness in the node's settings.
-    #[doc(hidden)]
     pub fn warn(&self, problem: Problem) {
         tracing::warn!("{}; {}", problem.what, problem.advice);
         lock(&self.warnings).push(problem);

@@ -49,20 +49,17 @@ pub trait Service: Send + Sync + 'static {
     }
 
     /// The node that runs the service's group.
-    #[doc(hidden)]
     fn node_control(&self) -> Option<&NodeControl> {
         None
     }
 
     /// The verdict on the service's group. While it names a fault, the service's routes are refused.
-    #[doc(hidden)]
     fn health(&self) -> Option<&Health> {
         None
     }
 
     /// Whether the route at this full path is served despite a fault, because operators need it or
     /// it follows the verdict itself.
-    #[doc(hidden)]
     fn ignores_faults(&self, path: &str) -> bool {
         let _ = path;
         false
@@ -95,14 +92,12 @@ pub trait Service: Send + Sync + 'static {
 
     /// Whether the route at this full path serves callers without a login. It gets no
     /// [`Caller`](crate::Caller).
-    #[doc(hidden)]
     fn is_public(&self, path: &str) -> bool {
         let _ = path;
         false
     }
 
     /// Whether the service's workers, such as storage nodes, act as nodes in the route at this full path.
-    #[doc(hidden)]
     fn is_for_workers(&self, path: &str) -> bool {
         let _ = path;
         false

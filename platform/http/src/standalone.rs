@@ -67,7 +67,6 @@ impl StandaloneServer {
 
     /// Takes over the revocations of these members while this future is polled, because the process's own
     /// list may be missing or old.
-    #[doc(hidden)]
     pub async fn follow_revocations(&self, members: &[String]) {
         let Some(tls) = self.security.tls() else { return };
         let client = Client::new(Connector::new(tls.clone()), REVOCATION_TIMEOUTS);

@@ -57,4 +57,3 @@ pub mod statistics;
 pub mod sync;
 #[cfg(feature = "tokio")]
 pub mod task;
-

@@ -78,7 +78,6 @@ impl Base<'_> {
     }
 
     /// As [`seed`](Self::seed), for a service that changes its [settings](Self::log_settings).
-    #[doc(hidden)]
     pub fn seed_with<S, R, D>(&self, service: &Service, empty: S, settings: &LogSettings) -> AnySeed
     where
         S: HostedState,
@@ -95,7 +94,6 @@ impl Base<'_> {
     }
 
     /// The settings of a service's log.
-    #[doc(hidden)]
     #[must_use]
     pub fn log_settings(&self, service: &Service) -> LogSettings {
         let mut settings = self.settings.clone();

@@ -206,16 +206,12 @@ pub(super) fn certificates(Examined { survey, .. }: &Examined) -> Vec<Finding> {
             ));
         }
         let Some(tls) = tls else { continue };
-        for Problem { severity, what, advice, .. } in tls.problems.iter().flatten() {
+        for Problem { severity, what, advice, .. } in &tls.problems {
             let what = format!("node {node}: {what}");
             findings.push(match severity {
                 Severity::Warning => Finding::warning(what, advice),
                 _ => Finding::problem(what, advice),
             });
-        }
-        if let (Some(warning), None) = (&tls.warning, &tls.problems) {
-            let advice = "renew it with `synod certs`, and copy the files over the old ones";
-            findings.push(Finding::warning(format!("node {node}: {warning}"), advice));
         }
         if tls.revoked < most {
             let what = format!(

@@ -11,7 +11,7 @@ use synod_error::ErrorMessage;
 use synod_net::http::{Request, StatusCode};
 use tokio::time::timeout;
 
-use crate::http::{failure_reason, send};
+use crate::http::send;
 use crate::survey::Survey;
 
 const ROUTE: &str = "/fs/console";
@@ -31,7 +31,6 @@ struct Answer {
 #[serde(default)]
 struct Bucket {
     name: String,
-    /// The only fact that a node of an earlier release reports.
     acl: Option<String>,
     public: Vec<Pattern>,
     /// The number of objects with a public ACL of their own, and the names of a few.
@@ -89,9 +88,9 @@ async fn ask(target: &Target, address: &str) -> Result<Answer, ErrorMessage> {
     let response = send(target, address, &request).await.map_err(|error| error.reason)?;
     match response.status() {
         StatusCode::OK => {}
-        // The node is of a release without S3, or the caller may see no bucket.
+        // The node was built without S3, or the caller may see no bucket.
         StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => return Ok(Answer::default()),
-        _ => return Err(failure_reason(response, ROUTE).await.into()),
+        _ => return Err(response.into_error().await.reason.into()),
     }
     let body = response.bytes(MAX_ANSWER_BYTES).await.map_err(|error| error.reason)?;
     serde_json::from_slice(&body).map_err(ErrorMessage::new)

@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use synod_cli::exit::Result;
 use synod_cli::target::Target;
 use synod_error::ErrorMessage;
-use synod_net::http::{Request, StatusCode};
+use synod_net::http::Request;
 
 use crate::args::node_timeout;
 use crate::finding::Finding;
@@ -41,11 +41,6 @@ async fn without_result(
     request: &Request,
 ) -> std::result::Result<Vec<String>, ErrorMessage> {
     let response = send(target, address, request).await.map_err(|error| error.reason)?;
-
-    // The check of the versions reports a node of an older release.
-    if response.status() == StatusCode::NOT_FOUND {
-        return Ok(Vec::new());
-    }
     let response = response.success().await.map_err(|error| error.reason)?;
     let answer = response.bytes(MAX_ANSWER_BYTES).await.map_err(|error| error.reason)?;
     serde_json::from_slice(&answer).map_err(ErrorMessage::new)

@@ -37,8 +37,7 @@ const WITHOUT_A_NODE: &[&str] = &[
 
 /// Each kind of cause with the kinds of its effects, the most basic cause first.
 ///
-/// The table is here and not in the services, because nodes of earlier releases report the same
-/// kinds without a cause. A kind that is missing here is a finding of its own.
+/// A kind that is missing here is a finding of its own.
 const CAUSES: &[(&str, &[&str])] = &[
     (SPLIT, &[NODE_CUT_OFF]),
     (SPLIT, WITHOUT_A_NODE),

@@ -60,7 +60,7 @@ pub(super) fn problems(
     for (node, health) in healths {
         if let Err(why) = health {
             let what = format!("node {node} does not report on its services: {why}");
-            let advice = "problems of its services may be missing here; upgrade it if it is older";
+            let advice = "problems of its services may be missing here";
             checks.entry(CLUSTER).or_default().push(Finding::warning(what, advice));
         }
     }

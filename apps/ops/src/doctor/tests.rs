@@ -119,7 +119,7 @@ fn a_node_that_is_down_is_a_problem_unless_it_announced_a_restart() {
 #[test]
 fn faults_of_certificates_are_found() {
     fn secure(examined: &mut Examined) -> &mut Tls {
-        let tls = Tls { mode: "require".into(), revoked: 2, warning: None, problems: None };
+        let tls = Tls { mode: "require".into(), revoked: 2, problems: Vec::new() };
         examined.survey.nodes.iter_mut().for_each(|node| node.status.tls = Some(tls.clone()));
         third(examined).tls.as_mut().unwrap()
     }
@@ -129,7 +129,7 @@ fn faults_of_certificates_are_found() {
         ["Warning certificates: node 3 accepts connections without TLS"]
     );
     assert_eq!(
-        found(|examined| secure(examined).warning = Some("soon".into())),
+        found(|examined| secure(examined).problems.push(Problem::warning("expiry", "soon", ""))),
         ["Warning certificates: node 3: soon"]
     );
     assert_eq!(

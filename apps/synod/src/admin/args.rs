@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use synod_cli::target::ClusterArgs;
 use synod_engine::ClusterId;
 
-/// The arguments of `crate repair`.
+/// The arguments of `synod repair`.
 #[derive(Args, Debug)]
 pub(crate) struct RepairArgs {
     /// The node's data directory; the node must be stopped
@@ -21,7 +21,7 @@ pub(crate) struct RepairArgs {
     /// waiting for it, then refills it from the others; repeatable
     #[arg(long, value_name = "VOLUME", conflicts_with_all = ["dry_run", "force"])]
     pub(crate) replaced: Vec<String>,
-    /// With --force: move the node to the cluster that `crate recover` printed
+    /// With --force: move the node to the cluster that `synod recover` printed
     #[arg(long, value_name = "ID", requires = "force", value_parser = cluster_id)]
     pub(crate) cluster: Option<ClusterId>,
     /// Print JSON, for programs
@@ -29,7 +29,7 @@ pub(crate) struct RepairArgs {
     pub(crate) json: bool,
 }
 
-/// The arguments of `crate recover`.
+/// The arguments of `synod recover`.
 #[derive(Args, Debug)]
 pub(crate) struct RecoverArgs {
     /// The directory of the stopped survivor that starts the new cluster
@@ -61,7 +61,7 @@ fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {
     id.map(ClusterId).ok_or("a cluster id has 16 hexadecimal digits")
 }
 
-/// The arguments of `crate members`.
+/// The arguments of `synod members`.
 #[derive(Args, Debug)]
 pub(crate) struct MembersArgs {
     #[command(flatten)]
@@ -118,7 +118,7 @@ pub(crate) enum MembersCommand {
         #[arg(long)]
         accept_data_loss: bool,
     },
-    /// Drain a member, and replace it with another node, or with itself after `crate repair`
+    /// Drain a member, and replace it with another node, or with itself after `synod repair`
     Replace {
         /// The member to replace
         node: u64,

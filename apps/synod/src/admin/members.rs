@@ -1,4 +1,4 @@
-//! `crate members`: lists and changes the members of a cluster.
+//! `synod members`: lists and changes the members of a cluster.
 
 use std::time::{Duration, Instant};
 
@@ -55,7 +55,7 @@ pub(crate) async fn run(MembersArgs { cluster: args, what }: MembersArgs) -> Res
         let left = tolerated_failures(&nodes.members);
         if left < tolerated {
             note!(
-                "the number of voters that may fail fell from {tolerated} to {left}; `crate members add` raises it"
+                "the number of voters that may fail fell from {tolerated} to {left}; `synod members add` raises it"
             );
         }
         Ok(Exit::Done)

@@ -1,4 +1,4 @@
-//! `crate recover`: starts a new cluster from the survivors of a lost majority.
+//! `synod recover`: starts a new cluster from the survivors of a lost majority.
 
 mod merge;
 
@@ -66,17 +66,17 @@ fn show_next_steps(dir: &Path, cluster: &str) {
     }
     if dir.canonicalize().is_ok_and(|dir| dir.with_file_name("crate-node.toml").exists()) {
         outln!("1. On every other server: stop it, and move dataDir/crate away.");
-        outln!("2. Start this server with `crate zookeeper serve`. It serves at once.");
+        outln!("2. Start this server with `synod zookeeper serve`. It serves at once.");
         outln!("3. Start the others. They copy its data.");
         return;
     }
     outln!("1. In its configuration and in cluster.toml, set: cluster = \"{cluster}\"");
     outln!("2. Start it. It leads at once.");
     outln!(
-        "3. On every other surviving node: run `crate repair --force --cluster {cluster} DIR`, set the new"
+        "3. On every other surviving node: run `synod repair --force --cluster {cluster} DIR`, set the new"
     );
     outln!(
-        "   cluster id and `join = true` in its configuration, start it, and `crate members add` it."
+        "   cluster id and `join = true` in its configuration, start it, and `synod members add` it."
     );
     outln!("   Do this within a week. Its rows and chunks are missing until then.");
 }
@@ -93,7 +93,7 @@ pub(super) fn stopped_node(dir: &Path) -> Result<PathBuf> {
     }
     let advice = match Layout::of(dir) {
         Some(Layout::Etcd | Layout::EtcdFiles) => {
-            "crate never changes those files; start `etcd` on its data directory, with \
+            "synod never changes those files; start `etcd` on its data directory, with \
              --force-new-cluster if the majority is lost"
         }
         Some(Layout::Cluster) => "name the directory of one node",
@@ -151,7 +151,7 @@ fn adopt(survivors: &[Survivor], identity: &Identity) -> Result<()> {
         }
     }
     synod_host::adopt_identity(path, identity).map_err(|why| {
-        Failure::new(Exit::Data, format!("{why}; run `crate recover` again, with {dir} alone"))
+        Failure::new(Exit::Data, format!("{why}; run `synod recover` again, with {dir} alone"))
     })
 }
 

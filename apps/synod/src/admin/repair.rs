@@ -1,4 +1,4 @@
-//! `crate repair`: brings back a node whose log or snapshots are damaged, as a new incarnation.
+//! `synod repair`: brings back a node whose log or snapshots are damaged, as a new incarnation.
 
 use std::path::Path;
 
@@ -27,7 +27,7 @@ fn repair(args: &RepairArgs) -> Result<Exit> {
     if args.dir.read_dir().is_ok_and(|mut entries| entries.next().is_none()) {
         let what = format!(
             "{} is empty, so there is nothing to repair. If it was a member's, set `join = true` in the node's \
-             file, start it, and run `crate members replace ID ADDRESS`",
+             file, start it, and run `synod members replace ID ADDRESS`",
             args.dir.display()
         );
         return Err(Failure::new(Exit::Data, what));
@@ -65,7 +65,7 @@ fn repair(args: &RepairArgs) -> Result<Exit> {
                 "If the node was a member before, the others now refuse it. In that case run `crate \
                  repair --force`"
             );
-            outln!("here, start it, and run `crate members replace`. Nothing was changed.");
+            outln!("here, start it, and run `synod members replace`. Nothing was changed.");
         } else {
             outln!("Nothing is damaged. Nothing was changed; the node can be started.");
         }
@@ -173,7 +173,7 @@ fn give_up(args: &RepairArgs, lock: &Lock, report: &Value) -> Result<Exit> {
     // A recovered cluster has no member that this node could replace.
     let change = if args.cluster.is_some() { "add".into() } else { format!("replace {node}") };
     let port = if is_member { "peer" } else { "client" };
-    outln!("`crate members {change} ADDRESS` with its {port} address.");
+    outln!("`synod members {change} ADDRESS` with its {port} address.");
     Ok(Exit::Done)
 }
 

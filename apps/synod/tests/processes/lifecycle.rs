@@ -35,54 +35,13 @@ fn edit(cluster: &Cluster, node: usize, from: &str, to: &str) {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn the_level_rises_with_the_last_node_and_then_keeps_older_nodes_out() {
-    let mut cluster = Cluster::make(3, "[limits]");
-    edit(&cluster, 3, "[limits]", "[limits]\npeer_version = 5");
-    cluster.run_all();
-    cluster.ready().await;
-    let refused = cluster.synod_with_long_timeout(&["members", "drain", "1"]);
-    assert!(refused.code == Some(3) && refused.err.contains("feature level 1"), "{refused:?}");
-    await_status(&cluster, &["the cluster is at feature level 0"]).await;
-
-    cluster.kill(3);
-    edit(&cluster, 3, "peer_version = 5", "");
-    cluster.run(3);
-    await_state(&cluster, 3, |state| state["level"] == 7).await;
-    assert_eq!(cluster.synod_with_long_timeout(&["members", "drain", "1"]).code, Some(0));
-    assert_eq!(
-        cluster.synod_with_long_timeout(&["kv", "range"]).out,
-        "",
-        "the state is not among the keys"
-    );
-
-    // A directory that has never seen the level learns of it only from the refusal.
-    let old = cluster.join_with("[limits]\npeer_version = 5");
-    until("the new node answers", async || cluster.status(old).await).await;
-    let add = ["members", "add", &cluster.clients[old - 1], "--timeout-ms", "3000"];
-    // The time limit may cut the last attempt short, which leaves it unknown (4) or unsent (5).
-    let answered =
-        async || Some(cluster.synod(&add)).filter(|ran| !matches!(ran.code, Some(4 | 5)));
-    let added = until("the leader answers", answered).await;
-    assert_eq!(added.code, Some(3), "{added:?}");
-    assert_eq!(cluster.status(old).await.unwrap().log.last.0, 0);
-
-    cluster.signal(3, Signal::TERM);
-    assert_eq!(cluster.ended(3).await, Some(0));
-    edit(&cluster, 3, "[limits]", "[limits]\npeer_version = 5");
-    cluster.run(3);
-    assert_eq!(cluster.ended(3).await, Some(6));
-    assert!(
-        fs::read_to_string(cluster.path("node3.log")).unwrap().contains("remove `peer_version`")
-    );
-}
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
 async fn a_drain_is_shown_until_it_is_cancelled_and_never_takes_the_last_voter() {
     let cluster = Cluster::start(2).await;
     await_state(&cluster, 1, |state| state["level"] == 7).await;
     assert_eq!(cluster.synod_with_long_timeout(&["members", "drain", "2"]).code, Some(0));
     await_state(&cluster, 2, |state| state["draining"][0] == 2).await;
+    let keys = cluster.synod_with_long_timeout(&["kv", "range"]).out;
+    assert_eq!(keys, "", "the state is not among the keys");
     await_status(&cluster, &[", draining", "drain 2 --cancel"]).await;
     let metrics = get(&cluster.https[1], "/metrics");
     for series in

@@ -81,7 +81,6 @@ fn the_wire_reference_names_the_versions_of_both_protocols() {
 
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/wire.md");
     let page = fs::read_to_string(path).unwrap();
-    let [oldest, newest] = [PeerVersion::OLDEST.0, PeerVersion::NEWEST.0];
-    assert!(page.contains(&format!("| peer protocol | {oldest} to {newest},")));
+    assert!(page.contains(&format!("| peer protocol | {},", PeerVersion::NEWEST)));
     assert!(page.contains(&format!("| client protocol | {PROTOCOL} |")));
 }

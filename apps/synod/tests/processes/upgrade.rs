@@ -1,65 +1,123 @@
-//! A cluster is upgraded node by node while clients write.
+//! The gate: a node serves only from feature level 7 on, and runs only beside release 0.1.5.
 
-mod older_commands;
-mod services;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
 
-use std::collections::BTreeSet;
-use std::time::Duration;
-
-use rustix::process::Signal;
-use synod_runtime::PeerVersion;
-
-use crate::cluster::{Cluster, until};
-use crate::history::Load;
+use crate::cluster::{Cluster, three_ports, until};
 use crate::serving::get;
 
-const CALL: Duration = Duration::from_secs(20);
+/// The stopped cluster of release 0.1.1, at feature level 0, on free ports.
+fn old_cluster() -> Cluster {
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released/218941b/stored.tar.xz");
+    let dir = tempfile::tempdir().unwrap();
+    let mut tar = Command::new("tar");
+    tar.args(["xJf", archive, "--strip-components=1", "data"]).current_dir(dir.path());
+    assert!(tar.status().unwrap().success());
 
-/// The versions that the sessions of a node speak, if it has one with each of the others.
-fn spoken(cluster: &Cluster, node: usize) -> Option<BTreeSet<u64>> {
-    let page = get(&cluster.https[node - 1], "/status");
-    let status: serde_json::Value = serde_json::from_str(page.lines().last()?).ok()?;
-    let peers = status["peers"].as_array()?;
-    let versions = peers.iter().map(|peer| peer["version"].as_u64());
-    versions.collect::<Option<_>>()
+    let firsts = [(); 3].map(|()| three_ports());
+    for name in ["cluster.toml", "node1.toml", "node2.toml", "node3.toml"] {
+        let path = dir.path().join(name);
+        // The stored apps would outlive the test.
+        let mut text = fs::read_to_string(&path).unwrap().replace(", \"tasks\"", "");
+        for (node, first) in (1..).zip(firsts) {
+            for port in 0..3 {
+                let old = format!("127.0.0.1:{}\"", 16100 + 100 * port + node);
+                text = text.replace(&old, &format!("127.0.0.1:{}\"", first + port));
+            }
+        }
+        fs::write(path, text).unwrap();
+    }
+    Cluster::adopt(dir)
 }
 
-async fn load(cluster: &Cluster) -> Load {
-    let load = Load::start(&cluster.kv(CALL).await, 50, 500);
-    load.next_write().await;
-    load
+fn log_of(cluster: &Cluster, node: usize) -> String {
+    fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap()
 }
 
-/// Stops the nodes one after the other and starts each as `next` does, under load.
-async fn roll(cluster: &mut Cluster, load: &Load, mut next: impl FnMut(&mut Cluster, usize)) {
-    for node in 1..=3 {
-        cluster.signal(node, Signal::TERM);
-        assert_eq!(cluster.ended(node).await, Some(0));
-        load.next_write().await;
-        next(cluster, node);
-        cluster.ready().await;
-        load.next_write().await;
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn old_data_is_served_only_once_the_member_that_is_down_is_removed() {
+    let mut cluster = old_cluster();
+    cluster.run(1);
+    cluster.run(2);
+    cluster.led().await;
+    for command in ["status", "doctor"] {
+        let explains = async || {
+            let out = cluster.synod(&[command]).out;
+            let parts = ["at feature level 0", "node 3 is down", "synod members remove"];
+            parts.iter().all(|part| out.contains(part)).then_some(())
+        };
+        until("the command explains the wait", explains).await;
+    }
+
+    for node in 1..=2 {
+        assert!(!cluster.status(node).await.unwrap().is_ready);
+        let http = &cluster.https[node - 1];
+        assert!(get(http, "/healthz").contains(" 200 "));
+        for path in ["/readyz", "/kv/a", "/store/keys/default/a", "/webhdfs/v1/?op=LISTSTATUS"] {
+            let page = get(http, path);
+            assert!(page.contains(" 503 ") && page.contains("feature level 7"), "{path}: {page}");
+        }
+    }
+    for command in ["kv put a b", "kv get a --reads stale", "queue push a"] {
+        let words = Vec::from_iter(command.split(' ').chain(["--timeout-ms", "500"]));
+        let refused = cluster.synod(&words);
+        assert!(matches!(refused.code, Some(3 | 5)), "{command}: {refused:?}");
+    }
+    let running = cluster.synod_with_long_timeout(&["members", "remove", "2"]);
+    assert!(running.code == Some(3) && running.err.contains("node 2 runs"), "{running:?}");
+    assert!(!log_of(&cluster, 1).contains("snapshot written"));
+
+    let removed = cluster.synod_with_long_timeout(&["members", "remove", "3"]);
+    assert_eq!(removed.code, Some(0), "{removed:?}");
+    cluster.ready().await;
+    for command in ["kv put a b", "queue push a", "fs ls /many", "store keyspace list"] {
+        let served = cluster.synod_with_long_timeout(&Vec::from_iter(command.split(' ')));
+        assert_eq!(served.code, Some(0), "{command}: {served:?}");
     }
 }
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn a_cluster_comes_to_speak_the_newest_version_under_load_and_nothing_is_lost() {
-    let mut cluster = Cluster::start_with(3, "[limits]\npeer_version = 2").await;
-    let versions = until("the first has met the others", async || spoken(&cluster, 1)).await;
-    assert_eq!(versions, BTreeSet::from([2]));
-    let load = load(&cluster).await;
-    roll(&mut cluster, &load, |cluster, node| {
-        let file = cluster.config(node);
-        let old = std::fs::read_to_string(&file).unwrap();
-        std::fs::write(&file, old.replace("peer_version = 2", "")).unwrap();
-        cluster.run(node);
-    })
-    .await;
-    for node in 1..=3 {
-        let newest = u64::from(PeerVersion::NEWEST.0);
-        let speaks_newest = async || (spoken(&cluster, node)? == [newest].into()).then_some(());
-        until("all sessions speak the newest version", speaks_newest).await;
-    }
-    load.check().await;
+async fn a_new_cluster_needs_only_a_majority_and_a_restarted_node_not_even_that() {
+    let mut cluster = Cluster::make(3, "");
+    cluster.run(1);
+    cluster.run(2);
+    cluster.ready().await;
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "a", "b"]).code, Some(0));
+
+    // Without its commit index, the node cannot replay its log up to the level.
+    cluster.kill_all();
+    fs::remove_file(cluster.path("node1/committed")).ok();
+    cluster.run(1);
+    until("the node answers", async || cluster.status(1).await).await;
+    let page = get(&cluster.https[0], "/readyz");
+    assert!(page.contains("no leader is known"), "{page}");
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn an_older_peer_and_a_low_peer_version_are_refused_with_advice() {
+    let mut cluster = Cluster::start(1).await;
+    let peer = cluster.status(1).await.unwrap().contact.address;
+    let mut hello = Vec::new();
+    synod_codec::frame::write(1, 0, &mut hello, |out| {
+        out.extend_from_slice(b"synod/p2\x0c\x00");
+        // The cluster, the caller, this node, the caller's incarnation, and the purpose: a link.
+        synod_codec::encode(&(cluster.id, 2u64, 1u64, 7u64, 0u8), out);
+    });
+    let mut stream = TcpStream::connect(peer).unwrap();
+    stream.write_all(&hello).unwrap();
+    let mut refusal = Vec::new();
+    stream.read_to_end(&mut refusal).unwrap();
+    assert!(refusal.ends_with(b"synod/p2\x0d\x00\x02\x0d"), "{refusal:?}");
+    let advice = "stop all nodes to upgrade, or upgrade to 0.1.5 first";
+    until("the advice is logged", async || log_of(&cluster, 1).contains(advice).then_some(()))
+        .await;
+
+    let held = cluster.join_with("[limits]\npeer_version = 12");
+    assert_ne!(cluster.ended(held).await, Some(0));
+    assert!(log_of(&cluster, held).contains("remove `peer_version`, and either stop all nodes"));
 }

@@ -92,7 +92,7 @@ pub struct Limits {
     /// longest message.
     pub max_message_bytes: usize,
     /// Maximum bytes queued for one peer. Beyond it, the session is closed and reopened for the
-    /// group that has queued the most. With a peer version below 12, this affects all groups.
+    /// group that has queued the most.
     pub max_outbox_bytes: usize,
     /// Maximum bytes from peers that wait for the core. Reading from peers pauses at this limit.
     pub max_inbox_bytes: usize,

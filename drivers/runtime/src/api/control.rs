@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use synod_engine::NodeId;
 
-use crate::Founding;
 use crate::compare::board::Board;
 use crate::core::inbox::{Control, Inbox};
 use crate::storage::scrub::Scrub;
+use crate::{Founding, Gate};
 
 /// A handle of a whole node.
 #[derive(Clone)]
@@ -36,6 +36,11 @@ impl NodeControl {
     #[must_use]
     pub fn last_repair(&self) -> Option<(String, Duration)> {
         self.scrub.state().repaired.clone().map(|(what, at)| (what, at.elapsed()))
+    }
+
+    /// Advances the gate of every group to `gate`.
+    pub fn set_gate(&self, gate: Gate) {
+        self.inbox.control(Control::Gate(gate));
     }
 
     /// Tries once to hand every group that this node leads to `to`, or to its best follower.

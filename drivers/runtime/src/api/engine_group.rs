@@ -27,7 +27,7 @@ use crate::requests::queue::RequestSignal;
 use crate::requests::user::Taken;
 use crate::solo::mail::{Asked, Mail, Waiting};
 use crate::solo::{Busy, Sight, User};
-use crate::startup::service::{NodeResources, Opened, Service};
+use crate::startup::service::{Gating, NodeResources, Opened, Service};
 use crate::{AnySeed, NodeStatus};
 
 /// Maximum number of requests that wait for the core. Further ones are refused.
@@ -98,6 +98,7 @@ impl<E: HostedWorker> Service for Requests<E> {
         self: Box<Self>,
         slot: GroupSlot,
         _: Option<NodeStatus>,
+        _: Gating,
         around: &NodeResources,
     ) -> Opened {
         let handle = EngineHandle { mail: self.0, signal: around.signal.clone(), slot };

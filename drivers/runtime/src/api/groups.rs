@@ -10,7 +10,7 @@ use synod_engine::{Engine, GroupId, Sound};
 use crate::api::bounds::{HostedDuties, HostedLog, HostedState};
 use crate::core::log::{Replay, Replaying};
 use crate::startup::service::{Empty, Service};
-use crate::{CompareSchedule, Reply};
+use crate::{CompareSchedule, Gate, Reply};
 
 /// A group's index in the per-group lists of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -50,6 +50,9 @@ pub struct AnySeed {
     pub(crate) keeps_leadership: bool,
     pub(crate) has_secrets: bool,
     pub(crate) compare: CompareSchedule,
+    pub(crate) gate: Gate,
+    /// Selects the commands that pass a gate which is not open.
+    pub(crate) is_exempt: fn(&[u8]) -> bool,
 }
 
 impl AnySeed {
@@ -98,6 +101,8 @@ impl AnySeed {
             keeps_leadership: false,
             has_secrets: false,
             compare,
+            gate: Gate::Open,
+            is_exempt: |_| false,
         }
     }
 
@@ -137,7 +142,6 @@ impl AnySeed {
     /// Makes a panic of the state machine stop only this group, and not the node. The caller must
     /// follow the group's [health](crate::Handle::health). An [engine](Self::engine) stops together
     /// with the group that it [follows](Self::follows).
-    #[doc(hidden)]
     #[must_use]
     pub fn contains_panics(mut self) -> Self {
         self.log.contain_panics();
@@ -146,10 +150,21 @@ impl AnySeed {
     }
 
     /// Keeps the group's steps out of the log at every level, because its commands hold secrets.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_secrets(self, has_secrets: bool) -> Self {
         Self { has_secrets, ..self }
+    }
+
+    /// Keeps the group from serving until its [gate is opened](crate::NodeControl::set_gate).
+    #[must_use]
+    pub fn gated(self) -> Self {
+        Self { gate: Gate::Holding, ..self }
+    }
+
+    /// Lets the commands that `is_exempt` selects pass the [gate](Self::gated).
+    #[must_use]
+    pub fn exempting(self, is_exempt: fn(&[u8]) -> bool) -> Self {
+        Self { is_exempt, ..self }
     }
 
     /// The number of the group.

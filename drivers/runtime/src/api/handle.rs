@@ -108,27 +108,23 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
     }
 
     /// The handle of the whole node.
-    #[doc(hidden)]
     #[must_use]
     pub fn node(&self) -> &NodeControl {
         &self.control
     }
 
     /// The verdict on whether this node can serve the group.
-    #[doc(hidden)]
     #[must_use]
     pub fn health(&self) -> &Health {
         &self.request_queue.published_state().health
     }
 
     /// Stops the state machine as its own panic would. For a server that shares the state with it.
-    #[doc(hidden)]
     pub fn stop_after_panic(&self) {
         self.control.inbox.control(Control::StopService { slot: self.request_queue.slot });
     }
 
     /// The result of comparing this replica with the others. `None` if the group has no digest.
-    #[doc(hidden)]
     #[must_use]
     pub fn comparison(&self) -> Option<crate::Comparison> {
         self.control.board.get(self.request_queue.slot)
@@ -271,7 +267,6 @@ where
     }
 
     /// Like [`query`](Self::query), for a [local](Call::Local) read.
-    #[doc(hidden)]
     pub async fn query_local(&self, query: S::Query) -> Outcome<S::Answer> {
         self.ask(|reply| Call::Local { query, reply }).await
     }

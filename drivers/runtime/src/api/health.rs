@@ -24,6 +24,8 @@ pub enum Unfit {
     OutOfRoom,
     /// The node's replica differs from that of a majority, and is not replaced yet.
     Differs,
+    /// The group's [gate](crate::Gate) is closed.
+    Gated,
     /// The node's replica waits for its comparison at the start.
     Unchecked,
     /// The node is no longer a member.
@@ -69,6 +71,10 @@ impl Unfit {
                 "replica_differs",
                 "keep the node running; it fetches the state of a node of that majority by itself",
             ),
+            Self::Gated => (
+                "upgrade_unfinished",
+                "start every member on this release; remove one that is gone for good with `synod members remove`",
+            ),
             Self::Unchecked | Self::Removed | Self::NoLeader | Self::Joining | Self::Behind => {
                 return None;
             }
@@ -80,6 +86,11 @@ impl Unfit {
     #[must_use]
     pub fn is_fault(self) -> bool {
         self.report().is_some()
+    }
+
+    /// Whether this is a fault that other nodes may not have.
+    pub(crate) fn is_local_fault(self) -> bool {
+        self.is_fault() && self != Self::Gated
     }
 
     /// The message for a client that is refused for this reason.
@@ -95,6 +106,7 @@ impl fmt::Display for Unfit {
             Self::DiskHung => "its disk hangs: a sync has not completed for 10 s",
             Self::OutOfRoom => "its disk is full, and its copy lacks committed writes",
             Self::Differs => "its replica differs from the majority, and is being replaced",
+            Self::Gated => "it waits for feature level 7, which needs every member upgraded and running, or removed",
             Self::Unchecked => "its replica is being compared with the others after the start",
             Self::Stopped => "a bug has stopped this service; its log is intact",
             Self::Removed => "removed: this node is no member of the cluster",
@@ -194,7 +206,6 @@ impl Health {
 
 impl NodeStatus {
     /// The role of this node's directory in the group, if it has one.
-    #[doc(hidden)]
     #[must_use]
     pub fn role(&self) -> Option<MemberRole> {
         let member = self.log.members.member(self.log.node)?;
@@ -208,7 +219,6 @@ impl NodeStatus {
     }
 
     /// The role of this node's directory in the group, unless a change of members is unfinished.
-    #[doc(hidden)]
     #[must_use]
     pub fn settled_role(&self) -> Option<MemberRole> {
         self.role().filter(|_| self.log.members_settled && !self.log.members.is_joint())

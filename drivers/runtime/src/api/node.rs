@@ -367,7 +367,6 @@ impl AnyNode {
     }
 
     /// Whether the node has stopped because one of its folders was taken away or mounted over.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_lost_folder(&self) -> bool {
         self.inbox.has_lost_folder.load(std::sync::atomic::Ordering::Relaxed)
@@ -381,7 +380,6 @@ impl AnyNode {
     }
 
     /// The founding that the node belongs to.
-    #[doc(hidden)]
     #[must_use]
     pub fn founding(&self) -> Founding {
         self.founding.clone()

@@ -19,8 +19,8 @@ pub enum StartError {
     Limits(String),
     /// The version of the protocol between nodes is not spoken by this program; nothing was changed.
     #[error(
-        "version {0} of the protocol between nodes is not spoken here, but {oldest} to {newest} are; nothing \
-         was changed",
+        "version {0} of the protocol between nodes is outside the supported range, {oldest} to \
+         {newest}; nothing was changed",
         oldest = PeerVersion::OLDEST,
         newest = PeerVersion::NEWEST
     )]

@@ -1,8 +1,7 @@
 //! Connections for blob transfers.
 //!
 //! The node that dialled the link also dials for a blob, to send or to fetch it. The other
-//! direction may be blocked by a firewall or NAT. Peers with a protocol version before 5 cannot be
-//! asked to fetch, so they are always dialled.
+//! direction may be blocked by a firewall or NAT.
 
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -20,8 +19,7 @@ use crate::transport::handshake::{self, Failure, Purpose};
 use crate::transport::version::PeerVersion;
 use crate::transport::{Net, kind, strangers, tune};
 
-/// The protocol version of blob transfers. Later versions did not change them.
-const VERSION: PeerVersion = PeerVersion::OLDEST;
+const VERSION: PeerVersion = PeerVersion::TRANSFER;
 
 /// Opens a connection for sending a blob of `group` to a peer.
 pub(super) fn reach(
@@ -32,9 +30,7 @@ pub(super) fn reach(
 ) -> io::Result<Stream> {
     let outbox = net.peers.get(to).map(|peer| peer.outbox.clone());
     let has_called = matches!(net.contacts.route(to), Some(Route::Called(_)));
-    let fetches = outbox
-        .filter(|outbox| has_called && outbox.version().is_some_and(PeerVersion::sends_contacts));
-    let Some(outbox) = fetches else {
+    let Some(outbox) = outbox.filter(|outbox| has_called && outbox.is_open()) else {
         return dial(net, transfer, to, Purpose::Blob, group).map(|(stream, _)| stream);
     };
     let fetched = transfer.is_fetched();

@@ -45,8 +45,7 @@ impl Digest {
         synod_codec::hash_chained(release, &crate::PeerVersion::NEWEST.0.to_le_bytes())
     }
 
-    /// This digest as a copy reports it. The mark is in the version, so that a node of an earlier
-    /// release passes it on, and does not count it.
+    /// This digest as a copy reports it. The mark is in the version.
     pub(super) fn of_copy(self) -> Self {
         Self { version: !self.version, ..self }
     }

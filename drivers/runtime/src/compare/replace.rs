@@ -139,7 +139,7 @@ impl Core {
             peers.retain(|peer| majority.contains(peer));
         }
         let strange = &self.groups[check.slot.0].own.strange;
-        peers.retain(|peer| self.can_compare(*peer) && !strange.contains(peer));
+        peers.retain(|peer| self.is_connected(*peer) && !strange.contains(peer));
         peers
     }
 

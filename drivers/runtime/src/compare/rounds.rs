@@ -64,8 +64,8 @@ impl Core {
         }
 
         // A node that has just started has no links yet, and must not serve for that reason.
-        let leader = own.leader.filter(|leader| *leader == me || self.can_compare(*leader));
-        let has_peer = self.other_replicas(check.slot).any(|peer| self.can_compare(peer));
+        let leader = own.leader.filter(|leader| *leader == me || self.is_connected(*leader));
+        let has_peer = self.other_replicas(check.slot).any(|peer| self.is_connected(peer));
         let is_starting = own.trust == Trust::Unchecked && now < Instant::START + START_TIMEOUT;
         let is_joined = check.joined.as_ref().is_some_and(|round| Some(round.leader) == leader);
         check.due = Some(now + if is_joined { JOINED_INTERVAL } else { REQUEST_INTERVAL });
@@ -124,7 +124,7 @@ impl Core {
         // entries, so each member learns of the index before it passes it.
         let index = status.last;
         let id = RoundId(synod_io::random::u64());
-        let peers = self.other_replicas(check.slot).filter(|peer| self.can_compare(*peer));
+        let peers = self.other_replicas(check.slot).filter(|peer| self.is_connected(*peer));
         let mut awaited = BTreeSet::from_iter(peers);
         for peer in &awaited {
             self.send_compare(*peer, check.group, &Message::Begin { round: id, index });
@@ -198,7 +198,7 @@ impl Core {
         let me = self.shared.net.me;
         let committed = self.groups[check.slot.0].own.committed;
         let has_ended = |round: &mut Round| {
-            round.awaited.retain(|node| *node == me || self.can_compare(*node));
+            round.awaited.retain(|node| *node == me || self.is_connected(*node));
 
             // A digest takes as long as the size of the state requires, but it always ends.
             let is_hashing = round.awaited.contains(&me) && committed >= round.index;

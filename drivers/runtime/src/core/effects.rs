@@ -279,8 +279,7 @@ impl GroupOutlets<'_> {
             if own.is_on_disk && blob.size_bytes == file::EMPTY_BYTES {
                 return send::prepare(&shared.net, own.group, to);
             }
-            let version = shared.links.get(&to).and_then(|link| link.outbox.version());
-            if let Some(offer) = own.trust.snapshot_offer(version) {
+            if let Some(offer) = own.trust.snapshot_offer() {
                 send::send(&shared.net, own.group, to, offer, write, blob);
             }
             return;

@@ -18,7 +18,7 @@ use crate::api::groups::GroupSlot;
 use crate::apply::duties_port::DutyRequests;
 use crate::blobs::Claim;
 use crate::core::log::AnyMessage;
-use crate::{Disk, StopReason};
+use crate::{Disk, Gate, StopReason};
 
 /// Input that waits for the core.
 pub(crate) struct Inbox {
@@ -119,6 +119,8 @@ pub(crate) enum Control {
     },
     /// Input for the comparison of replicas.
     Compare(crate::compare::Input),
+    /// The gates of all groups advance.
+    Gate(Gate),
     /// A request to transfer the leadership of all groups.
     HandOver {
         to: Option<NodeId>,

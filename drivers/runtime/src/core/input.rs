@@ -4,12 +4,13 @@ use synod_consensus::{Output, Request};
 use synod_engine::Instant;
 
 use super::Core;
-use crate::Disk;
+use crate::api::groups::GroupSlot;
 use crate::core::inbox::{Arrived, Control};
 use crate::core::link::Session;
 use crate::core::log::LogInput;
 use crate::requests::admission::{LOW_UNDURABLE_BYTES, RequestKind, RequestLimits};
 use crate::requests::user::{Portion, Taken};
+use crate::{Disk, Gate};
 
 impl Core {
     pub(super) fn fire(&mut self, now: Instant) {
@@ -60,6 +61,7 @@ impl Core {
                 }
                 Some(Control::RewriteSnapshot { group }) => self.rewrite_snapshot(group),
                 Some(Control::Compare(input)) => self.take_compare(now, input),
+                Some(Control::Gate(gate)) => self.set_gate(now, gate),
                 Some(Control::HandOver { to }) => {
                     for slot in self.led_groups() {
                         self.ask(now, slot, Request::Transfer(to));
@@ -95,6 +97,18 @@ impl Core {
                 }
                 Some(Control::ContactsReceived) => self.contacts_received(),
             }
+        }
+    }
+
+    fn set_gate(&mut self, now: Instant, gate: Gate) {
+        for slot in (0..self.groups.len()).map(GroupSlot) {
+            let group = self.input(slot);
+            group.user.set_gate(gate);
+            if let Some(status) = group.status.clone() {
+                self.judge(now, slot, &status);
+            }
+            // The calls that have waited are admitted again.
+            self.calling.push_back(slot);
         }
     }
 

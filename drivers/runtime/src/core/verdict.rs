@@ -19,7 +19,7 @@ use super::stopped::MAX_HANDOVER_PAUSE;
 use crate::api::groups::GroupSlot;
 use crate::compare::Trust;
 use crate::transport::kind;
-use crate::{Disk, NodeStatus, PeerVersion, Unfit};
+use crate::{Disk, Gate, NodeStatus, Unfit};
 
 /// Interval between checks of all groups.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -81,6 +81,7 @@ struct Facts {
     /// The start of the last read that showed the copy to be current.
     confirmed_at: Option<Instant>,
     trust: Trust,
+    is_gated: bool,
 }
 
 /// The time since which a condition has held.
@@ -171,6 +172,7 @@ impl Vitals {
             (facts.is_disk_hung, Unfit::DiskHung),
             (is_out_of_room, Unfit::OutOfRoom),
             (facts.trust == Trust::Rejected, Unfit::Differs),
+            (facts.is_gated, Unfit::Gated),
             (is_removed, Unfit::Removed),
             (facts.trust == Trust::Unchecked, Unfit::Unchecked),
             (is_cut_off, Unfit::NoLeader),
@@ -212,7 +214,7 @@ impl Core {
             if is_short_of_room(&status) {
                 self.confirm_copy(now, slot);
             }
-            if self.judge(now, slot, &status).is_some_and(Unfit::is_fault) {
+            if self.judge(now, slot, &status).is_some_and(Unfit::is_local_fault) {
                 self.give_up_leadership(now, slot, &status, Duration::ZERO);
             } else if let Some(cluster) = self.followers.followed_by(slot)
                 && let Some(pause) = self.groups[cluster.0].vitals.pause_of_followers(now)
@@ -227,7 +229,7 @@ impl Core {
         let group = self.input(slot);
         group.own.trust = trust;
         let Some(status) = group.status.clone() else { return };
-        if self.judge(now, slot, &status).is_some_and(Unfit::is_fault) {
+        if self.judge(now, slot, &status).is_some_and(Unfit::is_local_fault) {
             self.give_up_leadership(now, slot, &status, Duration::ZERO);
         }
     }
@@ -251,6 +253,7 @@ impl Core {
                 && self.followers.followed_by(slot).is_some_and(votes_in),
             confirmed_at: self.groups[slot.0].own.freshness.as_of,
             trust: self.groups[slot.0].own.trust,
+            is_gated: self.groups[slot.0].user.gate() == Gate::Closed,
         };
 
         let has_stopped_everywhere = self.has_stopped_everywhere(now, slot);
@@ -262,7 +265,8 @@ impl Core {
         let before = health.publish(verdict);
         health.set_disk_hung(self.checks.is_disk_hung);
         health.set_stopped_everywhere(has_stopped_everywhere);
-        let [before, fault] = [before, verdict].map(|any| any.filter(|unfit| unfit.is_fault()));
+        let [before, fault] =
+            [before, verdict].map(|any| any.filter(|unfit| unfit.is_local_fault()));
         match fault {
             _ if fault == before => {}
             Some(fault) => warn!(group = %group.own.group, "clients are sent away: {fault}"),
@@ -273,9 +277,7 @@ impl Core {
 
     fn report_to_peers(&self, kind: u8, body: &impl Serialize) {
         for link in self.shared.links.values() {
-            if link.outbox.version().is_some_and(PeerVersion::reports_stalls) {
-                link.outbox.push_control(kind, body);
-            }
+            link.outbox.push_control(kind, body);
         }
     }
 
@@ -312,7 +314,7 @@ impl Core {
             return true;
         }
 
-        // Waiting entries show a stall sooner, and also that of a peer whose release reports none.
+        // Waiting entries show a stall sooner than the peers' reports.
         let group = &self.groups[slot.0];
         let reads_old_log = || group.log.holds_log_read() || self.shared.old_log.has(slot);
         group.vitals.is_stuck

@@ -15,7 +15,6 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::links;
-use crate::PeerVersion;
 use crate::transport::Net;
 use crate::transport::handshake::{self, Failure, Hello, Refusal};
 use crate::transport::names::Names;
@@ -35,7 +34,7 @@ type Lookups = BTreeMap<NodeId, Names>;
 /// # Errors
 /// If the node is the only voter, and cannot found its cluster.
 pub(crate) fn start(net: &Arc<Net>, runtime: &Runtime) -> io::Result<()> {
-    if !net.founding.is_enabled() || !net.newest_version.has_founding() {
+    if !net.founding.is_enabled() {
         return Ok(());
     }
 
@@ -82,7 +81,7 @@ async fn run(net: Arc<Net>) {
     links::announce(&net);
 }
 
-/// The nodes that choose the id. Empty while an upgrade is unfinished.
+/// The nodes that choose the id. Empty while a member of an unnamed cluster is absent.
 fn voters(net: &Net) -> Vec<NodeId> {
     if net.founding.is_pending() {
         return net.founding.0.members.quorum().iter().collect();
@@ -90,11 +89,10 @@ fn voters(net: &Net) -> Vec<NodeId> {
 
     // A joining node passes through old memberships, which are not its to speak for.
     let members = net.admissions.members_with(net.me, net.identity.incarnation);
-    let is_upgraded = |node: &NodeId| {
-        let version = net.peers.get(*node).and_then(|peer| peer.outbox.version());
-        *node == net.me || version.is_some_and(PeerVersion::has_founding)
+    let is_present = |node: &NodeId| {
+        *node == net.me || net.peers.get(*node).is_some_and(|peer| peer.outbox.is_open())
     };
-    if members.iter().all(is_upgraded) { members } else { Vec::new() }
+    if members.iter().all(is_present) { members } else { Vec::new() }
 }
 
 /// Surveys the peers, and proposes an id if their answers allow it.
@@ -185,7 +183,7 @@ async fn ask(
     while let Some(called) = calls.join_next().await {
         match called {
             Ok(Ok(Ok(answer))) => return Some(answer),
-            // An earlier release cannot report whether it has data. Its link decides, as it used to.
+            // A peer of another release may have data, so no cluster is founded beside it.
             Ok(Ok(Err(Failure::Refused(Refusal::Version { .. })))) => {
                 return Some(Answer::State(State::new(Stage::Unnamed)));
             }

@@ -6,11 +6,10 @@ use serde::{Deserialize, Serialize};
 use synod_engine::{FoundingId, Incarnation, NodeId, Sound};
 use synod_founding::{Claim, Regard, Stage, link};
 
-use crate::PeerVersion;
 use crate::transport::handshake::{self, Failure, Refusal};
 use crate::transport::{Net, kind};
 
-/// The claim of an earlier release, which makes none. Only its check of incarnations applies.
+/// Stands in for a peer that makes no claim. Only the check of incarnations applies to it.
 const UNSTATED: Claim = Claim { stage: Stage::Unnamed, regard: Regard::Member };
 
 /// The frame that a founded node sends on its links.
@@ -22,9 +21,9 @@ pub(crate) struct Announcement {
     founders: Vec<(NodeId, Incarnation)>,
 }
 
-/// This node's claim in a handshake of this version, if it makes one.
-pub(crate) fn claim(net: &Net, peer: NodeId, version: PeerVersion) -> Option<Claim> {
-    (net.founding.is_enabled() && version.has_founding()).then(|| own_claim(net, peer))
+/// This node's claim in a handshake, if it makes one.
+pub(crate) fn claim(net: &Net, peer: NodeId) -> Option<Claim> {
+    net.founding.is_enabled().then(|| own_claim(net, peer))
 }
 
 fn own_claim(net: &Net, peer: NodeId) -> Claim {
@@ -81,9 +80,7 @@ pub(crate) fn announce(net: &Net) {
     let founders = founders.filter_map(|node| Some((node, net.known_peers.first(node)?)));
     let announcement = Announcement { id, founders: founders.collect() };
     for peer in net.peers.all() {
-        if peer.outbox.version().is_some_and(PeerVersion::has_founding) {
-            peer.outbox.push_control(kind::FOUNDING, &announcement);
-        }
+        peer.outbox.push_control(kind::FOUNDING, &announcement);
     }
 }
 

@@ -278,7 +278,6 @@ pub fn give_up(lock: &Lock, cluster: Option<ClusterId>) -> Result<Renewed, Repai
 ///
 /// # Errors
 /// [`RepairError`]; nothing was deleted.
-#[doc(hidden)]
 pub fn give_up_as(lock: &Lock, aside: &Path, incarnation: Incarnation) -> Result<(), RepairError> {
     renew(lock, aside, incarnation, None).map(drop)
 }

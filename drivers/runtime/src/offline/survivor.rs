@@ -28,7 +28,6 @@ use crate::storage::group_kinds::{self, Kinds};
 use crate::volumes::{MARKER_FILE, Volumes, files_in};
 use crate::{FreeSpace, Frozen, GroupKind, Identity, Limits, Lock, repair};
 
-#[doc(hidden)]
 pub use {super::snapshot_parts::SnapshotParts, damaged::Remains};
 
 const WORK_DIR: &str = "recovering";
@@ -40,14 +39,12 @@ const OLD_CLUSTER: &str = "recovering/cluster";
 const FIRST_CLUSTER: &str = "first-cluster";
 
 /// The cluster that `dir` belonged to before its first recovery, if it names no service.
-#[doc(hidden)]
 #[must_use]
 pub fn first_cluster(dir: &Path) -> Option<ClusterId> {
     fs::read_to_string(dir.join(FIRST_CLUSTER)).ok()?.parse().ok().map(ClusterId)
 }
 
 /// The file in `dir` that marks a replica as differing from the majority. Its snapshot may hold a wrong state.
-#[doc(hidden)]
 #[must_use]
 pub fn rejection_marker(dir: &Path) -> Option<PathBuf> {
     let mut entries = dir.read_dir().into_iter().flatten().flatten();
@@ -167,7 +164,6 @@ impl Survivor {
     ///
     /// # Errors
     /// If the file cannot be written.
-    #[doc(hidden)]
     pub fn write_empty_snapshot(&self) -> Result<Blob, ForceError> {
         let write = || {
             let room = Room::new(FreeSpace::default(), &Limits::default());

@@ -5,8 +5,8 @@ use synod_consensus::{BadChange, Change, Membership, Refusal};
 use synod_engine::{Incarnation, NodeId};
 use synod_io::panic::tolerate;
 
+use crate::Disk;
 use crate::core::effects::{GroupState, Shared};
-use crate::{Disk, PeerVersion};
 
 /// Maximum size of a command that is accepted while the log is flooded by larger ones.
 const SMALL_COMMAND_BYTES: usize = 4 << 10;
@@ -29,13 +29,13 @@ pub(crate) enum RequestKind<'a> {
 pub(crate) struct RequestLimits<'a> {
     shared: &'a Shared,
     members: &'a Membership,
-    leads: bool,
     disk: Disk,
     /// The node whose low disk makes this one refuse ordinary writes.
     low_node: Option<NodeId>,
     is_slowed: bool,
     is_disk_hung: bool,
     has_room: bool,
+    pub(crate) has_leader: bool,
     /// Whether local reads must wait for a leader's confirmation.
     pub(crate) is_behind: bool,
     /// Whether the state may be wrong, so that clients are refused.
@@ -49,7 +49,6 @@ impl<'a> RequestLimits<'a> {
         Self {
             shared,
             members: &own.members,
-            leads: own.leader == Some(shared.net.me),
             disk,
             low_node: pressure.low_node(),
             is_disk_hung: own
@@ -58,6 +57,7 @@ impl<'a> RequestLimits<'a> {
                 .is_some_and(|state| state.health.is_disk_hung()),
             is_slowed: pressure.is_slowed(own.group),
             has_room: shared.pool.has_room(own.slot),
+            has_leader: own.leader.is_some(),
             is_behind: own.is_behind,
             is_withheld: own.trust.is_withheld(),
         }
@@ -117,26 +117,7 @@ impl<'a> RequestLimits<'a> {
     fn check_changes(&self, changes: &[Change]) -> Option<BadChange> {
         // An emptied founder has forgotten its votes, and could vote twice in one epoch.
         let known = |node| self.shared.net.first_incarnation(node);
-        if let Some(node) = emptied(changes, self.members, known) {
-            return Some(BadChange::Founder(node));
-        }
-
-        let adds_arbiter = changes.iter().any(Change::adds_arbiter);
-        if adds_arbiter { self.too_old_for_arbiters().map(BadChange::TooOld) } else { None }
-    }
-
-    /// A member whose version cannot read a membership with arbiters. Only the leader checks.
-    fn too_old_for_arbiters(&self) -> Option<NodeId> {
-        let Self { shared, members, .. } = self;
-
-        // A member without a session has no known version, and counts as too old.
-        let knows = |node| {
-            let version = shared.links.get(&node).and_then(|link| link.outbox.version());
-            node == shared.net.me || version.is_some_and(PeerVersion::knows_arbiters)
-        };
-        let mut readers =
-            members.iter().map(|member| member.node).filter(|node| !members.is_arbiter(*node));
-        readers.find(|node| !knows(*node)).filter(|_| self.leads)
+        emptied(changes, self.members, known).map(BadChange::Founder)
     }
 }
 

@@ -26,9 +26,10 @@ use crate::core::inbox::Inbox;
 use crate::metrics::Metrics;
 use crate::requests::admission::{RequestKind, RequestLimits};
 use crate::requests::commit_timer::CommitTimer;
+use crate::requests::gate::Waiting;
 use crate::requests::queue::RequestQueue;
 use crate::resources::queue_budget::QueueBudget;
-use crate::{Answer, Call, Look, Operation, Reply};
+use crate::{Answer, Call, Gate, Look, Operation, Reply};
 
 /// A group's limit on requests in one turn.
 #[derive(Clone, Copy)]
@@ -80,6 +81,11 @@ pub(crate) trait GroupUser: Send {
     fn compare(&mut self, step: Step) {
         drop(step);
     }
+    fn gate(&self) -> Gate {
+        Gate::Open
+    }
+    /// Advances the gate, and releases the work that has waited for that.
+    fn set_gate(&mut self, _: Gate) {}
     /// Keeps all further work from the state machine.
     fn stop(&mut self) {}
     /// The leader's duties have something to do.
@@ -153,6 +159,9 @@ pub(crate) struct User<S: StateMachine, R, D: Duties<S>> {
     works: Vec<Work<S, R>>,
     answers: Vec<(R, Answer<S>)>,
     common: Common,
+    gate: Gate,
+    is_exempt: fn(&[u8]) -> bool,
+    at_gate: Waiting<S, R>,
 }
 
 /// The destination of an accepted call.
@@ -191,6 +200,8 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> User<S, R, D> {
         request_queue: Arc<RequestQueue<S, R>>,
         lane: Arc<Works<S, R, D>>,
         common: Common,
+        gate: Gate,
+        is_exempt: fn(&[u8]) -> bool,
     ) -> Self {
         Self {
             slot,
@@ -203,6 +214,9 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> User<S, R, D> {
             works: Vec::new(),
             answers: Vec::new(),
             common,
+            gate,
+            is_exempt,
+            at_gate: Waiting::new(),
         }
     }
 
@@ -261,6 +275,14 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
                 continue;
             }
 
+            if self.gate.stops(&call, self.is_exempt, request_limits.has_leader) {
+                match self.at_gate.refusal(request_limits.has_leader) {
+                    Some(refusal) => self.refuse(call, refusal),
+                    None => self.at_gate.calls.push_back(call),
+                }
+                continue;
+            }
+
             // The log has not seen a call that is refused here, so its caller may safely retry.
             let asks = call.asks();
             if let Some(refusal) = request_limits.refuse(asks, self.callers.len()) {
@@ -308,6 +330,9 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
         match action? {
             Action::Work(work) => self.works.push(Work::Log(work, claim)),
             Action::Answer(reply, answer) => self.answers.push((reply, answer)),
+            Action::Leadership(leadership) if D::EXIST && self.gate != Gate::Open => {
+                self.at_gate.leading = leadership.leading_epoch();
+            }
             Action::Leadership(leadership) if D::EXIST => {
                 // The change is queued, so that the duties see it in order with the commits.
                 let lead = synod_replica::Work::Lead(leadership.leading_epoch());
@@ -325,10 +350,36 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
     }
 
     fn snapshot(&mut self, id: TaskId) {
-        self.works.push(Work::Snapshot(id));
+        match self.gate {
+            Gate::Open => self.works.push(Work::Snapshot(id)),
+            Gate::Holding | Gate::Closed => self.at_gate.snapshots.push(id),
+        }
+    }
+
+    fn gate(&self) -> Gate {
+        self.gate
+    }
+
+    fn set_gate(&mut self, gate: Gate) {
+        self.gate = self.gate.max(gate);
+
+        // The waiting calls are the older ones, and so go first.
+        self.at_gate.calls.append(&mut self.calls);
+        std::mem::swap(&mut self.calls, &mut self.at_gate.calls);
+
+        if self.gate == Gate::Open {
+            if let Some(epoch) = self.at_gate.leading.take() {
+                self.works.push(Work::Log(synod_replica::Work::Lead(Some(epoch)), None));
+            }
+            self.works.extend(self.at_gate.snapshots.drain(..).map(Work::Snapshot));
+        }
     }
 
     fn freeze(&mut self, freeze_reply: FreezeReply) -> Option<(Token, Request)> {
+        if self.gate != Gate::Open {
+            freeze::answer(freeze_reply, Err(Refusal::NotLeader { leader: None }));
+            return None;
+        }
         Some(self.freezes.ask(freeze_reply))
     }
 
@@ -392,6 +443,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
     fn abandon(&mut self) {
         // Calls that never reached the log changed nothing, and are refused. The queue is closed
         // before it is emptied, so that no call is left in it.
+        self.calls.append(&mut self.at_gate.calls);
         self.refuse_calls();
         self.request_queue.close();
         self.request_queue.take(&mut self.calls);

@@ -127,7 +127,6 @@ impl Default for Ledger {
 
 impl NodeConfig {
     /// Gives the node a budget. Set its directory, limits and `free_space` first.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_budget(mut self, plan: Plan) -> Self {
         let space = Some(Space::new(&self, &plan));
@@ -137,7 +136,6 @@ impl NodeConfig {
     }
 
     /// The node's budget, if it was given one.
-    #[doc(hidden)]
     #[must_use]
     pub fn budget(&self) -> Option<&Budget> {
         self.free_space.budget.as_ref()

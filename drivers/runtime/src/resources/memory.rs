@@ -62,28 +62,24 @@ impl MemoryQuota {
     }
 
     /// The account of the group's service in the node's budget.
-    #[doc(hidden)]
     #[must_use]
     pub fn account(&self) -> &Account {
         &self.0.account
     }
 
     /// Whether ordinary writes are refused, because this node's disk or those of a majority are low.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_disk_low(&self) -> bool {
         self.account().budget().pressure().low_node().is_some()
     }
 
     /// Whether so many disks are low that no other node accepts ordinary writes either.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_majority_low(&self) -> bool {
         self.account().budget().pressure().is_majority_low.load(Relaxed)
     }
 
     /// The bytes by which the state may still grow, within its shares of the memory and the disk.
-    #[doc(hidden)]
     #[must_use]
     pub fn room_bytes(&self) -> usize {
         self.memory_room_bytes().min(self.disk_room_bytes())
@@ -94,7 +90,6 @@ impl MemoryQuota {
     }
 
     /// The bytes by which the state may still grow, within its share of the disk.
-    #[doc(hidden)]
     #[must_use]
     pub fn disk_room_bytes(&self) -> usize {
         // Each new byte is in two snapshots. The room of deleted data is still in the account.
@@ -209,7 +204,6 @@ impl QuotaExceeded {
     }
 
     /// Whether the state has room in memory, but its snapshots have none on the disk.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_disk(&self) -> bool {
         self.is_disk

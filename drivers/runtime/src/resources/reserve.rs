@@ -41,7 +41,6 @@ impl DiskReserve {
     }
 
     /// This reserve, within the share of `service`.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_service(&self, service: &str) -> Self {
         let account = self.free.budget.as_ref().map(|budget| budget.account(service));
@@ -50,7 +49,6 @@ impl DiskReserve {
 
     /// Frees room that the node holds in advance, just before a write that deleting needs. Returns
     /// whether `bytes` are then free on the node's disk; `false` without a budget.
-    #[doc(hidden)]
     pub fn release(&self, bytes: u64) -> bool {
         self.free.release(bytes, Need::Other)
     }

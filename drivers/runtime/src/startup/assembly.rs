@@ -45,7 +45,7 @@ use crate::resources::memory::MemoryQuota;
 use crate::resources::pressure::LogSizer;
 use crate::resources::queue_budget::QueueBudget;
 use crate::startup::recovery::{Recovered, Recovery};
-use crate::startup::service::NodeResources;
+use crate::startup::service::{Gating, NodeResources};
 use crate::startup::threads::{Workers, run_core, spawn};
 use crate::storage::commit_marks::{CommitMark, CommitMarks};
 use crate::storage::directory::Home;
@@ -271,6 +271,7 @@ impl NodeParts {
         let mut built = BuiltGroups::default();
         let recovered = std::mem::take(&mut self.recovery.groups);
         for (slot, (seed, recovered)) in seeds.into_iter().zip(recovered).enumerate() {
+            let gating = Gating { gate: seed.gate, is_exempt: seed.is_exempt };
             let AnySeed { group, log, service, follows, keeps_leadership, has_secrets, .. } = seed;
             let follows = follows.and_then(|other| self.net.groups.slot(other));
             built.followers.extend(follows.map(|other| (GroupSlot(slot), other)));
@@ -283,7 +284,7 @@ impl NodeParts {
                 NodeStatus { log, incarnation, disk, peers: Vec::new(), lease: None }
             });
             let is_on_disk = service.is_on_disk();
-            let opened = service.open(GroupSlot(slot), status.clone(), resources);
+            let opened = service.open(GroupSlot(slot), status.clone(), gating, resources);
             built.lanes.push(opened.lane);
             built.handles.push(opened.handle);
             let (group_state, position) = self.group_state(

@@ -27,7 +27,7 @@ use crate::requests::user::{Common, GroupUser, User};
 use crate::resources::memory::MemoryQuota;
 use crate::transport::contacts::Contacts;
 use crate::transport::duplicates::DuplicateDetector;
-use crate::{Handle, NodeStatus, Reply};
+use crate::{Gate, Handle, NodeStatus, Reply, Unfit};
 
 /// The resources that a node gives to each state machine.
 pub(crate) struct NodeResources {
@@ -42,6 +42,13 @@ pub(crate) struct NodeResources {
     pub(crate) contacts: Arc<Contacts>,
     pub(crate) control: Arc<crate::NodeControl>,
     pub(crate) compare_jobs: mpsc::Sender<Job>,
+}
+
+/// The gate with which a group was declared.
+#[derive(Clone, Copy)]
+pub(crate) struct Gating {
+    pub(crate) gate: Gate,
+    pub(crate) is_exempt: fn(&[u8]) -> bool,
 }
 
 /// The parts of a state machine that is ready for requests.
@@ -75,6 +82,7 @@ pub(crate) trait Service: Any + Send {
         self: Box<Self>,
         slot: GroupSlot,
         status: Option<NodeStatus>,
+        gating: Gating,
         resources: &NodeResources,
     ) -> Opened;
 }
@@ -111,15 +119,20 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
         self: Box<Self>,
         slot: GroupSlot,
         status: Option<NodeStatus>,
+        gating: Gating,
         resources: &NodeResources,
     ) -> Opened {
         let status = status.expect("a state machine has a log");
         let inbox = &resources.common.inbox;
         let memory = resources.memory[slot.0].clone().expect("a log has a quota");
         memory.report(self.state.memory_bytes());
+        // A group with stored data must not serve it even for a moment.
+        let has_data = status.log.last > Index::ZERO;
+        let gate = if has_data { gating.gate.max(Gate::Closed) } else { gating.gate };
         let request_queue =
             Arc::new(RequestQueue::<S, R>::new(slot, resources.signal.clone(), status));
         let published = request_queue.published_state().clone();
+        published.health.publish((gate == Gate::Closed).then_some(Unfit::Gated));
         let replica = Replica::<S, R, D> {
             slot,
             compare: CompareLane::new(self.state.digest_version(), resources),
@@ -134,7 +147,9 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
             port: self.port.map(|port| (port, Arc::new(Waker::new(slot, inbox.clone())))),
         };
         let lane = Arc::new(Works::new(replica, self.panic_scope));
-        let user = User::new(slot, request_queue.clone(), lane.clone(), resources.common.clone());
+        let common = resources.common.clone();
+        let user =
+            User::new(slot, request_queue.clone(), lane.clone(), common, gate, gating.is_exempt);
         Opened {
             user: Box::new(user),
             lane,

@@ -125,7 +125,6 @@ impl Lock {
     ///
     /// # Errors
     /// [`IdentityError`]; nothing in the directory was changed.
-    #[doc(hidden)]
     pub fn observe(dir: &Path) -> Result<Self, IdentityError> {
         // No node has run in a copy without a lock file.
         let name = if dir.join("lock").exists() { "lock" } else { FILE };
@@ -139,7 +138,6 @@ impl Lock {
     }
 
     /// Lets a node start while the caller goes on reading its directory.
-    #[doc(hidden)]
     pub fn release(&self) {
         self.file.unlock().ok();
     }
@@ -315,7 +313,6 @@ impl Identity {
     ///
     /// # Errors
     /// If the identity is unreadable.
-    #[doc(hidden)]
     pub fn stored(dir: &Path) -> Result<Option<Self>, IdentityError> {
         Lock::unlocked(dir)?.map_or(Ok(None), |unlocked| unlocked.read())
     }
@@ -344,7 +341,6 @@ impl Identity {
     }
 
     /// The peers that this directory has recorded.
-    #[doc(hidden)]
     pub fn met_peers(&self) -> impl Iterator<Item = NodeId> {
         self.peers.keys().copied()
     }

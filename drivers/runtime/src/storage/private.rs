@@ -25,7 +25,6 @@ pub fn restrict_umask() {
 }
 
 /// Undoes [`restrict_umask`], before this process is replaced by another program.
-#[doc(hidden)]
 pub fn restore_umask() {
     if let Some(original) = ORIGINAL_UMASK.get() {
         umask(*original);

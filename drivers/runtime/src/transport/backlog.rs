@@ -1,7 +1,6 @@
 //! The bulk messages that wait for one peer, in a queue for each group.
 //!
-//! The groups take turns of about one slice. A longer message is sent in [`pieces`], if the peer
-//! can join them.
+//! The groups take turns of about one slice. A longer message is sent in [`pieces`].
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,7 +8,6 @@ use synod_codec::frame;
 use synod_engine::GroupId;
 
 use super::lane::Lane;
-use super::version::PeerVersion;
 use super::{SLICE_BYTES, pieces};
 
 /// The queues of all groups. The outbox bounds their total size.
@@ -69,7 +67,7 @@ impl Backlog {
     }
 
     /// Moves about one slice to the end of `lane`.
-    pub(super) fn take_slice(&mut self, version: PeerVersion, max_bytes: usize, lane: &mut Lane) {
+    pub(super) fn take_slice(&mut self, max_bytes: usize, lane: &mut Lane) {
         // The slice is added to the lane's contents, so small messages cannot starve the backlog.
         let end = lane.bytes() + SLICE_BYTES;
         while lane.bytes() < end
@@ -79,13 +77,13 @@ impl Backlog {
             while lane.bytes() < end
                 && let Some(message) = queue.messages.front()
             {
-                if message.len() > SLICE_BYTES && version.isolates_groups() {
+                if message.len() > SLICE_BYTES {
                     queue.sent_bytes += pieces::push(lane, group, &message[queue.sent_bytes..]);
                     if queue.sent_bytes < message.len() {
                         continue;
                     }
                 } else {
-                    lane.push(version, group, max_bytes, message);
+                    lane.push(group, max_bytes, message);
                 }
                 self.bytes -= cost_bytes(message);
                 queue.sent_bytes = 0;

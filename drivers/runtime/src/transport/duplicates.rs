@@ -39,7 +39,7 @@ struct Caller {
 }
 
 impl DuplicateDetector {
-    /// Records a dial by `peer` from `process`, which is 0 if unknown.
+    /// Records a dial by `peer` from `process`.
     pub(crate) fn called(
         &self,
         peer: NodeId,
@@ -48,7 +48,7 @@ impl DuplicateDetector {
         from: IpAddr,
     ) {
         self.record(peer, incarnation, from, |caller| {
-            if process == 0 || caller.processes.back() == Some(&process) {
+            if caller.processes.back() == Some(&process) {
                 return false;
             }
             // A process that ended never comes back.
@@ -138,7 +138,6 @@ mod tests {
     #[test]
     fn a_returning_process_id_reveals_a_duplicate() {
         assert!(after(&[5, 5, 6, 6, 7, 8, 9, 10]).is_empty(), "it was started again and again");
-        assert!(after(&[0, 5, 0, 5, 0]).is_empty(), "an old version sends no process id");
         assert_eq!(after(&[5, 6, 5]), [PEER]);
     }
 

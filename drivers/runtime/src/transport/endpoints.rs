@@ -70,7 +70,6 @@ impl Endpoints {
 
     /// Makes the members of the first group agree on a [founding](crate::Founding) before they open
     /// links. All other groups must have the same members.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_founding(mut self) -> Self {
         self.has_founding = true;

@@ -4,14 +4,12 @@ use synod_codec::Malformed;
 use synod_codec::frame::FrameError;
 use synod_engine::GroupId;
 
-use crate::PeerVersion;
-
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ProtocolError {
     #[error(transparent)]
     Frame(#[from] FrameError),
-    #[error("a frame of kind {kind}, in version {version}")]
-    UnknownKind { kind: u8, version: PeerVersion },
+    #[error("a frame of kind {0}")]
+    UnknownKind(u8),
     #[error("a frame of kind {kind}: {cause}")]
     Control { kind: u8, cause: Malformed },
     #[error("a message of {group}: {cause}")]

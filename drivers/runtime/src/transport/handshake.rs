@@ -5,7 +5,7 @@
 //! [version](super::version), in a form that no version will change. A hello carries the offered
 //! version. An answer carries the same if it is accepted, and otherwise the listener's newest.
 //!
-//! From version 13 on, the hello and the welcome of a link may end with the sender's [`Claim`].
+//! The hello and the welcome of a link may end with the sender's [`Claim`].
 
 use std::net::SocketAddr;
 
@@ -48,7 +48,7 @@ pub(crate) enum Purpose {
     Blob,
     /// Bulk bytes, to the dialler, who was asked to fetch them.
     Fetch,
-    /// From version 13 on: a request of a node at this stage. The welcome is an [`Answer`].
+    /// A request of a node at this stage. The welcome is an [`Answer`].
     Founding(Stage, Request),
 }
 
@@ -79,7 +79,7 @@ fn write_from(
 }
 
 /// Appends this node's hello to `peer`. The engine's name, if any, follows it. The process id uses
-/// the group field, which older versions ignore.
+/// the group field.
 pub(crate) fn write_hello(
     net: &Net,
     peer: NodeId,
@@ -88,8 +88,10 @@ pub(crate) fn write_hello(
     out: &mut Vec<u8>,
 ) {
     let hello = net.hello(peer, purpose);
-    let process = if version.packs() { net.process } else { NO_GROUP };
-    match (net.identity.engine.as_deref(), links::claim(net, peer, version)) {
+    let process = net.process;
+    // A transfer follows a link, whose handshake has compared the foundings.
+    let claim = links::claim(net, peer).filter(|_| version != PeerVersion::TRANSFER);
+    match (net.identity.engine.as_deref(), claim) {
         (engine, Some(claim)) => {
             write_from(process, kind::HELLO, version, &(hello, engine.unwrap_or(""), claim), out);
         }
@@ -193,9 +195,9 @@ pub(crate) async fn ask(
 ) -> Result<Answer, Failure> {
     let mut stream = strangers::connect(&net.connector, address).await?;
     let mut out = Vec::new();
-    write_hello(net, peer, Purpose::Founding(stage, request), PeerVersion::FOUNDING, &mut out);
+    write_hello(net, peer, Purpose::Founding(stage, request), PeerVersion::OLDEST, &mut out);
     stream.write_all(&out).await?;
-    expect(next(&mut stream, &mut BytesMut::new()).await?, PeerVersion::FOUNDING, kind::WELCOME)
+    expect(next(&mut stream, &mut BytesMut::new()).await?, PeerVersion::OLDEST, kind::WELCOME)
 }
 
 /// Waits for the dialler to recognise this node.
@@ -225,9 +227,10 @@ pub(crate) fn check_hello(
     version: PeerVersion,
     hello: &Frame,
 ) -> Result<(Hello, Option<Claim>), Failure> {
-    if !net.versions().contains(&version) {
+    let unsupported = |node| Failure::Unsupported { node, version };
+    if !(PeerVersion::TRANSFER..=net.newest_version).contains(&version) {
         // A hello of an unknown version cannot be decoded for its node id.
-        return Err(Failure::Refuses(NodeId(0), Refusal::Version { mine: net.newest_version }));
+        return Err(unsupported(None));
     }
     let (hello, engine, claim) = read_hello(&hello.payload)?;
     let mine = net.hello(hello.from, hello.purpose);
@@ -244,7 +247,7 @@ pub(crate) fn check_hello(
         return refuses(Refusal::Cluster { mine: mine.cluster });
     }
     if hello.purpose == Purpose::Link && !net.session_versions().contains(&version) {
-        return refuses(Refusal::Version { mine: net.newest_version });
+        return Err(unsupported(Some(hello.from)));
     }
     if engine != net.identity.engine {
         return refuses(Refusal::Engine);

@@ -1,17 +1,15 @@
-//! Packs outgoing messages into the frames of a connection's protocol version.
+//! Packs outgoing messages into frames.
 //!
-//! In version 2 each message is a frame. From version 3 on, queued messages of all groups share a
-//! frame, each prefixed with its group and length. A thousand idle groups then cost one frame and
-//! checksum per turn. [`split`] unpacks a frame.
+//! Queued messages of all groups share a frame, each prefixed with its group and length. A thousand
+//! idle groups then cost one frame and checksum per turn. [`split`] unpacks a frame.
 
 use std::mem;
 
 use bytes::{Buf, Bytes};
-use synod_codec::frame::{self, Frame};
+use synod_codec::frame;
 use synod_engine::GroupId;
 
 use super::error::ProtocolError;
-use super::version::PeerVersion;
 use super::{NO_GROUP, kind};
 
 /// Size at which a frame is closed to further messages.
@@ -34,17 +32,7 @@ impl Lane {
     }
 
     /// Appends a message. A frame of several has at most `max_bytes` of them.
-    pub(crate) fn push(
-        &mut self,
-        version: PeerVersion,
-        group: GroupId,
-        max_bytes: usize,
-        message: &[u8],
-    ) {
-        if !version.packs() {
-            return self.push_frame(kind::MESSAGE, group.0, |out| out.extend_from_slice(message));
-        }
-
+    pub(crate) fn push(&mut self, group: GroupId, max_bytes: usize, message: &[u8]) {
         if let Some(start) = self.open {
             let payload_bytes = self.bytes.len() - start - frame::OVERHEAD_BYTES;
             let fits = payload_bytes + PREFIX_BYTES + message.len() <= max_bytes;
@@ -89,61 +77,47 @@ pub(crate) fn max_payload_bytes(max_message_bytes: usize) -> usize {
     max_message_bytes.saturating_add(PREFIX_BYTES)
 }
 
-/// The messages of a frame, each with its group.
+/// The messages in the payload of a frame, each with its group.
 ///
 /// # Errors
-/// A malformed frame yields an error as the last item.
+/// A malformed payload yields an error as the last item.
 pub(crate) fn split(
-    version: PeerVersion,
-    frame: Frame,
+    mut payload: Bytes,
 ) -> impl Iterator<Item = Result<(GroupId, Bytes), ProtocolError>> {
-    let Frame { kind, group, payload } = frame;
-    let mut rest = match (kind, version.packs()) {
-        (kind::MESSAGE, false) => Ok(Rest::One(GroupId(group), payload)),
-        (kind::MESSAGES, true) => Ok(Rest::Many(payload)),
-        (kind, _) => Err(ProtocolError::UnknownKind { kind, version }),
-    };
-    std::iter::from_fn(move || match mem::replace(&mut rest, Ok(Rest::Nothing)) {
-        Ok(Rest::Nothing) => None,
-        Ok(Rest::One(group, message)) => Some(Ok((group, message))),
-        Ok(Rest::Many(many)) if many.is_empty() => None,
-        Ok(Rest::Many(mut many)) => {
-            if many.len() < PREFIX_BYTES {
-                return Some(Err(ProtocolError::NoPrefix));
-            }
-            let group = GroupId(many.get_u32_le());
-            let length = many.get_u32_le() as usize;
-            if length > many.len() {
-                return Some(Err(ProtocolError::TooLong { bytes: length, max_bytes: many.len() }));
-            }
-            let message = many.split_to(length);
-            rest = Ok(Rest::Many(many));
-            Some(Ok((group, message)))
+    std::iter::from_fn(move || {
+        if payload.is_empty() {
+            return None;
         }
-        Err(why) => Some(Err(why)),
+        Some(take_message(&mut payload).inspect_err(|_| payload.clear()))
     })
 }
 
-/// The part of a frame that is not yet split.
-enum Rest {
-    Nothing,
-    One(GroupId, Bytes),
-    Many(Bytes),
+fn take_message(payload: &mut Bytes) -> Result<(GroupId, Bytes), ProtocolError> {
+    if payload.len() < PREFIX_BYTES {
+        return Err(ProtocolError::NoPrefix);
+    }
+    let group = GroupId(payload.get_u32_le());
+    let length = payload.get_u32_le() as usize;
+    if length > payload.len() {
+        return Err(ProtocolError::TooLong { bytes: length, max_bytes: payload.len() });
+    }
+    Ok((group, payload.split_to(length)))
 }
 
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
+    use synod_codec::frame::Frame;
 
     use super::*;
 
     const MAX: usize = 200_000;
 
     /// Pushes messages of these groups and lengths; returns the frames.
-    fn frames(version: PeerVersion, messages: &[(u32, usize)]) -> Vec<Frame> {
+    fn frames(messages: &[(u32, usize)]) -> Vec<Frame> {
         let mut lane = Lane::default();
         for (group, length) in messages {
-            lane.push(version, GroupId(*group), MAX, &vec![*group as u8; *length]);
+            lane.push(GroupId(*group), MAX, &vec![*group as u8; *length]);
         }
         let mut bytes = Vec::new();
         lane.swap(&mut bytes);
@@ -153,8 +127,8 @@ mod tests {
         std::iter::from_fn(next).collect()
     }
 
-    fn messages(version: PeerVersion, frames: Vec<Frame>) -> Vec<(u32, usize)> {
-        let messages = frames.into_iter().flat_map(|frame| split(version, frame));
+    fn messages(frames: Vec<Frame>) -> Vec<(u32, usize)> {
+        let messages = frames.into_iter().flat_map(|frame| split(frame.payload));
         let shape = |message: Result<(GroupId, Bytes), ProtocolError>| {
             let (group, bytes) = message.unwrap();
             assert!(bytes.iter().all(|byte| *byte == group.0 as u8));
@@ -164,21 +138,19 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_out_as_they_went_in_whatever_the_version() {
+    fn messages_come_out_as_they_went_in() {
         let sent = [(1, 7), (2, 0), (3, MAX), (1, 40_000), (1, 40_000), (9, 90_000), (9, 120_000)];
-        for (version, count) in [(PeerVersion(2), sent.len()), (PeerVersion(3), 5)] {
-            let frames = frames(version, &sent);
-            assert_eq!(frames.len(), count, "in version {version}");
-            assert_eq!(messages(version, frames), sent);
-        }
+        let frames = frames(&sent);
+        assert_eq!(frames.len(), 5);
+        assert_eq!(messages(frames), sent);
     }
 
-    /// The released encoding of version 3: two messages, then a keepalive.
+    /// The released encoding: two messages, then a keepalive.
     #[test]
-    fn the_bytes_of_version_3_stay() {
+    fn the_released_bytes_stay() {
         let mut lane = Lane::default();
-        lane.push(PeerVersion(3), GroupId(7), MAX, b"one");
-        lane.push(PeerVersion(3), GroupId(0x0102_0304), MAX, b"other");
+        lane.push(GroupId(7), MAX, b"one");
+        lane.push(GroupId(0x0102_0304), MAX, b"other");
         lane.beat();
         let mut bytes = Vec::new();
         lane.swap(&mut bytes);
@@ -191,16 +163,8 @@ mod tests {
 
     #[test]
     fn a_malformed_frame_is_refused() {
-        let frame = |kind, payload: &'static [u8]| Frame {
-            kind,
-            group: 0,
-            payload: Bytes::from_static(payload),
-        };
-        let refused = |version, frame| split(PeerVersion(version), frame).last().unwrap().is_err();
-        assert!(refused(3, frame(kind::MESSAGES, &[1, 0, 0, 0, 5, 0, 0, 0, 7])), "too short");
-        assert!(refused(3, frame(kind::MESSAGES, &[1, 0, 0, 0, 0])), "not even a prefix");
-        assert!(refused(3, frame(kind::MESSAGE, &[7])), "that was version 2");
-        assert!(refused(2, frame(kind::MESSAGES, &[1, 0, 0, 0, 0, 0, 0, 0])), "that is version 3");
-        assert!(refused(3, frame(kind::OFFER, &[])), "that is no message");
+        let refused = |payload| split(Bytes::from_static(payload)).last().unwrap().is_err();
+        assert!(refused(&[1, 0, 0, 0, 5, 0, 0, 0, 7]), "too short");
+        assert!(refused(&[1, 0, 0, 0, 0]), "not even a prefix");
     }
 }

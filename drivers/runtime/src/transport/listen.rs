@@ -78,6 +78,7 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
                 Err(failure) => {
                     let node = match &failure {
                         Failure::Refuses(node, _) => Some(*node),
+                        Failure::Unsupported { node, .. } => *node,
                         Failure::Refused(_)
                         | Failure::Excluded
                         | Failure::Broken(_)
@@ -164,7 +165,7 @@ async fn greet(
             }
             let incarnation = net.hello(hello.from, hello.purpose).incarnation;
             let welcome = Welcome { incarnation };
-            match claim.and(links::claim(net, hello.from, version)) {
+            match claim.and(links::claim(net, hello.from)) {
                 Some(own) => {
                     handshake::reply(&mut stream, version, kind::WELCOME, &(welcome, own)).await?;
                 }
@@ -176,9 +177,12 @@ async fn greet(
         }
         Err(failure) => {
             if let Failure::Refuses(_, refusal) = &failure {
-                // A peer with an unknown version can read only the version of the answer.
-                let spoken = if let Refusal::Version { mine } = refusal { *mine } else { version };
-                handshake::reply(&mut stream, spoken, kind::REFUSED, refusal).await?;
+                handshake::reply(&mut stream, version, kind::REFUSED, refusal).await?;
+            } else if let Failure::Unsupported { .. } = &failure {
+                // Such a peer reads only the version of the answer.
+                let mine = net.newest_version;
+                handshake::reply(&mut stream, mine, kind::REFUSED, &Refusal::Version { mine })
+                    .await?;
             }
             Err(failure)
         }

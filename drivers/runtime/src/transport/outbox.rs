@@ -78,10 +78,9 @@ impl Outbox {
         write: impl FnOnce(&mut Vec<u8>),
     ) -> Sent {
         let mut contents = self.lock();
-        let Some(Session { version, .. }) = contents.session.filter(|now| now.number == session)
-        else {
+        if !contents.is(session) {
             return Sent::NoSession;
-        };
+        }
         let room_bytes = self.max_bytes.saturating_sub(contents.bytes());
         let Contents { next, backlog, encoded, .. } = &mut *contents;
 
@@ -97,18 +96,16 @@ impl Outbox {
 
         // A lane is ordered, so even a small message must not overtake its own group's backlog.
         if control || (next.bytes() + encoded.len() <= SLICE_BYTES && !backlog.contains(group)) {
-            next.push(version, group, max_message_bytes, encoded);
+            next.push(group, max_message_bytes, encoded);
         } else {
             backlog.push(group, encoded);
         }
         Sent::Queued { bytes: encoded.len() }
     }
 
-    /// The group with the largest backlog, if the peer can reset single groups.
+    /// The group with the largest backlog.
     pub(crate) fn group_to_reset(&self) -> Option<GroupId> {
-        let contents = self.lock();
-        contents.session.filter(|session| session.version.isolates_groups())?;
-        contents.backlog.largest()
+        self.lock().backlog.largest()
     }
 
     /// Discards the backlog of `group`, and queues a reset after the group's remaining messages.
@@ -232,11 +229,12 @@ impl Outbox {
         frames.clear();
         loop {
             {
-                let Contents { session: current, next, backlog, writing, .. } = &mut *self.lock();
-                let Some(current) = current.filter(|current| current.number == session) else {
+                let mut contents = self.lock();
+                if !contents.is(session) {
                     return false;
-                };
-                backlog.take_slice(current.version, max_message_bytes, next);
+                }
+                let Contents { next, backlog, writing, .. } = &mut *contents;
+                backlog.take_slice(max_message_bytes, next);
                 next.swap(frames);
                 *writing = frames.len();
             }
@@ -279,10 +277,10 @@ mod tests {
 
     /// The lengths of the messages, in the order of their arrival. Group 1 has begun to send bulk
     /// data when it queues a heartbeat, and the other groups queue entries.
-    async fn arrivals(version: PeerVersion) -> Vec<usize> {
+    async fn arrivals() -> Vec<usize> {
         const MAX: usize = 1 << 20;
         let outbox = Outbox::new(4 * MAX);
-        outbox.open(1, version);
+        outbox.open(1, VERSION);
         let push = |control, group, bytes| {
             outbox.push(1, control, GroupId(group), MAX, |out| out.resize(bytes, 7));
         };
@@ -304,7 +302,7 @@ mod tests {
                     let joined = unfinished.join(GroupId(frame.group), &frame.payload, MAX);
                     lengths.extend(joined.unwrap().map(|message| message.len()));
                 } else {
-                    lengths.extend(lane::split(version, frame).map(|split| split.unwrap().1.len()));
+                    lengths.extend(lane::split(frame.payload).map(|split| split.unwrap().1.len()));
                 }
             }
             if lengths.len() == 7 {
@@ -317,10 +315,7 @@ mod tests {
 
     #[tokio::test]
     async fn bulk_data_delays_only_the_later_entries_of_its_own_group() {
-        let in_pieces = [10, 20, 100_000, 900_000, 800_000, 700_000, 30];
-        assert_eq!(arrivals(PeerVersion(12)).await, in_pieces);
-        let whole = [900_000, 10, 20, 800_000, 100_000, 700_000, 30];
-        assert_eq!(arrivals(PeerVersion(11)).await, whole);
+        assert_eq!(arrivals().await, [10, 20, 100_000, 900_000, 800_000, 700_000, 30]);
     }
 
     #[test]
@@ -331,8 +326,9 @@ mod tests {
         assert_eq!(push(&outbox, 1, false, 69), Sent::TooLong);
         assert!(outbox.is_empty(), "nothing of it stays");
         assert_eq!(push(&outbox, 1, false, 60), queued(60));
-        assert_eq!(push(&outbox, 1, true, 41), Sent::Full);
-        assert_eq!(push(&outbox, 1, true, 40), queued(40));
+        // The queued message has taken 8 more bytes for its prefix.
+        assert_eq!(push(&outbox, 1, true, 33), Sent::Full);
+        assert_eq!(push(&outbox, 1, true, 32), queued(32));
         assert_eq!(push(&outbox, 1, true, 18), Sent::Full);
     }
 
@@ -343,8 +339,8 @@ mod tests {
         let mut frames = Vec::new();
         assert_eq!(push(&outbox, 1, false, 60), queued(60));
         assert!(outbox.take(1, 50, &mut frames).await);
-        assert_eq!(push(&outbox, 1, false, 41), Sent::Full);
-        assert_eq!(push(&outbox, 1, false, 40), queued(40));
+        assert_eq!(push(&outbox, 1, false, 33), Sent::Full);
+        assert_eq!(push(&outbox, 1, false, 32), queued(32));
         assert!(outbox.take(1, 50, &mut frames).await);
         assert_eq!(frames.len(), 40);
         assert_eq!(push(&outbox, 1, false, 60), queued(60));

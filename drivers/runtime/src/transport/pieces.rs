@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_of_version_12_are_joined_and_malformed_ones_are_refused() {
+    fn pieces_are_joined_and_malformed_ones_are_refused() {
         let mut unfinished = Unfinished::default();
         let mut join = |group, payload: &[u8]| unfinished.join(GroupId(group), payload, 5);
         assert_eq!(join(1, b"\x02\0\0\0one"), Ok(None));

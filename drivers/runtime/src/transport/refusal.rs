@@ -41,7 +41,7 @@ pub(crate) enum Refusal {
     Engine,
     /// The other side requires TLS and the certificate of a node, or takes this side for a stranger.
     Unproven,
-    /// From version 13 on: the two sides do not share a founding.
+    /// The two sides do not share a founding.
     Founding {
         /// The refusing side's stage.
         mine: Stage,
@@ -57,6 +57,12 @@ impl fmt::Display for Refusal {
             Self::Node { mine } => {
                 write!(f, "it is node {mine}; the addresses in the configuration are mixed up")
             }
+            Self::Version { mine } if *mine < PeerVersion::OLDEST => write!(
+                f,
+                "it speaks version {mine} of the protocol, as a release before 0.1.5 does, or 0.1.5 \
+                 with a low `peer_version`; stop all nodes to upgrade, or upgrade to 0.1.5 first and \
+                 remove `peer_version`"
+            ),
             Self::Version { mine } if PeerVersion::SPOKEN.contains(mine) => write!(
                 f,
                 "it speaks version {mine} of the protocol; the cluster's feature level needs a newer one on \
@@ -64,9 +70,8 @@ impl fmt::Display for Refusal {
             ),
             Self::Version { mine } => write!(
                 f,
-                "it speaks version {mine} of the protocol, and here {} to {} are spoken; upgrade one \
-                 version at a time",
-                PeerVersion::OLDEST,
+                "it speaks version {mine} of the protocol, and this program at most {}; upgrade one \
+                 release at a time",
                 PeerVersion::NEWEST
             ),
             Self::Founding { mine, yours } => explain_founding(f, *yours, *mine),
@@ -107,6 +112,8 @@ pub(crate) enum Failure {
     Excluded,
     /// This side refused.
     Refuses(NodeId, Refusal),
+    /// This side refused a caller of this version. A hello of an unknown version names no node.
+    Unsupported { node: Option<NodeId>, version: PeerVersion },
     /// The connection could not be made, or broke.
     Broken(String),
     /// The received bytes are not this protocol.
@@ -169,10 +176,11 @@ impl fmt::Display for Failure {
                 write!(f, "refused {node}: it takes this node for another")
             }
             Self::Refuses(node, Refusal::Version { .. }) => {
-                write!(
-                    f,
-                    "refused {node}: it speaks an unknown version of the protocol, or one that is too old for the cluster's feature level"
-                )
+                write!(f, "refused {node}: it speaks another version of the protocol")
+            }
+            Self::Unsupported { node, version } => {
+                let caller = node.map_or("a peer".into(), |node| node.to_string());
+                write!(f, "refused {caller}: {}", Refusal::Version { mine: *version })
             }
             Self::Refuses(node, Refusal::UnknownNode) => {
                 write!(f, "refused {node}: it is no member of any group")

@@ -67,9 +67,7 @@ pub(crate) async fn serve(
     let session = net.session();
     net.contacts.linked(peer, route);
     let replaced = outbox.open(session, version);
-    if version.sends_contacts() {
-        outbox.push_control(kind::CONTACTS, &net.contacts.to_send());
-    }
+    outbox.push_control(kind::CONTACTS, &net.contacts.to_send());
     net.report_disk(&outbox);
     links::announce(net);
     // The report of a replaced session no longer holds.
@@ -167,35 +165,35 @@ impl Reader<'_> {
 
     /// Handles a frame about the link itself. Returns false for any other frame.
     fn is_of_link(&self, frame: &Frame) -> Result<bool, ProtocolError> {
-        let SessionPeer { peer, incarnation, version } = self.session_peer;
+        let SessionPeer { peer, incarnation, .. } = self.session_peer;
         let malformed = |cause| ProtocolError::Control { kind: frame.kind, cause };
         match frame.kind {
             kind::BEAT => {}
-            kind::CONTACTS if version.sends_contacts() => {
+            kind::CONTACTS => {
                 let contacts = synod_codec::decode(&frame.payload).map_err(malformed)?;
                 self.net.contacts.receive(peer, contacts);
                 self.net.inbox.control(Control::ContactsReceived);
             }
-            kind::FETCH if version.sends_contacts() => receive::fetch(self.net, peer),
-            kind::DISK if version.reports_disk() => {
+            kind::FETCH => receive::fetch(self.net, peer),
+            kind::DISK => {
                 let is_low = synod_codec::decode(&frame.payload).map_err(malformed)?;
                 if self.outbox.session() == Some(self.session) {
                     self.net.budget.set_peer_low(peer, is_low);
                 }
             }
-            kind::FOUNDING if version.has_founding() => {
+            kind::FOUNDING => {
                 let announcement = synod_codec::decode(&frame.payload).map_err(malformed)?;
                 let net = self.net.clone();
                 synod_io::task::spawn(links::receive(net, peer, incarnation, announcement));
             }
-            kind::STALL if version.reports_stalls() => {
+            kind::STALL => {
                 self.net.inbox.control(Control::Stalled { peer });
             }
-            kind::STOPPED if version.reports_stalls() => {
+            kind::STOPPED => {
                 let group = synod_codec::decode(&frame.payload).map_err(malformed)?;
                 self.net.inbox.control(Control::PeerStopped { peer, group });
             }
-            kind::COMPARE if version.compares() => {
+            kind::COMPARE => {
                 let (group, message) = synod_codec::decode(&frame.payload).map_err(malformed)?;
                 let input = compare::Input::Message { from: peer, group, message };
                 self.net.inbox.control(Control::Compare(input));
@@ -207,7 +205,6 @@ impl Reader<'_> {
 
     /// Takes all whole frames out of the buffer.
     fn parse(&mut self, parsed: &mut Parsed) -> Result<(), ProtocolError> {
-        let version = self.session_peer.version;
         let max_message_bytes = self.net.limits.max_message_bytes;
         let max_bytes = lane::max_payload_bytes(max_message_bytes);
         while let Some(frame) = frame::read(&mut self.buffer, max_bytes)? {
@@ -216,7 +213,7 @@ impl Reader<'_> {
             }
             let group = GroupId(frame.group);
             match frame.kind {
-                kind::PIECE if version.isolates_groups() => {
+                kind::PIECE => {
                     // Only hosted groups get a buffer, which bounds the memory.
                     if self.net.groups.slot(group).is_some()
                         && let Some(encoded) =
@@ -225,13 +222,14 @@ impl Reader<'_> {
                         self.decode(group, &encoded, parsed)?;
                     }
                 }
-                kind::RESET if version.isolates_groups() => self.reset(group, parsed),
-                _ => {
-                    for message in lane::split(version, frame) {
+                kind::RESET => self.reset(group, parsed),
+                kind::MESSAGES => {
+                    for message in lane::split(frame.payload) {
                         let (group, encoded) = message?;
                         self.decode(group, &encoded, parsed)?;
                     }
                 }
+                kind => return Err(ProtocolError::UnknownKind(kind)),
             }
         }
         Ok(())

@@ -16,7 +16,6 @@ pub(crate) const HELLO: u8 = 1;
 pub(crate) const WELCOME: u8 = 2;
 pub(crate) const REFUSED: u8 = 3;
 pub(crate) const READY: u8 = 4;
-pub(crate) const MESSAGE: u8 = 16;
 pub(crate) const MESSAGES: u8 = 18;
 pub(crate) const CONTACTS: u8 = 19;
 

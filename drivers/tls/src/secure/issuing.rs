@@ -15,7 +15,7 @@ use rcgen::{
 use ring::rand::{SystemRandom, generate};
 use rustls::pki_types::{CertificateDer, ServerName};
 use synod_error::ErrorMessage;
-use synod_io::{clock};
+use synod_io::clock;
 
 use super::der;
 use super::error::{Defect, Error};

@@ -114,14 +114,12 @@ impl LimitSettings {
 
     /// The maximum number of unfinished rejoins in a row, each of which keeps another copy of the
     /// data on the disk. With 0, a damaged node does not rejoin by itself.
-    #[doc(hidden)]
     #[must_use]
     pub fn max_rejoin_attempts(&self) -> u32 {
         self.max_rejoin_attempts.unwrap_or(4)
     }
 
     /// Whether a damaged node rejoins by itself.
-    #[doc(hidden)]
     #[must_use]
     pub fn rejoins(&self) -> bool {
         self.max_rejoin_attempts() > 0
@@ -146,11 +144,19 @@ impl LimitSettings {
                  1 GiB (1073741824)"
             ));
         }
-        if !PeerVersion::SPOKEN.contains(&self.peer_version()) {
+        if self.peer_version() < PeerVersion::OLDEST {
             return Err(format!(
-                "peer_version is {}; this program speaks {} to {}",
+                "peer_version is {}, but this program runs only beside release 0.1.5, which has {}; \
+                 remove `peer_version`, and either stop all nodes to upgrade, or finish the upgrade \
+                 to 0.1.5 first",
                 self.peer_version(),
-                PeerVersion::OLDEST,
+                PeerVersion::OLDEST
+            ));
+        }
+        if self.peer_version() > PeerVersion::NEWEST {
+            return Err(format!(
+                "peer_version is {}; this program speaks at most {}",
+                self.peer_version(),
                 PeerVersion::NEWEST
             ));
         }

@@ -40,7 +40,6 @@ pub struct Profile {
     pub reports_readiness: bool,
     /// Whether a node's file stands for the settings of another system. Its addresses then need no
     /// `insecure`, because that system's clients expect to be served there.
-    #[doc(hidden)]
     pub follows_other_system: fn(&super::Node) -> bool,
 }
 

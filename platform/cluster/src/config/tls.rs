@@ -137,7 +137,6 @@ impl Node {
     ///
     /// # Errors
     /// As [`connector`](Self::connector).
-    #[doc(hidden)]
     pub fn connector_with(&self, policy: Policy) -> Result<Connector> {
         crate::secured::check(self)?;
         let settings = match &self.tls {

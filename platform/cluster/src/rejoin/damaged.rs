@@ -11,7 +11,7 @@ use synod_consensus::{Change, MemberRole};
 use synod_engine::{Incarnation, NodeId, Sound};
 use synod_http::rejoin::{answer_as_damaged, find_damaged};
 use synod_io::file::write_atomically;
-use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand};
+use synod_lifecycle::ClusterCommand;
 use synod_runtime::{Identity, Lock, repair};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -195,13 +195,13 @@ impl<'a> Damaged<'a> {
             Step::Request(changes) => {
                 let own = groups.leaders[0].and_then(|leader| leader.members.member(config.id()));
                 self.record.votes |= own.is_some_and(|own| own.seat == MemberRole::Voter);
-                self.request(&nodes, changes).await?
+                self.request(changes).await?
             }
         }))
     }
 
     /// Asks the leader for the replacement. Returns the reason for waiting further.
-    async fn request(&self, nodes: &Nodes, changes: Vec<Change>) -> Result<String> {
+    async fn request(&self, changes: Vec<Change>) -> Result<String> {
         // After a crash, the node must recognise the successor that the members may name.
         let config = self.config;
         self.record.write(&config.dir).map_err(|error| {
@@ -214,16 +214,8 @@ impl<'a> Damaged<'a> {
         operator(config, &self.addresses).change_cluster(restart).await.ok();
 
         // The node stays a member and keeps its chunks and rows, so the check for last copies does
-        // not apply. But under a leader of an earlier release, a service removes the node before it
-        // adds the successor, and the tunable store then gives up its rows.
-        let mut operator = operator(config, &self.addresses);
-        let versions = operator.ask_all(nodes, &AdminRequest::PeerVersion, STATUS_TIMEOUT).await;
-        let is_upgraded = |id| matches!(versions.get(&id), Some(AdminReply::PeerVersion(_)));
-        let mut running =
-            nodes.iter().filter(|node| node.report.is_ok()).filter_map(|node| node.id);
-        if running.all(is_upgraded) {
-            operator = operator.accepting_data_loss();
-        }
+        // not apply.
+        let mut operator = operator(config, &self.addresses).accepting_data_loss();
         Ok(match operator.change(changes).await {
             Ok(()) => "the services change their members".into(),
             Err(error) => format!("the leader has not replaced it: {error}"),

@@ -26,7 +26,7 @@ use synod_http::{HttpServer, Lifecycle};
 use synod_io::clock;
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
-use synod_lifecycle::{ClusterState, Departure, DiskUsage, FeatureLevel, Health, Problem};
+use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_rights::Rights;
 use synod_rights::trust::TrustCommand;
 use synod_runtime::Outcome;
@@ -157,7 +157,7 @@ impl Keeper {
         let mut reported = revocations::Reported::default();
         loop {
             sleep(INTERVAL).await;
-            let Some(rights) = self.rights().filter(|_| self.has_level()) else { continue };
+            let Some(rights) = self.rights() else { continue };
             self.report_revocations(&mut reported, &rights).await;
             for command in self.report_mode(&rights).into_iter().chain(self.report_record(&rights))
             {
@@ -166,14 +166,8 @@ impl Keeper {
         }
     }
 
-    fn has_level(&self) -> bool {
-        self.http().cluster().level >= FeatureLevel::FOUNDING
-    }
-
     /// Makes a change. When it is done, this node has applied it.
     pub(crate) async fn propose(&self, command: &TrustCommand) -> Result<(), Refusal> {
-        let level = self.http().cluster().require(FeatureLevel::FOUNDING);
-        level.map_err(Refusal::unavailable)?;
         let write = self.group.write(command.encode(clock::now_s()));
         match timeout(PROPOSAL_TIMEOUT, write).await.unwrap_or(Outcome::Unknown) {
             Outcome::Done(done) => done.map_err(Refusal::refused),
@@ -184,7 +178,7 @@ impl Keeper {
 
     /// Records the time of a user's removal, so that a new user of that name inherits no certificate.
     pub(crate) async fn end_user(&self, user: &str) {
-        // Below the feature level, only a revocation ends the certificates.
+        // After a failure, only a revocation ends the certificates.
         self.propose(&TrustCommand::EndUser(user.into())).await.ok();
     }
 }

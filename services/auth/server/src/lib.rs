@@ -20,7 +20,6 @@
 mod access;
 mod accounts;
 mod console;
-#[doc(hidden)]
 pub mod folder;
 mod gate;
 mod grants;
@@ -32,11 +31,8 @@ mod routes;
 pub mod secrets;
 mod service;
 mod settings;
-#[doc(hidden)]
 pub mod wire;
 
-#[doc(hidden)]
 pub use access::describe;
 pub use published::Published;
-pub use routes::{shown, shown_for, shown_with_accounts};
 pub use service::DECLARATION;

@@ -31,40 +31,13 @@ const MAX_BYTES: usize = 256 << 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The names of the program's services, if they are known.
-type Services = Option<Arc<[&'static str]>>;
+/// The names of the program's services.
+type Services = Arc<[&'static str]>;
 pub(crate) type Group = Handle<Published, Oneshot<Published>>;
 
-/// The HTTP routes of the group whose rights are [published](Published::shown) through `rights`.
-/// Call this within a runtime.
-#[must_use]
-pub fn shown(group: Group, rights: watch::Receiver<Option<Rights>>) -> Hosted {
-    routes(group, Guard::new(rights), None, None)
-}
-
-/// As [`shown`], for a program that has only these services. Grants on any other are refused.
-#[must_use]
-pub fn shown_for(
-    group: Group,
-    rights: watch::Receiver<Option<Rights>>,
-    services: &[&'static str],
-) -> Hosted {
-    routes(group, Guard::new(rights), Some(services.into()), None)
-}
-
-/// As [`shown_for`], and also offers [`Accounts`](synod_http::Accounts). `enforced` comes from
-/// [`Published::enforced`]. The group's followers must forward proposals.
-#[must_use]
-pub fn shown_with_accounts(
-    group: Group,
-    rights: watch::Receiver<Option<Rights>>,
-    enforced: watch::Receiver<bool>,
-    services: &[&'static str],
-) -> Hosted {
-    shown_with_keeper(group, rights, enforced, services, None)
-}
-
-pub(crate) fn shown_with_keeper(
+/// The routes and accounts of the group, whose followers must forward proposals. Grants are refused
+/// on any but `services`. Call this within a runtime.
+pub(crate) fn shown(
     group: Group,
     rights: watch::Receiver<Option<Rights>>,
     enforced: watch::Receiver<bool>,
@@ -73,13 +46,10 @@ pub(crate) fn shown_with_keeper(
 ) -> Hosted {
     let mut guard = Guard::new(rights);
     guard.accounts = Some(Arc::new(GroupAccounts::new(group.clone(), enforced, keeper.clone())));
-    routes(group, guard, Some(services.into()), keeper)
-}
 
-fn routes(group: Group, guard: Guard, services: Services, keeper: Option<Arc<Keeper>>) -> Hosted {
     tokio::spawn(open(group.clone()));
     let calls = Calls::new(group.clone());
-    let audited = from_fn_with_state((services, keeper.clone()), change);
+    let audited = from_fn_with_state((Services::from(services), keeper.clone()), change);
     let service = JsonService::new(AUTH, group.clone(), ())
         .route("/change", calls.write(|command: Command| command).layer(audited))
         .route("/list", calls.read(|(): ()| ()))
@@ -163,10 +133,10 @@ fn changes_own_password(caller: &Caller, headers: &HeaderMap, command: &Command)
 }
 
 /// Refuses a command that the state machine would accept, but that must not be proposed.
-fn check(command: &Command, services: Option<&[&'static str]>) -> Result<(), ErrorMessage> {
+fn check(command: &Command, services: &[&'static str]) -> Result<(), ErrorMessage> {
     match command {
-        Command::Grant(_, permissions) => grants::check(permissions, services),
-        // This route does not know the feature level, and older nodes cannot read such a hash.
+        Command::Grant(_, permissions) => grants::check(permissions, Some(services)),
+        // Such hashes exist for users that come from etcd.
         Command::AddUser { password: Some(Password::Bcrypt { .. }), .. }
         | Command::SetPassword(_, Some(Password::Bcrypt { .. })) => {
             Err("a bcrypt hash can be set only through the etcd API".into())
@@ -199,7 +169,7 @@ async fn change(
     {
         return denial.into_response();
     }
-    if let Some(Err(why)) = command.as_ref().map(|command| check(command, services.as_deref())) {
+    if let Some(Err(why)) = command.as_ref().map(|command| check(command, &services)) {
         let refusal = format!("{}\n", json!({ "Err": why.to_string() }));
         return ([(CONTENT_TYPE, "application/json")], refusal).into_response();
     }

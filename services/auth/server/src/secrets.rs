@@ -35,7 +35,7 @@ pub fn keep(password: &str) -> Password {
 
 /// Whether `password` matches the hash `kept`. Takes as long as hashing.
 #[must_use]
-pub fn is_password(kept: Password, password: &str) -> bool {
+pub(crate) fn is_password(kept: Password, password: &str) -> bool {
     // The timing of these comparisons reveals nothing without the salt.
     match kept {
         Password::Argon2id { salt, .. } => salted(password, salt) == kept,

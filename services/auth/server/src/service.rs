@@ -11,7 +11,7 @@ use synod_service::{Attachment, Base, Front, Profile, Service};
 
 use crate::Published;
 use crate::keeper::Keeper;
-use crate::routes::shown_with_keeper;
+use crate::routes::shown;
 use crate::settings::{self, Settings};
 
 const PROFILE: Profile = Profile { table: Some(TableType::of::<Settings>()), ..Profile::new(AUTH) };
@@ -43,7 +43,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
         let Some(group) = node.group(group) else { return Ok(Front::default()) };
         let keeper = file.tls.as_ref().map(|_| Keeper::new(file, group.clone(), rights.clone()));
         let keeper = keeper.transpose()?;
-        let shown = Some(shown_with_keeper(group, rights, enforced, &services, keeper.clone()));
+        let shown = Some(shown(group, rights, enforced, &services, keeper.clone()));
         let start =
             |servers: &Attachment<'_>| keeper.into_iter().for_each(|own| own.start(servers.http));
         Ok(Front { shown, stop: None, attach: Some(Box::new(start)) })

@@ -23,7 +23,7 @@ impl Front {
             }
             PortKind::Durable => false,
             // A sentinel uses no data, and its subscribers must learn of the next leader.
-            PortKind::Sentinel => true,
+            PortKind::Sentinel => fault != Unfit::Gated,
         };
         self.health.fault().filter(|fault| !is_harmless(*fault))
     }

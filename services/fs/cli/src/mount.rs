@@ -92,7 +92,9 @@ pub(crate) async fn mount(client: &Client, args: MountArgs, json: bool) -> Resul
 #[cfg(not(all(target_os = "linux", feature = "mount")))]
 pub(crate) async fn mount(_: &Client, args: MountArgs, _: bool) -> Result<()> {
     let need = match cfg!(target_os = "linux") {
-        true => "a fuller build than that of `cargo up`; `cargo build --release -p synod` makes one",
+        true => {
+            "a fuller build than that of `cargo up`; `cargo build --release -p synod` makes one"
+        }
         false => "Linux",
     };
     Err(Failure::usage(format!("{}: mounting needs {need}", args.directory.display())))

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use synod_consensus::Role;
 use synod_http::{Caller, HttpServer};
-use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand, FeatureLevel};
+use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand};
 use synod_rights::{CLUSTER, Kind, Names};
 use synod_runtime::{Handle, Outcome, PeerVersion};
 
-use crate::cluster::{not_upgraded, propose, undrained_voters};
+use crate::cluster::{propose, undrained_voters};
 use crate::outbox::{Outbox, ReplyTo};
 use crate::server::Shared;
 use crate::watched::Watched;
@@ -62,14 +62,6 @@ async fn change(
     let (status, cluster) = (handle.status(), services.cluster());
     if status.log.role != Role::Leader {
         return AdminReply::Retry("the node does not lead".into());
-    }
-    if let Err(error) = cluster.require(FeatureLevel::LIFECYCLE) {
-        let nodes = not_upgraded(&status, FeatureLevel::LIFECYCLE);
-        let nodes: Vec<_> = nodes.iter().map(|node| node.0.to_string()).collect();
-        return AdminReply::NotUpgraded(match &nodes[..] {
-            [] => error.to_string(),
-            nodes => format!("{error} (waiting for node {})", nodes.join(", ")),
-        });
     }
     match command {
         ClusterCommand::RaiseLevel(_) => {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use synod_cluster::lifecycle::peer_version_of;
 use synod_consensus::{MemberRole, Role};
-use synod_engine::NodeId;
+use synod_engine::{FoundingId, NodeId};
 use synod_http::HttpServer;
 use synod_io::task::next_tick;
 use synod_kv_core::message::Response;
@@ -28,13 +28,12 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time for which a removed node stays marked as draining, while services catch up with the removal.
 const REMOVED_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The other members that are not known to support `level`.
-pub(crate) fn not_upgraded(status: &NodeStatus, level: FeatureLevel) -> Vec<NodeId> {
+/// Whether all other members are connected, and support `level`.
+fn all_support(status: &NodeStatus, level: FeatureLevel) -> bool {
     let needed = peer_version_of(level);
-    let is_upgraded =
+    let supports =
         |node| status.peers.iter().any(|peer| peer.node == node && peer.version >= needed);
-    let members = status.log.members.iter().map(|member| member.node);
-    members.filter(|node| *node != status.log.node && !is_upgraded(*node)).collect()
+    status.log.members.iter().all(|member| member.node == status.log.node || supports(member.node))
 }
 
 /// The voters that are not draining.
@@ -59,16 +58,25 @@ pub(crate) async fn maintain(
     own: PeerVersion,
 ) {
     let mut maintainer = Maintainer { own, restarts: BTreeMap::new(), removed: BTreeMap::new() };
+    let mut changes = handle.changes();
     loop {
-        let (status, cluster) = (handle.status(), http.cluster());
-        for command in maintainer.due(&status, &cluster, Instant::now()) {
+        let status = changes.borrow_and_update().clone();
+        let cluster = http.cluster();
+        let founding = handle.node().founding().id();
+        for command in maintainer.due(&status, &cluster, founding, Instant::now()) {
             // A command that fails is due again at the next check.
             if let Outcome::Done(_) = propose(handle, &command).await {
                 tracing::info!(?command, "changed the cluster's state");
             }
         }
-        next_tick(if cluster.level < FeatureLevel::SUPPORTED { EAGER_INTERVAL } else { INTERVAL })
-            .await;
+
+        let interval =
+            if cluster.level < FeatureLevel::SUPPORTED { EAGER_INTERVAL } else { INTERVAL };
+        tokio::select! {
+            () = next_tick(interval) => {}
+            // Clients wait for this level, so a new leader raises it at once.
+            Ok(()) = changes.changed(), if cluster.level < FeatureLevel::FOUNDING => {}
+        }
     }
 }
 
@@ -86,6 +94,7 @@ impl Maintainer {
         &mut self,
         status: &NodeStatus,
         cluster: &ClusterState,
+        founding: Option<FoundingId>,
         now: Instant,
     ) -> Vec<ClusterCommand> {
         let log = &status.log;
@@ -108,8 +117,13 @@ impl Maintainer {
         if undrained_voters(status, cluster).is_empty() {
             due.push(ClusterCommand::CancelDrain(log.node));
         }
+
+        // A cluster that was founded with an id has never had an older program. It must serve as soon
+        // as it has a majority, so the level of the gate does not wait for its other members.
+        let is_new = founding.is_some_and(|id| !id.is_upgraded());
         let is_supported = |level: &FeatureLevel| {
-            Some(self.own) >= peer_version_of(*level) && not_upgraded(status, *level).is_empty()
+            Some(self.own) >= peer_version_of(*level)
+                && (is_new && *level == FeatureLevel::FOUNDING || all_support(status, *level))
         };
         let higher = (cluster.level.0 + 1..=FeatureLevel::SUPPORTED.0).map(FeatureLevel);
         due.extend(higher.rev().find(is_supported).map(ClusterCommand::RaiseLevel));

@@ -64,6 +64,5 @@ pub use server::{Config, Server};
 pub use service::DECLARATION;
 pub use synod_cluster::config::ClientLimits as Limits;
 pub use synod_cluster::founding::FOUNDERS_PREFIX;
-pub use synod_cluster::lifecycle::peer_version_of;
 pub use ticks::{ClockTimer, SessionClock};
 pub use watched::{Answered, Question, Watched};

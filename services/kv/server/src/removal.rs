@@ -1,14 +1,14 @@
 //! Refuses the removal of a member that holds last copies, unless the request accepts their loss.
 //!
 //! Every port sends changes of members to the leader's client port, so the rule is enforced here. A
-//! request accepts the loss by listing the removal twice, which older servers read as one removal.
+//! request accepts the loss by listing the removal twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use synod_client::{Operator, Options};
-use synod_consensus::{Change, MemberRole, Refusal, Role, Status};
+use synod_consensus::{Change, Refusal, Role, Status};
 use synod_engine::NodeId;
 use synod_http::{Caller, HttpServer};
 use synod_kv_core::wire;
@@ -66,7 +66,7 @@ pub(crate) fn spawn(
                     let reply = ReplyTo::client(outbox, id);
                     return handle.call_all([Call::Operate { operation, reply }]);
                 }
-                // A denial is the only refusal whose text the clients of all releases show.
+                // A denial is the only refusal whose text clients show.
                 Err(Objection::Loss(why)) => {
                     return outbox
                         .answer(id, wire::Outcome::BadRequest(format!("{DENIED}: {why}")));
@@ -104,25 +104,18 @@ impl Inquiry {
         let is_leaving = |node: &NodeId| changes.contains(&Change::Remove(*node));
         let leaving =
             members.iter().map(|member| member.node).filter(holds_data).filter(is_leaving).count();
-        // Below this level, the leader of a service may be too old to answer.
-        let must_answer = self.services.cluster().level >= FeatureLevel::LIFECYCLE;
+        // Below this level the services do not run, and may wait for this very removal.
+        let must_answer = self.services.cluster().level >= FeatureLevel::FOUNDING;
 
         let mut verdict = Ok(());
         for node @ NodeId(id) in guarded(changes).into_iter().filter(holds_data) {
             for (service, answer) in self.departures(node).await {
                 match answer {
                     Some(answer) if !answer.losses.is_empty() => {
-                        // The command of release 0.1.1 demotes a node before it removes it.
-                        let hint = match members.member(node).map(|member| member.seat) {
-                            Some(MemberRole::Learner) => {
-                                ". The node is a learner now: `synod members promote` gives it a vote"
-                            }
-                            _ => "",
-                        };
                         return Err(Objection::Loss(format!(
-                            "node {id} may hold the last copies of data in {service}. Upgrade this \
-                             program and run `synod members remove {id}`, which moves the data \
-                             first, or gives it up with --accept-data-loss{hint}"
+                            "node {id} may hold the last copies of data in {service}. Run `synod \
+                             members remove {id}`, which moves the data first, or gives it up with \
+                             --accept-data-loss"
                         )));
                     }
                     // Each answer assumes that all other members stay.

@@ -4,6 +4,7 @@ use synod_cluster::config::STORE;
 use synod_consensus::RestoreError;
 use synod_error::ErrorMessage;
 use synod_kv_core::Store;
+use synod_kv_core::wire::decode_cluster_command;
 use synod_lifecycle::{ClusterState, FeatureLevel};
 use synod_runtime::{AnySeed, Frozen};
 use synod_service::backup::{Beginning, Chunks, Facts, StateBackup, load};
@@ -21,7 +22,9 @@ pub static DECLARATION: Service = Service {
 fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
     let store = base.members_state.take().and_then(|state| state.downcast().ok());
     let store = store.ok_or("the key-value store is hosted twice")?;
-    Ok(vec![base.seed::<Watched, ReplyTo, SessionClock>(service, *store)])
+    // The cluster's own commands raise the feature level, which opens the gate.
+    let is_exempt = |command: &[u8]| decode_cluster_command(command).is_some();
+    Ok(vec![base.seed::<Watched, ReplyTo, SessionClock>(service, *store).exempting(is_exempt)])
 }
 
 fn restore(chunks: Chunks<'_>, at: Beginning<'_>) -> Result<Frozen, RestoreError> {

@@ -73,8 +73,16 @@ impl Challenge {
         let digest = |login: &[u8], method: &[u8]| {
             let session =
                 Vec::from_iter([login, nonce, cnonce].into_iter().chain(field("authzid")));
-            let (session, request) = (hex::encode(&hash(&session)), hex::encode(&hash(&[method, uri])));
-            hex::encode(&hash(&[session.as_bytes(), nonce, count, cnonce, b"auth", request.as_bytes()]))
+            let (session, request) =
+                (hex::encode(&hash(&session)), hex::encode(&hash(&[method, uri])));
+            hex::encode(&hash(&[
+                session.as_bytes(),
+                nonce,
+                count,
+                cnonce,
+                b"auth",
+                request.as_bytes(),
+            ]))
         };
 
         // Section 2.1.2.1 asks for ISO 8859-1 where that is possible. Some clients keep UTF-8.

@@ -82,11 +82,6 @@ impl DepartureReport {
             && self.losses().is_some()
     }
 
-    /// Whether any node has answered. Nodes without a feature level do not.
-    pub(super) fn has_answers(&self) -> bool {
-        self.answers().next().is_some()
-    }
-
     /// Units of work left, by service.
     pub(super) fn pending(&self) -> impl Iterator<Item = (&str, u64)> {
         self.answers().map(|(name, answer)| (name, answer.pending))

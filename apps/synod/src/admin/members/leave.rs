@@ -36,7 +36,7 @@ impl Session {
         let departure = self.await_drain(node, is_blocked).await?;
         let Some(losses) = departure.losses() else { return Ok(()) };
         let (state, advice) = match departure.is_running {
-            true => ("cannot read", "See `crate doctor`; restore or delete them"),
+            true => ("cannot read", "See `synod doctor`; restore or delete them"),
             false => ("is down, and holds", "Start it: the drain then continues by itself"),
         };
         let what = format!("node {} {state} the last copies of:{losses}\n{advice}", node.0);
@@ -69,8 +69,17 @@ impl Session {
         if departure.is_drained() {
             return Ok(());
         }
-        let can_drain = self.cluster_state().await?.level >= FeatureLevel::LIFECYCLE;
-        if can_drain && departure.is_running && returning.is_none() {
+        let has_services = self.cluster_state().await?.level >= FeatureLevel::FOUNDING;
+        if !has_services && departure.is_running && returning.is_none() && !accept_loss {
+            let id = node.0;
+            let what = format!(
+                "node {id} runs, but cannot be drained until the upgrade is finished: start every \
+                 member on this release, and remove only those that are gone for good. Node {id} \
+                 was not removed"
+            );
+            return Err(Failure::new(Exit::NotDone, what));
+        }
+        if has_services && departure.is_running && returning.is_none() {
             if let Some(address) = successor {
                 let visibility = Visibility::of(member.contact.as_ref());
                 self.forget_drain(address).await?;
@@ -84,7 +93,7 @@ impl Session {
                 return Ok(());
             }
         }
-        self.check_losses(node, accept_loss, can_drain || departure.has_answers()).await
+        self.check_losses(node, accept_loss, has_services).await
     }
 
     /// Clears the draining mark that an earlier member left on the id of the node at `address`.
@@ -129,7 +138,7 @@ impl Session {
                 let what = format!(
                     "node {id} is not drained yet ({progress}). It is still a member: do not stop \
                      it. The drain continues by itself; repeat this command to wait for it, or undo \
-                     it with `crate members drain {id} --cancel`"
+                     it with `synod members drain {id} --cancel`"
                 );
                 return Err(Failure::new(Exit::NotDone, what));
             }
@@ -151,7 +160,7 @@ impl Session {
     }
 
     /// Fails if removing `node` as it is would lose data, unless the operator accepts that.
-    /// Services may lack an answer only if `must_answer` is false: no node is upgraded yet.
+    /// Services may lack an answer only if `must_answer` is false: they wait for the feature level.
     async fn check_losses(
         &mut self,
         node: NodeId,
@@ -183,7 +192,7 @@ impl Session {
             Some(losses) => {
                 return refuse(format!(
                     "node {id} cannot be drained now, and these would be lost with it:{losses}\nStart it on its \
-                     old directory, and finish any upgrade, so that it can be drained"
+                     old directory, so that it can be drained"
                 ));
             }
             None => {}
@@ -192,8 +201,8 @@ impl Session {
             services if services.is_empty() => {}
             services if must_answer => {
                 return refuse(format!(
-                    "{services} cannot determine whether node {id} holds last copies; finish any \
-                     upgrade, see `crate doctor`, and try again"
+                    "{services} cannot determine whether node {id} holds last copies; see \
+                     `synod doctor`, and try again"
                 ));
             }
             services => note!(
@@ -204,7 +213,7 @@ impl Session {
         Ok(())
     }
 
-    /// The cluster's state at the leader. A leader of an older version is at the initial level.
+    /// The cluster's state at the leader.
     pub(super) async fn cluster_state(&self) -> Result<ClusterState> {
         loop {
             let nodes = self.operator().led().await?;
@@ -241,7 +250,7 @@ impl Session {
                 Err(error) => {
                     let what = format!(
                         "cannot get the status of the node at {address}: {error}; nothing was \
-                         changed; start the node first (`crate node`, with `join = true` in its \
+                         changed; start the node first (`synod node`, with `join = true` in its \
                          configuration)"
                     );
                     return Err(Failure::new(Exit::Unreachable, what));

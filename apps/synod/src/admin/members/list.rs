@@ -1,4 +1,4 @@
-//! `crate members list`: the members of a cluster, with their addresses and replication progress.
+//! `synod members list`: the members of a cluster, with their addresses and replication progress.
 
 use comfy_table::Cell;
 use serde_json::json;

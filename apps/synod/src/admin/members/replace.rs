@@ -10,7 +10,6 @@ use synod_cli::note;
 use synod_client::mvcc::{Configure, Output, Read, Write};
 use synod_consensus::MemberRole;
 use synod_engine::NodeId;
-use synod_lifecycle::FeatureLevel;
 use tokio::time::timeout;
 
 use super::{STEP_TIMEOUT, Session};
@@ -27,29 +26,28 @@ impl Session {
         let members = self.operator().led().await?.members;
         let votes = members.member(new).is_some_and(|member| member.seat != MemberRole::Learner);
         let is_exchange = new != old && members.contains(old);
-        let has_record = is_exchange && self.cluster_state().await?.level >= FeatureLevel::LEASES;
         let record = format!("replace/{}/{:016x}", old.0, successor.contact.incarnation.0);
 
-        if is_exchange && votes && !(has_record && self.is_recorded(&record).await?) {
+        if is_exchange && votes && !self.is_recorded(&record).await? {
             let [old, new] = [old.0, new.0];
             let what = format!(
                 "{address} is node {new}, which already votes, so the cluster would only lose node \
                  {old}; nothing was changed. Give the address of a new node. If node {new} was \
-                 added to take its place, run `crate members remove {old}`"
+                 added to take its place, run `synod members remove {old}`"
             );
             return Err(Failure::new(Exit::NotDone, what));
         }
         if new != old && !members.contains(old) {
             note!("node {} is no member, so no node is removed", old.0);
         }
-        if has_record {
+        if is_exchange {
             self.try_configure(Configure::Metadata(record.clone(), Some("".into()))).await;
         }
 
         self.prepare_leaving(old, Some(address), accept_loss).await?;
         self.forget_drain(address).await?;
         self.remover(accept_loss).replace(old, address).await?;
-        if has_record {
+        if is_exchange {
             self.extend(STEP_TIMEOUT);
             self.try_configure(Configure::Metadata(record, None)).await;
         }

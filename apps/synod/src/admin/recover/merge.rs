@@ -1,4 +1,4 @@
-//! `crate recover --merge`: starts a new cluster from what is intact on the nodes of a damaged
+//! `synod recover --merge`: starts a new cluster from what is intact on the nodes of a damaged
 //! majority.
 
 use std::ops::RangeInclusive;
@@ -73,7 +73,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// Reads the directories, and then the logs that `crate repair` has moved aside in them.
+/// Reads the directories, and then the logs that `synod repair` has moved aside in them.
 fn read(dirs: &[PathBuf], args: &RecoverArgs) -> std::result::Result<Vec<Survivor>, ForceError> {
     let mut survivors = Vec::new();
     for dir in dirs {

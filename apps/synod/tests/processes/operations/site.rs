@@ -30,11 +30,6 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Writes the files of three nodes. Starts none.
-    pub(crate) fn make() -> Self {
-        Self::new(Cluster::make(3, r#"services = ["kv", "store", "fs", "tasks", "queue"]"#))
-    }
-
     /// Runs `synod up all`. The nodes are children of that command.
     pub(crate) fn up() -> Self {
         let dir = tempfile::tempdir().unwrap();

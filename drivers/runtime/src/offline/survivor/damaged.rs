@@ -41,7 +41,6 @@ impl Survivor {
     ///
     /// # Errors
     /// If the identity or the list of groups is unusable, or a file cannot be opened.
-    #[doc(hidden)]
     pub fn salvage(lock: Lock) -> Result<Self, ForceError> {
         let dir = lock.dir();
         log_switch::finish(dir).map_err(failed(dir))?;
@@ -93,7 +92,6 @@ impl Survivor {
     ///
     /// # Errors
     /// As [`salvage`](Self::salvage).
-    #[doc(hidden)]
     pub fn before_repair(&self) -> Result<Option<Self>, ForceError> {
         // Earlier releases left no identity there, so the cluster of such files is unknown.
         let aside = repair::last_aside(self.dir());
@@ -106,14 +104,12 @@ impl Survivor {
     }
 
     /// The file and the offset of each part of the log that cannot be read.
-    #[doc(hidden)]
     #[must_use]
     pub fn holes(&self) -> &[(PathBuf, u64)] {
         &self.damage.holes
     }
 
     /// The replicated logs that have a record here, or may have had one.
-    #[doc(hidden)]
     #[must_use]
     pub fn log_groups(&self) -> BTreeSet<GroupId> {
         let named = self.kinds.keys().copied().filter(|_| self.damage.may_lack_tail);
@@ -122,7 +118,6 @@ impl Survivor {
     }
 
     /// The intact records of `group`.
-    #[doc(hidden)]
     #[must_use]
     pub fn remains(&self, group: GroupId) -> Remains<'_> {
         let entries = self.entries.iter().filter(|entry| entry.group == group);
@@ -138,7 +133,6 @@ impl Survivor {
     ///
     /// # Errors
     /// [`ForceError`]. The directory has either all old logs or all new ones.
-    #[doc(hidden)]
     pub fn refound_merged(
         &self,
         logs: &[NewLog<'_>],
