@@ -1,4 +1,4 @@
-//! The operator commands that every build has. Backups and `doctor` are in `crate-ops`.
+//! The operator commands that every build has. Backups and `doctor` are in `synod-ops`.
 //!
 //! | module | purpose |
 //! |---|---|

@@ -64,8 +64,8 @@ fn show_next_steps(dir: &Path, cluster: &str) {
         outln!("   --data-dir and with --initial-cluster-state=existing.");
         return;
     }
-    if dir.canonicalize().is_ok_and(|dir| dir.with_file_name("crate-node.toml").exists()) {
-        outln!("1. On every other server: stop it, and move dataDir/crate away.");
+    if dir.canonicalize().is_ok_and(|dir| dir.with_file_name("synod-node.toml").exists()) {
+        outln!("1. On every other server: stop it, and move dataDir/synod away.");
         outln!("2. Start this server with `synod zookeeper serve`. It serves at once.");
         outln!("3. Start the others. They copy its data.");
         return;
@@ -85,7 +85,7 @@ fn show_next_steps(dir: &Path, cluster: &str) {
 pub(super) fn stopped_node(dir: &Path) -> Result<PathBuf> {
     // Only that program can open a state on disk, which may be ahead of the log.
     if dir.join("service-types").exists() {
-        let what = "belongs to a program of crate-sdk, which recovers it with `Node::recover`";
+        let what = "belongs to a program of synod-sdk, which recovers it with `Node::recover`";
         return Err(Failure::new(
             Exit::Data,
             format!("{} {what}; nothing was changed", dir.display()),

@@ -62,7 +62,7 @@ fn repair(args: &RepairArgs) -> Result<Exit> {
                 "The directory holds none of the cluster's data: it was emptied, or has never seen a leader."
             );
             outln!(
-                "If the node was a member before, the others now refuse it. In that case run `crate \
+                "If the node was a member before, the others now refuse it. In that case run `synod \
                  repair --force`"
             );
             outln!("here, start it, and run `synod members replace`. Nothing was changed.");

@@ -1,4 +1,4 @@
-//! The commands of multicast: [`chat`] for messages, [`cast`] for files. [`crate`] does the work.
+//! The commands of multicast: [`chat`] for messages, [`cast`] for files.
 
 pub mod cast;
 pub mod chat;

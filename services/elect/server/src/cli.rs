@@ -1,6 +1,6 @@
 //! `synod elect`: many copies of a program, one of which is active.
 //!
-//! `serve` runs a node of [`crate`], and `watch` is its watchdog. `client` talks to a
+//! `serve` runs a node, and `watch` is its watchdog. `client` talks to a
 //! node on the same machine.
 
 mod args;

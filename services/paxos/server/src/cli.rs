@@ -1,6 +1,6 @@
 //! `synod paxos`: Basic Paxos on real sockets and disks, with every phase shown.
 //!
-//! [`crate`] has the node and its client protocol. `node` runs one node and `up` several.
+//! `node` runs one node and `up` several.
 //! `propose` and `status` are clients.
 
 use std::path::PathBuf;
