@@ -16,6 +16,5 @@ mod value;
 
 pub use density::check_density;
 pub use hash::{Hash, hash, hash_chained};
-#[doc(hidden)]
 pub use value::try_encode;
 pub use value::{Malformed, decode, encode};

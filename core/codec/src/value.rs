@@ -18,7 +18,6 @@ pub fn encode<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
 }
 
 /// The bytes of `value`, unless its type cannot be encoded.
-#[doc(hidden)]
 pub fn try_encode<T: Serialize + ?Sized>(value: &T) -> Option<Vec<u8>> {
     let mut out = Vec::new();
     postcard::serialize_with_flavor::<T, _, ()>(value, Appender(&mut out)).ok().map(|()| out)

@@ -26,7 +26,6 @@ pub enum AdminRequest {
     HandOver(NodeId),
     /// The newest version of the protocol between nodes that the node's program speaks. Programs
     /// below version 12 refuse the request.
-    #[doc(hidden)]
     PeerVersion,
 }
 
@@ -49,7 +48,6 @@ pub enum AdminReply {
     /// The change may or may not have been made. Repeat it at the leader.
     Retry(String),
     /// The answer to [`AdminRequest::PeerVersion`].
-    #[doc(hidden)]
     PeerVersion(u16),
 }
 

@@ -10,6 +10,7 @@ use synod_engine::NodeId;
 /// The kinds of log commands and messages that every member can read.
 ///
 /// The leader raises the level once all members run a program that supports it. It never falls.
+/// Every cluster starts at 0. An earlier level has a name only if replaying a log depends on it.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
@@ -17,20 +18,10 @@ use synod_engine::NodeId;
 pub struct FeatureLevel(pub u32);
 
 impl FeatureLevel {
-    /// The commands of programs that have no feature level. Every cluster starts here.
-    pub const INITIAL: Self = Self(0);
-    /// Adds the commands for draining, planned restarts and dropping keyspaces.
-    pub const LIFECYCLE: Self = Self(1);
     /// Adds leases, compaction and nested transactions to the key-value store.
     pub const LEASES: Self = Self(2);
-    /// Adds storage nodes and operations by inode to the file system.
-    pub const INODES: Self = Self(3);
     /// Adds an import that follows its source, defragmentation, and bcrypt hashes of passwords.
     pub const MIGRATION: Self = Self(4);
-    /// Adds objects, quotas, packs of small files and the undoing of `rm -rf` to the file system.
-    pub const OBJECTS: Self = Self(5);
-    /// Adds Sentinel's discovery to the durable cache, and effects whose size follows the command.
-    pub const DISCOVERY: Self = Self(6);
     /// Every member checks the founding id of its peers.
     pub const FOUNDING: Self = Self(7);
     /// The highest level that this program supports.
@@ -97,38 +88,7 @@ impl ClusterState {
     pub fn is_restarting(&self, node: NodeId) -> bool {
         self.restarting.contains_key(&node) && !self.draining.contains(&node)
     }
-
-    /// Checks that commands of level `needed` may be proposed.
-    ///
-    /// # Errors
-    /// [`NotUpgraded`] if the cluster's level is lower.
-    pub fn require(&self, needed: FeatureLevel) -> Result<(), NotUpgraded> {
-        if self.level >= needed { Ok(()) } else { Err(NotUpgraded { needed, level: self.level }) }
-    }
 }
-
-/// A command was refused because some member may be unable to read it. Nothing was changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct NotUpgraded {
-    /// The level that the command needs.
-    pub needed: FeatureLevel,
-    /// The cluster's level.
-    pub level: FeatureLevel,
-}
-
-impl fmt::Display for NotUpgraded {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "this needs feature level {}, and the cluster stays at level {} until every node is \
-             upgraded and running",
-            self.needed, self.level
-        )
-    }
-}
-
-impl core::error::Error for NotUpgraded {}
 
 #[cfg(test)]
 mod tests {
@@ -139,10 +99,9 @@ mod tests {
     #[test]
     fn the_level_never_falls() {
         let mut state = ClusterState::default();
-        assert!(state.require(FeatureLevel::LIFECYCLE).is_err());
-        state.apply(1, ClusterCommand::RaiseLevel(FeatureLevel::LIFECYCLE));
-        state.apply(2, ClusterCommand::RaiseLevel(FeatureLevel::INITIAL));
-        assert_eq!(state.require(FeatureLevel::LIFECYCLE), Ok(()));
+        state.apply(1, ClusterCommand::RaiseLevel(FeatureLevel::FOUNDING));
+        state.apply(2, ClusterCommand::RaiseLevel(FeatureLevel::LEASES));
+        assert_eq!(state.level, FeatureLevel::FOUNDING);
     }
 
     #[test]

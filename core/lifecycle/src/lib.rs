@@ -17,5 +17,5 @@ mod cluster;
 mod report;
 
 pub use admin::{AdminReply, AdminRequest, NodeHealth, ServiceHealth};
-pub use cluster::{ClusterCommand, ClusterState, FeatureLevel, NotUpgraded};
+pub use cluster::{ClusterCommand, ClusterState, FeatureLevel};
 pub use report::{Departure, DiskUsage, Gauge, Health, MAX_AFFECTED, Problem, Severity};

@@ -126,13 +126,11 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     }
 
     /// Reports that the state differs from that of a majority: see [`StateMachine::rejected`].
-    #[doc(hidden)]
     pub fn reject(&mut self) {
         self.state.rejected();
     }
 
     /// Reports a panic: see [`StateMachine::stopped`].
-    #[doc(hidden)]
     pub fn stop(&mut self) {
         self.state.stopped();
     }

@@ -31,7 +31,6 @@ mod permission;
 mod state;
 #[cfg(test)]
 mod tests;
-#[doc(hidden)]
 pub mod trust;
 
 pub use access_key::AccessKey;

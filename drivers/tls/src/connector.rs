@@ -84,14 +84,12 @@ impl Connector {
     }
 
     /// Gives the node that uses this connector its own rule for callers without a proof.
-    #[doc(hidden)]
     #[must_use]
     pub fn admitting(self, access: PlainAccess) -> Self {
         Self { plain_access: Some(access), ..self }
     }
 
     /// The node's [own rule](Self::admitting), else that of the process.
-    #[doc(hidden)]
     #[must_use]
     pub fn plain_access(&self) -> PlainAccess {
         self.plain_access.clone().unwrap_or_else(PlainAccess::current)
@@ -99,14 +97,12 @@ impl Connector {
 
     /// Binds the clients of this connector to the founding whose id `source` returns. Nodes of
     /// another founding then serve none of their requests, even if the cluster id is the same.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_founding(self, source: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Self {
         Self { founding: Some(FoundingSource(Arc::new(source))), ..self }
     }
 
     /// The id of the founding that the connector is [bound](Self::with_founding) to, if any.
-    #[doc(hidden)]
     #[must_use]
     pub fn founding(&self) -> Option<u64> {
         self.founding.as_ref().and_then(|source| (source.0)())

@@ -64,11 +64,9 @@ pub enum Mode {
 }
 
 /// The hash of a certificate's issuer and serial number.
-#[doc(hidden)]
 pub type CertificateId = [u8; 32];
 
 /// The facts about a certificate that the other side has shown, beyond its [main fields](Certificate).
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Provenance {
@@ -84,7 +82,6 @@ pub struct Provenance {
 
 /// The service in the name of a worker's certificate, `SERVICE:ID`. A worker is a machine with a
 /// recorded key that is no member, such as a storage node.
-#[doc(hidden)]
 #[must_use]
 pub fn worker_service(name: &str) -> Option<&str> {
     name.split_once(':').map(|(service, _)| service)

@@ -51,7 +51,6 @@ pub use secure::Tls;
 #[cfg(feature = "rustls")]
 pub use secure::authority;
 #[cfg(feature = "rustls")]
-#[doc(hidden)]
 pub use secure::issuing;
 pub use stream::{Blocking, Stream};
 

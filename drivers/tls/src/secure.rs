@@ -104,7 +104,6 @@ impl Tls {
     ///
     /// # Errors
     /// If the text has no usable authority.
-    #[doc(hidden)]
     pub fn trusting(authorities: String) -> io::Result<Self> {
         Self::in_memory(authorities, Usage::Client)
     }
@@ -114,7 +113,6 @@ impl Tls {
     ///
     /// # Errors
     /// If the system has no random numbers.
-    #[doc(hidden)]
     pub fn unverified() -> io::Result<Self> {
         // rustls checks the signatures of a handshake with a verifier, which needs some authority.
         let unused = issuing::Signer::found(&issuing::Key::generate()?, Duration::ZERO)?;
@@ -238,21 +236,18 @@ impl Tls {
     }
 
     /// Whether [that certificate](Self::first_to_expire) is an authority's, or an intermediate one.
-    #[doc(hidden)]
     #[must_use]
     pub fn authority_expires_first(&self) -> bool {
         first_to_expire(&self.configs()).is_authority
     }
 
     /// Whether the [public certificate](Policy::public) is for this host name.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_public_for(&self, host: &str) -> bool {
         self.configs().has_public_for(host)
     }
 
     /// Refuses these certificates from now on, also on open connections.
-    #[doc(hidden)]
     pub fn revoke(&self, ids: impl IntoIterator<Item = CertificateId>) {
         if self.0.screen.revoke(ids) {
             self.0.generation.fetch_add(1, Ordering::Release);
@@ -260,14 +255,12 @@ impl Tls {
     }
 
     /// All certificates that a node has found in its lists since its start, or [was given](Self::revoke).
-    #[doc(hidden)]
     #[must_use]
     pub fn revocations(&self) -> Vec<CertificateId> {
         self.0.screen.revoked(|revoked| revoked.iter().copied().collect())
     }
 
     /// The number of [revocations](Self::revocations). It never falls.
-    #[doc(hidden)]
     #[must_use]
     pub fn revocation_count(&self) -> usize {
         self.0.screen.revoked(std::collections::BTreeSet::len)

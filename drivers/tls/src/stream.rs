@@ -98,7 +98,6 @@ impl Stream {
     }
 
     /// The other side's user or machine. The first call asks the system.
-    #[doc(hidden)]
     #[must_use]
     pub fn source(&self) -> Source {
         *self.source.get_or_init(|| Source::of(self.socket()))
@@ -120,7 +119,6 @@ impl Stream {
     }
 
     /// Further facts about [that certificate](Self::certificate).
-    #[doc(hidden)]
     #[must_use]
     pub fn provenance(&self) -> Option<Provenance> {
         match &self.kind {

@@ -19,23 +19,19 @@
 
 pub mod absent;
 pub mod access;
-#[doc(hidden)]
 pub mod allocator;
 pub mod backlog;
 pub mod exit;
-#[doc(hidden)]
 pub mod guarded;
 pub mod hosting;
 pub mod input;
 pub mod interrupt;
 pub mod listing;
-#[doc(hidden)]
 pub mod moving;
 pub mod oom;
 pub mod output;
 pub mod program;
 pub mod target;
-#[doc(hidden)]
 pub mod usage;
 
 use exit::Result;

@@ -47,7 +47,6 @@ pub mod journal;
 pub mod mode;
 #[cfg(unix)]
 pub mod page_cache;
-#[doc(hidden)]
 pub mod panic;
 pub mod process;
 pub mod random;

@@ -40,7 +40,6 @@ pub fn tolerate_future<F: Future + Unpin>(mut work: F) -> impl Future<Output = O
 }
 
 /// Makes taking a poisoned lock of [`crate::sync`] a panic that is not tolerated.
-#[doc(hidden)]
 pub fn make_poison_fatal() {
     IS_POISON_FATAL.store(true, Ordering::Relaxed);
 }

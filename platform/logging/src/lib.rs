@@ -35,7 +35,6 @@ mod writer;
 
 use output::Device;
 pub use output::Output;
-#[doc(hidden)]
 pub use panics::exit_on_panic;
 pub use writer::BackgroundWriter;
 

@@ -46,7 +46,6 @@ impl Error {
     }
 
     /// Marks an unknown outcome, such as a timeout, as no sign of a crashed server.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_crash(self) -> Self {
         Self { lost_server: None, ..self }

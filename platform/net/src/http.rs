@@ -14,7 +14,6 @@
 
 mod client;
 mod connect;
-#[doc(hidden)]
 pub mod founding;
 mod request;
 mod response;

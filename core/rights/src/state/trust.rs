@@ -243,7 +243,6 @@ impl Roster {
     }
 }
 
-#[doc(hidden)]
 impl Rights {
     /// Whether every member has refused plain connections, and nobody has opened the cluster since.
     #[must_use]

@@ -127,7 +127,6 @@ impl Tls {
     }
 
     /// The reason why a file is not in use as it is now.
-    #[doc(hidden)]
     #[must_use]
     pub fn rejection(&self) -> Option<io::Error> {
         self.current().rejection.clone().map(Into::into)
@@ -135,7 +134,6 @@ impl Tls {
 
     /// Uses this text in place of the file of authorities, so that a full disk cannot delay a
     /// revocation. Also reloads the other files.
-    #[doc(hidden)]
     pub fn trust(&self, authorities: String) {
         self.current().authorities = Some(authorities.into());
         self.refresh();

@@ -20,7 +20,6 @@ use crate::{Error, Framed, Outcome};
 pub const UNCHANGED: &str = "; nothing was changed";
 
 /// The header with the address of a leader that broke off while it had a forwarded request.
-#[doc(hidden)]
 pub const LOST_LEADER: &str = "synod-lost-leader";
 
 /// Maximum size of an error response that is searched for a message.

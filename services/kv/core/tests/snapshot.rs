@@ -32,13 +32,13 @@ fn the_state_of_the_cluster_is_in_the_snapshot_and_changes_no_key() {
     use synod_kv_core::wire::{encode_cluster_command, is_for_hosts};
     use synod_lifecycle::{ClusterCommand, FeatureLevel};
 
-    let command = encode_cluster_command(&ClusterCommand::RaiseLevel(FeatureLevel::LIFECYCLE));
+    let command = encode_cluster_command(&ClusterCommand::RaiseLevel(FeatureLevel::LEASES));
     assert_eq!(command, b"\x7fcluster\x00\x01", "the format of the log is frozen");
     assert!(is_for_hosts(&command));
     let mut store = Store::new();
     store.apply(synod_consensus::Index(1), &command);
     let restored = Store::new().restore(Store::chunks(&store)).unwrap();
-    assert_eq!(restored.cluster().level, FeatureLevel::LIFECYCLE);
+    assert_eq!(restored.cluster().level, FeatureLevel::LEASES);
     assert_eq!((restored.keys(), restored.revision()), (0, 0));
 }
 
