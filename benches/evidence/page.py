@@ -156,7 +156,7 @@ def torture(records: list[Record]) -> str:
 
 def upgrades(records: list[Record]) -> str:
     rows = runs_table(records, ["from", "log", "operations"], "operations", lambda run: [run["operations"]])
-    return f"`.ci/long upgrades` runs the programs of earlier releases beside this one, under load.\n\n{rows}"
+    return f"`.ci/long upgrades` runs the previous release beside this one, under load. A row holds only for its commit.\n\n{rows}"
 
 
 def resources(record: Record) -> str:
