@@ -161,7 +161,7 @@ impl Lock {
             let (page, revision) = match self.lease.kv.page(own_and_previous.clone()).await {
                 Ok(read) => read,
                 // The lease limits these retries: without a cluster, it is soon lost.
-                Err(RequestError::NotDone(Reason::Deadline(_))) => continue,
+                Err(RequestError::NotDone(Reason::Deadline(_) | Reason::NotRepeated)) => continue,
                 Err(error) => return Err(error.into()),
             };
             let previous = match &page.keys[..] {

@@ -47,3 +47,15 @@ async fn a_lease_without_confirmations_is_lost() {
     server.will([], Act::Silence);
     assert_eq!((lease.lost().await, lease.valid_until()), (Lost::Unconfirmed, valid_until));
 }
+
+#[tokio::test]
+async fn a_waiter_for_a_lock_outlives_two_servers_that_crash() {
+    let world = World::default();
+    let servers = [Fake::start(&world).await, Fake::start(&world).await, Fake::start(&world).await];
+    // The grant, the first renewal and the put succeed. Both crashes meet the read of the queue.
+    servers[0].will([Act::Answer, Act::Answer, Act::Answer], Act::Crash);
+    servers[1].will([], Act::Crash);
+    let kv = kv(&servers.each_ref()).await;
+    let lock = kv.lock("job", Duration::from_secs(60)).await.unwrap();
+    lock.unlock().await.unwrap();
+}
