@@ -119,8 +119,7 @@ async fn fit_history_to_disk(store: &StoreHandle, history_bytes: usize) {
     let revision = (feed.compacted() + feed.revision()).div_ceil(2);
     let write =
         if revision > feed.compacted() { Write::Compact { revision } } else { Write::Defragment };
-    let level = store.look(|state| state.cluster().level).await;
-    if level >= Some(write.level()) && store.write(&write).await.is_ok() {
+    if store.write(&write).await.is_ok() {
         tracing::warn!(revision, "the history was compacted to fit the disk");
     }
 }

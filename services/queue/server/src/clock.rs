@@ -6,7 +6,7 @@ use synod_consensus::Role;
 use synod_engine::NodeId;
 use synod_http::Lifecycle;
 use synod_http::backup::external::ExternalData;
-use synod_lifecycle::{ClusterState, Departure, DiskUsage, FeatureLevel, Health};
+use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
 use synod_queue_core::{Command, Queues};
 use synod_runtime::{Handle, Oneshot};
 
@@ -14,9 +14,8 @@ use synod_runtime::{Handle, Oneshot};
 pub(super) struct ClockStarter(pub(super) Handle<Queues, Oneshot<Queues>>);
 
 impl Lifecycle for ClockStarter {
-    async fn follow(&self, cluster: &ClusterState) {
-        if cluster.level >= FeatureLevel::FOUNDING
-            && self.0.status().log.role == Role::Leader
+    async fn follow(&self, _: &ClusterState) {
+        if self.0.status().log.role == Role::Leader
             && self.0.look(Queues::has_clock).await == Some(false)
         {
             // After a failure, the next call tries again.

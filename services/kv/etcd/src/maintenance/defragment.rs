@@ -52,9 +52,7 @@ async fn shrink(api: &Api) -> Result<(), Status> {
     // The runbook for NOSPACE deletes keys and compacts at that very revision. Its events still
     // hold the deleted values, so the alarm would return.
     let stats = api.store.read(Read::Stats, Consistency::Serializable).await?;
-    if matches!(stats.output, Output::Stats(stats) if stats.history_bytes > MIN_HISTORY_BYTES)
-        && api.http.cluster().require(Write::Defragment.level()).is_ok()
-    {
+    if matches!(stats.output, Output::Stats(stats) if stats.history_bytes > MIN_HISTORY_BYTES) {
         timeout(WRITE_TIMEOUT, api.store.write(&Write::Defragment)).await.ok();
     }
 
