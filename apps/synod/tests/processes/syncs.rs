@@ -18,7 +18,6 @@ use crate::cluster::{AMPLE, Cluster, STEADY, TIMEOUT, until};
 use crate::fs::mount::{Mount, runs_here};
 use crate::fs::{healthy, noise};
 use crate::s3::{KEYS, S3, elements};
-use crate::serving::counter_of;
 use crate::{redis, zookeeper};
 
 /// For each kind of write: the syncs that its client waits for in sequence, the syncs of the three
@@ -97,12 +96,6 @@ async fn start(settings: &str) -> Cluster {
     let mut cluster = Cluster::make(3, &format!("{settings}\n{STEADY}"));
     gate::run_all(&mut cluster);
     cluster.ready().await;
-
-    // Until the feature level has risen, a write may take the path of an earlier release.
-    for node in 1..=3 {
-        let level = || counter_of(&cluster, node, "synod_feature_level");
-        until("the level has risen", async || level().filter(|level| *level > 0)).await;
-    }
     cluster
 }
 

@@ -116,10 +116,7 @@ async fn the_limits_on_requests_are_those_of_the_flags() {
     let client = members.client(0).await;
     let write = |key: usize| RequestOp { request: Some(Request::Put(put(&key.to_string(), ""))) };
     let writes = TxnRequest { success: (0..1_000).map(write).collect(), ..TxnRequest::default() };
-    // A new cluster may still be raising its feature level.
-    let written =
-        until("the long transaction passes", async || client.call(&writes).await.ok()).await;
-    assert_eq!(written.responses.len(), 1_000);
+    assert_eq!(client.call(&writes).await.unwrap().responses.len(), 1_000);
     assert_eq!(client.call(&txn(1_000)).await.unwrap().responses.len(), 1_000);
     assert_eq!(client.call(&txn(1_001)).await, Err(Status::TOO_MANY_OPS));
     client.call(&put("a", &"x".repeat(2_000_000))).await.unwrap();

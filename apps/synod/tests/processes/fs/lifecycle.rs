@@ -34,11 +34,6 @@ async fn change(cluster: &Cluster, command: ClusterCommand) {
     until("the leader accepts the change", async || change().await.then_some(())).await;
 }
 
-/// Waits until the file system uses the commands of the current feature level.
-async fn upgraded(cluster: &Cluster) {
-    change(cluster, ClusterCommand::CancelDrain(NodeId(1))).await;
-}
-
 async fn departure(cluster: &Cluster, node: u64) -> Option<Departure> {
     let replies = ask_all(cluster, &AdminRequest::Departure(NodeId(node))).await;
     replies.into_iter().find_map(|reply| match reply {
@@ -100,7 +95,6 @@ async fn a_drained_node_can_be_stopped_and_a_dead_one_names_what_it_takes_along(
 #[ignore = "long: waits for a frozen node to count as down"]
 async fn a_surplus_copy_stays_if_the_holders_have_lost_a_later_block() {
     let (cluster, client) = start(3, "silence_ms = 2000").await;
-    upgraded(&cluster).await;
     let contents = noise(1, 200_000);
     put(&client, "/f", super::SMALL, &contents).await.unwrap();
     healthy(&client, 3).await;
@@ -136,7 +130,6 @@ async fn a_surplus_copy_stays_if_the_holders_have_lost_a_later_block() {
 #[ignore = "ci: starts real processes"]
 async fn a_planned_restart_copies_nothing_and_a_returning_node_uses_its_chunks() {
     let (mut cluster, client) = start(3, QUICK).await;
-    upgraded(&cluster).await;
     put(&client, "/f", copies(2), &noise(1, 20 << 16)).await.unwrap();
     healthy(&client, 3).await;
     let inodes = |cluster: &Cluster, node| {
@@ -172,7 +165,6 @@ async fn a_planned_restart_copies_nothing_and_a_returning_node_uses_its_chunks()
 #[ignore = "ci: starts real processes"]
 async fn the_disk_of_a_dead_node_is_used_in_another_node() {
     let (mut cluster, client) = start(3, QUICK).await;
-    upgraded(&cluster).await;
     put(&client, "/f", copies(1), b"precious").await.unwrap();
     let dead = holders(&client, "/f").await[0];
     let (successor, disk) = (dead % 3 + 1, cluster.path(&format!("node{dead}/chunks")));

@@ -60,12 +60,6 @@ fn get(address: &str, path: &str) -> Value {
     serde_json::from_reader(request(address, &format!("GET {path}"), "", "").2).unwrap()
 }
 
-/// Waits for the feature level of maintenance, which a new cluster reaches shortly after its start.
-async fn await_maintenance(address: &str) {
-    let clear = || ask(address, "UPDATE_MAINTENANCE_SCHEDULE", json!({ "schedule": {} })).0;
-    crate::cluster::until("maintenance is possible", async || (clear() == 200).then_some(())).await;
-}
-
 /// A stream of events, whose kind is a message of `schema`.
 struct Events {
     message: &'static str,

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use super::{JSON, Scheduler, ask, await_maintenance, done, get, launch, request, start, task};
+use super::{JSON, Scheduler, ask, done, get, launch, request, start, task};
 use crate::cluster::{Cluster, until};
 
 /// The address of the master among the nodes that run.
@@ -28,7 +28,6 @@ fn agent(address: &str, id: &Value) -> Value {
 async fn an_agent_is_deactivated_drained_and_reactivated() {
     let cluster = start(1, "").await;
     let address = &cluster.https[0];
-    await_maintenance(address).await;
     let mut f = Scheduler::subscribe(address, "f", false);
     let offer = f.next("OFFERS")["offers"][0].take();
     let (id, ready) = (&offer["agent_id"], cluster.path("ready"));
@@ -78,7 +77,6 @@ async fn an_agent_is_deactivated_drained_and_reactivated() {
 async fn a_machine_is_scheduled_taken_down_and_brought_up() {
     let cluster = start(1, "hostname = \"Machine1\"").await;
     let address = &cluster.https[0];
-    await_maintenance(address).await;
     let mut f = Scheduler::subscribe(address, "f", false);
     let offer = f.next("OFFERS")["offers"][0].take();
     launch(&f, &offer, &[task("t", &offer, "sleep 600")]);
@@ -136,7 +134,6 @@ async fn a_machine_is_scheduled_taken_down_and_brought_up() {
 async fn maintenance_survives_the_death_of_the_master() {
     let mut cluster = start(3, "").await;
     let first = master(&cluster, &[1, 2, 3]).await;
-    await_maintenance(&first).await;
     let node = 1 + cluster.https.iter().position(|address| *address == first).unwrap();
     let others: Vec<_> = (1..=3).filter(|other| *other != node).collect();
     let machines = json!([{ "hostname": "a" }, { "hostname": "b" }, { "hostname": "c" }]);
@@ -172,7 +169,6 @@ async fn maintenance_survives_the_death_of_the_master() {
 async fn the_drain_command_succeeds_when_its_agent_is_declared_gone() {
     let cluster = start(1, "").await;
     let address = &cluster.https[0];
-    await_maintenance(address).await;
     done(&cluster, "run --name web", "exec sleep 600");
     let mut drain = cluster.command(&["tasks", "drain", "1", "--timeout-ms", "60000"]);
     let mut drain = drain.stdout(Stdio::piped()).spawn().unwrap();

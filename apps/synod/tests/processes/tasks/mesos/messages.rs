@@ -111,7 +111,6 @@ async fn every_message_has_the_fields_that_mesos_requires() {
     change("UPDATE_WEIGHTS", json!({ "weight_infos": [{ "role": "f", "weight": 2 }] }));
     let quota = json!({ "role": "other", "limits": { "cpus": { "value": 1 } } });
     change("UPDATE_QUOTA", json!({ "quota_configs": [quota] }));
-    super::await_maintenance(address).await;
 
     let mut f = Scheduler::subscribe(address, "f", false);
     use_an_executor(&cluster, &mut f, |f| {
