@@ -56,22 +56,6 @@ impl<S: StateMachine> Clone for Calls<S> {
     }
 }
 
-/// The condition that a long-polling request waits for.
-pub struct Awaited<S: StateMachine> {
-    /// Whether a response means that no result is available yet. The command is then repeated.
-    pub is_nothing: fn(&S::Response) -> bool,
-    /// Whether the state may have a result now.
-    pub is_there: fn(&S) -> bool,
-}
-
-impl<S: StateMachine> Clone for Awaited<S> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<S: StateMachine> Copy for Awaited<S> {}
-
 impl<S> Calls<S>
 where
     S: StateMachine + 'static,
@@ -105,46 +89,14 @@ where
         })
     }
 
-    /// Like `write`, for a command that may find nothing. `command` also returns the milliseconds
-    /// to wait. The command is repeated when there may be a result, in arrival order. The header
+    /// Answers a long-polling request, whose `command` may find nothing.
+    ///
+    /// While `is_nothing` holds for the response, the request waits up to `wait_ms` for a state in
+    /// which `is_there` holds, and then repeats the command. Requests take turns in arrival order,
+    /// so those that wait for different things need different `Calls`.
+    ///
+    /// `present` rewrites the response, at the node that proposed the command. The header
     /// `synod-waited-ms` gives the delay before the command that was answered.
-    pub fn write_when<Q, C>(
-        &self,
-        awaited: Awaited<S>,
-        command: impl Fn(Q) -> (C, u64) + Clone + Send + Sync + 'static,
-    ) -> MethodRouter
-    where
-        Q: DeserializeOwned + 'static,
-        C: Serialize + 'static,
-    {
-        self.write_when_then(awaited, command, std::future::ready)
-    }
-
-    /// Like `write_when`. `present` rewrites the response, at the node that proposed the command.
-    pub fn write_when_then<Q, C, F>(
-        &self,
-        awaited: Awaited<S>,
-        command: impl Fn(Q) -> (C, u64) + Clone + Send + Sync + 'static,
-        present: impl Fn(S::Response) -> F + Clone + Send + Sync + 'static,
-    ) -> MethodRouter
-    where
-        F: Future<Output = S::Response> + Send + 'static,
-        Q: DeserializeOwned + 'static,
-        C: Serialize + 'static,
-    {
-        let calls = self.clone();
-        post(async move |request: JsonRequest| {
-            let (command, wait_ms) = {
-                let (command, wait_ms) = command(request.parse()?);
-                (encoded(&command), wait_ms)
-            };
-            let Awaited { is_nothing, is_there } = awaited;
-            calls.answer_when(&request, command, wait_ms, is_nothing, is_there, present).await
-        })
-    }
-
-    /// Answers one request as the routes of `write_when_then` do. `is_nothing` and `is_there` are
-    /// those of [`Awaited`]. Requests that wait for different things need different `Calls`.
     ///
     /// # Errors
     /// A finished response: the leader's, or a refusal.

@@ -86,7 +86,7 @@ pub use admission::Needs;
 pub use bodies::{exempt_body, reads_in_turn};
 pub use buffers::{BufferCharge, Buffers};
 pub use caller::{Caller, Denial, IdPermutation};
-pub use calls::{Awaited, Calls, JsonRequest};
+pub use calls::{Calls, JsonRequest};
 pub use connections::Unreachable;
 pub use faults::contain_panics;
 pub use forward::follow_redirect;

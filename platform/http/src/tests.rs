@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use synod_codec::decode;
+use synod_codec::{decode, encode};
 use synod_consensus::{Index, RestoreError, Role, StateMachine};
 use synod_engine::{ClusterId, NodeId};
 use synod_raft::{Config, Raft};
@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-use crate::{Awaited, Calls, Hosted, HttpLimits, HttpServer, JsonService, NodeAddresses};
+use crate::{Calls, Hosted, HttpLimits, HttpServer, JsonRequest, JsonService, NodeAddresses};
 
 /// More than the buffers of a connection hold.
 const LARGE_BYTES: usize = 16 << 20;
@@ -174,14 +174,20 @@ impl Cluster {
 
 fn shown(me: NodeId, node: &Node<Tray, Oneshot<Tray>>, limits: HttpLimits) -> HttpServer {
     let calls = Calls::new(node.handle());
-    let awaited = Awaited::<Tray> {
-        is_nothing: |response| *response == Response::Nothing,
-        is_there: |tray| !tray.0.is_empty(),
+    let takers = calls.clone();
+    let take = async move |request: JsonRequest| {
+        let Take { wait_ms } = serde_json::from_slice(request.body()).unwrap();
+        let mut command = Vec::new();
+        encode(&Command::Take, &mut command);
+        let is_nothing = |response: &Response| *response == Response::Nothing;
+        let is_there = |tray: &Tray| !tray.0.is_empty();
+        let present = std::future::ready;
+        takers.answer_when(&request, command.into(), wait_ms, is_nothing, is_there, present).await
     };
     let tray = JsonService::new("tray", node.handle(), ())
         .shows(|tray| json!({ "holds": tray.0.len() }))
         .route("/put", calls.write(Command::Put))
-        .route("/take", calls.write_when(awaited, |take: Take| (Command::Take, take.wait_ms)))
+        .route("/take", axum::routing::post(take))
         .route("/large", axum::routing::get(async || vec![b'x'; LARGE_BYTES]))
         .route("/bug", axum::routing::any(async || -> () { panic!("an injected bug") }))
         .route("/size", calls.read(|()| ()));
@@ -267,7 +273,7 @@ async fn an_invalid_request_gets_a_reason_and_changes_nothing() {
     for (headers, path, body, code, word) in [
         ("", "/tray/put", "{", 400, "line 1"),
         ("", "/tray/put", "7", 400, "expected a string"),
-        ("", "/tray/take", "", 400, "expected struct Take"),
+        ("", "/tray/put", "", 400, "null, expected a string"),
         ("", "/tray/put", &long, 413, "nothing was changed"),
         (another_site, "/tray/put", "\"a\"", 403, "another site"),
     ] {
