@@ -41,8 +41,7 @@
 //!
 //! After a restart, rebuild the tree with [`change`](Tree::change) in one pass over all rows in
 //! hash order. Writes may continue: apply those before the pass's position to the tree, and leave
-//! the others to the pass. Alternatively, store the leaves on disk beside their rows
-//! ([`Tree::leaf`], [`Tree::set_leaf`]).
+//! the others to the pass.
 //!
 //! # Guarantees
 //!
@@ -115,33 +114,6 @@ impl Tree {
     #[must_use]
     pub fn leaf(&self, place: Place) -> Span {
         Span::around(place, self.depth)
-    }
-
-    /// Recomputes a leaf from its `rows`. Returns whether it was wrong, which means that an earlier
-    /// call to [`change`](Self::change) was wrong or missing. A wrong leaf makes nodes find
-    /// differences between equal rows.
-    pub fn set_leaf(&mut self, leaf: Span, rows: impl IntoIterator<Item = (Place, u64)>) -> bool {
-        let sum =
-            rows.into_iter().fold(Sum::ZERO, |sum, (place, hash)| sum.plus(Sum::of(place, hash)));
-        self.restore_leaf(leaf, sum)
-    }
-
-    /// Sets a leaf to a value saved from [`sum`](Self::sum) before a restart. Returns whether the
-    /// leaf changed.
-    ///
-    /// # Panics
-    /// If `leaf` is not a leaf of this tree.
-    pub fn restore_leaf(&mut self, leaf: Span, sum: Sum) -> bool {
-        assert_eq!(
-            leaf.level(),
-            self.depth,
-            "{leaf} is no leaf of a tree of {} levels",
-            self.depth
-        );
-        let index = leaf.index() as usize;
-        let change = sum.minus(self.before(index + 1).minus(self.before(index)));
-        self.add(leaf, change);
-        !change.is_zero()
     }
 
     fn add(&mut self, leaf: Span, change: Sum) {

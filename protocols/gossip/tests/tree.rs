@@ -162,23 +162,6 @@ fn rows_that_go_leave_nothing_behind() {
 }
 
 #[test]
-fn a_leaf_is_restored_and_a_wrong_one_corrected() {
-    let mut random = Random::new(6);
-    let [rows, _] = equal(&mut random, 5, 300);
-    let leaves = || (0..32).map(|index| Span::part(5, index).unwrap());
-    let mut restored = Tree::new(5);
-    leaves().for_each(|leaf| {
-        restored.restore_leaf(leaf, rows.tree.sum(leaf).unwrap());
-    });
-    assert_eq!(restored, rows.tree);
-    let wrong = Place::of(random.bits());
-    restored.change(wrong, None, Some(1));
-    let corrected = leaves().filter(|leaf| restored.set_leaf(*leaf, rows.within(*leaf)));
-    assert_eq!(corrected.collect::<Vec<_>>(), [rows.tree.leaf(wrong)]);
-    assert_eq!(restored, rows.tree);
-}
-
-#[test]
 fn trees_of_different_depths_still_find_all() {
     let mut random = Random::new(7);
     let mut nodes = equal(&mut random, 4, 500);

@@ -150,14 +150,6 @@ impl Map {
         self.moves.iter().find(|moving| moving.from == shard || moving.to == shard)
     }
 
-    /// Whether a move forbids all commands on `slot`.
-    #[must_use]
-    pub fn is_sealed(&self, slot: u16) -> bool {
-        self.moves
-            .iter()
-            .any(|moving| moving.phase == Phase::Sealed && moving.slots.contains(&slot))
-    }
-
     /// The shards of which `node` keeps a copy.
     pub fn copies_on(&self, node: NodeId) -> impl Iterator<Item = ShardId> + '_ {
         self.shards.iter().filter(move |(_, shard)| shard.copies.contains(&node)).map(|(id, _)| *id)

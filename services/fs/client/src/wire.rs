@@ -359,14 +359,9 @@ impl Connection {
     }
 }
 
-/// Returns the greeting of the node at `address`, and the local IP address that reaches it. The
-/// caller applies a timeout.
-pub async fn greet(address: &str) -> io::Result<(Hello, IpAddr)> {
-    greet_with_founding(address).await.map(|(hello, own_ip, _)| (hello, own_ip))
-}
-
-/// Like [`greet`], and also returns the node's founding.
-pub async fn greet_with_founding(address: &str) -> io::Result<(Hello, IpAddr, Option<FoundingId>)> {
+/// Returns the greeting of the node at `address`, the local IP address that reaches it, and the
+/// node's founding. The caller applies a timeout.
+pub async fn greet(address: &str) -> io::Result<(Hello, IpAddr, Option<FoundingId>)> {
     let client =
         http::Client::new(Connector::current(), Timeouts::new(Duration::MAX, Duration::MAX));
     let (connection, hello, founding) = Connection::open(&client, address).await?;

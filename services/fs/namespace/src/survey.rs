@@ -219,12 +219,6 @@ impl<R: Rules> Namespace<R> {
         })
     }
 
-    /// The bytes of all chunks that `server` holds.
-    #[must_use]
-    pub fn held_bytes(&self, server: NodeId) -> u64 {
-        self.load(server).bytes
-    }
-
     /// The bytes that `server` would free if the trash were emptied.
     #[must_use]
     pub fn trashed_bytes(&self, server: NodeId) -> u64 {

@@ -21,7 +21,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use synod_engine::{ClusterId, FoundingId, NodeId};
 use synod_error::ErrorMessage;
-use synod_fs_client::wire::{Request, TIMEOUT, greet_with_founding, within};
+use synod_fs_client::wire::{Request, TIMEOUT, greet, within};
 use synod_fs_client::{Client, Error as ClientError, Options};
 use synod_fs_namespace::chunks::{Handle, RequestId};
 use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery, is_disk};
@@ -92,7 +92,7 @@ async fn greet_any(options: &StorageOptions, found: Provenance) -> Result<Greeti
     let mut reasons = Vec::new();
     let mut is_rejected_by_all = !options.members.is_empty();
     for address in &options.members {
-        let why = match within(GREETING_TIMEOUT, greet_with_founding(address)).await {
+        let why = match within(GREETING_TIMEOUT, greet(address)).await {
             Ok((hello, own_ip, founding)) => {
                 let cluster = ClusterId(hello.cluster);
                 if options.cluster.is_none_or(|expected| expected == cluster) {
@@ -228,8 +228,7 @@ impl Disk {
         while self.founding.get().is_none() {
             sleep(MAX_RETRY_PAUSE).await;
             let leader = node.client.links().master_address().unwrap_or_default();
-            if let Ok((hello, _, Some(id))) =
-                within(GREETING_TIMEOUT, greet_with_founding(&leader)).await
+            if let Ok((hello, _, Some(id))) = within(GREETING_TIMEOUT, greet(&leader)).await
                 && hello.cluster == node.cluster.0
                 && id.is_upgraded()
             {
