@@ -112,11 +112,5 @@ fn bytes<E: serde::de::Error>(text: Text) -> Result<Bytes, E> {
         Text::Number(number) => return Ok(number.to_string().into()),
         Text::Hex { hex } => hex,
     };
-    if !hex.is_ascii() || !hex.len().is_multiple_of(2) {
-        return Err(E::custom("hex has two digits per byte"));
-    }
-    let byte = |pair: &[u8]| u8::from_str_radix(&String::from_utf8_lossy(pair), 16);
-
-    let bytes: Result<Vec<_>, _> = hex.as_bytes().chunks(2).map(byte).collect();
-    bytes.map(Into::into).map_err(E::custom)
+    hex::decode(hex).map(Into::into).map_err(E::custom)
 }
