@@ -20,7 +20,7 @@ use synod_engine::{NodeId, Random, Token};
 pub struct ReadId {
     /// A random value chosen once per run of the node, so that answers meant for another run are
     /// ignored.
-    pub life: u64,
+    pub incarnation: u64,
     /// The request's sequence number within that run.
     pub number: u64,
 }
@@ -47,7 +47,8 @@ impl ReadIds {
     fn next(&mut self, random: &mut Random) -> ReadId {
         // The counter is not durable. Without the random part, an answer to a previous run could
         // give a new read an outdated index.
-        let newest = self.newest.get_or_insert_with(|| ReadId { life: random.bits(), number: 0 });
+        let newest =
+            self.newest.get_or_insert_with(|| ReadId { incarnation: random.bits(), number: 0 });
         newest.number += 1;
         *newest
     }
@@ -121,7 +122,7 @@ impl FollowerReads {
                 // The leader chose the index after this request was sent, and so after all earlier
                 // ones. A later request may follow a write that the index does not cover.
                 self.assign_index(index, |asked| {
-                    !fresh || asked.life == id.life && asked.number <= id.number
+                    !fresh || asked.incarnation == id.incarnation && asked.number <= id.number
                 });
                 return Vec::new();
             }
@@ -241,10 +242,10 @@ mod tests {
 
     use super::*;
 
-    const LIFE: u64 = 9;
+    const INCARNATION: u64 = 9;
 
     fn id(number: u64) -> ReadId {
-        ReadId { life: LIFE, number }
+        ReadId { incarnation: INCARNATION, number }
     }
 
     /// Sends a request for the waiting reads.
@@ -297,7 +298,7 @@ mod tests {
     #[test]
     fn an_answer_covers_its_request_and_earlier_ones_of_the_same_incarnation() {
         let mut questions = asked(1..=3);
-        questions.answered(ReadId { life: 8, number: 3 }, at(5), true);
+        questions.answered(ReadId { incarnation: 8, number: 3 }, at(5), true);
         assert_eq!(ready(&mut questions, 99), []);
         questions.answered(id(2), at(5), true);
         assert_eq!(ready(&mut questions, 4), []);

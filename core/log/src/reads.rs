@@ -106,7 +106,9 @@ impl Reads {
         }
 
         // An answer covers the earlier requests of the same run, so only the newest is kept.
-        let same = |(asker, asked): &&mut (NodeId, ReadId)| *asker == node && asked.life == id.life;
+        let same = |(asker, asked): &&mut (NodeId, ReadId)| {
+            *asker == node && asked.incarnation == id.incarnation
+        };
         if let Some((_, asked)) = self.waiting.nodes.iter_mut().find(same) {
             asked.number = asked.number.max(id.number);
         } else {
@@ -204,8 +206,8 @@ mod tests {
         ReadAnswer::User(Event::ReadReady { index: Index(index), tokens })
     }
 
-    fn other(index: u64, life: u64, number: u64) -> ReadAnswer {
-        let (id, result) = (ReadId { life, number }, ReadResult::Index(Index(index)));
+    fn other(index: u64, incarnation: u64, number: u64) -> ReadAnswer {
+        let (id, result) = (ReadId { incarnation, number }, ReadResult::Index(Index(index)));
         ReadAnswer::Node { node: NodeId(2), id, result }
     }
 
@@ -243,7 +245,7 @@ mod tests {
         let mut reads = asked(1..=3);
         assert_eq!(reads.open_round(Index(5)), Some(1));
         reads.ask(Token(4), 10).unwrap();
-        reads.ask_for(NodeId(2), ReadId { life: 7, number: 1 }, 10).unwrap();
+        reads.ask_for(NodeId(2), ReadId { incarnation: 7, number: 1 }, 10).unwrap();
         let answers: Vec<_> = reads.without_round(Index(6)).collect();
         assert_eq!(answers, [own(6, &[4]), other(6, 7, 1)]);
         assert_eq!((reads.count(), reads.has_waiting()), (3, false), "those in the round");
@@ -252,8 +254,8 @@ mod tests {
     #[test]
     fn the_newest_request_of_a_node_replaces_its_earlier_ones() {
         let mut reads = Reads::default();
-        for (life, number) in [(7, 2), (7, 3), (7, 1), (8, 1)] {
-            reads.ask_for(NodeId(2), ReadId { life, number }, 10).unwrap();
+        for (incarnation, number) in [(7, 2), (7, 3), (7, 1), (8, 1)] {
+            reads.ask_for(NodeId(2), ReadId { incarnation, number }, 10).unwrap();
         }
         assert_eq!(reads.count(), 2);
         assert_eq!(reads.open_round(Index(5)), Some(1));
@@ -264,7 +266,7 @@ mod tests {
     #[test]
     fn reads_are_bounded() {
         let mut reads = asked([1]);
-        let id = ReadId { life: 7, number: 1 };
+        let id = ReadId { incarnation: 7, number: 1 };
         assert_eq!(reads.ask(Token(2), 1), Err(Refusal::Busy));
         assert_eq!(reads.ask_for(NodeId(2), id, 1), Err(ReadResult::Busy));
         assert_eq!((reads.ask_for(NodeId(2), id, 2), reads.count()), (Ok(()), 2));

@@ -32,7 +32,7 @@ fn batch(first: u64, ballot: Ballot) -> Batch {
 /// Every kind of message, with and without its optional parts.
 fn messages() -> Vec<Message> {
     let (ballot, chosen, from) = (BALLOT, CHOSEN, Index(69_001));
-    let id = ReadId { life: u64::MAX, number: 5 };
+    let id = ReadId { incarnation: u64::MAX, number: 5 };
     let read = |result| Message::ReadIndexReply { ballot, id, result };
     let (lane, first) = (77, 128);
     vec![

@@ -33,7 +33,7 @@ fn batch() -> Batch {
 
 /// Every kind of message, with and without its optional parts.
 fn messages() -> Vec<Message> {
-    let id = ReadId { life: u64::MAX, number: 5 };
+    let id = ReadId { incarnation: u64::MAX, number: 5 };
     let read = |result| Message::ReadIndexReply { term: TERM, id, result };
     let refused = |refusal| Err(refusal);
     vec![

@@ -29,7 +29,7 @@ fn batch() -> Batch {
 
 /// Every kind of message, with and without its optional parts.
 fn messages() -> Vec<Message> {
-    let id = ReadId { life: u64::MAX, number: 5 };
+    let id = ReadId { incarnation: u64::MAX, number: 5 };
     let read = |result| Message::SyncReply { epoch: EPOCH, id, result };
     let refused = |refusal| Err(refusal);
     let vote = Vote { epoch: 299, zxid: Zxid::new(299, 7), leader: NodeId(3) };

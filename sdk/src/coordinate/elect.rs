@@ -104,7 +104,7 @@ impl Campaign {
     /// The id of the leader, as far as this participant knows.
     #[must_use]
     pub fn leader(&self) -> Option<u64> {
-        self.0.standing.borrow().reign.map(|leadership| leadership.leader.0)
+        self.0.standing.borrow().leadership.map(|leadership| leadership.leader.0)
     }
 
     /// This participant's lease, if it may act as the leader now.
@@ -112,7 +112,7 @@ impl Campaign {
     pub fn lease(&self) -> Option<Lease> {
         let status = *self.0.standing.borrow();
         let until = status.until.filter(|until| *until > Instant::now())?;
-        Some(Lease { epoch: status.reign?.epoch.0, until })
+        Some(Lease { epoch: status.leadership?.epoch.0, until })
     }
 
     /// Waits for a change of the leader or a renewal of the lease. A lease expires without notice.

@@ -415,7 +415,7 @@ mod tests {
 
     fn read(index: u64) -> Message {
         let result = ReadResult::Index(Index(index));
-        Message::ReadIndexReply { ballot: BALLOT, id: ReadId { life: 1, number: 1 }, result }
+        Message::ReadIndexReply { ballot: BALLOT, id: ReadId { incarnation: 1, number: 1 }, result }
     }
 
     #[test]

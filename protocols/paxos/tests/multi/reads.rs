@@ -29,7 +29,7 @@ fn confirmed(round: u64) -> Message {
 }
 
 fn ask(proposer: u64, number: u64) -> Message {
-    Message::ReadIndex { ballot: ballot(1, proposer), id: ReadId { life: 9, number } }
+    Message::ReadIndex { ballot: ballot(1, proposer), id: ReadId { incarnation: 9, number } }
 }
 
 /// The read-index replies sent to `peer`: the number of each request, and its result.

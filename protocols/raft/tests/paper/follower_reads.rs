@@ -60,7 +60,7 @@ fn at(index: u64) -> ReadResult {
 }
 
 fn ask(term: u64, number: u64) -> Message {
-    Message::ReadIndex { term: Epoch(term), id: ReadId { life: 9, number } }
+    Message::ReadIndex { term: Epoch(term), id: ReadId { incarnation: 9, number } }
 }
 
 /// The read-index replies sent to `peer`: the number of each request, and its result.

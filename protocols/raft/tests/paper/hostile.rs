@@ -116,7 +116,7 @@ fn replies_of_non_members_are_ignored() {
     assert_ignored(&matches(5, 9), 4);
     assert_ignored(&conflict(5, 3, 1, entry(1, 1)), 4);
     assert_ignored(&Message::HeartbeatReply { term: Epoch(5), round: 1, promise_ms: 0 }, 4);
-    let id = ReadId { life: 1, number: 1 };
+    let id = ReadId { incarnation: 1, number: 1 };
     let result = ReadResult::Index(Index(4));
     assert_ignored(&Message::ReadIndexReply { term: Epoch(5), id, result }, 4);
     let [_, mut candidate, _] = one_of_each();
@@ -223,7 +223,7 @@ fn nonsense(random: &mut Random) -> Message {
     let last = entry(number(random, 4), number(random, 5));
     let granted = random.chance(500_000);
     let index = Index(number(random, 4));
-    let id = ReadId { life: number(random, 0), number: number(random, 1) };
+    let id = ReadId { incarnation: number(random, 0), number: number(random, 1) };
     match random.below(17) {
         14 => {
             let commands = vec![Bytes::from_static(b"x"); random.below(3) as usize];

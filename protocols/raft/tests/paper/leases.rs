@@ -189,7 +189,7 @@ fn etcd_20418_a_leader_that_was_paused_reads_by_no_old_lease() {
 #[test]
 fn a_followers_read_request_is_answered_by_lease_at_once() {
     let mut node = leader(&[(2, PROMISE_MS)]);
-    let id = synod_raft::ReadId { life: 9, number: 1 };
+    let id = synod_raft::ReadId { incarnation: 9, number: 1 };
     let answer = node.answer(3, Message::ReadIndex { term: Epoch(1), id });
     assert!(matches!(answer[..], [Message::ReadIndexReply { .. }]));
 }

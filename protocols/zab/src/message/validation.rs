@@ -183,7 +183,7 @@ mod tests {
                 Message::Request { epoch, lane, first, commands: command() },
                 Message::Requested { epoch, lane, first, answers: vec![Ok(Index(1))] },
                 Message::Requested { epoch, lane, first: 0, answers: vec![Ok(index)] },
-                Message::SyncReply { epoch, id: ReadId { life: 1, number: 1 }, result },
+                Message::SyncReply { epoch, id: ReadId { incarnation: 1, number: 1 }, result },
             ]
         };
         for message in message_at(Index(LAST_INDEX.0 - 1)) {

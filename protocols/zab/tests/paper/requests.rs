@@ -198,10 +198,10 @@ fn a_follower_reads_once_it_has_the_leaders_read_index() {
     });
     let id = id.expect("it asks");
     let reply = |id, result| Message::SyncReply { epoch: Epoch(2), id, result };
-    let other = ReadId { life: id.life.wrapping_add(1), ..id };
+    let other = ReadId { incarnation: id.incarnation.wrapping_add(1), ..id };
     node.receive(2, reply(other, ReadResult::Index(Index(0))));
     node.receive(3, reply(id, ReadResult::Index(Index(0))));
-    assert_eq!(ends(&mut node), [], "another life, another leader");
+    assert_eq!(ends(&mut node), [], "another incarnation, another leader");
     node.receive(2, reply(id, ReadResult::Index(Index(0))));
     assert_eq!(ends(&mut node), [(1, "ready")]);
     ask(&mut node, 2, Request::Read);

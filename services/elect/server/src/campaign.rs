@@ -26,7 +26,7 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LeaderStatus {
     /// The current leadership: the leader and its epoch.
-    pub reign: Option<Leadership>,
+    pub leadership: Option<Leadership>,
     /// The time until which this node may act as the leader; `None` if it may not.
     pub until: Option<Instant>,
 }
@@ -105,7 +105,7 @@ impl Campaign {
                     control = received.recv() => match control {
                         Some(Control::Reelect(leadership, successor)) => {
                             // That leadership may have ended by now.
-                            let is_current = now.borrow().reign == Some(leadership);
+                            let is_current = now.borrow().leadership == Some(leadership);
                             if is_current && may_hand_over() {
                                 election.reelect(successor).await;
                             }
@@ -277,7 +277,7 @@ mod tests {
     async fn no_second_successor_is_queued_behind_a_transfer() {
         let leadership = Leadership { epoch: synod_consensus::Epoch(1), leader: NodeId(1) };
         let (_publisher, standing) =
-            watch::channel(LeaderStatus { reign: Some(leadership), until: None });
+            watch::channel(LeaderStatus { leadership: Some(leadership), until: None });
         let campaign = Campaign::supervise(standing, Recorder(Arc::default()), Arc::default());
         assert!(campaign.reelect_to(leadership, Some(2)));
         while campaign.controls.capacity() == 0 {

@@ -266,7 +266,7 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
 
     /// Reports a change of leader, and starts, renews or stops the leader's work accordingly.
     fn reconcile(&mut self) -> Result<(), Error> {
-        let LeaderStatus { reign: leadership, until } = self.participation.status();
+        let LeaderStatus { leadership, until } = self.participation.status();
         self.raise_epochs();
         if self.reported != Some(leadership) {
             self.reported = Some(leadership);

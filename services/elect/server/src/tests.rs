@@ -35,7 +35,7 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 }
 
 async fn until_agreed(nodes: &[Campaign]) {
-    let leadership = |node: &Campaign| node.standing.borrow().reign;
+    let leadership = |node: &Campaign| node.standing.borrow().leadership;
     let first = || leadership(&nodes[0]);
     until("all follow one leader", || {
         first().is_some() && nodes.iter().all(|node| leadership(node) == first())

@@ -136,7 +136,7 @@ impl NodeSetup {
             follow(me, leadership, pending(), *leader_timeout, move |leadership, timeout_end| {
                 let is_early = |own: &Leadership| own.leader == me && Instant::now() < acts_from;
                 let leadership = leadership.filter(|leadership| !is_early(leadership));
-                LeaderStatus { reign: leadership, until: Some(timeout_end) }
+                LeaderStatus { leadership, until: Some(timeout_end) }
             });
         let mut campaign = Campaign::supervise(standing, running, self.epochs_above.clone());
         campaign.has_received = has_received;
@@ -189,7 +189,7 @@ impl NodeSetup {
             // ZAB has no leases.
             let until =
                 if engine == EngineName::Zab { Some(timeout_end) } else { lease.end(status) };
-            LeaderStatus { reign: leadership, until }
+            LeaderStatus { leadership, until }
         };
 
         // The log's channel stays open as long as any handle exists, so the end needs a signal.
@@ -282,7 +282,7 @@ impl LeaseTracker {
 async fn hasten_leases(group: Group, mut standing: watch::Receiver<LeaderStatus>, me: NodeId) {
     let mut last = None;
     while standing.changed().await.is_ok() {
-        let own = standing.borrow_and_update().reign.filter(|own| own.leader == me);
+        let own = standing.borrow_and_update().leadership.filter(|own| own.leader == me);
         if std::mem::replace(&mut last, own) != own && own.is_some() {
             group.handle.query(()).await;
         }
@@ -315,11 +315,10 @@ fn follow<T: Send + Sync + 'static>(
     synod_io::task::spawn(async move {
         tokio::pin!(ended);
         loop {
-            let LeaderStatus { reign: leadership, until } =
+            let LeaderStatus { leadership, until } =
                 compute_status(&leaders.borrow_and_update(), Instant::now() + leader_timeout);
             let leads = leadership.is_some_and(|leadership| leadership.leader == me);
-            publisher
-                .send_replace(LeaderStatus { reign: leadership, until: until.filter(|_| leads) });
+            publisher.send_replace(LeaderStatus { leadership, until: until.filter(|_| leads) });
             tokio::select! {
                 changed = leaders.changed() => if changed.is_err() { break },
                 () = &mut ended => break,
