@@ -81,6 +81,20 @@ async fn old_data_is_served_only_once_the_member_that_is_down_is_removed() {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
+async fn old_data_is_served_even_if_its_log_is_too_full_to_raise_the_level() {
+    let mut cluster = old_cluster();
+    for node in 1..=3 {
+        let file = cluster.path(&format!("node{node}.toml"));
+        let text = fs::read_to_string(&file).unwrap();
+        let tiny = "snapshot_every_bytes = 1\nmax_log_bytes = 2";
+        fs::write(file, text.replace("snapshot_every_bytes = 65536", tiny)).unwrap();
+        cluster.run(node);
+    }
+    cluster.ready().await;
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
 async fn a_new_cluster_needs_only_a_majority_and_a_restarted_node_not_even_that() {
     let mut cluster = Cluster::make(3, "");
     cluster.run(1);

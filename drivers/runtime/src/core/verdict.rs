@@ -253,7 +253,7 @@ impl Core {
                 && self.followers.followed_by(slot).is_some_and(votes_in),
             confirmed_at: self.groups[slot.0].own.freshness.as_of,
             trust: self.groups[slot.0].own.trust,
-            is_gated: self.groups[slot.0].user.gate() == Gate::Closed,
+            is_gated: matches!(self.groups[slot.0].user.gate(), Gate::Closed | Gate::Compacting),
         };
 
         let has_stopped_everywhere = self.has_stopped_everywhere(now, slot);

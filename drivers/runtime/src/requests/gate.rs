@@ -1,11 +1,12 @@
 //! The gate keeps a [gated](crate::AnySeed::gated) group from serving until the program opens it.
 //!
-//! | | `Holding` | `Closed` | `Open` |
-//! |---|---|---|---|
-//! | replication, changes of members, exempt commands | run | run | run |
-//! | other proposals, the leader's duties, snapshots | wait | wait | run |
-//! | reads | wait | run | run |
-//! | ports | accept requests | refuse them: [`Unfit::Gated`](crate::Unfit::Gated) | serve |
+//! | | `Holding` | `Closed` | `Compacting` | `Open` |
+//! |---|---|---|---|---|
+//! | replication, changes of members, exempt commands | run | run | run | run |
+//! | other proposals, the leader's duties | wait | wait | wait | run |
+//! | snapshots | wait | wait | run | run |
+//! | reads | wait | run | run | run |
+//! | ports | accept requests | refuse them: [`Unfit::Gated`](crate::Unfit::Gated) | refuse them | serve |
 //!
 //! Calls wait instead of being refused, because a service may take a refusal at the leader for the
 //! end of its term, and wait for the next one.
@@ -28,6 +29,8 @@ pub enum Gate {
     Holding,
     /// Clients are sent away. Reads run, because probes and the logins of operators need them.
     Closed,
+    /// Like `Closed`, but snapshots run, because the log has no room for an exempt command.
+    Compacting,
     /// The group serves.
     Open,
 }

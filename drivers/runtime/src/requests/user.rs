@@ -351,7 +351,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
 
     fn snapshot(&mut self, id: TaskId) {
         match self.gate {
-            Gate::Open => self.works.push(Work::Snapshot(id)),
+            Gate::Compacting | Gate::Open => self.works.push(Work::Snapshot(id)),
             Gate::Holding | Gate::Closed => self.at_gate.snapshots.push(id),
         }
     }
@@ -367,10 +367,12 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
         self.at_gate.calls.append(&mut self.calls);
         std::mem::swap(&mut self.calls, &mut self.at_gate.calls);
 
-        if self.gate == Gate::Open {
-            if let Some(epoch) = self.at_gate.leading.take() {
-                self.works.push(Work::Log(synod_replica::Work::Lead(Some(epoch)), None));
-            }
+        if self.gate == Gate::Open
+            && let Some(epoch) = self.at_gate.leading.take()
+        {
+            self.works.push(Work::Log(synod_replica::Work::Lead(Some(epoch)), None));
+        }
+        if self.gate >= Gate::Compacting {
             self.works.extend(self.at_gate.snapshots.drain(..).map(Work::Snapshot));
         }
     }

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use synod_cluster::lifecycle::peer_version_of;
-use synod_consensus::{MemberRole, Role};
+use synod_consensus::{MemberRole, Refusal, Role};
 use synod_engine::{FoundingId, NodeId};
 use synod_http::HttpServer;
 use synod_io::task::next_tick;
 use synod_kv_core::message::Response;
 use synod_kv_core::wire::encode_cluster_command;
 use synod_lifecycle::{ClusterCommand, ClusterState, FeatureLevel};
-use synod_runtime::{Handle, NodeStatus, Outcome, PeerVersion};
+use synod_runtime::{Gate, Handle, NodeStatus, Outcome, PeerVersion};
 use tokio::sync::oneshot;
 
 use crate::outbox::ReplyTo;
@@ -65,8 +65,15 @@ pub(crate) async fn maintain(
         let founding = handle.node().founding().id();
         for command in maintainer.due(&status, &cluster, founding, Instant::now()) {
             // A command that fails is due again at the next check.
-            if let Outcome::Done(_) = propose(handle, &command).await {
-                tracing::info!(?command, "changed the cluster's state");
+            match propose(handle, &command).await {
+                Outcome::Done(_) => tracing::info!(?command, "changed the cluster's state"),
+                // Only a snapshot makes room in a full log, and snapshots wait for this command.
+                Outcome::Refused(Refusal::Busy | Refusal::DiskFull { .. })
+                    if matches!(command, ClusterCommand::RaiseLevel(_)) =>
+                {
+                    handle.node().set_gate(Gate::Compacting);
+                }
+                Outcome::Refused(_) | Outcome::Unknown => {}
             }
         }
 
