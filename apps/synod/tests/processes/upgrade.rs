@@ -70,7 +70,10 @@ async fn old_data_is_served_only_once_the_member_that_is_down_is_removed() {
     assert!(running.code == Some(3) && running.err.contains("node 2 runs"), "{running:?}");
     assert!(!log_of(&cluster, 1).contains("snapshot written"));
 
-    let removed = cluster.synod_with_long_timeout(&["members", "remove", "3"]);
+    let unsure = cluster.synod_with_long_timeout(&["members", "remove", "3"]);
+    assert!(unsure.code == Some(3) && unsure.err.contains("holds last copies"), "{unsure:?}");
+    let removed =
+        cluster.synod_with_long_timeout(&["members", "remove", "3", "--accept-data-loss"]);
     assert_eq!(removed.code, Some(0), "{removed:?}");
     cluster.ready().await;
     for command in ["kv put a b", "queue push a", "fs ls /many", "store keyspace list"] {

@@ -12,7 +12,7 @@ use synod_consensus::{Change, Refusal, Role, Status};
 use synod_engine::NodeId;
 use synod_http::{Caller, HttpServer};
 use synod_kv_core::wire;
-use synod_lifecycle::{AdminReply, AdminRequest, Departure, FeatureLevel};
+use synod_lifecycle::{AdminReply, AdminRequest, Departure};
 use synod_runtime::{Call, Operation, Outcome, Reply};
 use synod_tls::DENIED;
 
@@ -104,8 +104,6 @@ impl Inquiry {
         let is_leaving = |node: &NodeId| changes.contains(&Change::Remove(*node));
         let leaving =
             members.iter().map(|member| member.node).filter(holds_data).filter(is_leaving).count();
-        // Below this level the services do not run, and may wait for this very removal.
-        let must_answer = self.services.cluster().level >= FeatureLevel::FOUNDING;
 
         let mut verdict = Ok(());
         for node @ NodeId(id) in guarded(changes).into_iter().filter(holds_data) {
@@ -124,8 +122,8 @@ impl Inquiry {
                             "node {id} is not drained in {service}: remove one member at a time"
                         )));
                     }
-                    None if must_answer => verdict = Err(Objection::Undecided),
-                    Some(_) | None => {}
+                    None => verdict = Err(Objection::Undecided),
+                    Some(_) => {}
                 }
             }
         }

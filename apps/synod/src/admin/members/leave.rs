@@ -160,16 +160,15 @@ impl Session {
     }
 
     /// Fails if removing `node` as it is would lose data, unless the operator accepts that.
-    /// Services may lack an answer only if `must_answer` is false: they wait for the feature level.
     async fn check_losses(
         &mut self,
         node: NodeId,
         accept_loss: bool,
-        must_answer: bool,
+        has_services: bool,
     ) -> Result<()> {
         self.extend(STEP_TIMEOUT);
-        let must_answer = must_answer && !accept_loss;
-        let until = match must_answer {
+        // Below the gate, the services answer only after this very removal.
+        let until = match has_services && !accept_loss {
             true => self.target.deadline,
             false => self.target.deadline.min(Instant::now() + OPTIONAL_ANSWER_TIMEOUT),
         };
@@ -199,7 +198,13 @@ impl Session {
         }
         match departure.unanswered().join(", ") {
             services if services.is_empty() => {}
-            services if must_answer => {
+            services if !accept_loss && !has_services => {
+                return refuse(format!(
+                    "until the upgrade is finished, {services} cannot determine whether node {id} \
+                     holds last copies; start that node if you can"
+                ));
+            }
+            services if !accept_loss => {
                 return refuse(format!(
                     "{services} cannot determine whether node {id} holds last copies; see \
                      `synod doctor`, and try again"
