@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use rustix::process::Signal;
 use synod_client::ask_admin;
 use synod_engine::NodeId;
+use synod_fs_client::inode::{Kind, Make};
 use synod_fs_client::{Change, Client, Layout, Options};
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand, Departure, Problem};
 
@@ -249,4 +250,17 @@ async fn a_full_node_fetches_nothing_and_the_trash_yields() {
         .await;
     assert_eq!(problem(&cluster, "chunks_under_replicated").await.affected, ["/kept"]);
     assert_eq!(chunk_files(&cluster, 3), [] as [std::path::PathBuf; 0]);
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn an_old_backup_cannot_list_a_snapshot_whose_links_it_would_lose() {
+    let (_cluster, client) = start(1, QUICK).await;
+    client.make(Make::new(&path("/link"), Kind::Symlink("target".into()))).await.unwrap();
+    let snapshot = path("/.snapshot/backup-4000000000-0000abcd");
+    client.make_directory(&path("/.snapshot")).await.ok();
+    client.change(&path("/"), Change::Snapshot(snapshot.clone())).await.unwrap();
+
+    let refusal = client.list(&snapshot).await.unwrap_err().to_string();
+    assert!(refusal.contains("upgrade the program that takes the backup"), "{refusal}");
 }
