@@ -20,7 +20,7 @@ where
 {
     let lines: Vec<_> = frozen.lines().collect();
     let encoded: Vec<_> = values.iter().map(encoded).collect();
-    let digits: Vec<_> = encoded.iter().map(|bytes| hex::encode(bytes)).collect();
+    let digits: Vec<_> = encoded.iter().map(hex::encode).collect();
     assert_eq!(digits, lines, "encoded");
     for (value, bytes) in values.iter().zip(encoded) {
         let decoded = synod_codec::decode::<T>(&bytes);

@@ -58,7 +58,7 @@ impl Key {
     /// The public key.
     #[must_use]
     pub fn public(&self) -> String {
-        hex::encode(&self.0.subject_public_key_info())
+        hex::encode(self.0.subject_public_key_info())
     }
 }
 
@@ -71,7 +71,7 @@ impl PublicKey {
         hex::decode_to_slice(digits, &mut coordinates).ok()?;
 
         // A key must have one spelling, because the roster compares the text.
-        (hex::encode(&coordinates) == digits).then(|| Self([&[4], &coordinates[..]].concat()))
+        (hex::encode(coordinates) == digits).then(|| Self([&[4], &coordinates[..]].concat()))
     }
 }
 

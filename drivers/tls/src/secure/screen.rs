@@ -82,7 +82,7 @@ impl Screen {
         }
 
         // rustls reads the key, because it must be the one that has signed the handshake.
-        let key = hex::encode(&ParsedCertificate::try_from(own)?.subject_public_key_info());
+        let key = hex::encode(ParsedCertificate::try_from(own)?.subject_public_key_info());
         let name = der::certificate(own).map(|own| own.name);
         match lock(&self.roster).as_ref().and_then(|roster| roster.get(&key)) {
             Some((recorded, _)) if name.as_ref() != Some(recorded) => {

@@ -8,6 +8,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::LocalOptions;
 use synod_cluster::config::{Cluster, Node};
 use synod_cluster::layout::{CLUSTER_FILE, node_file, prepare, write_node_file};
+use synod_error::ErrorMessage;
 use synod_io::file::write_durably;
 use synod_rights::{AUTH, ROOT};
 use synod_tls::address::host;
@@ -32,7 +33,8 @@ pub(crate) fn secure(dir: &Path, options: &LocalOptions, is_asked: bool) -> Resu
         return Ok(());
     }
     let (cluster, _hold) = prepare(dir, options)?;
-    let (certs, failed) = (dir.join(CERTS), |why: String| Failure::new(Exit::Data, why));
+    let (certs, failed) =
+        (dir.join(CERTS), |why: ErrorMessage| Failure::new(Exit::Data, why.to_string()));
     let authority = match certs.join(CA).exists() {
         true => Authority::open(&certs),
         false => Authority::create(&certs, 10 * YEAR),

@@ -3,10 +3,8 @@
 
 use std::io::{self, BufRead, IsTerminal, Read};
 
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use synod_auth_server::secrets::{keep, objection_to};
 use synod_cli::exit::{Failure, Result};
-use synod_cli::note;
 use synod_rights::Password;
 use synod_tls::Credential;
 
@@ -32,15 +30,7 @@ fn line() -> io::Result<String> {
 }
 
 fn read_without_echo() -> io::Result<String> {
-    let before = tcgetattr(io::stdin())?;
-    let mut hidden = before.clone();
-    hidden.local_modes.remove(LocalModes::ECHO);
-    tcsetattr(io::stdin(), OptionalActions::Now, &hidden)?;
-    let [first, second] = ["new password:", "repeat the password:"].map(|question| {
-        note!("{question}");
-        line()
-    });
-    tcsetattr(io::stdin(), OptionalActions::Now, &before)?;
-    let first = first?;
-    if first == second? { Ok(first) } else { Err(io::Error::other("the two passwords differ")) }
+    let first = rpassword::prompt_password("new password: ")?;
+    let second = rpassword::prompt_password("repeat the password: ")?;
+    if first == second { Ok(first) } else { Err(io::Error::other("the two passwords differ")) }
 }

@@ -45,11 +45,11 @@ pub(crate) struct Token {
 
 impl Token {
     pub(crate) fn new_secret() -> String {
-        hex::encode(&random::<16>())
+        hex::encode(random::<16>())
     }
 
     pub(crate) fn pin_of(authority: &str) -> String {
-        hex::encode(&digest_of(authority))
+        hex::encode(digest_of(authority))
     }
 
     pub(crate) fn digest(&self) -> Digest {

@@ -64,7 +64,7 @@ fn salted(password: &str, salt: [u8; 16]) -> Password {
 /// A new token. Its prefix lets scanners find one that has leaked.
 #[must_use]
 pub fn token() -> String {
-    format!("synod_{}", hex::encode(&random::<24>()))
+    format!("synod_{}", hex::encode(random::<24>()))
 }
 
 /// Hashes a token for storage. Tokens are long and random, so a fast hash suffices.

@@ -226,7 +226,7 @@ fn interface_of(address: Ipv6Addr) -> io::Result<u32> {
     if address.is_unspecified() {
         return Ok(0);
     }
-    let written = hex::encode(&address.octets());
+    let written = hex::encode(address.octets());
     // Systems other than Linux lack this file, and choose the interface themselves.
     let table = std::fs::read_to_string("/proc/self/net/if_inet6").unwrap_or_default();
     if table.is_empty() {

@@ -46,7 +46,7 @@ impl Challenge {
     pub(crate) fn new() -> Self {
         let mut random = [0; 20];
         synod_io::random::fill(&mut random);
-        Self { nonce: hex::encode(&random) }
+        Self { nonce: hex::encode(random) }
     }
 
     pub(crate) fn text(&self) -> String {
@@ -74,8 +74,8 @@ impl Challenge {
             let session =
                 Vec::from_iter([login, nonce, cnonce].into_iter().chain(field("authzid")));
             let (session, request) =
-                (hex::encode(&hash(&session)), hex::encode(&hash(&[method, uri])));
-            hex::encode(&hash(&[
+                (hex::encode(hash(&session)), hex::encode(hash(&[method, uri])));
+            hex::encode(hash(&[
                 session.as_bytes(),
                 nonce,
                 count,

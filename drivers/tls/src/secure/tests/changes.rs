@@ -126,7 +126,12 @@ fn no_certificate_outlives_its_authority() {
         Authority::create(dir.path(), valid).unwrap().issue("ann", Subject::User, YEAR)
     };
     assert!(issue(DAY).unwrap().expires <= SystemTime::now() + DAY);
-    assert!(issue(Duration::ZERO).unwrap_err().contains("authority's certificate has expired"));
+    assert!(
+        issue(Duration::ZERO)
+            .unwrap_err()
+            .to_string()
+            .contains("authority's certificate has expired")
+    );
 }
 
 #[tokio::test]

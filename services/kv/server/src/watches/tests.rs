@@ -468,7 +468,7 @@ impl Scenario {
         let next = self.clients[client].next;
         let from = watch.from.unwrap();
         assert!(deliveries.last().is_none_or(|last| last.through < next));
-        let checked = Checked { from, wants: &wants, prev: watch.prev, told: deliveries };
+        let checked = Checked { from, wants: &wants, prev: watch.prev, batches: deliveries };
         check_watch(history, &checked).unwrap_or_else(|broken| panic!("{broken}"));
         let from = self.nodes[0].store.revision().max(self.nodes[1].store.revision()) + 1;
         let client = &mut self.clients[client];

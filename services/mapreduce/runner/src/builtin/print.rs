@@ -156,9 +156,7 @@ fn push_field(field: &[u8], line: &mut Vec<u8>) {
 fn push_json(bytes: &[u8], line: &mut Vec<u8>) {
     let written = match std::str::from_utf8(bytes) {
         Ok(text) => serde_json::to_writer(line, text),
-        Err(_) => {
-            serde_json::to_writer(line, &serde_json::json!({ "hex": synod_codec::hex(bytes) }))
-        }
+        Err(_) => serde_json::to_writer(line, &serde_json::json!({ "hex": hex::encode(bytes) })),
     };
     written.expect("a vector accepts all writes");
 }
