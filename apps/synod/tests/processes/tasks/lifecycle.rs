@@ -1,5 +1,11 @@
 //! Tasks while nodes restart, drain, leave and stop.
 
+use std::sync::Arc;
+
+use synod_tasks_client::http::Masters;
+use synod_tasks_client::link::{self, Up, connect};
+use synod_tasks_core::{AgentInfo, Registration, ToAgent, ToMaster};
+
 use super::*;
 use crate::cluster::{STEADY, synod};
 
@@ -200,4 +206,37 @@ async fn a_task_outlives_the_rejoin_of_its_node() {
     assert_eq!((pid(&cluster, "web").await, test_kill_process(first)), (first, Ok(())));
     done(&cluster, "stop web", "");
     has_ended(first).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn an_agent_from_before_the_previous_release_is_told_to_upgrade() {
+    let cluster = start(1, "").await;
+    let ((mut reader, mut writer), _) =
+        connect(&mut Masters::new(cluster.https.clone())).await.unwrap();
+    // Such an agent has no attribute that names the port of its confirmations.
+    let info = AgentInfo {
+        hostname: "old".into(),
+        resources: Default::default(),
+        attributes: Default::default(),
+        isolation: "".into(),
+    };
+    writer.push(&Up::Message(ToMaster::Register(Arc::new(Registration {
+        id: "old".into(),
+        cluster: None,
+        session: (1, 1),
+        info: info.into(),
+        trouble: None,
+        tasks: Vec::new(),
+        containers: Vec::new(),
+    }))));
+    writer.flush().await.unwrap();
+
+    let answer = loop {
+        if let link::Down::Message(message) = reader.receive().await.unwrap() {
+            break message;
+        }
+    };
+    assert!(matches!(answer, ToAgent::Refused(why) if why.contains("upgrade it to 0.1.5")));
+    assert_eq!(json(&cluster, "agents").len(), 1);
 }
