@@ -123,7 +123,7 @@ const PURE_THIRD_PARTY: &[&str] =
     &["bytes", "hex", "imbl", "postcard", "rand_core", "rand_pcg", "serde", "xxhash-rust"];
 
 /// Layers in which every crate is pure.
-pub const PURE_LAYERS: &[&str] = &["core", "protocols", "examples"];
+pub(crate) const PURE_LAYERS: &[&str] = &["core", "protocols", "examples"];
 
 /// Whether the crate in the folder `home` is pure: by its layer, its role, or its manifest.
 #[must_use]

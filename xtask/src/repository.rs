@@ -110,14 +110,14 @@ impl Repository {
     }
 
     /// Creates a repository with only these files, for tests.
-    #[must_use]
-    pub fn of_files(files: &[(&str, &str)]) -> Self {
+    #[cfg(test)]
+    pub(crate) fn of_files(files: &[(&str, &str)]) -> Self {
         let files = files.iter().map(|(path, text)| (path.to_string(), text.to_string()));
         Self { files: files.collect(), ..Self::default() }
     }
 
     /// The files whose names end in `ending`: path and text.
-    pub fn ending_in(&self, ending: &'static str) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn ending_in(&self, ending: &'static str) -> impl Iterator<Item = (&str, &str)> {
         self.files
             .iter()
             .filter(move |(path, _)| path.ends_with(ending))

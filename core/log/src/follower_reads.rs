@@ -168,7 +168,7 @@ impl FollowerReads {
 
     /// Returns whether the caller must start the retry timer: requests are pending and the timer is
     /// not running.
-    pub fn starts_timer(&mut self) -> bool {
+    pub(crate) fn starts_timer(&mut self) -> bool {
         let is_asking = !(self.asked.is_empty() && self.waiting.is_empty());
         is_asking && !core::mem::replace(&mut self.is_timed, true)
     }
@@ -181,7 +181,7 @@ impl FollowerReads {
     /// Handles the retry timer, which fires after one heartbeat interval. If a request was pending
     /// for the whole interval, the next flush resends. After `timeout_heartbeats` heartbeats without any
     /// answer, all reads are refused.
-    pub fn heartbeat_passed(
+    pub(crate) fn heartbeat_passed(
         &mut self,
         timeout_heartbeats: u64,
         leader: Option<NodeId>,

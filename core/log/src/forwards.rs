@@ -167,7 +167,7 @@ impl Forwards {
 
     /// Returns whether the caller must start the aging timer: proposals are unanswered and the
     /// timer is not running.
-    pub fn starts_timer(&mut self) -> bool {
+    pub(crate) fn starts_timer(&mut self) -> bool {
         !self.unanswered.is_empty() && !core::mem::replace(&mut self.is_timed, true)
     }
 
@@ -178,7 +178,7 @@ impl Forwards {
 
     /// Handles the aging timer, which fires after one heartbeat interval. Ends the proposals whose
     /// answer has timed out.
-    pub fn heartbeat_passed(&mut self) -> impl Iterator<Item = Event> + use<> {
+    pub(crate) fn heartbeat_passed(&mut self) -> impl Iterator<Item = Event> + use<> {
         self.is_timed = false;
         self.unanswered.iter_mut().for_each(|proposal| proposal.age += 1);
         self.lose_first(

@@ -85,7 +85,7 @@ impl Promises {
     }
 
     /// Whether leases are used.
-    pub fn are_used(&self) -> bool {
+    pub(crate) fn are_used(&self) -> bool {
         self.lease.is_some()
     }
 

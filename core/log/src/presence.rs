@@ -45,7 +45,7 @@ impl Presence {
     }
 
     /// Whether the follower responded since the last quorum check.
-    pub fn responded_since_check(&self) -> bool {
+    pub(crate) fn responded_since_check(&self) -> bool {
         self.responded
     }
 

@@ -134,7 +134,7 @@ impl Reads {
 
     /// Opens a round for the reads that wait, at the commit index `index`; returns its number, or
     /// `None` if none waits.
-    pub fn open_round(&mut self, index: Index) -> Option<u64> {
+    pub(crate) fn open_round(&mut self, index: Index) -> Option<u64> {
         if self.waiting.is_empty() {
             return None;
         }
@@ -152,14 +152,17 @@ impl Reads {
     }
 
     /// Answers the reads that wait for a round, without one.
-    pub fn without_round(&mut self, index: Index) -> impl Iterator<Item = ReadAnswer> + use<> {
+    pub(crate) fn without_round(
+        &mut self,
+        index: Index,
+    ) -> impl Iterator<Item = ReadAnswer> + use<> {
         let readers = core::mem::take(&mut self.waiting);
         self.len -= readers.len();
         readers.at(index)
     }
 
     /// Opens a round that no read waits for.
-    pub fn open_empty_round(&mut self) -> u64 {
+    pub(crate) fn open_empty_round(&mut self) -> u64 {
         self.newest += 1;
         self.newest
     }

@@ -124,7 +124,7 @@ impl Transfer {
     }
 
     /// Allows a resend after a heartbeat, since the request to campaign may be lost.
-    pub fn call_again(&mut self) {
+    pub(crate) fn call_again(&mut self) {
         self.due = true;
     }
 

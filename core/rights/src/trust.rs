@@ -16,10 +16,10 @@ use crate::{Digest, NODE};
 pub(crate) const MARK: u8 = 0x7e;
 
 /// The time that a recorded machine has to become a member. After `synod recover`, survivors have as long.
-pub const PENDING_S: u64 = 7 * 86_400;
+pub(crate) const PENDING_S: u64 = 7 * 86_400;
 
 /// Maximum number of authorities. rustls accepts six intermediate certificates, and Java five.
-pub const MAX_AUTHORITIES: usize = 5;
+pub(crate) const MAX_AUTHORITIES: usize = 5;
 
 /// The authorities of a cluster, and the keys whose certificates count. Every machine keeps a copy.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -26,7 +26,7 @@ impl Ballot {
     pub const LOWEST: Self = Self { round: 0, proposer: NodeId(0) };
 
     /// The highest id of a proposer whose ballots can be epochs.
-    pub const LAST_PROPOSER: NodeId = NodeId((1 << PROPOSER_BITS) - 1);
+    pub(crate) const LAST_PROPOSER: NodeId = NodeId((1 << PROPOSER_BITS) - 1);
 
     /// Encodes the ballot as the epoch of a replicated log, preserving the order.
     #[must_use]

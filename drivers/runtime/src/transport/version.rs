@@ -29,7 +29,7 @@ impl PeerVersion {
     pub const NEWEST: Self = Self(13);
 
     /// The range of supported versions.
-    pub const SPOKEN: RangeInclusive<Self> = Self::OLDEST..=Self::NEWEST;
+    pub(crate) const SPOKEN: RangeInclusive<Self> = Self::OLDEST..=Self::NEWEST;
 
     /// The number in the handshake of a blob transfer, whose format has never changed.
     pub(crate) const TRANSFER: Self = Self(2);

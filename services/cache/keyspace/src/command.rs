@@ -36,7 +36,7 @@ impl Flags {
     /// Is allowed before authentication.
     pub const NO_AUTH: Self = Self(1 << 5);
     /// Has keys whose positions depend on the arguments.
-    pub const MOVABLEKEYS: Self = Self(1 << 6);
+    pub(crate) const MOVABLEKEYS: Self = Self(1 << 6);
     /// May wait for another client's write.
     pub const BLOCKING: Self = Self(1 << 7);
 

@@ -162,7 +162,7 @@ impl Chat {
     /// Sends a line to all processes, including this one. If the send queue is full, the line goes
     /// out while [`next`](Self::next) is awaited. In the first two seconds it also waits for the
     /// other processes, unless all are found sooner.
-    pub fn send_line(&mut self, text: impl Into<String>) {
+    pub(crate) fn send_line(&mut self, text: impl Into<String>) {
         self.lines.push_back(text.into());
         // Send now: `next` returns only with an event, so its caller would not learn that there is
         // room again.
@@ -232,7 +232,7 @@ impl Chat {
 
     /// The number of lines that were sent since this process joined and that it will never receive.
     #[must_use]
-    pub fn missed_lines(&self) -> u64 {
+    pub(crate) fn missed_lines(&self) -> u64 {
         self.group.missed().values().sum()
     }
 

@@ -237,7 +237,7 @@ impl RunningCommand {
 impl Ended {
     /// Whether the command exited without being asked to.
     #[must_use]
-    pub fn is_by_itself(self) -> bool {
+    pub(crate) fn is_by_itself(self) -> bool {
         matches!(self, Self::ByItself(_))
     }
 }

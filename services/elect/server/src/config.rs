@@ -91,7 +91,7 @@ pub enum Error {
 impl Error {
     /// The node's directory, if the start failed because a node of another group has created it.
     #[must_use]
-    pub fn dir_of_another_group(&self) -> Option<&std::path::Path> {
+    pub(crate) fn dir_of_another_group(&self) -> Option<&std::path::Path> {
         match self {
             Self::Start(StartError::Identity(IdentityError::Cluster { dir, .. })) => Some(dir),
             _ => None,
@@ -119,7 +119,7 @@ impl Config {
     ///
     /// # Errors
     /// A description of the expected form.
-    pub fn parse_peer(text: &str) -> Result<(u64, String), String> {
+    pub(crate) fn parse_peer(text: &str) -> Result<(u64, String), String> {
         Peers::read_one(text)
     }
 

@@ -25,11 +25,11 @@ pub use rights::Right;
 /// The largest [contents](Update::contents) that a command may carry.
 pub const MAX_CONTENTS_BYTES: usize = 64 << 10;
 /// The largest sum of the names and values of one inode's extended attributes.
-pub const MAX_ATTRIBUTES_BYTES: usize = 64 << 10;
+pub(crate) const MAX_ATTRIBUTES_BYTES: usize = 64 << 10;
 /// The most open files that one [`Renewal`] may list.
 pub const MAX_OPEN_FILES: usize = 100_000;
 /// The most directories of one reservation.
-pub const MAX_RESERVED_DIRECTORIES: usize = 4_096;
+pub(crate) const MAX_RESERVED_DIRECTORIES: usize = 4_096;
 /// Stands for the newest deletion in [`Op::Undelete`], from feature level 6 on.
 pub const NEWEST_DELETION: u64 = 0;
 /// The most blocked deletions that the outcome of [`Op::Undelete`] lists.

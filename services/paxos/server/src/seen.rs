@@ -168,19 +168,19 @@ fn record_json(record: &Record) -> Json {
 
 /// Formats a ballot as JSON.
 #[must_use]
-pub fn ballot_json(ballot: Ballot) -> Json {
+pub(crate) fn ballot_json(ballot: Ballot) -> Json {
     json!({ "round": ballot.round, "proposer": ballot.proposer.0 })
 }
 
 /// Formats a proposal as JSON.
 #[must_use]
-pub fn proposal_json(proposal: &Proposal) -> Json {
+pub(crate) fn proposal_json(proposal: &Proposal) -> Json {
     json!({ "ballot": ballot_json(proposal.ballot), "value": value_json(&proposal.value) })
 }
 
 /// Formats a value as JSON: a string if it is UTF-8, and otherwise hexadecimal digits.
 #[must_use]
-pub fn value_json(value: &Value) -> Json {
+pub(crate) fn value_json(value: &Value) -> Json {
     match std::str::from_utf8(&value.0) {
         Ok(text) => json!(text),
         Err(_) => json!({ "hex": format!("{:x}", value.0) }),

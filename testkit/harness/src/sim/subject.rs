@@ -96,7 +96,7 @@ impl Subject {
     /// A description of each safety rule of the service that runs on the log. Empty for a protocol
     /// that runs alone.
     #[must_use]
-    pub fn service_meanings(self) -> &'static [&'static str] {
+    pub(crate) fn service_meanings(self) -> &'static [&'static str] {
         match self {
             Self::Log(_, service) => service.meanings,
             Self::Alone(_) => &[],
