@@ -35,6 +35,7 @@ pub enum Obstacle {
     Trouble(Text),
     Crowded,
     Attribute(Text, Text),
+    NoVolumes,
     Recovering,
     Quota(Text),
     TooSmall(Resources),
@@ -59,6 +60,7 @@ impl fmt::Display for Obstacle {
             Self::Trouble(what) => what,
             Self::Crowded => "the agent has reached its limit of tasks",
             Self::Attribute(key, value) => return write!(f, "the agent lacks {key}={value}"),
+            Self::NoVolumes => "the agent has no folder of volumes",
             Self::Recovering => "the role has a quota, and the new master still waits for agents",
             Self::Quota(name) => return write!(f, "the role is at its quota of {name}"),
             Self::TooSmall(lack) => return write!(f, "the agent is too small, by {lack}"),
@@ -128,6 +130,9 @@ impl Cluster {
             app.attributes.iter().find(|(key, value)| info.attributes.get(key) != Some(value));
         if let Some((key, value)) = lacked {
             return Err(Obstacle::Attribute(key.clone(), value.clone()));
+        }
+        if app.has_volume() && info.home().is_none() {
+            return Err(Obstacle::NoVolumes);
         }
         if info.resources.pick(&app.resources, app.ports).is_none() {
             let mut lack = app.resources.without(&info.resources);

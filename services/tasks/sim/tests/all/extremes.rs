@@ -9,7 +9,7 @@ use synod_tasks_core::{
     AgentId, AgentInfo, AppOptions, AppSpec, Call, Duty, DutyInput, Event, ExecutorSpec,
     FileCommand, FrameworkId, FrameworkInfo, Link, MaintenanceOrder, Offer, Operation, Order,
     Registration, Replicated, Report, Resource, Resources, State, Status, Subscription, TaskSpec,
-    ToAgent, ToMaster,
+    ToAgent, ToMaster, VOLUMES_ATTRIBUTE,
 };
 
 const AGENTS: [&str; 2] = ["a", "b"];
@@ -139,7 +139,9 @@ impl Run<'_> {
             let amount = self.extremes.pick(&[100_000, 100_000, u64::MAX]);
             let scalars = ["cpus", "mem"].map(|name| Resource::scalar(name, amount));
             let resources = scalars.into_iter().chain([Resource::ports(5_000, 5_020)]).collect();
-            let (attributes, isolation) = Default::default();
+            // Only one agent can have volumes, so that both kinds are tried.
+            let volumes = (link == 1).then(|| (VOLUMES_ATTRIBUTE.into(), "v".into()));
+            let (attributes, isolation) = (volumes.into_iter().collect(), Default::default());
             let info =
                 Arc::new(AgentInfo { hostname: name.into(), resources, attributes, isolation });
             let session = (1, self.master.now.as_nanos());
