@@ -140,6 +140,8 @@ struct Group {
     first_port: u64,
     start: fn(&Config) -> io::Result<Node>,
     restore: fn(&Config, PathBuf) -> io::Result<()>,
+    /// A text with all that the service stores of these items.
+    describe: fn(&[Item]) -> String,
 }
 
 impl Group {
@@ -169,21 +171,22 @@ impl Group {
     }
 
     async fn read(&self) -> Result<(), Failure> {
-        check(self.start_all()?).await?;
+        self.check(self.start_all()?).await?;
 
         let config = self.config(1, 1, "restored");
         (self.restore)(&config, self.dir.join("backup"))?;
-        check(vec![(self.start)(&config)?]).await
+        self.check(vec![(self.start)(&config)?]).await
     }
-}
 
-async fn check(nodes: Vec<Node>) -> Result<(), Failure> {
-    let expected = Vec::from_iter((0..ITEMS).map(item));
-    for node in &nodes {
-        assert_eq!(node.client::<OnDisk>(TIMEOUT).read(()).await?, expected);
+    async fn check(&self, nodes: Vec<Node>) -> Result<(), Failure> {
+        let expected = Vec::from_iter((0..ITEMS).map(item));
+        for node in &nodes {
+            let items = node.client::<OnDisk>(TIMEOUT).read(()).await?;
+            assert_eq!((self.describe)(&items), (self.describe)(&expected));
+        }
+        assert_eq!(nodes[0].client::<OnDisk>(TIMEOUT).write(Item::Empty).await?, expected.len() + 1);
+        Ok(())
     }
-    assert_eq!(nodes[0].client::<OnDisk>(TIMEOUT).write(Item::Empty).await?, expected.len() + 1);
-    Ok(())
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -195,11 +198,14 @@ async fn main() -> Result<(), Failure> {
         first_port: 17640,
         start: Node::start::<InMemory>,
         restore: Node::restore,
+        describe: |items| format!("{items:?}"),
     };
     let on_disk = Group {
         dir: Path::new(dir).join("disk"),
         first_port: 17650,
         start: Node::start_on_disk::<OnDisk>,
+        // The service's own file is JSON, which writes `Some(None)` as it writes `None`.
+        describe: |items| serde_json::to_string(items).unwrap(),
         ..in_memory
     };
 
