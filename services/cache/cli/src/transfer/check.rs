@@ -259,12 +259,17 @@ impl Move<'_> {
                 "Load them again; most libraries do",
             );
         }
+        self.check_sharding(&atomic);
+        Ok(())
+    }
 
+    /// `atomic` has the served commands that need all their keys in one place.
+    fn check_sharding(&self, atomic: &[&String]) {
         let is_cluster = self.sources[0].is_cluster;
         if is_cluster && !self.is_target_sharded {
             self.gap(
                 Gap::Cluster,
-                "clients of Redis Cluster cannot connect to the durable mode",
+                "clients of Redis Cluster cannot connect to durable Redis",
                 "Configure them for one server or for Sentinel, or use `synod cache import --sharded`",
             );
         } else if !is_cluster && self.is_target_sharded && !atomic.is_empty() {
@@ -272,12 +277,11 @@ impl Move<'_> {
                 Gap::Slots,
                 &format!(
                     "the source has served {}, which fail with keys in several slots",
-                    listing(&atomic)
+                    listing(atomic)
                 ),
-                "Give such keys one hash tag, or use the durable mode",
+                "Give such keys one hash tag, or use `synod redis import`",
             );
         }
-        Ok(())
     }
 
     async fn check_settings(&self) -> Result<()> {
