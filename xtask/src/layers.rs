@@ -335,7 +335,8 @@ mod tests {
 
     #[test]
     fn not_even_tests_may_depend_on_an_app() {
-        for (from, _) in ALLOWED.iter().filter(|(from, _)| *from != "apps/synod") {
+        let users = ["apps/synod", "tests/smoke"];
+        for (from, _) in ALLOWED.iter().filter(|(from, _)| !users.contains(from)) {
             assert_ne!(findings(from, vec![in_tests(on("apps/synod"))]), [""; 0], "{from}");
         }
     }

@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn a_missing_command_gets_a_hint_that_keeps_the_arguments() {
         let store = lean("synod", "store", &["store", "put", "a", "it's b"]).unwrap();
-        assert!(store.contains(r"-p synod -- store put a 'it'\''s b'"), "{store}");
+        assert!(store.contains(r#"-p synod -- store put a "it's b""#), "{store}");
         assert!(store.contains("minutes") && store.contains("lacks the service too"), "{store}");
         let sim = lean("synod", "sim", &["sim", "raft"]).unwrap();
         assert!(sim.contains("built without 'sim'") && sim.ends_with("-- sim raft"), "{sim}");

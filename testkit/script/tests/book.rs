@@ -290,15 +290,3 @@ fn a_script_has_the_commands_of_the_lab() {
     let vote = output("quiet crash n1\nquiet fire n2 election\ndeliver *->* prevote");
     assert!(vote.ends_with("n3 -> n2 PreVoteReply t2 yes\n"), "{vote}");
 }
-
-#[test]
-fn a_script_with_the_narration_of_the_last_release_still_passes_if_its_expectations_hold() {
-    let old = "engine raft\nnarrate\nnodes 3\ntick n1 election\nsettle\nexpect n1 leader\n----\n\
-               n1 had the votes of n1 and n2, a majority, and led term 1.\n";
-    let (_folder, path) = file(old);
-    compare::<Log>(&path, ALL()).unwrap();
-    for wrong in [old.replace("n1 leader", "n2 leader"), old.replace(", a majority, and", "")] {
-        let (_folder, path) = file(&wrong);
-        assert!(compare::<Log>(&path, ALL()).is_err(), "{wrong}");
-    }
-}

@@ -68,7 +68,7 @@ fn sign_for(region: &str, request: &str, headers: &[(&str, &str)], keys: Option<
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
         };
         let signature = hex::encode(
-            &scope.split('/').chain([&*statement]).fold(format!("AWS4{secret}").into(), mac),
+            scope.split('/').chain([&*statement]).fold(format!("AWS4{secret}").into(), mac),
         );
         head += &format!(
             "authorization: AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={names}, Signature={signature}\r\n"

@@ -41,8 +41,10 @@ pub(crate) fn post(address: &str, path: &str, body: &Value) -> Value {
 /// workers do.
 pub(crate) async fn queue(address: &str, call: &str, mut body: Value) -> Value {
     static NUMBER: AtomicU64 = AtomicU64::new(1);
-    body["client"] = 1.into();
-    body["number"] = NUMBER.fetch_add(1, Ordering::Relaxed).into();
+    if body["client"].is_null() {
+        body["client"] = 1.into();
+        body["number"] = NUMBER.fetch_add(1, Ordering::Relaxed).into();
+    }
     until("the queue answers", async || {
         let page = posted(address, &format!("/queue/{call}"), &body);
         let is_open = page.starts_with("HTTP/1.1 503") || page.starts_with("HTTP/1.1 504");

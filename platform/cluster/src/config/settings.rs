@@ -64,6 +64,7 @@ const OTHER_VARIABLES: &[&str] = &[
     "QUEUE_ATTEMPT",
     "QUEUE_NAME",
     "QUEUE_TASK",
+    "REWRITE",
     "RUN_ON",
     "TOKEN",
     "TRUSTED_HOSTS",

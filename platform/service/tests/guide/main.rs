@@ -50,7 +50,7 @@ fn errors_name_the_invalid_setting() {
         ("inbox.max_task_bytes = 0", "must be above 0"),
         ("inbox.listen = '80'", "[inbox] listen = \"80\" is not host:port"),
         ("inbox.address = 'db:7201'", "[inbox] db:7201 is used twice: set address;"),
-        ("inbox.address = 'db:7401'", "db:7401 is used twice"),
+        ("inbox.address = 'db:7101'", "db:7101 is used twice"),
         ("outbox.address = 'db:1'", "unknown field `outbox`"),
         ("tls.ca = 'ca.pem'", "has no login"),
     ] {

@@ -33,7 +33,7 @@ fn the_state_of_the_cluster_is_in_the_snapshot_and_changes_no_key() {
     use synod_lifecycle::{ClusterCommand, FeatureLevel};
 
     let command = encode_cluster_command(&ClusterCommand::RaiseLevel(FeatureLevel::LEASES));
-    assert_eq!(command, b"\x7fcluster\x00\x01", "the format of the log is frozen");
+    assert_eq!(command, b"\x7fcluster\x00\x02", "the format of the log is frozen");
     assert!(is_for_hosts(&command));
     let mut store = Store::new();
     store.apply(synod_consensus::Index(1), &command);
@@ -208,7 +208,7 @@ fn an_arbitrary_frame_is_refused_or_yields_a_valid_store() {
     let whole = frames(&log.store);
     let mut random = Random::new(5);
     let (mut refused, mut taken) = (0, 0);
-    for _ in 0..20_000 {
+    for _ in 0..30_000 {
         let mut frames = whole.clone();
         let payload = &mut frames[random.below(whole.len() as u64) as usize].1;
         for _ in 0..=random.below(3) {

@@ -52,10 +52,13 @@ impl App {
     /// Waits until each instance runs exactly once, on a member, and `tasks ps` agrees.
     pub(crate) async fn running(&self, site: &Site) -> Processes {
         eventually(async || {
-            let (tasks, processes) =
-                (site.json(&format!("tasks ps {NAME}")).await, self.processes());
-            let live = tasks.as_array().unwrap().iter().filter(|task| task["has_ended"] == false);
-            let is_right = live.map(|task| &task["state"]).eq(["running"; INSTANCES].iter())
+            let tasks = site.synod(&format!("tasks ps {NAME} --json")).await;
+            let processes = self.processes();
+            let live = tasks
+                .lines()
+                .map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap())
+                .filter(|task| task["has_ended"] == false);
+            let is_right = live.map(|task| task["state"].clone()).eq(["running"; INSTANCES])
                 && processes.len() == INSTANCES
                 && processes.values().all(|node| site.members.contains(node));
             ensure(is_right, || format!("the app has processes {processes:?} and tasks {tasks}"))

@@ -18,7 +18,7 @@ fn report(seed: u64, disabled: &[&str]) -> Report {
 
 #[test]
 fn runs_are_sound_and_reach_every_point() {
-    let summary = Swarm::new(0..16).run(|seed| report(seed, &[]));
+    let summary = Swarm::new(0..32).run(|seed| report(seed, &[]));
     assert!(summary.failures.is_empty(), "{summary}");
     assert_eq!(summary.missed(POINTS), [""; 0]);
 }

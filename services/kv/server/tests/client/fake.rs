@@ -354,7 +354,10 @@ impl Fake {
                 act = Act::Refuse(refusal);
             }
             self.commands.lock().unwrap().push(command);
-        } else if matches!(ask, Ask::Read(_) | Ask::Stale { .. } | Ask::Operate(_)) {
+        } else if matches!(
+            ask,
+            Ask::Read(_) | Ask::Stale { .. } | Ask::Evaluate { .. } | Ask::Operate(_)
+        ) {
             act = self.next_act();
         }
         let outcome = match act {
