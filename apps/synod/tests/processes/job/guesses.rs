@@ -63,6 +63,8 @@ fn other_doubts_name_their_remedy() {
     for (text, command, note) in [
         (table.as_bytes(), "count -c 1", "--separator"),
         (table.as_bytes(), "count -c 1 --separator ,", "read as data"),
+        (b"New York\t5\t100\n", "sum --field 3", "cut at spaces too"),
+        (b"New York\t5\n", "top --field 2", "cut at spaces too"),
         (b"a\t\t1\n", "count -c 2", "--separator"),
         (b"Sales\ncity;sales\nRome;5\n", "count -c sales", "--skip-lines"),
         (b"a 1\nb 2\n", "count -c 1 --no-header", "--separator"),
@@ -88,6 +90,10 @@ fn other_doubts_name_their_remedy() {
 fn titles_and_comments_need_skip_lines() {
     let text = "# by \"year\n#\n# a,b\ncity,amount\nRome,5\n";
     check(text, "count -c city", "", "--skip-lines");
+    check(text, "count -c city --skip-lines 50", "", "larger than the number of lines");
+    check("Sales\ncity,n\nBern,5\n", "sort", "Sales\nBern,5\ncity,n\n", "--skip-lines");
+    check("Sales,,\nx,n\na,5\n", "sum --value 2", "", "--skip-lines");
+    check("Rome,5\n", "count -c city", "", "--no-header");
     check(text, "count -c city --skip-lines 3 --split 5", "Rome\t1\n", "");
     check("# id, city\nid,city\n1,Rome\n", "count -c city", "Rome\t1\ncity\t1\n", "--skip-lines");
     check(";;\n\n#id;city\n1;Rome\n", "count -c city", "Rome\t1\n", "");

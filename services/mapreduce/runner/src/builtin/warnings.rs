@@ -17,6 +17,7 @@ const EXAMPLE_BYTES: usize = 200;
 pub(super) enum Kind {
     MissingField,
     QuotedSeparator,
+    TabsAndSpaces,
     NoNumber,
     ShortRecord,
     RepeatedHeader,
@@ -40,9 +41,10 @@ pub(super) enum Kind {
 }
 
 /// The description of each [`Kind`], in the same order.
-const DESCRIPTIONS: [&str; 22] = [
+const DESCRIPTIONS: [&str; 23] = [
     "lines without that field (check --field and --separator)",
     "lines that were cut inside quotes (--column with --csv reads quotes)",
+    "lines with tabs that were cut at spaces too (--column cuts only at the tabs)",
     "lines without a plain number such as -1234.5 (sorted by their leading digits, or as 0)",
     "records with fewer fields than the first",
     "repeated headers (left out)",
@@ -90,8 +92,19 @@ impl Warnings {
             && line.split(|byte| *byte == separator).take(index + 1).any(has_open_quote)
         {
             self.note(Kind::QuotedSeparator, line);
+        } else if let (None, Some(found)) = (separator, found) {
+            self.check_tabs(line, index, found);
         }
         found
+    }
+
+    /// Notes a line whose field `index` would not be `found` if only its tabs separated fields.
+    pub(super) fn check_tabs(&mut self, line: &[u8], index: usize, found: &[u8]) {
+        if memchr::memchr(b'\t', line).is_some()
+            && field(line, index, Some(b'\t')).is_some_and(|other| other.trim_ascii() != found)
+        {
+            self.note(Kind::TabsAndSpaces, line);
+        }
     }
 
     /// The number that `text` starts with. Notes a text that has none, or that goes on after the

@@ -140,7 +140,8 @@ impl Row {
             }
             [] => Err(message!(
                 "there is no column {column:?}; the first record has {:?}. Pass --skip-lines N if a \
-                 title or comments precede the header, or --separator if it was cut wrongly",
+                 title or comments precede the header, --separator if it was cut wrongly, or \
+                 --no-header and numbers if there is no header",
                 self.names.iter().take(50).map(|name| format!("{name:.60}")).collect::<Vec<_>>()
             )),
         }

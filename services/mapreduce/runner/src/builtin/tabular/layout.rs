@@ -74,6 +74,9 @@ impl Layout {
         let text = &head[skipped..];
         if text.trim_ascii().is_empty() {
             let is_whole_file = (head.len() as u64) < HEAD_BYTES;
+            if is_whole_file && (1..options.skip_lines as usize).contains(&lines(head).count()) {
+                bail!("--skip-lines is larger than the number of lines");
+            }
             return if is_whole_file { Ok(None) } else { Err(NO_RECORD.into()) };
         }
         let lines = &text[..memchr::memrchr(b'\n', text).map_or(0, |end| end + 1)];
@@ -228,7 +231,9 @@ impl Layout {
 
         let has_names = starts_with_names(&rows);
         let may_be_title = if is_positional {
-            first.filled() == 1 && later.first().is_some_and(|row| row.filled() > 1)
+            // A title without a separator makes the whole table look like one column.
+            let is_uncut = width == 1 && !reads_columns && most_lines_have(&SEPARATORS, lines);
+            is_uncut || first.filled() == 1 && later.first().is_some_and(|row| row.filled() > 1)
         } else {
             later.iter().any(|row| row.names != first.names && row.has_columns(options))
         };

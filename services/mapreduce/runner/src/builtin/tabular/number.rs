@@ -121,7 +121,7 @@ fn long(text: &[u8], mark: Option<u8>) -> Result<Decimal, ErrorMessage> {
             }
             (Some(_), None) => "--decimal-mark . reads it",
             (None, Some(_)) => "--decimal-mark , reads it",
-            (None, None) => "if it stands for no value, name it with --missing",
+            (None, None) => "if it stands for no value, name it with --missing; a header needs --header, and a title --skip-lines",
         };
         message!("{:?} is not a number such as -1234.5; {advice}", format!("{text:.60}"))
     })

@@ -89,7 +89,7 @@ impl<'a> Rows<'a> {
             let is_row = match &self.layout.syntax {
                 Syntax::Csv(layout) => self.read_csv(layout, warnings)?,
                 Syntax::Json { paths } => self.read_json(paths, warnings)?,
-                Syntax::Text(layout) => self.read_text(layout)?,
+                Syntax::Text(layout) => self.read_text(layout, warnings)?,
             };
             if is_row {
                 return Ok(true);
@@ -210,7 +210,7 @@ impl<'a> Rows<'a> {
         Ok(true)
     }
 
-    fn read_text(&mut self, layout: &TextLayout) -> Result<bool, BadRow> {
+    fn read_text(&mut self, layout: &TextLayout, warnings: &mut Warnings) -> Result<bool, BadRow> {
         if !self.read_line() {
             return Ok(false);
         }
@@ -222,6 +222,9 @@ impl<'a> Rows<'a> {
                     index + 1
                 ))
             })?;
+            if layout.separator.is_none() {
+                warnings.check_tabs(line, *index, cell);
+            }
         }
         Ok(true)
     }
