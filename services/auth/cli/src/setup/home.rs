@@ -5,6 +5,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use rustix::fs::{Access, access};
 use rustix::process::geteuid;
 use synod_auth_server::folder::Folder;
 use synod_cli::exit::Result;
@@ -144,6 +145,12 @@ impl Home {
                 "{} holds {layout}; move it away, or name another --dir",
                 self.data.display()
             )));
+        }
+        // The node would find this out only after the cluster has given it an id.
+        let existing = self.data.ancestors().find(|path| path.exists()).unwrap_or(&self.data);
+        if let Err(error) = access(existing.join("."), Access::WRITE_OK) {
+            let data = self.data.display();
+            return Err(refused(format!("cannot use {data}: {error}; name another --dir")));
         }
         if self.is_worker() || self.folder.0.join(super::connect::LINEAGE_FILE).exists() {
             let dir = self.dir.display();

@@ -24,6 +24,18 @@ async fn a_busy_port_of_a_service_is_found_before_anything_is_recorded() {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
+async fn an_unusable_data_directory_is_found_before_anything_is_recorded() {
+    let machines = Machines::new();
+    let ticket = machines.init("--services kv");
+    fs::create_dir_all(machines.path(2, "")).unwrap();
+    fs::write(machines.path(2, "data"), "a file").unwrap();
+    let ran = machines.on(2, &format!("join {ticket} {}", machines.flags(2)));
+    assert!(ran.code == Some(2) && ran.err.contains("name another --dir"), "{ran:?}");
+    assert_eq!(machines.holders(1), ["node-1"]);
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
 async fn a_member_without_its_data_comes_back_only_on_request() {
     let machines = Machines::new();
     let ticket = machines.init("--services kv");
