@@ -71,7 +71,8 @@ fn run() -> ExitCode {
             }
         }
         Ok(exit) => exit.into(),
-        Err(failure) => {
+        Err(mut failure) => {
+            synod_cli::target::explain(&mut failure);
             failure.report();
             // Waits for pending output. The result is ignored, since the exit code already reports
             // a failure.

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
-use crate::{ClusterCommand, ClusterState, Departure, DiskUsage, Health, Problem};
+use crate::{ClusterCommand, ClusterState, Departure, DiskUsage, Health, Problem, Severity};
 
 /// A request to one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -67,6 +67,15 @@ pub struct NodeHealth {
 }
 
 impl NodeHealth {
+    /// The problem of a node that serves no client until its cluster's upgrade is finished.
+    #[must_use]
+    pub fn closed_gate(&self) -> Option<&Problem> {
+        let mut problems = self.services.values().flat_map(|service| &service.health.problems);
+        problems.find(|problem| {
+            problem.kind == "upgrade_unfinished" && problem.severity == Severity::Error
+        })
+    }
+
     /// The problems that `nodes` report, each once, by service.
     pub fn problems<'a>(
         nodes: impl IntoIterator<Item = &'a Self>,

@@ -6,11 +6,12 @@ use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use synod_client::{KvClient, Operator, Options};
+use synod_client::{KvClient, OpenError, Operator, Options, ask_admin};
 use synod_cluster::config::{Cluster, is_host_and_port};
 use synod_cluster::discovery::{joined, local, runner_of, serves};
 use synod_cluster::lock::Holder;
 use synod_engine::{ClusterId, NodeId};
+use synod_lifecycle::{AdminReply, AdminRequest};
 use synod_tls::Connector;
 
 use crate::exit::{Exit, Failure, Result};
@@ -24,6 +25,12 @@ const MAX_OPEN_TIMEOUT_MS: u64 = 5_000;
 
 /// Upper limit on timeouts, so that adding one to an instant cannot overflow.
 const YEAR_MS: u64 = 365 * 86_400_000;
+
+/// Time that a node has to explain why a command has failed, in milliseconds.
+const EXPLAIN_TIMEOUT_MS: u64 = 300;
+
+/// The cluster that this process has called.
+static CALLED: OnceLock<(Vec<String>, Options)> = OnceLock::new();
 
 /// The flags that select a command's cluster.
 #[derive(Args, Clone, Debug)]
@@ -74,7 +81,9 @@ impl ClusterArgs {
     /// Finds the cluster, and [installs](Connector::install) its connector for all clients of this
     /// process.
     pub fn target(&self) -> Result<Target> {
-        self.find().map_err(|failure| failure.in_json(self.json))
+        let target = self.find().map_err(|failure| failure.in_json(self.json))?;
+        CALLED.get_or_init(|| (target.addresses.clone(), target.options.clone()));
+        Ok(target)
     }
 
     fn find(&self) -> Result<Target> {
@@ -111,6 +120,30 @@ impl ClusterArgs {
         let options = Options { cluster: Some(ClusterId(cluster.cluster)), ..options };
         let runner = runner_of(&file);
         Ok(Target { addresses, cluster: Some(cluster), runner, options, deadline })
+    }
+}
+
+/// Adds the cause to a failure if the cluster waits for the end of an upgrade. To the clients of
+/// most protocols, such a cluster seems to be down or to have no leader.
+pub fn explain(failure: &mut Failure) {
+    let is_unserved = matches!(failure.exit, Exit::NotDone | Exit::Unreachable);
+    let Some((addresses, options)) = CALLED.get().filter(|_| is_unserved) else { return };
+    let options = Options { timeout_ms: EXPLAIN_TIMEOUT_MS, ..options.clone() };
+    let first_health = async {
+        for address in addresses {
+            match ask_admin(address, &AdminRequest::Health, &options).await {
+                Ok(AdminReply::Health(health)) => return Ok(Some(health)),
+                // The command's time is used up, so only one silent node is waited for.
+                Err(OpenError::Timeout) => break,
+                _ => {}
+            }
+        }
+        Ok(None)
+    };
+    if let Ok(Some(health)) = crate::block_on(first_health)
+        && let Some(problem) = health.closed_gate()
+    {
+        failure.what += &format!("\nThe cause: {problem}\n{}", problem.advice);
     }
 }
 

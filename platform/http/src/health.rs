@@ -144,6 +144,10 @@ impl HttpServer {
                     "ask again; if this persists, look at the node's load and its log",
                 )),
             }
+            // A service that waits at the gate would blame its disks or its members.
+            if hosted.health().fault() == Some(Unfit::Gated) {
+                report.health.problems.clear();
+            }
             report.health.problems.extend(hosted.fault_problem(self.common.node));
             hosted.add_memory_gauge(&mut report.health);
             self.add_usage(name, &mut report.health);

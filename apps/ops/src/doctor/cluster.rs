@@ -162,7 +162,12 @@ pub(super) fn links(Examined { survey, ensemble, .. }: &Examined) -> Vec<Finding
 
 /// Every node answers a read in time. The number of missing entries is no use here, because under
 /// load all nodes lack some.
-pub(super) fn lag(Examined { survey, .. }: &Examined) -> Vec<Finding> {
+pub(super) fn lag(Examined { survey, healths, .. }: &Examined) -> Vec<Finding> {
+    // Behind a closed gate, no node answers reads, however current it is.
+    if healths.iter().flat_map(|(_, health)| health).any(|health| health.closed_gate().is_some()) {
+        return Vec::new();
+    }
+
     let is_arbiter =
         |id| survey.members.iter().any(|member| member.node == id && member.seat == "arbiter");
     let lag = |status: &Status| {

@@ -66,9 +66,19 @@ async fn old_data_is_served_only_once_the_member_that_is_down_is_removed() {
         let refused = cluster.synod(&words);
         assert!(matches!(refused.code, Some(3 | 5)), "{command}: {refused:?}");
     }
+    for command in ["kv get a", "queue status", "fs ls /"] {
+        let words = Vec::from_iter(command.split(' ').chain(["--timeout-ms", "500"]));
+        // On a busy machine, a node can be too slow to explain.
+        let explains = async || cluster.synod(&words).err.contains("feature level").then_some(());
+        until("the failure names its cause", explains).await;
+    }
+    let examined = cluster.synod(&["doctor"]).out;
+    assert!(!examined.contains("has a disk") && !examined.contains("lacks 0"), "{examined}");
+    assert!(cluster.synod(&["status"]).out.contains("waits for the upgrade"));
     let running = cluster.synod_with_long_timeout(&["members", "remove", "2"]);
     assert!(running.code == Some(3) && running.err.contains("node 2 runs"), "{running:?}");
-    assert!(!log_of(&cluster, 1).contains("snapshot written"));
+    let log = log_of(&cluster, 1);
+    assert!(!log.contains("snapshot written") && !log.contains("has a disk"), "{log}");
 
     let unsure = cluster.synod_with_long_timeout(&["members", "remove", "3"]);
     assert!(unsure.code == Some(3) && unsure.err.contains("holds last copies"), "{unsure:?}");

@@ -96,7 +96,9 @@ impl Unfit {
     /// The message for a client that is refused for this reason.
     #[must_use]
     pub fn refusal(self) -> String {
-        format!("this node does not serve: {self}; use another node")
+        // The gate is closed on all nodes.
+        let advice = if self == Self::Gated { "see `synod status`" } else { "use another node" };
+        format!("this node does not serve: {self}; {advice}")
     }
 }
 

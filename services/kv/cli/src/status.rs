@@ -68,7 +68,8 @@ pub async fn run(args: StatusArgs) -> Result<Exit> {
         let problems = NodeHealth::problems(members.map(|(_, health)| health));
         let services = nodes.services();
         if services.len() > 1 {
-            outln!("\n{}", services_as_table(&services, &problems));
+            let is_gated = healths.values().any(|health| health.closed_gate().is_some());
+            outln!("\n{}", services_as_table(&services, &problems, is_gated));
         }
         let used = healths.iter().filter_map(|(node, health)| Some((node.0, usage::of(health)?)));
         if let Some(table) = usage::table(&used.collect()) {
@@ -250,7 +251,11 @@ fn is_restarting(node: NodeId, healths: &Healths) -> bool {
 }
 
 /// A table of each service's leader, members and state.
-fn services_as_table(services: &[Service<'_>], problems: &BTreeMap<&str, Vec<&Problem>>) -> Table {
+fn services_as_table(
+    services: &[Service<'_>],
+    problems: &BTreeMap<&str, Vec<&Problem>>,
+    is_gated: bool,
+) -> Table {
     let mut table = table(&["service", "leader", "members", "state"]);
     for service in services {
         let Service { name, log, changes, without } = service;
@@ -263,7 +268,8 @@ fn services_as_table(services: &[Service<'_>], problems: &BTreeMap<&str, Vec<&Pr
             .flatten()
             .any(|problem| problem.severity > Severity::Warning);
         let errors = has_errors.then(|| "has problems, see below".to_owned());
-        let state: Vec<_> = steps.chain(without).chain(errors).collect();
+        let gate = is_gated.then(|| "waits for the upgrade".to_owned());
+        let state: Vec<_> = steps.chain(without).chain(gate).chain(errors).collect();
         table.add_row([
             Cell::new(name),
             Cell::new(log.leader.map_or("-".to_owned(), |leader| leader.0.to_string())),

@@ -66,7 +66,9 @@ pub(crate) async fn run(server: &Server, rings: &Rings) {
                 server.mail.lock().history.observe(view, Instant::now());
                 permit_repair(server, view);
                 server.survivors.observe(&view.ring, rings);
-                let lines = summary(view);
+                // At the gate, every node would seem to have a failed disk.
+                let is_gated = fault == Some(Unfit::Gated);
+                let lines = if is_gated { BTreeSet::new() } else { summary(view) };
                 lines.difference(&logged).for_each(|line| tracing::info!("store: {line}"));
                 logged = lines;
             }

@@ -324,7 +324,7 @@ impl Move<'_> {
             self.gap(
                 Gap::Persistence,
                 "the source logs each write, and the target does not, so a crash loses more",
-                "Use the durable mode, or `appendonly yes`",
+                "Set `appendonly yes` on a Redis target; in synod, use `synod redis`",
             );
         }
 
