@@ -71,7 +71,8 @@ def slow_disks(count: int) -> Iterator[list[Path]]:
 def slow_network() -> Iterator[None]:
     """Delays every packet to 127.0.0.0/8 or 192.0.2.0/24, between clients and servers too. Call `isolate` first."""
     assert IS_ISOLATED in os.environ
-    sh("ip tuntap add slow mode tun vnet_hdr; ip link set slow mtu 65535 txqueuelen 100000 up")
+    # Newer kernels refuse a longer queue.
+    sh("ip tuntap add slow mode tun vnet_hdr; ip link set slow mtu 65535 txqueuelen 32767 up")
     with subprocess.Popen([build("slow-link"), "slow", str(ROUND_TRIP_MS * 1000 // 2)]) as link:
         # A packet first goes to the device. Only when it returns from there is its address looked up as a local one.
         sh("""
