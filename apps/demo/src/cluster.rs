@@ -88,6 +88,8 @@ impl<'a> Cluster<'a> {
         for node in testbed.nodes() {
             testbed
                 .configure(node, |config| config.services = Services::default().with(&services))?;
+            // A story may start any majority first.
+            testbed.request_founding(node)?;
             testbed.start_proxy(node, |node, at, to| network.forward(node, at, to))?;
         }
 

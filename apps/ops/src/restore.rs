@@ -136,6 +136,7 @@ fn cluster_options(
         nodes: Some(args.nodes.unwrap_or(manifest.voters.clamp(1, MAX_NODES))),
         engine: Some(engine),
         port: args.port,
+        is_restore: true,
         ..LocalOptions::default()
     })
 }

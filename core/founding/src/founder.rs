@@ -13,6 +13,8 @@ use crate::{Answer, Ballot, Request, Rules, Stage, State};
 pub struct Founder<R = Sound> {
     /// The durable state.
     pub state: State,
+    /// Whether an operator has told this node to found a cluster.
+    pub is_requested: bool,
     /// The peers that have answered with an existing cluster.
     witnesses: BTreeMap<NodeId, Answer>,
     /// Whether every listed peer has answered a survey, or has had the time to.
@@ -33,13 +35,20 @@ pub enum Step {
 impl<R: Rules> Founder<R> {
     /// A node that starts with this durable state.
     pub fn new(state: State, rules: R) -> Self {
-        Self { state, witnesses: BTreeMap::new(), has_surveyed: false, rules }
+        Self { state, is_requested: false, witnesses: BTreeMap::new(), has_surveyed: false, rules }
     }
 
     /// A peer whose cluster keeps this node from founding one.
     pub fn witness(&self) -> Option<NodeId> {
         let yields = self.state.stage == Stage::Pending && self.rules.yields_to_existing_cluster();
         self.witnesses.keys().next().copied().filter(|_| yields)
+    }
+
+    /// Whether the cluster is known to exist. The driver then withdraws the request to found it,
+    /// which would otherwise take effect after a restart, while the witnesses are silent.
+    pub fn knows_cluster(&self) -> bool {
+        self.state.stage != Stage::Pending
+            || self.witnesses.values().any(|answer| *answer != Answer::OtherCluster)
     }
 
     /// Answers the request of a node at the stage `proposer`.
@@ -106,6 +115,9 @@ impl<R: Rules> Founder<R> {
     ) -> Step {
         let stage = self.state.stage;
         let (needed, new_id) = match stage {
+            Stage::Pending if !self.is_requested && self.rules.founds_only_on_request() => {
+                return Step::End;
+            }
             Stage::Pending if !self.has_surveyed || self.witness().is_some() => return Step::End,
             Stage::Pending => (voters.len() / 2 + 1, FoundingId::new(random)),
             Stage::Unnamed => (voters.len().max(1), FoundingId::upgraded(random)),

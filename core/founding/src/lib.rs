@@ -5,7 +5,8 @@
 //! all listed peers, again and again:
 //!
 //! ```text
-//!   survey ── no peer has a cluster ──▶ prepare ── majority ──▶ accept ── majority ──▶ founded
+//!   survey ── no peer has a cluster ── requested ──▶ prepare ── majority ──▶ accept ── majority ──▶ founded
+//!      │                           └── not requested ──▶ wait, and vote if a peer proposes
 //!      └───── a peer has one ──▶ wait, or take its id over a link if it expects this node
 //! ```
 //!
@@ -15,6 +16,8 @@
 //! 1. Founders that keep their directories choose at most one id.
 //! 2. A node that has seen an existing cluster neither proposes nor votes.
 //! 3. Nodes with different ids have no [`link`].
+//! 4. Only a node at which an operator has requested a founding proposes one. Silent peers may have
+//!    the data, so no survey proves that a cluster is new.
 //!
 //! A cluster of an earlier release is [unnamed](Stage::Unnamed), and serves without an id. Its
 //! members choose one in the same way once all of them answer.
@@ -34,6 +37,8 @@ pub use message::{Answer, Ballot, Request, Stage, State};
 synod_engine::rules! {
     /// The rules that a founding depends on.
     pub trait Rules {
+        /// A new node proposes a founding only on request.
+        fn founds_only_on_request;
         /// A node that has seen an existing cluster founds no other.
         fn yields_to_existing_cluster;
         /// A proposer takes over the id that was accepted last.

@@ -1,16 +1,18 @@
 //! The founding that a node belongs to. [`synod_founding`] makes the decisions.
 //!
-//! Next: [`file`], which stores the state; [`agreement`], which chooses an id; [`links`], which
-//! checks it between peers; [`stand_in`], which answers during a slow start.
+//! Next: [`request`], which permits a founding; [`file`], which stores the state; [`agreement`], which
+//! chooses an id; [`links`], which checks it between peers; [`stand_in`], which answers during a slow start.
 
 pub(crate) mod agreement;
 mod file;
 pub(crate) mod links;
+mod request;
 pub(crate) mod stand_in;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -36,6 +38,10 @@ struct Shared {
     dir: Option<PathBuf>,
     /// The members at the start of the node.
     members: Arc<Membership>,
+    /// See [`NodeConfig::founds_when_empty`].
+    founds_when_empty: bool,
+    /// Whether the node could propose a founding at its last attempt.
+    may_propose: AtomicBool,
     /// Locked while the file is written, so only threads that may block use it. `None` once the
     /// directory is released.
     founder: Mutex<Option<Founder>>,
@@ -52,10 +58,15 @@ impl Default for Founding {
 }
 
 impl Founding {
-    fn new(dir: Option<PathBuf>, members: Arc<Membership>, state: State) -> Self {
+    fn new(config: Option<&NodeConfig>, members: Arc<Membership>, state: State) -> Self {
+        let dir = config.map(|config| config.dir.clone());
+        let founds_when_empty = config.is_some_and(|config| config.founds_when_empty);
+        let may_propose = founds_when_empty || dir.as_deref().is_some_and(Self::is_requested);
         Self(Arc::new(Shared {
             dir,
             members,
+            founds_when_empty,
+            may_propose: may_propose.into(),
             founder: Mutex::new(Some(Founder::new(state, Sound))),
             stage: watch::Sender::new(state.stage),
             witness: Mutex::default(),
@@ -106,7 +117,12 @@ impl Founding {
             }
             None => State::new(Stage::Unnamed),
         };
-        Ok(Self::new(Some(dir.clone()), members, state))
+
+        // A crash may have come between the founding and the deletion of its request.
+        if state.stage != Stage::Pending {
+            request::withdraw(dir);
+        }
+        Ok(Self::new(Some(config), members, state))
     }
 
     /// The founding of the data directory `dir`, if it has one.
@@ -165,11 +181,25 @@ impl Founding {
         self.stage() == Stage::Pending
     }
 
+    /// Whether the node is pending, knows of no cluster, and was not told to found one.
+    #[must_use]
+    pub fn awaits_request(&self) -> bool {
+        self.is_pending() && !self.0.may_propose.load(Relaxed) && lock(&self.0.witness).is_none()
+    }
+
     /// The reason why a pending node founds nothing, with advice.
     #[must_use]
     pub fn obstacle(&self) -> Option<String> {
-        let witness = (*lock(&self.0.witness))?.0;
         let dir = self.0.dir.as_ref()?.display();
+        let Some(NodeId(witness)) = *lock(&self.0.witness) else {
+            return self.awaits_request().then(|| {
+                format!(
+                    "{dir} is new, and nobody has told this node to found a cluster; if a volume is \
+                     missing, put it back; a new or emptied node must join as a new member; only for \
+                     a new cluster, use `synod node --found` on one node, or `Node::found` in Rust"
+                )
+            });
+        };
         Some(format!(
             "{dir} is new, but node {witness} belongs to an existing cluster, so this node founds \
              no other; if a volume is missing, put it back; a new or emptied node must join as a \
@@ -225,8 +255,16 @@ impl Founding {
             let mut current = lock(&shared.founder);
             let current = current.as_mut().ok_or_else(|| io::Error::other("the node stops"))?;
             let mut next = current.clone();
+            // The request may come at any time while the node waits.
+            let requested_in = shared.dir.as_deref().filter(|dir| Self::is_requested(dir));
+            next.is_requested = shared.founds_when_empty || requested_in.is_some();
             let result = change(&mut next);
             shared.store(current.state, next.state)?;
+
+            if let Some(dir) = requested_in.filter(|_| next.knows_cluster()) {
+                request::withdraw(dir);
+            }
+            shared.may_propose.store(next.is_requested, Relaxed);
             *lock(&shared.witness) = next.witness();
             *current = next;
             Ok(result)

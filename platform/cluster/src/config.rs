@@ -100,6 +100,10 @@ pub struct Node {
     /// Whether the node joins a running cluster (`synod members add`) instead of founding one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub join: bool,
+    /// Whether an empty directory founds a cluster without a request. This is no setting of the
+    /// file, where it would outlast the founding.
+    #[serde(skip)]
+    pub founds_when_empty: bool,
     /// Whether the node serves everyone who has no login. Without TLS, addresses beyond loopback need it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub insecure: bool,

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use synod_engines::EngineName;
 use synod_io::file::{PRIVATE_MODE, Replacement, rename_durably};
+use synod_runtime::Founding;
 
 use crate::config::{Cluster, Member, Node, Services, Setting};
 use crate::error::{Error, Kind, Result};
@@ -42,6 +43,8 @@ pub struct LocalOptions {
     pub port: Option<u16>,
     /// Whether killed nodes are restarted.
     pub restart: bool,
+    /// Whether the caller creates the nodes' directories from a backup, which founds the cluster.
+    pub is_restore: bool,
 }
 
 /// Locks and reads the cluster in `dir`. Creates one if the directory is empty or missing.
@@ -79,7 +82,7 @@ pub fn prepare_with(
     let made = made.and_then(|()| {
         let mut lock = try_lock_dir(dir)?;
         let written =
-            lock.write_holder(options.restart).and_then(|()| write(dir, &cluster, &nodes));
+            lock.write_holder(options.restart).and_then(|()| write(dir, &cluster, &nodes, options));
         if written.is_err() {
             clear(dir, &cluster);
         }
@@ -141,12 +144,22 @@ fn check_empty(dir: &Path) -> Result<()> {
 }
 
 /// Writes the files of a new cluster. `cluster.toml` gets its name last: a directory with it is complete.
-fn write(dir: &Path, cluster: &Cluster, nodes: &[Node]) -> std::io::Result<()> {
+fn write(
+    dir: &Path,
+    cluster: &Cluster,
+    nodes: &[Node],
+    options: &LocalOptions,
+) -> std::io::Result<()> {
     let mut pending = File::create(dir.join(PENDING_FILE))?;
     pending.write_all(cluster.to_toml().as_bytes())?;
     pending.sync_all()?;
     for node in nodes {
         write_node_file(&node_file(dir, node.id), &node.to_toml())?;
+    }
+
+    // Only the creation of the cluster requests its founding, and never a later start.
+    if let Some(first) = nodes.first().filter(|_| !options.is_restore) {
+        Founding::request(&node_dir(dir, first.id))?;
     }
     rename_durably(&dir.join(PENDING_FILE), &dir.join(CLUSTER_FILE))
 }
@@ -162,6 +175,7 @@ fn new_nodes(cluster: &Cluster, options: &LocalOptions, settings: &[Setting]) ->
             insecure: false,
             local_users: Vec::new(),
             trusted_hosts: Vec::new(),
+            founds_when_empty: false,
             listen: Default::default(),
             engine: cluster.engine,
             log: Default::default(),
@@ -337,7 +351,7 @@ mod tests {
         let made = prepare(&dir, &of(2, 9_000)).unwrap();
         assert_eq!(made.nodes[1].peer, "127.0.0.1:9101");
         assert_eq!(Node::read(&node_file(&dir, 2)).unwrap().nodes, made.nodes);
-        assert_eq!(names(&dir), ["cluster.toml", "node1.toml", "node2.toml", "up.lock"]);
+        assert_eq!(names(&dir), ["cluster.toml", "node1", "node1.toml", "node2.toml", "up.lock"]);
         let same = LocalOptions {
             engine: Some(EngineName::Raft),
             port: Some(1),

@@ -8,11 +8,12 @@ use synod_client::{Options, Surveyed, ask_admin, survey};
 use synod_consensus::Role;
 use synod_engine::ClusterId;
 use synod_lifecycle::{AdminReply, AdminRequest, FeatureLevel};
+use synod_runtime::Founding;
 use synod_tls::Connector;
 use tokio::time::sleep;
 
 use crate::config::{Cluster, Node, Services, Setting};
-use crate::error::Result;
+use crate::error::{Error, Kind, Result};
 use crate::layout::{self, LocalOptions};
 use crate::lock::DirLock;
 use crate::processes::{Processes, Program};
@@ -64,6 +65,7 @@ impl Local {
         program: Program,
     ) -> Result<Self> {
         let (described, lock) = layout::prepare_with(dir, options, settings)?;
+        check_founding(dir, &described)?;
         let connector = described.own_connector()?;
         let mut nodes = Processes::new(dir, program, options.restart);
         for node in &described.nodes {
@@ -80,6 +82,25 @@ impl Local {
     pub fn ready(&self) -> impl Future<Output = u64> + use<> {
         ready(&self.described, self.nodes.pids(), self.services.clone(), &self.connector)
     }
+}
+
+/// Refuses a cluster in which every node would wait for a founding, and so never be ready.
+fn check_founding(dir: &Path, described: &Cluster) -> Result<()> {
+    let founds_when_empty = Founding::read_variable()
+        .map_err(|error| Error::new(Kind::Usage, format!("{error}; no node was started")))?;
+    let files = Vec::from_iter(described.nodes.iter().map(|node| layout::node_file(dir, node.id)));
+    let all_wait =
+        files.iter().all(|file| Node::read(file).is_ok_and(|node| node.awaits_founding()));
+    let Some(first) = files.first().filter(|_| all_wait && !founds_when_empty) else {
+        return Ok(());
+    };
+    let what = format!(
+        "{} holds the settings of a cluster, but no node has data; no node was started; put the \
+         nodes' directories back, or found an empty cluster with `synod node --config {} --found`",
+        dir.display(),
+        first.display()
+    );
+    Err(Error::new(Kind::Data, what))
 }
 
 /// Waits as [`Local::ready`] does, for the nodes with these processes.

@@ -103,10 +103,13 @@ impl HttpServer {
 
     /// The reason why the node is not ready, if it has founded and joined nothing yet.
     pub(crate) fn unfinished_founding(&self) -> Option<String> {
-        let obstacle = self.founding().filter(Founding::is_pending)?.obstacle();
+        let founding = self.founding().filter(Founding::is_pending)?;
 
         // Anyone may read `/readyz`, so the obstacle's own text, with its path, is left out.
-        let why = match obstacle {
+        let why = match founding.obstacle() {
+            _ if founding.awaits_request() => {
+                "nobody has told it to found a cluster; if a volume is missing, put it back"
+            }
             Some(_) => "the cluster exists already; if a volume is missing, put it back",
             None => "it waits for a majority of the nodes",
         };
@@ -117,8 +120,13 @@ impl HttpServer {
         let founding = self.founding()?;
         if founding.is_pending() {
             let what = format!("node {} waits: {}", self.common.node.0, founding.obstacle()?);
-            let advice = "stop the node, put its volume back, and start it. Only if its data is lost \
-                          for good, follow \"Removing and replacing\" in docs/operate/members.md";
+            let advice = if founding.awaits_request() {
+                "if the cluster has run before, put the volumes back. If it is new, repeat one \
+                 node's command with --found. See docs/operate/founding.md"
+            } else {
+                "stop the node, put its volume back, and start it. Only if its data is lost for \
+                 good, follow \"Removing and replacing\" in docs/operate/members.md"
+            };
             return Some(Problem::error(BLOCKED, what, advice));
         }
         let own = founding.id()?;

@@ -17,6 +17,9 @@ pub struct Machine {
     pub open_files: Option<u64>,
     /// The limit on open files; `None` if unlimited.
     pub max_open_files: Option<u64>,
+    /// Whether the node's environment lets it found a cluster whenever its directory is empty.
+    #[serde(default)]
+    pub founds_when_empty: bool,
 }
 
 pub(crate) fn routes() -> Router {
@@ -28,5 +31,6 @@ fn inspect() -> Machine {
         open_files: std::fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as u64),
         max_open_files: getrlimit(Resource::Nofile).current,
         time_ms: clock::now_ms(),
+        founds_when_empty: synod_runtime::Founding::read_variable().unwrap_or(false),
     }
 }

@@ -113,7 +113,7 @@ pub(super) fn restore(config: &Config, path: &Path) -> io::Result<()> {
         )));
     }
 
-    // A node would found an empty group in a directory that a crash has left half written.
+    // A node would found a group with a part of the data in a directory that a crash has left half written.
     let partial = dir.with_added_extension("restoring");
     dir.parent().map_or(Ok(()), create_dir_durably)?;
     fs::remove_dir_all(&partial).ok();

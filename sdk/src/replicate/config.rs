@@ -31,8 +31,7 @@ pub struct Config {
     /// The address to listen on. Default: this node's address among the peers.
     pub listen: Option<SocketAddr>,
     /// Whether a new directory waits to be [added](super::Client::add_member) to a running group,
-    /// instead of founding one with its peers. An existing directory ignores this. Set it on all
-    /// nodes once each has started, so that emptied directories cannot found a second group.
+    /// instead of waiting for a [founding](super::Node::found). An existing directory ignores this.
     pub joins: bool,
     /// The authority, and this node's certificate with the common name `node`. Clients then need a
     /// certificate of that authority, and only `root` and `node` may change the members. Without

@@ -15,7 +15,7 @@ use super::description::Description;
 use super::disk::{self, Disk};
 use super::machine::Program;
 use super::replica::Replica;
-use super::start::{Source, start};
+use super::start::{Source, found, start};
 use super::{
     Client, Config, DiskService, Messages, Role, Service, Status, Watch, backup, recovery,
 };
@@ -42,11 +42,26 @@ impl Drop for Closing {
 }
 
 impl Node {
-    /// Starts a replica of `S`. Blocks while the directory is read.
+    /// Tells the node of `config` to found a new group with its peers. Call this once, for one node,
+    /// before or after its start. The group forms when that node runs with a majority, unless a peer has data.
+    ///
+    /// Call it from a command of its own, and never at each start: a node whose volume is missing would
+    /// then found an empty group.
+    ///
+    /// # Errors
+    /// [`AlreadyExists`](io::ErrorKind::AlreadyExists) if the directory belongs to a group. Also if the
+    /// node [joins](Config::joins), or the directory cannot be written.
+    pub fn found(config: &Config) -> io::Result<()> {
+        found(config)
+    }
+
+    /// Starts a replica of `S`. Blocks while the directory is read. With an empty directory, the node
+    /// waits until its group is [founded](Self::found), or it is [added](Config::joins).
     ///
     /// # Errors
     /// If the settings are invalid, the address or the directory cannot be used, or the types of `S`
-    /// [cannot read its data](super#changing-types).
+    /// [cannot read its data](super#changing-types). [`NotFound`](io::ErrorKind::NotFound) if the node
+    /// has no peer, and its group was not founded.
     pub fn start<S: Service>(config: &Config) -> io::Result<Self> {
         let program = Program::new::<S>(Description::in_memory::<S>(), program_file());
         start(config, Source::Memory(Box::new(S::default())), program)

@@ -11,7 +11,6 @@ use synod_engine::{ClusterId, NodeId};
 use synod_io::sync::lock;
 use synod_runtime::{Founding, Freezer, Handle, Oneshot, Operation};
 use tokio::sync::{Semaphore, watch};
-use tokio::time::Instant;
 
 use super::connections::Dialler;
 use super::description::{Description, Programs};
@@ -42,8 +41,6 @@ pub(super) struct Replica {
     /// Whether this node has led, and has tried to write the first table of programs, if the group had none.
     pub(super) has_surveyed: watch::Sender<bool>,
     pub(super) founding: Founding,
-    /// The time until which requests wait, if the node has founded the group alone.
-    pub(super) serves_from: Option<Instant>,
     /// A configured peer that serves the group under another id, while this node is the only member.
     pub(super) rival: Mutex<Option<NodeId>>,
     pub(super) readers: Readers,
@@ -78,8 +75,8 @@ impl Replica {
         ))
     }
 
-    /// A single node makes a second group by a slip: it has lost its directory and knows no peer, or it was
-    /// recovered or restored beside other nodes. Writes to it would be lost with it.
+    /// A single node makes a second group by a slip: it was founded, recovered or restored beside other
+    /// nodes. Writes to it would be lost with it.
     fn check_split(&self) -> Result<(), Declined> {
         self.split()
             .filter(|_| self.is_only_member())
@@ -91,9 +88,6 @@ impl Replica {
     }
 
     pub(super) async fn execute(&self, request: Request) -> Result<Reply, Declined> {
-        if let Some(time) = self.serves_from.filter(|time| Instant::now() < *time) {
-            tokio::time::sleep_until(time).await;
-        }
         self.check_split()?;
         match request {
             Request::Propose(entry) => self.propose(entry).await.map(Reply::Applied),
@@ -190,8 +184,9 @@ impl Replica {
     }
 
     async fn read(&self, query: Bytes, is_local: bool) -> Result<Option<Bytes>, Declined> {
-        // The state of a node that waits to be added is not that of the group.
-        if is_local && self.handle.status().log.last == Index::ZERO {
+        // The state of a node that waits to be added, or for a founding, is not that of the group.
+        if is_local && (self.founding.is_pending() || self.handle.status().log.last == Index::ZERO)
+        {
             return Err(Declined::Unavailable("the node has none of the group's data yet".into()));
         }
         let view = match self.program.own.state {

@@ -11,7 +11,7 @@ use synod_engine::ClusterId;
 use synod_io::file::create_dir_durably;
 use synod_log::Part;
 use synod_net::{Port, SharedPorts};
-use synod_runtime::{AnyNode, Endpoints, Identity, Lock, NodeConfig, Resolver, start_mixed};
+use synod_runtime::{AnyNode, Endpoints, Founding, Lock, NodeConfig, Resolver, start_mixed};
 use synod_tls::{Connector, Mode, PlainAccess, PlainSettings};
 use tokio::sync::{Semaphore, watch};
 
@@ -68,7 +68,6 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
     let connector = connector.admitting(plain_access(config)?);
     let dialler = Dialler { name: config.name.clone(), connector: connector.clone() };
 
-    let is_new = Identity::stored(&config.dir).map_err(io::Error::other)?.is_none();
     let (settings, empty, record) = open(config, &address, &dialler, source, program, sample)?;
     let program = empty.program.clone();
     let disk = match &empty.state {
@@ -92,11 +91,6 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
     });
     let node = node.map_err(io::Error::other)?;
 
-    // A first node that has lost its directory knows no peer to ask. The members of its former group
-    // redial it within three times `redial_max_ms`, and it must not acknowledge a write before that.
-    let redial = Duration::from_millis(settings.limits.redial_max_ms * 4);
-    let serves_from = (is_new && peers.len() == 1).then(|| tokio::time::Instant::now() + redial);
-
     let incarnation = node.identity().incarnation;
     let contact = Contact { incarnation, client_address: address.clone(), address };
     let replica = Arc::new(Replica {
@@ -113,7 +107,6 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
         has_surveyed: watch::Sender::new(false),
         views: Arc::new(Semaphore::new(MAX_VIEWS)),
         founding: node.founding(),
-        serves_from,
         rival: None.into(),
         readers: Readers::default(),
         has_caught_up: false.into(),
@@ -148,9 +141,11 @@ fn open(
     let settings = NodeConfig {
         engine: config.log.engine.written(),
         joins: config.joins,
+        founds_when_empty: Founding::read_variable()?,
         ..NodeConfig::new(config.id, cluster, &config.dir, listen, BTreeMap::new())
     };
     settings.check().map_err(io::Error::other)?;
+    check_founding(config, &settings)?;
 
     let own = Record::new(&config.name, &program, sample);
     let record = stored.as_ref().map_or(own.clone(), |stored| stored.followed_by(own));
@@ -194,6 +189,31 @@ fn open(
     }
     synod_consensus::StateMachine::installed(&mut empty);
     Ok((settings, empty, record))
+}
+
+/// Refuses an only node that would wait for a founding, because its log commits without any peer.
+fn check_founding(config: &Config, settings: &NodeConfig) -> io::Result<()> {
+    let is_alone = config.peers.len() == 1 && !config.joins;
+    if is_alone && !settings.founds_when_empty && Founding::lacks_request(&config.dir) {
+        let why = format!(
+            "{} has no data; nothing was changed; if a volume is missing, put it back; to be added \
+             to a group, list its members and set `joins`; only for a new group, call `Node::found`",
+            config.dir.display()
+        );
+        return Err(io::Error::new(io::ErrorKind::NotFound, why));
+    }
+    Ok(())
+}
+
+pub(super) fn found(config: &Config) -> io::Result<()> {
+    peers::check(config.id.0, &config.peers)?;
+    if config.joins {
+        return Err(invalid("a node with `joins` founds no group"));
+    }
+    Founding::request(&config.dir).map_err(|error| {
+        let why = format!("no group can be founded in {}: {error}", config.dir.display());
+        io::Error::new(error.kind(), why)
+    })
 }
 
 /// The id for a new directory. After a recovery or a restore, only the running members know it.

@@ -96,9 +96,11 @@ impl Status {
         let is_awaited = status.log.peers.iter().any(|peer| peer.matched < status.log.snapshot);
         let needs_snapshots = replica.program.own.state.is_some() || is_awaited;
         let split = replica.split();
+        let obstacle = replica.founding.obstacle();
         let problem = match verdict {
             _ if is_stopped => Some("it has stopped".into()),
             _ if split.is_some() => split,
+            _ if obstacle.is_some() => obstacle,
             _ if role == Role::Joining && leader.is_none() => Some("it waits to be added".into()),
             Some(unfit) => Some(unfit.to_string()),
             None if leader.is_none() => Some(synod_runtime::Unfit::NoLeader.to_string()),

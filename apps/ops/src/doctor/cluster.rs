@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use synod_engine::NodeId;
 use synod_lifecycle::{Problem, Severity};
+use synod_runtime::Founding;
 
 use super::ensemble::{ADMIT, CONNECT, NO_MAJORITY, START};
 use super::report::{NO_LEADER, NODE_CUT_OFF, NODE_DOWN};
@@ -35,7 +36,20 @@ pub(super) fn members(examined: &Examined) -> Vec<Finding> {
     }));
     let voters = survey.members.iter().filter(|member| member.seat != "learner");
     findings.extend(finding::voters(voters.count()));
+    findings.extend(automatic_founding(examined));
     findings
+}
+
+fn automatic_founding(Examined { hosts, ensemble, .. }: &Examined) -> Option<Finding> {
+    let hosts = hosts.iter().filter(|host| host.machine.founds_when_empty);
+    let nodes = Vec::from_iter(hosts.map(|host| format!("node {}", host.node))).join(", ");
+    let what = format!(
+        "{} is set on {nodes}: nodes that start without their data found an empty cluster",
+        Founding::VARIABLE
+    );
+    // `zookeeper serve` sets the variable itself, because ZooKeeper has no step for a founding.
+    (!nodes.is_empty() && !ensemble.exists())
+        .then(|| Finding::warning(what, "remove the variable, unless the data may be lost"))
 }
 
 fn member(examined: &Examined, member: &Member) -> Option<Finding> {

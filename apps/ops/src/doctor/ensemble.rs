@@ -46,9 +46,14 @@ impl Ensemble {
         Self(join_all(addresses.map(ask)).await.into_iter().flatten().collect())
     }
 
+    /// Whether the nodes run from `zoo.cfg`.
+    pub(super) fn exists(&self) -> bool {
+        !self.0.is_empty()
+    }
+
     /// The advice that fits the way in which the nodes run.
     pub(super) fn advice<'a>(&self, usual: &'a str, under_serve: &'a str) -> &'a str {
-        if self.0.is_empty() { usual } else { under_serve }
+        if self.exists() { under_serve } else { usual }
     }
 
     /// The reason why `node` waits, if it does.

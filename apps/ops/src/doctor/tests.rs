@@ -23,7 +23,8 @@ fn healthy() -> Examined {
         let status = Status { node, peers, services, ..Status::default() };
         examined.survey.nodes.push(Node { status, ..Node::default() });
         examined.survey.members.push(Member { node, ..Member::default() });
-        let machine = Machine { time_ms: 0, open_files: Some(40), max_open_files: Some(16_384) };
+        let machine =
+            Machine { open_files: Some(40), max_open_files: Some(16_384), ..Machine::default() };
         // Slow answers are no sign of a wrong clock.
         let ahead_ms = (-2_000 * node as i64, 2_000 * node as i64);
         examined.hosts.push(Host { node, machine, ahead_ms, metrics: metrics(10, 1 << 40) });

@@ -85,6 +85,9 @@ pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
         let what = format!("{dir} holds {layout}; nothing was changed; choose another `dir`");
         return Err(Failure::new(Exit::Data, what));
     }
+    if args.found {
+        return founding::request(&config);
+    }
     #[cfg(feature = "ops")]
     if args.check {
         return synod_ops::check(args.source(), &config);
@@ -171,6 +174,7 @@ async fn begin(config: &Node, mut overrides: Overrides) -> Result<Ending> {
         Err(fault) if fault.kind() == FaultKind::Absent && !overrides.has_parent => true,
         Err(fault) => return Err(volumes::refusal(&fault)),
     };
+    let lacks_volume = lacks_volume || founding::must_wait(config, overrides.has_parent)?;
     let listening = overrides.listening.take();
     let listening = listening.map_or_else(|| Listening::take(config, &Resolver::default()), Ok)?;
     let damaged = if lacks_volume { None } else { Damaged::find(config)? };

@@ -95,7 +95,7 @@ impl UpArgs {
                 services.push(name);
             }
         }
-        LocalOptions { services, nodes, engine, port, restart }
+        LocalOptions { services, nodes, engine, port, restart, is_restore: false }
     }
 
     /// Warns if `--port` is ignored because an existing cluster keeps its own ports.

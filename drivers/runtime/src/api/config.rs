@@ -31,6 +31,9 @@ pub struct NodeConfig {
     /// Whether a new directory joins existing groups instead of founding them with its peers. The
     /// choice is encoded in its incarnation.
     pub joins: bool,
+    /// Whether a new directory founds a cluster without a [request](crate::Founding::request). A
+    /// majority that starts without its volumes then serves an empty cluster.
+    pub founds_when_empty: bool,
     /// Queue limits and timeouts.
     pub limits: Limits,
     /// Measures free disk space.
@@ -59,6 +62,7 @@ impl NodeConfig {
             listen,
             peers,
             joins: false,
+            founds_when_empty: false,
             limits: Limits::default(),
             free_space: FreeSpace::default(),
             log_disk: LogDisk::default(),

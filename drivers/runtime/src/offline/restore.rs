@@ -20,7 +20,7 @@ use crate::blobs::{Store, file};
 use crate::resources::disk::Room;
 use crate::startup::recovery::log_options;
 use crate::storage::group_kinds::Kinds;
-use crate::{Frozen, Lock, NodeConfig, StartError};
+use crate::{Founding, Frozen, Lock, NodeConfig, StartError};
 
 /// A group and its initial state.
 pub struct Restored<'a> {
@@ -63,6 +63,8 @@ fn restore_encoded(
     std::fs::create_dir(dir).map_err(failed(dir))?;
     let lock = Lock::take(dir)?;
     lock.identity(config.cluster, config.node, config.engine, false)?;
+    // A restore is the operator's command to found a cluster.
+    Founding::request(dir).map_err(failed(dir))?;
 
     let log_dir = dir.join("log");
     let blobs = dir.join("blobs");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use synod_log::Part;
-use synod_runtime::{Endpoints, Identity, NodeConfig, Reserved};
+use synod_runtime::{Endpoints, Founding, Identity, NodeConfig, Reserved};
 
 use super::Node;
 use crate::distance::Distance;
@@ -32,8 +32,23 @@ impl Node {
             peer_version: self.limits.peer_version(),
             engine: self.engine.written(),
             joins: self.join,
+            founds_when_empty: self.founds_when_empty,
             ..NodeConfig::new(self.id(), self.cluster(), &self.dir, listen, BTreeMap::new())
         }
+    }
+
+    /// Tells the node to found its cluster.
+    ///
+    /// # Errors
+    /// As [`Founding::request`].
+    pub fn request_founding(&self) -> std::io::Result<()> {
+        Founding::request(&self.dir)
+    }
+
+    /// Whether the node has no data, does not join, and was not told to found a cluster.
+    #[must_use]
+    pub fn awaits_founding(&self) -> bool {
+        !self.join && !self.founds_when_empty && Founding::lacks_request(&self.dir)
     }
 
     /// The node's part in its group, under the directory's current incarnation.

@@ -39,6 +39,7 @@ const OTHER_VARIABLES: &[&str] = &[
     "CLUSTER",
     "CONSOLE_HOSTS",
     "EPOCH",
+    "FOUND_WHEN_EMPTY",
     "GOSSIP_ADDRESS",
     "GOSSIP_EVENT",
     "GOSSIP_KEY_FILE",

@@ -18,6 +18,7 @@ fn node() -> Node {
         insecure: false,
         local_users: Vec::new(),
         trusted_hosts: Vec::new(),
+        founds_when_empty: false,
         listen: Listen::default(),
         engine: EngineName::default(),
         log: LogSettings::default(),

@@ -10,6 +10,7 @@ use std::sync::Mutex;
 use synod_engines::EngineName;
 use synod_io::process::Signal;
 use synod_io::sync::lock;
+use synod_runtime::Founding;
 
 use super::Process;
 use crate::config::{Cluster, Member, Node, resolve};
@@ -73,6 +74,12 @@ impl Testbed {
             self.add_member()?;
         }
         self.described.nodes.iter().try_for_each(|member| self.write_files(member, settings))
+    }
+
+    /// Tells a node to found the cluster, as `synod node --found` does.
+    pub fn request_founding(&self, node: u64) -> Result<()> {
+        let dir = layout::node_dir(&self.dir, node);
+        Founding::request(&dir).map_err(|error| cannot(&dir, &error))
     }
 
     /// Writes the file of one more node, which will wait for `synod members add`. Returns its id.
@@ -173,8 +180,12 @@ impl Testbed {
 
 /// The processes.
 impl Testbed {
-    /// Starts a node by appending `node --config FILE` and `flags` to `command`.
+    /// Starts a node by appending `node --config FILE` and `flags` to `command`. The cluster is a
+    /// throwaway, so empty nodes found it, unless `command` sets or removes [`Founding::VARIABLE`].
     pub fn spawn(&self, node: u64, command: &mut Command, flags: &[&str]) -> io::Result<()> {
+        if !command.get_envs().any(|(name, _)| name == Founding::VARIABLE) {
+            command.env(Founding::VARIABLE, "true");
+        }
         command.args(["node", "--config"]).arg(self.file(node)).args(flags);
         self.register(node, Process::spawn(command)?);
         Ok(())

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 use synod_cluster::config::Node;
-use synod_cluster::directory::Layout;
 use synod_error::{ErrorMessage, bail};
 use synod_rights::AUTH;
 use synod_tls::address::host;
@@ -77,19 +76,6 @@ pub(crate) fn check(node: &Node) -> Result<(), ErrorMessage> {
     let settings = Settings::of(node)?;
     if settings.public_cert.is_some() {
         settings.connector(node)?;
-    }
-
-    // The first machine's file lacks `join` until `synod init` has finished.
-    let roster = Folder::of(node).and_then(|folder| folder.roster().ok().flatten());
-    if roster.is_some_and(|roster| roster.version > 0)
-        && !node.join
-        && Layout::of(&node.dir).is_none()
-    {
-        let dir = node.dir.display();
-        bail!(
-            "this machine belongs to a cluster, but {dir} is empty, and the node would found another \
-             one; mount the volume, or set `join = true`"
-        );
     }
     Ok(())
 }

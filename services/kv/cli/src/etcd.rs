@@ -131,6 +131,8 @@ fn configure(
         engine: EngineName::default(),
         services: Services::default().with(&[DECLARATION.profile.name.into()]),
         join: members.joins,
+        // etcd's tools expect `--initial-cluster-state new` to found a cluster, with no further step.
+        founds_when_empty: true,
         insecure: false,
         local_users: Vec::new(),
         trusted_hosts: Vec::new(),

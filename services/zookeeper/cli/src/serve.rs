@@ -103,6 +103,8 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
     // The node runs this command again if it has to change its cluster.
     command.env(CONFIG_VARIABLE, config).env("SYNOD_LOG_FORMAT", log_format.name());
     command.env(SERVERS_VARIABLE, translation.ensemble.to_string());
+    // ZooKeeper's tools expect empty servers to form an ensemble, with no further step.
+    command.env("SYNOD_FOUND_WHEN_EMPTY", "true");
     Err(cannot_start(&command.exec()))
 }
 

@@ -8,6 +8,7 @@ use synod_cli::exit::{Failure, Result};
 use synod_cli::input::read_text;
 use synod_cluster::config::{Node, Settings, WITHOUT_FILE};
 use synod_engines::EngineName;
+use synod_runtime::Founding;
 
 const SETTINGS: &str = "\
 Every setting of the file is also a flag and an environment variable:
@@ -18,6 +19,10 @@ Flags override variables, and variables override the file. Unknown settings are 
 The same command on each of the machines a, b and c:
   synod node --dir data --cluster 541ab5484aa97e54 --hosts a,b,c --services kv,fs \\
     --set tls.ca=ca.pem --set tls.cert=node.pem
+
+Empty nodes wait. For a new cluster, run that command once more with --found, on one machine, before
+or after the nodes start. With SYNOD_FOUND_WHEN_EMPTY=true, the empty nodes of a throwaway cluster
+found it by themselves, also after they have lost their data.
 
 Without TLS, a node serves only its own user and root, and addresses beyond loopback need --insecure.
 That setting and the further users add up from all three sources.";
@@ -44,7 +49,10 @@ pub(crate) struct NodeArgs {
     /// The services to host, including kv [default: kv]
     #[arg(long, value_name = "NAME,...")]
     services: Option<String>,
-    /// Wait for `synod members add` instead of founding a cluster
+    /// Tell this node, which has no data, to found a new cluster, and exit; once, on one node
+    #[arg(long, conflicts_with = "join")]
+    pub(super) found: bool,
+    /// Wait for `synod members add` instead of a founding
     #[arg(long)]
     join: bool,
     /// The replicated log. With --config, start only if the configuration names this one
@@ -57,7 +65,7 @@ pub(crate) struct NodeArgs {
     set: Vec<String>,
     /// Only check the configuration against this machine
     #[cfg(feature = "ops")]
-    #[arg(long)]
+    #[arg(long, conflicts_with = "found")]
     pub(super) check: bool,
     /// Die with this process, the parent
     #[arg(long, hide = true)]
@@ -74,7 +82,9 @@ impl NodeArgs {
     pub(super) fn load(&self) -> Result<Node> {
         self.access.install()?;
         let text = self.config.as_deref().map(read_text).transpose()?;
-        let config = self.settings()?.resolve(self.config.as_deref().zip(text.as_deref()))?;
+        let mut config = self.settings()?.resolve(self.config.as_deref().zip(text.as_deref()))?;
+        config.founds_when_empty = Founding::read_variable()
+            .map_err(|error| Failure::usage(format!("{error}; nothing was changed")))?;
         match self.engine {
             Some(engine) if engine != config.engine => Err(Failure::usage(format!(
                 "{} names the engine {}, not {engine}; nothing was changed; a cluster keeps the \

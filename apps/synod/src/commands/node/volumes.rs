@@ -19,13 +19,13 @@ use synod_host::{check_volumes, volumes_of};
 use synod_http::rejoin::answer_as_waiting;
 use synod_io::task::{next_tick, spawn_blocking};
 use synod_runtime::volumes::{MARKER_FILE, VolumeFault};
-use synod_runtime::{FaultKind, Identity};
+use synod_runtime::{FaultKind, Founding, Identity};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::Ending;
+use super::{Ending, founding};
 
 /// Interval between two looks at the volumes.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -134,8 +134,13 @@ fn obstacle(config: &Node) -> Option<(String, String)> {
         Err(fault) if fault.kind() == FaultKind::Absent => {
             Some((fault.summary(), fault.to_string()))
         }
+        _ if founding::waits_alone(config) => {
+            let summary =
+                "its data directory is empty; for a new cluster, use `synod node --found`";
+            Some((summary.into(), founding::advice(config)))
+        }
         // While an operator remounts the disks, all may be away. That is no new node.
-        _ if lacks_identity(config) => {
+        _ if lacks_identity(config) && !Founding::is_requested(&config.dir) => {
             let dir = config.dir.display();
             let description = format!("{dir} is empty or gone; mount it or put it back");
             Some(("its data directory is empty or gone".into(), description))

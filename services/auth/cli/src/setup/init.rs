@@ -117,7 +117,7 @@ pub(crate) async fn run(args: InitArgs) -> Result<Exit> {
     finish_restore(&node.dir)
         .map_err(|error| failed(format!("{}: {error}", node.dir.display())))?;
 
-    if node.join {
+    if node.join || node.awaits_founding() {
         check_data(&node)?;
     }
     let started = member_process(&home, &node).start(way, &home)?;
@@ -125,7 +125,7 @@ pub(crate) async fn run(args: InitArgs) -> Result<Exit> {
         home.log_in()?;
         wait_for_founding(&home, &node).await?;
 
-        // From now on, an empty directory must wait for its cluster instead of founding another.
+        // From now on, an empty directory waits to be added, as `synod join --replace` needs.
         if !node.join {
             home.write_node(&Node { join: true, ..node.clone() })?;
         }
@@ -224,6 +224,12 @@ fn set_up(args: &InitArgs, home: &Home) -> Result<Node> {
 
     // A former member's list names machines that are not in the new cluster.
     fs::remove_file(home.cluster_file()).ok();
+
+    // A repeated `init` finds the node's file, and so never founds again. A restore has its own request.
+    if args.restore.is_none() {
+        node.request_founding()
+            .map_err(|error| failed(format!("{}: {error}", node.dir.display())))?;
+    }
     home.write_node(&node).map(|()| node)
 }
 

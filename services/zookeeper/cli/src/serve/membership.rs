@@ -144,6 +144,7 @@ pub(super) fn node(
         insecure: false,
         local_users: Vec::new(),
         trusted_hosts: Vec::new(),
+        founds_when_empty: false,
         listen: Listen {
             client: at(own.election_port),
             peer: at(own.quorum_port),

@@ -1,0 +1,95 @@
+//! The request to found a cluster, without which a new directory waits.
+//!
+//! The request is a file in the node's directory. Unlike a setting, it is lost with the data, so a
+//! node whose volume is missing has none. The node deletes the file once it knows of a cluster.
+
+use std::fs::{self, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use synod_founding::Stage;
+use synod_io::file::{create_dir_durably, sync_dir, write_durably};
+use tracing::warn;
+
+use super::{Founding, file};
+use crate::Identity;
+use crate::volumes::Volumes;
+
+const NAME: &str = "may-found";
+const CONTENTS: &str = "This node may found a new cluster. It then deletes this file.\n";
+
+impl Founding {
+    /// The variable that lets a throwaway cluster do without a request.
+    pub const VARIABLE: &str = "SYNOD_FOUND_WHEN_EMPTY";
+
+    /// Reads [`VARIABLE`](Self::VARIABLE).
+    ///
+    /// # Errors
+    /// If it is neither true nor false.
+    pub fn read_variable() -> io::Result<bool> {
+        let value = std::env::var_os(Self::VARIABLE).unwrap_or_default();
+        match value.to_string_lossy().trim().to_ascii_lowercase().as_str() {
+            "true" | "1" => Ok(true),
+            "false" | "0" | "" => Ok(false),
+            other => {
+                let why = format!("{} is {other:?}, and must be true or false", Self::VARIABLE);
+                Err(io::Error::new(ErrorKind::InvalidInput, why))
+            }
+        }
+    }
+
+    /// Tells the node in `dir` to found a cluster. The node may be waiting, or start later.
+    ///
+    /// # Errors
+    /// [`ErrorKind::AlreadyExists`] if the directory has a past, or any I/O error.
+    pub fn request(dir: &Path) -> io::Result<()> {
+        if !is_unfounded(dir)? {
+            let why = "it belongs to a cluster already, or waits to be added to one";
+            return Err(io::Error::new(ErrorKind::AlreadyExists, why));
+        }
+        if !dir.exists() {
+            create_dir_durably(dir)?;
+            fs::set_permissions(dir, Permissions::from_mode(0o700))?;
+        }
+        write_durably(&dir.join(NAME), CONTENTS.as_bytes())?;
+
+        // Root may make the request for a node that runs as another user.
+        crate::private::give_to_owner_of(dir, &dir.join(NAME))
+    }
+
+    /// Whether `dir` has a request that no founding has used yet.
+    #[must_use]
+    pub fn is_requested(dir: &Path) -> bool {
+        dir.join(NAME).exists()
+    }
+
+    /// Whether `dir` has neither a past nor a request. A start reports an unreadable directory.
+    #[must_use]
+    pub fn lacks_request(dir: &Path) -> bool {
+        !Self::is_requested(dir) && is_unfounded(dir).unwrap_or(false)
+    }
+}
+
+/// Whether the node in `dir` is pending, or would be after a start that does not join.
+fn is_unfounded(dir: &Path) -> io::Result<bool> {
+    let stage = file::read(dir)?.map(|state| state.stage);
+    let Some(identity) = Identity::stored(dir).map_err(io::Error::other)? else {
+        Volumes::new(dir, Vec::new()).check_unused(false).map_err(io::Error::other)?;
+        return Ok(stage.is_none());
+    };
+
+    // A log without a stage is from an earlier release.
+    let is_pending = stage.map_or(!identity.had_log(), |stage| stage == Stage::Pending);
+    let is_founder = !identity.incarnation.is_newcomer() && !identity.is_repaired();
+    Ok(is_pending && is_founder && !identity.has_met_peers())
+}
+
+/// Deletes the request in `dir`, if there is one. After a failure, the next start tries again.
+pub(super) fn withdraw(dir: &Path) {
+    if Founding::is_requested(dir)
+        && let Err(error) = fs::remove_file(dir.join(NAME)).and_then(|()| sync_dir(dir))
+    {
+        warn!("{} cannot be deleted: {error}", dir.join(NAME).display());
+    }
+}
