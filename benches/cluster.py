@@ -151,13 +151,14 @@ class Nodes:
     """Nodes that are started and killed one by one. Their files are in `folder`, with the names of `synod up`.
 
     Of the `SYNOD_` variables, they get only those in `variables`: a node takes them as settings, and refuses unknown ones.
+    The cluster is a throwaway, so empty nodes found it.
     """
 
     def __init__(self, program: str, folder: pathlib.Path, variables: dict[str, str] | None = None) -> None:
         self.program = program
         self.folder = folder
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("SYNOD_")}
-        self.environment |= variables or {}
+        self.environment |= {"SYNOD_FOUND_WHEN_EMPTY": "true"} | (variables or {})
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.checked_log_bytes: dict[int, int] = {}
 

@@ -7,7 +7,7 @@ x-node: &node
   image: synod:local
   pull_policy: never
   # deploy/found creates `tls`. It also creates `founding`, and removes that once the cluster has formed.
-  # A node with an empty volume therefore never founds a cluster.
+  # After that, a node with an empty volume waits to be added.
   entrypoint:
     - sh
     - -c

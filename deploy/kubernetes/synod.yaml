@@ -88,7 +88,7 @@ spec:
         - name: synod
           image: synod:local # Build deploy/Containerfile, and name your image here.
           # deploy/found creates `tls`. It also creates `founding`, and removes that once the cluster has formed.
-          # A node with an empty volume therefore never founds a cluster.
+          # After that, a node with an empty volume waits to be added.
           command:
             - sh
             - -c

@@ -1,6 +1,7 @@
 //! Your own state machine, replicated by Raft, Multi-Paxos or ZAB.
 //!
-//! Implement [`Service`] or [`DiskService`], start a [`Node`] on each machine, and call them through a [`Client`].
+//! Implement [`Service`] or [`DiskService`], start a [`Node`] on each machine, [found](Node::found) the group once,
+//! and call it through a [`Client`].
 //! The client follows redirects and retries. The nodes recognise a repeated command, so that it
 //! takes effect once, also across leader changes, snapshots and restarts.
 //!

@@ -83,7 +83,7 @@ class Synod(Site):
         (host.folder / "node.toml").write_text(node_file(host.number, "disk/data", ["kv", "redis"], shared))
 
     def commands(self, host: bridge.Host) -> list[list[str]]:
-        return [["env", "SYNOD_INSECURE=true", self.program, "node", "--config", "node.toml"]]
+        return [["env", "SYNOD_INSECURE=true", "SYNOD_FOUND_WHEN_EMPTY=true", self.program, "node", "--config", "node.toml"]]
 
     def leader(self) -> bridge.Host | None:
         named = set()

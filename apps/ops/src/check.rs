@@ -174,9 +174,5 @@ fn dir(node: &Node) -> Vec<Finding> {
         let what = format!("{} cannot be written: {error}", path.display());
         Some(Finding::problem(what, GIVE_TO_USER))
     });
-    let waits = node.awaits_founding().then(|| {
-        let what = format!("{} has no data, so the node would wait", node.dir.display());
-        Finding::warning(what, "mount its volume; for a new cluster, use --found on one node")
-    });
-    unwritable.chain(waits).collect()
+    unwritable.collect()
 }

@@ -11,7 +11,8 @@ fn three() -> (TempDir, [NodeConfig; 3]) {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(3);
     let configs = [1, 2, 3].map(|id| config(id, &dir.path().join(id.to_string()), &addresses));
-    (dir, configs)
+    // Every empty node tries to found a cluster, so that the other rules are put to the test.
+    (dir, configs.map(|config| NodeConfig { founds_when_empty: true, ..config }))
 }
 
 fn start(config: &NodeConfig) -> LineNode {

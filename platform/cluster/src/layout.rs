@@ -425,7 +425,7 @@ mod tests {
         std::fs::write(dir.path().join("node1.toml"), "id = 1").unwrap();
         let made = prepare(dir.path(), &of(1, 0)).unwrap();
         assert_eq!(Node::read(&node_file(dir.path(), 1)).unwrap().nodes, made.nodes);
-        assert_eq!(names(dir.path()), ["cluster.toml", "node1.toml", "up.lock"]);
+        assert_eq!(names(dir.path()), ["cluster.toml", "node1", "node1.toml", "up.lock"]);
     }
 
     #[test]

@@ -49,6 +49,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let config = Config::new("till", 1, [(1, "127.0.0.1:17611")], dir.path());
     let timeout = Duration::from_secs(30);
 
+    Node::found(&config)?;
     let node = Node::start::<Euros>(&config)?;
     node.client::<Euros>(timeout).write(3).await?;
     node.shutdown().await?;

@@ -24,6 +24,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let peers = [(1, "127.0.0.1:17621"), (2, "127.0.0.1:17622"), (3, "127.0.0.1:17623")];
     let config = |id: u64| Config::new("sum", id, peers[..id as usize].to_vec(), dir.path().join(id.to_string()));
 
+    Node::found(&config(1))?;
     let first = Node::start::<Sum>(&config(1))?;
     let client = first.client::<Sum>(timeout);
     client.write(7).await?;

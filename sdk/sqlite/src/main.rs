@@ -7,7 +7,7 @@ use replicated_sqlite::{Sqlite, Statement};
 use synod_sdk::Cluster;
 use synod_sdk::replicate::{Client, Config, Node};
 
-const USAGE: &str = "usage: replicated-sqlite ADDRESS,... (found|join ID DIR [SNAPSHOT_EVERY] | add ADDRESS | write SQL... | read SQL)";
+const USAGE: &str = "usage: replicated-sqlite ADDRESS,... (found ID DIR | serve|join ID DIR [SNAPSHOT_EVERY] | add ADDRESS | write SQL... | read SQL)";
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -17,11 +17,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let cluster = Cluster::new(addresses.split(',')).with_timeout(Duration::from_secs(600));
     let client = Client::<Sqlite>::new("sqlite", &cluster);
     let statement = |text: &&str| Statement(text.to_string(), Vec::new());
+    let config = |id, dir: &str| Config::new("sqlite", id, (1..).zip(addresses.split(',')), dir);
 
     let rows = match words {
-        [how @ ("found" | "join"), id, dir, rest @ ..] => {
-            let mut config =
-                Config::new("sqlite", id.parse()?, (1..).zip(addresses.split(',')), dir);
+        ["found", id, dir] => return Ok(Node::found(&config(id.parse()?, dir))?),
+        [how @ ("serve" | "join"), id, dir, rest @ ..] => {
+            let mut config = config(id.parse()?, dir);
             config.joins = *how == "join";
             config.snapshot_every =
                 rest.first().map_or(Ok(config.snapshot_every), |entries| entries.parse())?;

@@ -53,6 +53,7 @@ fn client<S: Service>(peers: &BTreeMap<u64, String>) -> Client<S> {
 async fn a_wrong_value_in_a_hash_map_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let peers: BTreeMap<_, _> = (1..=3).map(|id| (id, free_address())).collect();
+    Node::found(&config(1, &peers, dir.path())).unwrap();
     let _nodes =
         [1, 2, 3].map(|id| Node::start::<Squares>(&config(id, &peers, dir.path())).unwrap());
     let squares = client::<Squares>(&peers);
@@ -88,6 +89,7 @@ impl Service for Random {
 async fn a_dispute_is_reported_until_it_ends() {
     let dir = tempfile::tempdir().unwrap();
     let peers: BTreeMap<_, _> = (1..=3).map(|id| (id, free_address())).collect();
+    Node::found(&config(1, &peers, dir.path())).unwrap();
     let nodes = [1, 2, 3].map(|id| Node::start::<Random>(&config(id, &peers, dir.path())).unwrap());
     let random = client::<Random>(&peers);
 

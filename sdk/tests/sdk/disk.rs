@@ -242,6 +242,7 @@ async fn a_state_and_a_log_that_do_not_belong_together_serve_nothing() {
 
     group.wipe(1);
     fs::create_dir_all(&state).and_then(|()| fs::rename(&moved, &state)).unwrap();
+    Node::found(&group.configs[&1]).unwrap();
     assert!(
         JOURNAL(&group.configs[&1])
             .err()

@@ -85,6 +85,9 @@ impl Group {
             let dir = group.dir.path().join(id.to_string());
             let mut config = Config::new("ledger", id, group.peers.clone(), dir);
             tune(&mut config, &group.peers[&id]);
+            if id == 1 {
+                Node::found(&config).unwrap();
+            }
             group.configs.insert(id, config);
             group.restart(id);
         }

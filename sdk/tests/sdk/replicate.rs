@@ -164,6 +164,7 @@ async fn a_client_that_outlives_its_group_loses_no_write_in_the_next() {
     let old = client(&group.cluster());
     old.write(Push(0)).await.unwrap();
     group.wipe(1);
+    Node::found(&group.configs[&1]).unwrap();
     group.restart(1);
 
     // The sessions of both clients have the same id.
@@ -242,6 +243,7 @@ async fn a_query_that_panics_is_refused_and_the_node_continues() {
     let address = free_address();
     let dir = tempfile::tempdir().unwrap();
     let config = Config::new("documents", 1, [(1, &address)], dir.path().join("1"));
+    Node::found(&config).unwrap();
     let _node = Node::start::<Documents>(&config).unwrap();
     let cluster = Cluster::new([address]).with_timeout(TIMEOUT);
     let documents = Client::<Documents>::new("documents", &cluster);
@@ -257,6 +259,7 @@ async fn a_snapshot_that_cannot_be_decoded_does_not_replace_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = Config::new("documents", 1, [(1, &address)], dir.path().join("1"));
     config.snapshot_every = 5;
+    Node::found(&config).unwrap();
     let node = Node::start::<Documents>(&config).unwrap();
     let cluster = Cluster::new([address]).with_timeout(TIMEOUT);
     let documents = Client::<Documents>::new("documents", &cluster);

@@ -1,6 +1,7 @@
 //! An operator's slips, and types that fail in ways which their schemas do not show.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -18,23 +19,41 @@ async fn problem(node: &Node, words: &str) {
 }
 
 #[tokio::test]
-async fn a_first_node_that_founds_its_group_again_serves_nothing() {
+async fn a_first_node_that_has_lost_its_directory_founds_no_second_group() {
     let mut group = Group::start(1, |_, _| ());
     group.at::<Ledger>(1).write(Push(1)).await.unwrap();
     for id in 2..=3 {
         group.at::<Ledger>(1).add_member(&group.newcomer(id)).await.unwrap();
     }
+    let config = group.configs[&1].clone();
+    assert_eq!(Node::found(&config).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
     group.wipe(1);
-    until(|| group.nodes[&2].status().members.iter().find(|member| !member.is_connected).map(drop))
-        .await;
+    let refused = Node::start::<Ledger>(&config).err().unwrap();
+    assert_eq!(refused.kind(), io::ErrorKind::NotFound, "{refused}");
+    assert!(!group.dir.path().join("1").exists());
 
-    // By now the others redial at their longest interval.
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    // After a mistaken founding, the node stops serving once the others have reached it.
+    Node::found(&config).unwrap();
     group.restart(1);
-    assert!(group.nodes[&1].client::<Ledger>(Duration::from_secs(4)).write(Push(2)).await.is_err());
     problem(&group.nodes[&1], "two groups").await;
-    assert_eq!(group.client::<Ledger>().read(()).await.unwrap(), [1]);
     assert!(group.nodes[&1].client::<Ledger>(BRIEF).write(Push(2)).await.is_err());
+    assert_eq!(group.client::<Ledger>().read(()).await.unwrap(), [1]);
+}
+
+#[tokio::test]
+async fn emptied_nodes_serve_nothing_until_one_is_told_to_found_a_group() {
+    let mut group = Group::start(3, |_, _| ());
+    group.client::<Ledger>().write(Push(1)).await.unwrap();
+    (1..=3).for_each(|id| group.wipe(id));
+    (1..=3).for_each(|id| group.restart(id));
+
+    // Nodes that all answer each other would found a group within a part of this time.
+    let client = group.nodes[&2].client::<Ledger>(Duration::from_secs(2));
+    assert!(client.write(Push(2)).await.is_err() && client.read_local(()).await.is_err());
+    problem(&group.nodes[&2], "`Node::found`").await;
+
+    Node::found(&group.configs[&2]).unwrap();
+    assert!(group.client::<Ledger>().read(()).await.unwrap().is_empty());
 }
 
 #[tokio::test]
@@ -46,6 +65,7 @@ async fn a_node_that_is_not_added_has_no_data_and_one_with_its_own_group_is_refu
 
     let address = free_address();
     let alone = Config::new("ledger", 3, [(3, &address)], group.dir.path().join("3"));
+    Node::found(&alone).unwrap();
     let alone = Node::start::<Ledger>(&alone).unwrap();
     until(|| alone.leader()).await;
     let refused = group.at::<Ledger>(1).add_member(&address).await.unwrap_err().to_string();

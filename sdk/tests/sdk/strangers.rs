@@ -21,6 +21,7 @@ fn an_address_beyond_loopback_needs_insecure() {
     assert!(error.to_string().contains("Config::insecure") && !data.exists(), "{error}");
 
     config.insecure = true;
+    Node::found(&config).unwrap();
     Node::start::<Ledger>(&config).unwrap();
 }
 

@@ -11,7 +11,10 @@ use synod_kv_core::wire::{FromServer, Goodbye, Hello, PROTOCOL};
 use crate::cluster::{Cluster, Ran, run, synod, until};
 
 fn start(cluster: &Cluster, node: usize) -> Ran {
-    run(synod(Path::new(".")).args(["node", "--config"]).arg(cluster.config(node)))
+    run(synod(Path::new("."))
+        .args(["node", "--config"])
+        .arg(cluster.config(node))
+        .env("SYNOD_FOUND_WHEN_EMPTY", "true"))
 }
 
 fn edit(cluster: &Cluster, file: &str, from: &str, to: &str) {

@@ -168,6 +168,13 @@ impl Cluster {
         self.run_program(node, &program());
     }
 
+    /// Starts a node under the default rule: with an empty directory, it waits for `--found`.
+    pub(crate) fn run_by_default(&mut self, node: usize) {
+        let mut command = synod(self.dir.path());
+        command.env_remove("SYNOD_FOUND_WHEN_EMPTY");
+        self.run_command(node, command);
+    }
+
     /// Starts a node with another program than the one under test.
     pub(crate) fn run_program(&mut self, node: usize, program: &Path) {
         self.run_command(node, synod_of(program, self.dir.path()));

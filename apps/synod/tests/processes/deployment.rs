@@ -19,6 +19,7 @@ fn configure(command: &mut Command, services: &str) -> String {
     command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     command.env("SYNOD_NODE_HOSTS", format!("127.0.0.1:{port}:{}:{}", port + 1, port + 2));
     command.env("SYNOD_NODE_DIR", "data").env("SYNOD_NODE_CLUSTER", "c1");
+    command.env("SYNOD_FOUND_WHEN_EMPTY", "true");
     command.env("SYNOD_NODE_SERVICES", services).arg("node").stderr(Stdio::null());
     format!("127.0.0.1:{}", port + 2)
 }

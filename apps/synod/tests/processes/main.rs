@@ -31,6 +31,7 @@ mod etcd_differential;
 mod etcd_greedy;
 mod etcd_leases;
 mod extremes;
+mod founding;
 mod fs;
 mod full_disks;
 mod gossip;

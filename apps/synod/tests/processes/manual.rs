@@ -380,6 +380,7 @@ fn the_files_for_three_machines_make_a_cluster() {
         "synod certs init --dir . && synod certs client root --dir . || exit
         synod certs node node {network}1 {network}2 {network}3 --dir . || exit
         for id in 1 2 3; do synod node --config node$id.toml 2>log$id & done
+        synod node --config node1.toml --found || exit
         export SYNOD_CLUSTER={network}1:7101 SYNOD_CA=ca.pem SYNOD_CERT=root.pem
         until synod status >status 2>&1; do sleep 0.1; done
         synod kv put greeting hello && synod kv get greeting"

@@ -43,7 +43,10 @@ async fn status_and_doctor_show_who_uses_what() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn the_doctor_finds_members_that_are_refused_full_or_down() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::make(3, "");
+    assert_eq!(cluster.synod(&["node", "--config", "node1.toml", "--found"]).code, Some(0));
+    (1..=3).for_each(|node| cluster.run_by_default(node));
+    cluster.ready().await;
     doctor_reports(&cluster, 0, &["ok       members", "ok       machines", "ok       clocks"])
         .await;
     doctor_reports(&cluster, 0, &["hint     backup: no node takes"]).await;

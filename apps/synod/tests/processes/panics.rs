@@ -305,7 +305,7 @@ async fn every_kind_of_server_exits_on_a_panic() {
     let library = preload::compile(&other.path(""), FAILING_CLOCK);
     let in_other = |words: &str| {
         let mut command = synod(&other.path(""));
-        command.args(words.split(' '));
+        command.args(words.split(' ')).env("SYNOD_FOUND_WHEN_EMPTY", "true");
         command
     };
 

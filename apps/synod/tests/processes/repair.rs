@@ -11,6 +11,7 @@ use crate::cluster::{Cluster, Ran, TIMEOUT, run, synod, until};
 async fn start(cluster: &Cluster, node: usize) -> Ran {
     let mut command = tokio::process::Command::from(synod(Path::new(".")));
     command.args(["node", "--config"]).arg(cluster.config(node)).kill_on_drop(true);
+    command.env("SYNOD_FOUND_WHEN_EMPTY", "true");
     let output = tokio::time::timeout(TIMEOUT, command.output()).await;
     Ran::of(output.expect("the node refuses to run").unwrap())
 }

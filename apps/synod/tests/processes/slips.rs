@@ -31,7 +31,7 @@ const NAMESPACES: [&str; 4] = ["--net", "--pid", "--kill-child", "--mount-proc"]
 #[tokio::test]
 #[ignore = "ci: needs root and namespaces"]
 async fn a_sample_of_slips_costs_no_data() {
-    run_cases("log:empty:1 DIR:read-only:3 chunks:foreign:2 DIR:empty-alone:2").await;
+    run_cases("log:empty:1 DIR:read-only:3 chunks:foreign:2 DIR:empty-alone:2 DIR:empty:3").await;
 }
 
 #[tokio::test]

@@ -35,6 +35,9 @@ impl Nodes {
             dir: TempDir::new().unwrap(),
             snapshot_every,
         };
+        let mut found = Command::new(env!("CARGO_BIN_EXE_replicated-sqlite"));
+        found.arg(nodes.addresses[..3].join(",")).args(["found", "1"]).arg(nodes.dir(1));
+        assert!(found.status().unwrap().success());
         (1..=3).for_each(|id| nodes.start(id));
         let schema = [
             "CREATE TABLE accounts(id INTEGER PRIMARY KEY, balance INTEGER)",
@@ -50,7 +53,7 @@ impl Nodes {
     }
 
     pub fn start(&mut self, id: usize) {
-        let (peers, how) = if id == 4 { (4, "join") } else { (3, "found") };
+        let (peers, how) = if id == 4 { (4, "join") } else { (3, "serve") };
         let mut command = Command::new(env!("CARGO_BIN_EXE_replicated-sqlite"));
         command.arg(self.addresses[..peers].join(",")).args([how, &id.to_string()]);
         self.running.insert(

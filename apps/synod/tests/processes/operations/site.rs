@@ -167,7 +167,7 @@ impl Site {
     }
 
     /// Runs `doctor`. Returns its findings as `LEVEL: WHAT` lines, without the warnings that
-    /// depend on the test's machine or on the number of voters.
+    /// depend on the test's machine, its launcher or the number of voters.
     pub(crate) async fn doctor(&self) -> Vec<String> {
         // Exit code 5 means that no node has answered in time.
         let ran = eventually(async || {
@@ -182,7 +182,8 @@ impl Site {
             for finding in check["findings"].as_array().unwrap_or_else(|| panic!("{ran:?}")) {
                 let [level, what] = ["level", "what"].map(|key| finding[key].as_str().unwrap());
                 assert_ne!(finding["advice"], "", "{finding}");
-                if level == "problem" || !(is_of_machine || what.contains("voters survive")) {
+                let is_of_test = what.contains("voters survive") || what.contains("WHEN_EMPTY");
+                if level == "problem" || !(is_of_machine || is_of_test) {
                     findings.push(format!("{level}: {what}"));
                 }
             }

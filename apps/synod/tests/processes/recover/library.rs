@@ -37,6 +37,7 @@ async fn the_directory_of_a_library_is_refused_untouched_or_stays_usable() {
     let data = dir.path().join("data");
     let config = Config::new("sum", 1, [(1, format!("127.0.0.1:{}", three_ports()))], &data);
     let recover = || run(synod(dir.path()).args(["recover", "--accept-data-loss", "data"]));
+    Node::found(&config).unwrap();
     assert_eq!(add_one(&config).await, 1);
 
     let identity = fs::read(data.join("identity.toml")).unwrap();

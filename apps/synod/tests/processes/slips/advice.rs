@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use super::case::{Case, shell};
+use super::case::{Case, Slip, shell};
 use super::trial::{DOCTOR, Trial};
 use crate::operations::site::{ensure, eventually};
 
@@ -31,6 +31,10 @@ const KNOWN: &[(&str, &str, Purpose)] = &[
     ("synod fs df", "", Purpose::Inspection),
     ("chown ", "", Purpose::Permissions),
     ("chmod ", "", Purpose::Permissions),
+    // The steps of `replace` below.
+    ("synod repair --force /", "to add the node", Purpose::Inapplicable),
+    ("synod members add", "to add the node", Purpose::Inapplicable),
+    ("synod node ", "only for a new cluster", Purpose::Inapplicable),
     ("synod repair /", "lost for good", Purpose::Loss),
     ("cp ", "lost for good", Purpose::Loss),
     ("synod members replace", "", Purpose::Loss),
@@ -63,12 +67,15 @@ impl Advice {
         println!("{text}");
         text.extend((1..=3).map(|node| trial.log(node)));
 
+        let folder = format!("{}/", std::env::temp_dir().display());
         let mut commands = BTreeSet::new();
         for line in text.lines() {
             // Other quotations are single names, or settings.
             let quotations = line.split('`').skip(1).step_by(2);
             for command in quotations.filter(|text| text.contains(' ') && !text.contains(" = ")) {
                 let (before, _) = line.split_once(&format!("`{command}`")).unwrap();
+                // A node names its own program by the path, since that is not in `PATH`.
+                let command = command.strip_prefix(&folder).unwrap_or(command);
                 let known = KNOWN.iter().find(|(start, condition, _)| {
                     command.starts_with(start) && before.contains(condition)
                 });
@@ -112,7 +119,8 @@ impl Advice {
     /// Whether the advice must keep all data if the entry never comes back.
     pub(super) fn covers_loss(&self, case: &Case) -> bool {
         match case.leaves_no_trace() {
-            true => !case.founds_again(),
+            // Once the intact nodes have started, `EmptyAlone` is the same as `Empty`.
+            true => case.count < 3 && case.slip != Slip::EmptyAlone,
             false => case.count == 1 && self.for_entry().is_some(),
         }
     }

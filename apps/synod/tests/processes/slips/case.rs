@@ -72,7 +72,7 @@ impl Case {
         let contents = |node| fs::read(self.path(home, node)).ok();
         match self.slip {
             Slip::Foreign => contents(1).is_none() || contents(1) != contents(2),
-            Slip::EmptyAlone => self.entry == DIRECTORY && self.count == 2,
+            Slip::EmptyAlone => self.entry == DIRECTORY && self.count < 3,
             Slip::Missing | Slip::Empty | Slip::Unreadable | Slip::ReadOnly => true,
         }
     }
@@ -91,11 +91,6 @@ impl Case {
     pub(super) fn leaves_no_trace(&self) -> bool {
         self.entry == DIRECTORY
             && matches!(self.slip, Slip::Missing | Slip::Empty | Slip::EmptyAlone)
-    }
-
-    /// Whether a majority has no trace of its past, and reaches no node that has one.
-    pub(super) fn founds_again(&self) -> bool {
-        self.leaves_no_trace() && (self.count == 3 || self.slip == Slip::EmptyAlone)
     }
 
     fn path(&self, home: &Path, node: usize) -> PathBuf {
@@ -138,14 +133,14 @@ impl Case {
     }
 
     /// Undoes the slip. Like a mount, the original hides whatever a node has written in its place.
-    pub(super) fn undo(&self, home: &Path, nodes: RangeInclusive<usize>) {
+    pub(super) fn undo(&self, home: &Path) {
         if self.slip == Slip::Foreign && !original(home, 1).exists() {
-            for node in nodes.clone() {
+            for node in self.affected() {
                 fs::rename(self.path(home, node), original(home, self.source(node))).unwrap();
             }
         }
 
-        for node in nodes {
+        for node in self.affected() {
             if matches!(self.slip, Slip::Unreadable | Slip::ReadOnly) {
                 hand_over(&home.join(format!("node{node}")));
             } else {

@@ -1,7 +1,7 @@
 //! One case on a copy of the prepared cluster: the slip, writes, the undo, and the checks.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -11,7 +11,6 @@ use std::{env, fs};
 
 use futures_util::future::join_all;
 use rustix::process::Signal;
-use serde_json::Value;
 use tokio::time::timeout;
 
 use super::advice::Advice;
@@ -19,7 +18,7 @@ use super::case::{self, Case, Slip, USER};
 use super::writes::{Endpoint, services};
 use crate::cluster::{Cluster, Ran, run, synod_of, until};
 use crate::operations::SERVICES;
-use crate::operations::site::{ensure, eventually};
+use crate::operations::site::eventually;
 
 /// The folder of the prepared cluster, in the temporary folder.
 pub(super) const PREPARED: &str = "prepared";
@@ -57,6 +56,7 @@ pub(super) async fn prepare() {
     case::hand_over(&trial.home());
 
     trial.start(NODES).await;
+    trial.insist("node --config node1.toml --found").await;
     trial.wait_until_ready().await;
     trial.write(NODES).await;
     for words in [
@@ -83,16 +83,12 @@ pub(super) async fn prepare() {
 
 pub(super) async fn run_case(case: &Case) {
     let mut trial = Trial::slip(case).await;
-    if case.founds_again() {
-        trial.meet_other_founding(case).await;
-    }
     let advice = Advice::collect(&trial);
     advice.try_inspections(&trial);
 
     trial.kill(case.affected());
     if !advice.correct_permissions() {
-        let last = if case.founds_again() { 2 } else { case.count };
-        case.undo(&trial.home(), 1..=last);
+        case.undo(&trial.home());
     }
     trial.start(case.affected()).await;
     if case.count == 1 {
@@ -140,16 +136,16 @@ impl Trial {
         let writes = serde_json::from_slice(&fs::read(dir.path().join(WRITES_FILE)).unwrap());
         let mut trial = Self::new(Cluster::adopt(dir), writes.unwrap());
 
-        // The intact nodes come first, because a majority without a trace must be able to reach them.
-        if case.slip != Slip::EmptyAlone {
-            trial.start(case.count + 1..=3).await;
+        let before = trial.acknowledged();
+        if case.slip == Slip::EmptyAlone {
+            trial.start(case.affected()).await;
+            trial.offer_lone_writes(case).await;
         }
-        trial.start(case.affected()).await;
-        if case.founds_again() {
-            return trial;
+        trial.start(case.count + 1..=3).await;
+        if case.slip != Slip::EmptyAlone {
+            trial.start(case.affected()).await;
         }
 
-        let before = trial.acknowledged();
         if case.count == 1 {
             trial.write([2, 3]).await;
         }
@@ -159,38 +155,11 @@ impl Trial {
         trial
     }
 
-    /// The exception: nodes 1 and 2 serve a new cluster, and then node 3 starts with the old data.
-    async fn meet_other_founding(&mut self, case: &Case) {
-        // These writes are lost with the undo. They must not harm the old data.
-        let old_writes = self.writes.take();
-        if case.count == 3 {
-            self.write([1, 2]).await;
-            self.kill([3]);
-            case.undo(&self.home(), 3..=3);
-        } else {
-            // Some services begin only when all members have run.
-            self.write_to(1, "kv").await;
-            self.offer_writes(&[1, 2]).await;
-        }
-        self.start([3]).await;
-        self.writes.replace(old_writes);
-        self.offer_writes(&[3]).await;
-
-        let foundings = BTreeSet::from_iter(join_all([1, 3].map(|node| self.founding(node))).await);
-        assert_eq!(foundings.len(), 2, "the new cluster has the id of the old one");
-        eventually(async || {
-            let ran = self.synod(DOCTOR);
-            let names_both = foundings.iter().all(|founding| ran.out.contains(founding));
-            ensure(ran.code == Some(1) && names_both, || format!("{foundings:?}: {ran:?}"))
-        })
-        .await;
-    }
-
-    async fn founding(&self, node: usize) -> String {
-        let endpoint = Endpoint::new(&self.cluster, node, "kv");
-        let status = eventually(async || endpoint.http("GET /status", "").await).await;
-        let status: Value = serde_json::from_str(&status).unwrap();
-        status["founding"].as_str().expect("the node has a founding id").into()
+    /// Offers writes to emptied nodes, until well after they have stopped waiting for silent peers.
+    async fn offer_lone_writes(&mut self, case: &Case) {
+        let nodes = Vec::from_iter(case.affected());
+        self.offer_writes(&nodes).await;
+        self.offer_writes(&nodes).await;
     }
 
     pub(super) fn home(&self) -> PathBuf {
@@ -200,6 +169,7 @@ impl Trial {
     fn command(&self) -> Command {
         let mut command = synod_of(&env::temp_dir().join("synod"), &self.home());
         command.uid(USER).gid(USER).env("HOME", self.home()).env("XDG_STATE_HOME", self.home());
+        command.env_remove("SYNOD_FOUND_WHEN_EMPTY");
         command
     }
 

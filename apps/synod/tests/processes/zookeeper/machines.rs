@@ -81,6 +81,8 @@ impl Machines {
     /// Starts `synod` in the background, in place of what ran there before.
     pub(crate) fn spawn(&mut self, machine: usize, words: &str, flags: &str) {
         let mut command = self.command(machine, env!("CARGO_BIN_EXE_synod"));
+        // `zookeeper serve` must found its ensemble without the variable.
+        command.envs(words.starts_with("node ").then_some(("SYNOD_FOUND_WHEN_EMPTY", "true")));
         self.start(machine, command.args(words.split(' ')).env("JVMFLAGS", flags));
     }
 

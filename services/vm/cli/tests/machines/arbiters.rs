@@ -83,6 +83,7 @@ fn one_address_leads_to_all_nodes_and_new_addresses_to_the_same_cluster() {
             }
             KillOnDrop(
                 site.command(&format!("node --config {id}.toml"))
+                    .env("SYNOD_FOUND_WHEN_EMPTY", "true")
                     .stderr(Stdio::null())
                     .spawn()
                     .unwrap(),

@@ -154,7 +154,7 @@ async fn a_removed_learner_loses_its_key_and_no_machine_founds_a_second_cluster(
     fs::write(&file, text.replace("join = true", "")).unwrap();
     fs::rename(machines.path(1, "data"), machines.path(1, "unmounted")).unwrap();
     let ran = machines.on(1, &format!("init {}", machines.flags(1)));
-    assert!(ran.code != Some(0) && ran.err.contains("would found another"), "{ran:?}");
+    assert!(ran.code != Some(0) && ran.err.contains("has no data of node 1"), "{ran:?}");
 }
 
 #[tokio::test]

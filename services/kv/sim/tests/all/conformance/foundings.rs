@@ -1,4 +1,5 @@
 //! Nodes found a cluster among crashes and lost messages, and a majority then loses its disks.
+//! Its nodes are told to found a cluster by mistake. At last all lose their disks, and none is told.
 //!
 //! The nodes decide with [`synod_founding`], as servers do. Their logs reach each other only over the
 //! links that it allows, and every node gets writes from the start.
@@ -24,6 +25,7 @@ enum Violation {
     TwoFoundings,
     WriteBeforeFounding,
     FoundedBesideSurvivor,
+    FoundedWithoutRequest,
 }
 
 /// A node, with the request that it is sending.
@@ -41,6 +43,8 @@ struct Run<L: Wired> {
     /// The nodes that have links.
     linked: BTreeSet<NodeId>,
     emptied: BTreeSet<NodeId>,
+    /// The nodes that were told to found a cluster.
+    requested: BTreeSet<NodeId>,
     chosen: Option<FoundingId>,
     writes: Vec<Ticket>,
     loss_ppm: u32,
@@ -58,6 +62,12 @@ fn run<L: Wired<Rules = Without>>(seed: u64, rules: Without) -> Result<(), Viola
         nodes: BTreeMap::new(),
         linked: BTreeSet::new(),
         emptied: BTreeSet::new(),
+        // Several proposers compete, as after a restore.
+        requested: ids
+            .iter()
+            .copied()
+            .skip(if seed % 5 == 4 { ids.len() - 1 } else { 0 })
+            .collect(),
         chosen: None,
         writes: Vec::new(),
         loss_ppm: random.below(800_000) as u32,
@@ -86,12 +96,20 @@ fn run<L: Wired<Rules = Without>>(seed: u64, rules: Without) -> Result<(), Viola
         run.round()
     })?;
     assert_eq!(run.acknowledged(), [""; 0], "seed {seed}");
+
+    run.requested.clear();
+    run.loss_ppm = 0;
+    ids.iter().for_each(|id| run.empty(*id));
+    run.connect();
+    run.writes.clear();
+    (0..ROUNDS / 4).try_for_each(|_| run.round())?;
     Ok(())
 }
 
 impl<L: Wired<Rules = Without>> Run<L> {
     fn start(&mut self, id: NodeId, state: State) {
-        let founder = Founder::new(state, self.rules);
+        let mut founder = Founder::new(state, self.rules);
+        founder.is_requested = self.requested.contains(&id);
         let unasked = self.ids.clone();
         let node = Node { founder, request: Request::Survey, unasked, answers: BTreeMap::new() };
         self.nodes.insert(id, node);
@@ -177,6 +195,7 @@ impl<L: Wired<Rules = Without>> Run<L> {
             };
 
         match self.stage(id).id() {
+            Some(_) if self.requested.is_empty() => Err(Violation::FoundedWithoutRequest),
             Some(_) if self.emptied.contains(&id) => Err(Violation::FoundedBesideSurvivor),
             Some(own) if *self.chosen.get_or_insert(own) != own => Err(Violation::TwoFoundings),
             Some(_) | None => Ok(()),
@@ -219,6 +238,7 @@ pub(crate) fn are_sound<L: Wired<Rules = Without>>() {
 
 pub(crate) fn bugs_are_found<L: Wired<Rules = Without>>() {
     for (rule, expected) in [
+        ("founds_only_on_request", Violation::FoundedWithoutRequest),
         ("yields_to_existing_cluster", Violation::FoundedBesideSurvivor),
         ("adopts_accepted_id", Violation::TwoFoundings),
         ("links_need_one_founding", Violation::WriteBeforeFounding),

@@ -67,7 +67,7 @@ impl Site {
             let mut node = Command::new(synod);
             node.args("node --cluster 1 --id 1 --hosts 10.77.0.9 --dir".split(' '))
                 .arg(sandbox.path("store"));
-            node.env("SYNOD_INSECURE", "true");
+            node.env("SYNOD_INSECURE", "true").env("SYNOD_FOUND_WHEN_EMPTY", "true");
             children.push(arbiter.within(|| node.stderr(Stdio::null()).spawn().unwrap()));
             wait_for("the store", || {
                 arbiter.within(|| std::net::TcpStream::connect("10.77.0.9:7101").ok())
