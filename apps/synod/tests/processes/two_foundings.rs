@@ -60,6 +60,7 @@ async fn is_explained(cluster: &Cluster, lines: &[&str]) {
 
 /// Whether the cache of node 1 serves a link from node `caller`.
 async fn cache_serves(cluster: &Cluster, caller: u64) -> bool {
+    synod_host::declare_services();
     let file = Node::read(&cluster.config(1)).unwrap();
     let mut link = TcpStream::connect(&file.me().peer).await.unwrap();
     let bytes = [&b"SYNPROXY"[..], &caller.to_le_bytes(), &1_u64.to_le_bytes(), b"PING\r\n"];

@@ -53,6 +53,8 @@ const KNOWN: &[(&str, &str, Purpose)] = &[
     ("mkdir ", "lost for good", Purpose::Inapplicable),
     ("ulimit -n", "limit on open files", Purpose::Inapplicable),
     ("synod up", "in a local cluster", Purpose::Inapplicable),
+    // On a busy machine, a probe may give up before the node has looked at its caller.
+    ("synod init", "has closed its socket", Purpose::Inapplicable),
     // A permission, which `doctor` names if a busy node has not answered in time.
     ("admin cluster", "ask again", Purpose::Inapplicable),
 ];
