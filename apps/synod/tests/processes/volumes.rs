@@ -259,3 +259,55 @@ async fn a_directory_on_a_disk_that_is_not_mounted_is_retried_and_advice_names_t
         assert!(log(&cluster, 1).lines().last().unwrap().contains(words), "{}", log(&cluster, 1));
     }
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_volume_that_returns_after_it_was_declared_lost_is_never_emptied() {
+    let mut cluster = Cluster::start_with(1, "services = ['kv', 'fs', 'store']").await;
+    let succeed = async |cluster: &Cluster, command: &str| {
+        let words = Vec::from_iter(command.split(' '));
+        until(command, async || Some(cluster.synod(&words)).filter(|ran| ran.code == Some(0))).await
+    };
+    let until_reported = async |cluster: &Cluster| {
+        until("doctor names the volume", async || {
+            let doctor = cluster.synod(&["doctor"]);
+            (doctor.code == Some(1) && doctor.out.contains("declared lost")).then_some(())
+        })
+        .await;
+    };
+    let contents = crate::fs::noise(1, 200 << 10);
+    fs::write(cluster.path("file"), &contents).unwrap();
+    succeed(&cluster, "fs put file /file").await;
+    succeed(&cluster, "store put key only-copy").await;
+
+    cluster.kill(1);
+    for name in ["store", "chunks"] {
+        shell(&cluster, &format!("mv node1/{name} lost-{name}; mkdir node1/{name}"));
+        declare_replaced(&cluster, 1, name);
+    }
+    cluster.run(1);
+    until("the store has gone on", async || {
+        (cluster.synod(&["store", "get", "key"]).code == Some(1)).then_some(())
+    })
+    .await;
+
+    cluster.kill(1);
+    shell(
+        &cluster,
+        "for name in store chunks; do rm -r node1/$name; mv lost-$name node1/$name; done",
+    );
+    cluster.run(1);
+    succeed(&cluster, "fs get /file back").await;
+    assert!(fs::read(cluster.path("back")).unwrap() == contents);
+    until_reported(&cluster).await;
+
+    // The advice helps.
+    cluster.kill(1);
+    let saved = cluster.synod(&["backup", "saved", "--from", "node1"]);
+    assert!(saved.code == Some(0) && saved.out.contains("keys 1"), "{saved:?}");
+    cluster.run(1);
+    until_reported(&cluster).await;
+    shell(&cluster, "mkdir node1/store-salvage");
+    succeed(&cluster, "store put other value").await;
+    shell(&cluster, "grep -qr only-copy node1/store-damaged-1");
+}

@@ -270,6 +270,11 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             ));
         }
 
+        // Adopting the ring would mark all rows as stale, and remove them.
+        if self.has_returned(new) {
+            return Err(Fault::Returned);
+        }
+
         // The round may have ended just before a salvage. The rows are then as current as they would
         // be under the old incarnation, and stay, unless one may have been deleted for good meanwhile.
         let mut predecessor = Nodes::default();

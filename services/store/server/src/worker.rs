@@ -41,6 +41,9 @@ pub(crate) const UNREADABLE_ADVICE: &str = "nothing was changed; bring the file 
     owner and permissions, and the store resumes by itself; if it is lost for good, run {salvage}, \
     which gives up the unreadable rows and those that they may have replaced, \
     possibly all; the old files are kept";
+const RETURNED_ADVICE: &str = "no row was deleted; to save them, stop the node, and run `synod backup \
+    FILE --from DIR`; then put back the volume that has replaced this one, or run {salvage}: the node \
+    then sets these files aside, and copies the current rows from the others";
 pub(crate) const FULL_ADVICE: &str = "free space on that disk, delete keys, or add a node; writes \
     resume by themselves";
 
@@ -230,6 +233,7 @@ impl Worker {
             }
             Failure::Absent(_) | Failure::Inaccessible(_) => (true, UNREADABLE_ADVICE),
             Failure::Fault(Fault::Full) => (true, FULL_ADVICE),
+            Failure::Fault(Fault::Returned) => (false, RETURNED_ADVICE),
             // A background failure does not report a full disk as its cause.
             _ if self.volume.allowance(0).space.room_bytes == 0 => (true, FULL_ADVICE),
             Failure::Fault(_) | Failure::Io(_) => {

@@ -103,6 +103,8 @@ pub enum Fault {
     Full,
     /// The disk failed, or its contents are damaged or belong to another node.
     Broken(String),
+    /// The store went on without this disk, which may have the only copies of rows. They are kept.
+    Returned,
 }
 
 impl fmt::Display for Fault {
@@ -110,6 +112,10 @@ impl fmt::Display for Fault {
         match self {
             Self::Full => f.write_str("the disk is full"),
             Self::Broken(why) => f.write_str(why),
+            Self::Returned => f.write_str(
+                "this volume has returned after it was declared lost; it may have the only copies \
+                 of rows, but also keys that were deleted since",
+            ),
         }
     }
 }

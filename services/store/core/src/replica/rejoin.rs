@@ -1,8 +1,11 @@
 //! Brings the rows of a survivor into a cluster that was recovered without it.
 //!
 //! The rows become hints, which the handoff sends to their new owners before the round can end.
+//! Outside a recovery, deletions are forgotten within minutes, so the rows of a lost disk cannot be merged.
 
-use super::{Disk, Fault, Replica};
+use alloc::collections::BTreeMap;
+
+use super::{Disk, Fault, Meta, Replica};
 use crate::{Address, Ring, Rules};
 
 impl<D: Disk, R: Rules> Replica<D, R> {
@@ -29,6 +32,30 @@ impl<D: Disk, R: Rules> Replica<D, R> {
 
         self.turn_rows_into_hints(new)?;
         Ok(true)
+    }
+
+    /// Whether a round has ended without this replica, and adopting the ring `new` could destroy the
+    /// only copy of a row.
+    pub(super) fn has_returned(&self, new: &Ring) -> bool {
+        let Meta { node, incarnation, ring: old, held, .. } = &self.meta;
+        let is_named = |nodes: &BTreeMap<_, _>| nodes.get(node) == Some(incarnation);
+
+        // A replica that was joining has no row of its own, and one that was drained has handed over all.
+        let was_owner = is_named(&old.nodes) && is_named(&old.next) && !held.is_empty();
+        if !was_owner || new.round == old.round || is_named(&new.nodes) {
+            return false;
+        }
+
+        // The node has gone on with another disk. Nothing has checked that this one was dispensable.
+        if new.nodes.contains_key(node) {
+            return true;
+        }
+
+        // The node was removed while it was down. That loses no write that a quorum has acknowledged, if
+        // enough of the other disks have stayed.
+        let stayed = old.nodes.iter().filter(|(other, disk)| new.nodes.get(other) == Some(disk));
+        let stayed = stayed.map(|(other, _)| *other).collect();
+        !self.layout.keyspaces_that_need(*node, &stayed).is_empty()
     }
 
     /// Safe to repeat after a crash, because the caller saves the new ring last.

@@ -26,6 +26,15 @@ impl Scenario {
         self.wait(5);
     }
 
+    fn has_row(&self, node: u64, keyspace: u8, key: &'static str) -> bool {
+        self.world.borrow().inspect(NodeId(node)).row_of(keyspace, key.into()).unwrap().is_some()
+    }
+
+    fn serves(&self, node: u64) -> bool {
+        let nodes = self.sim.engine(NodeId(node)).unwrap().view().nodes;
+        nodes.iter().any(|other| other.node.0 == node && other.trouble.is_none())
+    }
+
     fn is_absent(&mut self, node: u64, read: Call) -> bool {
         self.call(node, read).unwrap().entries[0].values.is_empty()
     }
@@ -169,6 +178,49 @@ fn a_survivor_serves_alone_and_takes_back_nodes_with_rings_that_it_never_saw() {
     scenario.toggle(NodeId(2));
     scenario.settle();
     assert_eq!(scenario.call(1, get(3)).unwrap().entries[0].values, ["new"]);
+}
+
+#[test]
+fn a_disk_that_returns_after_it_was_replaced_keeps_its_rows_out_of_service() {
+    let mut scenario = scenario(3, config(), 1);
+    scenario.kill(3);
+    scenario.call(1, put("k", Some("only on two disks"), 2)).unwrap();
+    let lost = [1, 2].map(|node| (NodeId(node), scenario.disk(node)));
+    lost.iter().for_each(|(node, _)| scenario.wipe(*node));
+    scenario.sim.restart(NodeId(3));
+    scenario.settle();
+    assert!(scenario.is_absent(3, get(3)));
+
+    for (node, disk) in lost {
+        scenario.kill(node.0);
+        scenario.world.borrow_mut().disks.insert(node, disk);
+        scenario.sim.restart(node);
+        scenario.wait(10);
+        assert!(scenario.has_row(node.0, 0, "k") && !scenario.serves(node.0));
+    }
+}
+
+#[test]
+fn a_node_that_was_removed_while_it_was_down_is_emptied_only_if_others_had_its_rows() {
+    for copies in [1, 3] {
+        let mut scenario = scenario(3, config(), 1);
+        let keyspace = Keyspace { name: "other".into(), n: copies, conflicts: Conflicts::Siblings };
+        scenario.change(RingChange::Create(keyspace));
+        let write = Call { keyspace: "other".into(), ..put("k", Some("v"), copies) };
+        scenario.call(1, write).unwrap();
+        let owner = (1..=3).find(|node| scenario.has_row(*node, 1, "k")).unwrap();
+
+        scenario.kill(owner);
+        let all = scenario.world.borrow().members.clone();
+        let holders = (1..=3).filter(|node| *node != owner).map(NodeId).collect();
+        scenario.world.borrow_mut().members = Some(Members { holders, ..Members::default() });
+        scenario.wait(10);
+        scenario.world.borrow_mut().members = all;
+        scenario.sim.restart(NodeId(owner));
+        scenario.wait(10);
+        assert!(scenario.has_row(owner, 1, "k"));
+        assert_eq!(scenario.serves(owner), copies == 3);
+    }
 }
 
 #[test]
