@@ -74,7 +74,7 @@ pub use requests::gate::Gate;
 pub use resources::budget;
 pub use resources::disk::{FreeSpace, LogDisk};
 pub use resources::memory::{MemoryQuota, MemoryReservation, QuotaExceeded};
-pub use resources::reserve::DiskReserve;
+pub use resources::reserve::{DiskReserve, InodeUse};
 pub use storage::group_kinds::GroupKind;
 pub use storage::identity::{FORMAT, Identity, IdentityError, Lock};
 pub use storage::private;

@@ -7,8 +7,8 @@ use synod_io::size;
 use synod_io::task::next_tick;
 use synod_lifecycle::{Health, Problem};
 use synod_rights::CLUSTER;
+use synod_runtime::Disk;
 use synod_runtime::budget::{Account, Budget, Resource};
-use synod_runtime::{Disk, DiskReserve};
 
 use crate::health::{Environment, is_founded};
 use crate::{Hosted, HttpServer};
@@ -133,17 +133,21 @@ impl HttpServer {
         let greedy_bytes = greedy.used(Resource::Disk);
 
         // Deleting helps only if the service holds more than the disk lacks.
-        let helps = greedy_bytes > FULL_BYTES && !DiskReserve::lacks_inodes(dir);
+        let lacks_inodes = reserve.lacks_inodes(dir);
+        let helps = greedy_bytes > FULL_BYTES && !lacks_inodes;
         let node = self.common.node.0;
         let users = format!(
             "{name} has taken {}, and the log has {}",
             size::format(greedy_bytes),
             size::format(budget.log_bytes())
         );
-        let free = format!(
-            "free space on that disk until {} more than the states' snapshots are free, or enlarge it",
-            size::format(reserve.kept_bytes())
-        );
+        let free = match lacks_inodes {
+            true => "delete files on that disk, however small, or enlarge it".into(),
+            false => format!(
+                "free space on that disk until {} more than the states' snapshots are free, or enlarge it",
+                size::format(reserve.kept_bytes())
+            ),
+        };
         Some(match self.services[0].service.status().disk {
             // Services stop above the reserve, so something else has taken the space.
             Disk::Low => Problem::error(
@@ -161,6 +165,7 @@ impl HttpServer {
                         "delete data of {name}, or enlarge the disk; writes resume by themselves{}",
                         propose_shares(&greedy, Resource::Disk)
                     ),
+                    false if lacks_inodes => format!("{free}; writes resume by themselves"),
                     false => {
                         "free space on that disk, or enlarge it; writes resume by themselves".into()
                     }

@@ -77,7 +77,7 @@ impl Default for FreeSpace {
             }
 
             // Without inodes no segment or snapshot can be created, however many bytes are free.
-            if crate::resources::reserve::lacks_inodes(&system) {
+            if crate::InodeUse::Alone.is_refused(&system) {
                 return Ok(0);
             }
             Ok(system.f_bavail.saturating_mul(system.f_frsize))

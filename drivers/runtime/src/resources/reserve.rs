@@ -12,8 +12,41 @@ use crate::{FreeSpace, NodeConfig};
 /// A file system with fewer free inodes counts as full. The log needs a few for segments and snapshots.
 const MIN_FREE_INODES: u64 = 64;
 
+/// A share of inodes is this fraction of a file system's, within the bounds below.
+const SHARES: u64 = 64;
+const MIN_SHARE_INODES: u64 = 64;
+const MAX_SHARE_INODES: u64 = 16 << 10;
+
 /// With more room than this, the monitor's last measurement is recent enough.
 const AMPLE_ROOM_BYTES: u64 = 4 << 30;
+
+/// The files that a service creates. One with more files leaves more inodes free, so that it is
+/// refused while the log and the other services still work.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum InodeUse {
+    /// The service has the file system to itself.
+    Alone,
+    /// A few large files, such as tables.
+    Few,
+    /// Files that end with their work, such as those of sandboxes.
+    Temporary,
+    /// A file for each item that clients store.
+    PerItem,
+}
+
+impl InodeUse {
+    /// File systems that allocate inodes on demand report a total of 0.
+    pub(crate) fn is_refused(self, system: &StatVfs) -> bool {
+        let shares = match self {
+            Self::Alone => 0,
+            Self::Few => 1,
+            Self::Temporary => 2,
+            Self::PerItem => 4,
+        };
+        let share = (system.f_files / SHARES).clamp(MIN_SHARE_INODES, MAX_SHARE_INODES);
+        system.f_files > 0 && system.f_favail < MIN_FREE_INODES + shares * share
+    }
+}
 
 /// The limit on what services write beside the log: chunks, rows, hints and sandboxes.
 ///
@@ -23,6 +56,7 @@ const AMPLE_ROOM_BYTES: u64 = 4 << 30;
 pub struct DiskReserve {
     free: FreeSpace,
     kept_bytes: u64,
+    inodes: InodeUse,
     account: Option<Account>,
 }
 
@@ -30,14 +64,21 @@ impl DiskReserve {
     /// A reserve that keeps `kept_bytes` free.
     #[must_use]
     pub fn new(free: FreeSpace, kept_bytes: u64) -> Self {
-        Self { free, kept_bytes, account: None }
+        Self { free, kept_bytes, inodes: InodeUse::Alone, account: None }
     }
 
     /// The reserve of the node with this configuration.
     #[must_use]
     pub fn of(config: &NodeConfig) -> Self {
         let account = config.budget().map(Budget::own_account);
-        Self { account, ..Self::new(config.free_space.clone(), config.limits.ample_bytes()) }
+        let reserve = Self::new(config.free_space.clone(), config.limits.ample_bytes());
+        Self { account, inodes: InodeUse::Temporary, ..reserve }
+    }
+
+    /// This reserve, for a service that creates such files.
+    #[must_use]
+    pub fn with_inodes(self, inodes: InodeUse) -> Self {
+        Self { inodes, ..self }
     }
 
     /// This reserve, within the share of `service`.
@@ -65,6 +106,11 @@ impl DiskReserve {
     /// If the free space cannot be measured, or the file system is read-only.
     pub fn available(&self, dir: &Path) -> io::Result<u64> {
         let free_bytes = self.free.measure(dir)?;
+
+        // The measurement has applied the log's own threshold of inodes.
+        if self.inodes != InodeUse::Alone && self.lacks_inodes(dir) {
+            return Ok(0);
+        }
         if let Some(account) = &self.account
             && let Some(space) = account.budget().space().filter(|space| space.contains(dir))
         {
@@ -89,8 +135,8 @@ impl DiskReserve {
         if self.available(dir)? >= bytes.max(1) {
             return Ok(());
         }
-        let why = match Self::lacks_inodes(dir) {
-            true => "the disk is full: it has no free inodes".to_owned(),
+        let why = match self.lacks_inodes(dir) {
+            true => "the disk is full: it has no free inodes beyond its reserve".to_owned(),
             false if self.account.is_some() => {
                 "the disk is full up to its reserve for the log and the other services".to_owned()
             }
@@ -101,14 +147,9 @@ impl DiskReserve {
 
     /// Whether the file system of `dir` counts as full because its inodes are used up.
     #[must_use]
-    pub fn lacks_inodes(dir: &Path) -> bool {
-        rustix::fs::statvfs(dir).is_ok_and(|system| lacks_inodes(&system))
+    pub fn lacks_inodes(&self, dir: &Path) -> bool {
+        rustix::fs::statvfs(dir).is_ok_and(|system| self.inodes.is_refused(&system))
     }
-}
-
-/// File systems that allocate inodes on demand report a total of 0.
-pub(crate) fn lacks_inodes(system: &StatVfs) -> bool {
-    system.f_files > 0 && system.f_favail < MIN_FREE_INODES
 }
 
 #[cfg(test)]
@@ -128,8 +169,18 @@ mod tests {
     fn a_file_system_without_free_inodes_is_full() {
         let mut system = rustix::fs::statvfs(".").unwrap();
         (system.f_files, system.f_favail) = (10_000, 3);
-        assert!(lacks_inodes(&system));
+        assert!(InodeUse::Alone.is_refused(&system));
         (system.f_files, system.f_favail) = (0, 0);
-        assert!(!lacks_inodes(&system));
+        assert!(!InodeUse::PerItem.is_refused(&system));
+    }
+
+    #[test]
+    fn the_service_with_the_most_files_is_refused_first() {
+        let mut system = rustix::fs::statvfs(".").unwrap();
+        let uses = [InodeUse::PerItem, InodeUse::Temporary, InodeUse::Few, InodeUse::Alone];
+        for (refused, free) in [5_000, 4_000, 2_000, 1_000, 63].into_iter().enumerate() {
+            (system.f_files, system.f_favail) = (64_000, free);
+            assert_eq!(uses.partition_point(|inodes| inodes.is_refused(&system)), refused);
+        }
     }
 }

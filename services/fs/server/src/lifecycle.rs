@@ -14,7 +14,6 @@ use synod_http::{AnnouncedPort, Lifecycle, Page, Setup};
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
-use synod_runtime::DiskReserve;
 
 use crate::heartbeat::Standing;
 use crate::master::Master;
@@ -159,7 +158,7 @@ impl FileLifecycle {
         let (node, dir) = (self.node.id.0, self.node.config.dir.clone());
         let place = format!("the chunk directory of node {node}, {},", dir.display());
         let probe = self.node.on_disk(move |store| {
-            store.probe().map(|()| (store.space.is_full(), DiskReserve::lacks_inodes(&dir)))
+            store.probe().map(|()| (store.space.is_full(), store.space.reserve.lacks_inodes(&dir)))
         });
         match probe.await {
             Err(fault) if self.node.store.is_unproven() => Some(Problem::error(
@@ -184,7 +183,9 @@ impl FileLifecycle {
             Ok((true, lacks_inodes)) => Some(Problem::warning(
                 "chunk_disk_full",
                 match lacks_inodes {
-                    true => format!("{place} takes no chunks: its disk has no free inodes"),
+                    true => {
+                        format!("{place} takes no chunks: its disk has no free inodes for them")
+                    }
                     false => format!("{place} takes no chunks: its disk has no room for one"),
                 },
                 self.advice_on_full_disk(lacks_inodes),

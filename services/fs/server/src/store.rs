@@ -21,7 +21,7 @@ use synod_fs_core::server::{Inventory, replicas};
 use synod_fs_namespace::chunks::{Chunk, Fault, Handle, Mutation, Stamp, Version};
 use synod_fs_namespace::disks::Kept;
 use synod_io::sync::{self, lock};
-use synod_runtime::{DiskReserve, FreeSpace};
+use synod_runtime::{DiskReserve, FreeSpace, InodeUse};
 
 use crate::Config;
 use crate::damage::{self, DamageLog};
@@ -103,6 +103,8 @@ impl Store {
         if config.reserve_bytes.is_none_or(|bytes| is_shared && bytes <= shared.kept_bytes()) {
             self.space.reserve = shared;
         }
+        let inodes = if is_shared { InodeUse::PerItem } else { InodeUse::Alone };
+        self.space.reserve = self.space.reserve.with_inodes(inodes);
         self
     }
 

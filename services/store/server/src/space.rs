@@ -6,7 +6,7 @@
 
 use std::path::PathBuf;
 
-use synod_runtime::{DiskReserve, NodeConfig};
+use synod_runtime::{DiskReserve, InodeUse, NodeConfig};
 use synod_store_core::Space;
 
 /// Copies of a value that may be on disk at once: in the journal, in a table, and in the output of
@@ -52,7 +52,7 @@ impl Volume {
         Self {
             dir: node.dir.clone(),
             whole: DiskReserve::new(node.free_space.clone(), 0),
-            share: DiskReserve::of(node).for_service("store"),
+            share: DiskReserve::of(node).for_service("store").with_inodes(InodeUse::Few),
             reserve_bytes: reserve_bytes - HELD_BYTES.min(reserve_bytes / 2),
         }
     }

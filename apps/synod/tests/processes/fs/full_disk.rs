@@ -2,20 +2,26 @@
 
 use std::process::Command;
 
-use synod_fs_client::{Change, Refusal};
+use synod_fs_client::{Change, Client, Options, Refusal};
 use tempfile::TempDir;
 
 use super::lifecycle::{copies, problem};
-use super::{QUICK, SMALL, configure, noise, path, put, read, start};
+use super::{QUICK, SMALL, configure, healthy, noise, path, put, read, start};
+use crate::cluster::{Cluster, until};
 
 const RESERVE_BYTES: u64 = 4 << 20;
 
-/// A file system of 8 MiB in memory, which is unmounted on drop.
+/// A file system in memory, by default of 8 MiB, which is unmounted on drop.
 struct SmallDisk(TempDir);
 
 impl SmallDisk {
     fn mount(inodes: u32) -> Option<Self> {
-        let (dir, options) = (tempfile::tempdir().unwrap(), format!("size=8m,nr_inodes={inodes}"));
+        Self::of_size("8m", inodes)
+    }
+
+    fn of_size(size: &str, inodes: u32) -> Option<Self> {
+        let dir = tempfile::tempdir().unwrap();
+        let options = format!("size={size},nr_inodes={inodes},mode=700");
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(dir.path());
         if !mount.output().is_ok_and(|output| output.status.success()) {
@@ -85,4 +91,29 @@ async fn a_disk_without_free_inodes_is_full() {
     assert!(files < 10 && refusal == Refusal::Full.into(), "{files}: {refusal}");
     assert!(problem(&cluster, "chunk_disk_full").await.what.contains("no free inodes"));
     problem(&cluster, "no_space").await;
+}
+
+#[tokio::test]
+#[ignore = "ci: needs root, to mount a small disk"]
+async fn files_leave_inodes_to_the_other_services() {
+    let Some(disk) = SmallDisk::of_size("2g", 420) else { return };
+    let mut cluster = Cluster::make(1, "services = ['kv', 'fs', 'store']");
+    std::os::unix::fs::symlink(disk.0.path(), cluster.path("node1")).unwrap();
+    cluster.run_all();
+    cluster.ready().await;
+    let client = Client::new(&cluster.https, Options::default());
+    healthy(&client, 1).await;
+
+    let mut files = 0;
+    while put(&client, &format!("/{files}"), copies(1), b"x").await.is_ok() {
+        files += 1;
+    }
+    assert!(problem(&cluster, "chunk_disk_full").await.what.contains("no free inodes"));
+    assert!(files > 0 && rustix::fs::statvfs(disk.0.path()).unwrap().f_favail > 200, "{files}");
+    for service in ["kv", "store"] {
+        let write = async || {
+            cluster.synod(&[service, "put", "key", "value"]).code.filter(|code| *code == 0)
+        };
+        until(service, write).await;
+    }
 }
