@@ -35,7 +35,8 @@
 //! # Comparison of replicas
 //!
 //! Nodes that run the same program file compare their states every hour. One that differs from a
-//! majority logs an error, and takes over that majority's state. If no majority agrees, all nodes
+//! majority logs an error, and takes over that majority's state. It keeps its old state in a file, which
+//! [`Status::problem`] names until you remove it. If no majority agrees, all nodes
 //! keep serving, and report that in [`Node::disputed_with`]. Responses are not compared, nor is the
 //! order of the items of a collection. See [`Config::compare_interval_ms`].
 //!

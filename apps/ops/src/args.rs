@@ -66,6 +66,9 @@ pub struct BackupArgs {
     /// Read a stopped node, named by its configuration file or data directory
     #[arg(long, value_name = "FILE|DIR", conflicts_with_all = ["verify", "keep", "node"])]
     pub(crate) from: Option<PathBuf>,
+    /// With --from: take one service's state from this file of the node's folder blobs/kept
+    #[arg(long, value_name = "FILE", requires = "from")]
+    pub(crate) kept: Option<PathBuf>,
     /// Leave out this service's rows or files
     #[arg(long, value_name = "SERVICE", value_parser = PossibleValuesParser::new(ServiceCopy::names()), value_delimiter = ',', conflicts_with = "verify")]
     pub(crate) without: Vec<String>,

@@ -76,7 +76,7 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
     let mut transfers = Vec::new();
     let saving = async {
         match &args.from {
-            Some(node) => stopped::save(plan, node, &mut out).await,
+            Some(node) => stopped::save(plan, node, args.kept.as_deref(), &mut out).await,
             None => save(plan, &target(args)?, &mut out, &mut transfers).await,
         }
     };

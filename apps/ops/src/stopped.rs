@@ -15,7 +15,7 @@ use synod_http::backup::format::{Held, LeftOut, Manifest};
 use synod_io::clock;
 use synod_kv_core::Store;
 use synod_rights::AUTH;
-use synod_runtime::{Frozen, Lock};
+use synod_runtime::{Frozen, Lock, kept_snapshot};
 
 use crate::backup::unwritten;
 use crate::destination::Destination;
@@ -32,8 +32,14 @@ struct States {
     others: Vec<(Service, StoredLog)>,
 }
 
-/// Writes a backup of the node whose file or directory is `node`.
-pub(crate) async fn save(plan: Plan<'_>, node: &Path, out: &mut Destination) -> Result<Saved> {
+/// Writes a backup of the node whose file or directory is `node`. A `kept` state stands in for
+/// that of its service.
+pub(crate) async fn save(
+    plan: Plan<'_>,
+    node: &Path,
+    kept: Option<&Path>,
+    out: &mut Destination,
+) -> Result<Saved> {
     let file = (!node.is_dir()).then(|| Node::read(node)).transpose()?;
     let dir = &directory::node_dir(file.as_ref().map_or(node, |file| file.dir.as_path()));
     let refused = |why: String| Failure::new(Exit::Data, format!("{why}; no backup was taken"));
@@ -44,9 +50,9 @@ pub(crate) async fn save(plan: Plan<'_>, node: &Path, out: &mut Destination) -> 
     };
     synod_host::check_not_rejected(dir).map_err(|why| refused(why.into()))?;
     let States { manifest, held, others } = match &lock {
-        Some(lock) => {
-            read(lock, file.as_ref()).map_err(|why| refused(format!("{}: {why}", dir.display())))?
-        }
+        Some(lock) => read(lock, file.as_ref(), kept)
+            .map_err(|why| refused(format!("{}: {why}", dir.display())))?,
+        None if kept.is_some() => return Err(refused("etcd keeps no states for --kept".into())),
         None => {
             let Converted { manifest, states, notes, .. } = convert_etcd(dir).map_err(refused)?;
             notes.iter().for_each(|line| plan.note(line));
@@ -75,13 +81,23 @@ pub(crate) async fn save(plan: Plan<'_>, node: &Path, out: &mut Destination) -> 
     draft.end(out).map_err(failed)
 }
 
-fn read(lock: &Lock, file: Option<&Node>) -> std::result::Result<States, ErrorMessage> {
+fn read(
+    lock: &Lock,
+    file: Option<&Node>,
+    kept: Option<&Path>,
+) -> std::result::Result<States, ErrorMessage> {
     if directory::is_adopting(lock.dir()) {
         bail!("it has not taken over the data of etcd yet, which is in its folder `member`");
     }
     let identity = lock.read().map_err(ErrorMessage::new)?.ok_or("it has no identity")?;
     let engine = EngineName::read(identity.engine.as_deref()).ok_or("its engine is unknown")?;
     let mut logs = StoredLog::read_all(lock, engine)?;
+    if let Some(path) = kept {
+        let (group, snapshot) =
+            kept_snapshot(path).ok_or("--kept names no file from blobs/kept under its own name")?;
+        let log = logs.get_mut(&group).ok_or("the node lacks the service of the kept state")?;
+        log.substitute(snapshot, path);
+    }
     let members = logs.get(&SERVICES[0].group).map(|log| log.members.clone());
     let members = members.filter(|members| !members.is_arbiter(identity.node));
     let members = members.ok_or("the node has no data: it is an arbiter, or not a member yet")?;

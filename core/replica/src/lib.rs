@@ -27,13 +27,15 @@
 //! 4. Every request ends once, with an event that matches its kind ([`Callers::handle_event`]).
 //!
 //! Next: [`Duties`], for a service whose leader has work of its own; [`InteractiveDuties`], if that
-//! work exchanges messages with a server; [`Outbox`], with which a driver runs such duties.
+//! work exchanges messages with a server; [`Outbox`], with which a driver runs such duties;
+//! [`comparison`], which decides between replicas that differ.
 
 #![no_std]
 
 extern crate alloc;
 
 mod callers;
+pub mod comparison;
 mod duties;
 mod interactive;
 mod leadership;

@@ -7,24 +7,26 @@
 //! A replica that differs from a majority is *rejected*. It stops applying and serving, fetches the
 //! state of a member of that majority, and continues from there. Its log and its votes are not affected.
 //!
-//! Replicas that differ without a majority are *disputed*, and keep serving. A member that catches up from
-//! the snapshot of one is a *copy*. It is judged, but counts in no majority until it has agreed with one.
+//! Replicas that differ without a majority are *disputed*, and keep serving. A member that installs the
+//! state of another is a *copy*. It is judged, but has no vote until all members have agreed once.
+//! [`synod_replica::comparison`] has these rules.
 //!
 //! | file | contents |
 //! |---|---|
-//! | [`message`], [`verdict`] | the messages between members, and the judgement of a round |
+//! | [`message`] | the messages between members |
 //! | [`rounds`], [`replace`] | the core's part in comparing, and in replacing |
 //! | [`lane`], [`worker`] | the parts of the apply threads, and of the thread that hashes and sends states |
 //! | [`marker`] | the files that keep a replica rejected, disputed or a copy across restarts |
+//! | [`kept`] | the states that differed when they were replaced |
 //! | [`board`] | the published results and the metrics |
 
 pub(crate) mod board;
+pub(crate) mod kept;
 pub(crate) mod lane;
 mod marker;
 mod message;
 mod replace;
 mod rounds;
-mod verdict;
 pub(crate) mod worker;
 
 use std::collections::BTreeMap;
@@ -35,8 +37,8 @@ use std::time::Duration;
 
 use prometheus_client::registry::Registry;
 use synod_consensus::Snapshot;
-use synod_engine::{GroupId, Instant, NodeId};
-use tracing::warn;
+use synod_engine::{GroupId, Instant, NodeId, Sound};
+use synod_replica::comparison::Standing;
 
 use crate::AnySeed;
 use crate::api::groups::GroupSlot;
@@ -44,8 +46,9 @@ use crate::blobs::Claim;
 use crate::core::Core;
 use crate::core::inbox::Arrived;
 use crate::transport::{Net, kind};
-use board::{Board, Standing};
-use lane::Step;
+use board::Board;
+use kept::Kept;
+use lane::{Handover, Step};
 use marker::Marker;
 use message::{Digest, Message, RoundId};
 use replace::Replacement;
@@ -86,8 +89,7 @@ pub(crate) enum Trust {
     Trusted,
     /// The replica waits for its comparison at the start.
     Unchecked,
-    /// The state differs from that of another member, and no majority decides between them. Or it
-    /// is a copy of such a state.
+    /// The state differs from that of another member, and no majority decides between them.
     Disputed,
     /// The state differs from that of a majority. The ports stay open for a moment, so that the state
     /// machine can give its watchers the reason.
@@ -109,7 +111,6 @@ impl Trust {
     }
 
     /// The kind of frame that offers the snapshot to a peer, if it may be sent.
-    /// An unmarked copy of a wrong snapshot could make the wrong state a majority.
     pub(crate) fn snapshot_offer(self) -> Option<u8> {
         match self {
             Self::Trusted | Self::Unchecked => Some(kind::OFFER),
@@ -135,8 +136,11 @@ pub(crate) enum Input {
         digest: Option<Digest>,
         took: Duration,
     },
-    /// A message for the log has arrived with the snapshot of a disputed replica.
-    DisputedSnapshot(Box<Arrived>),
+    /// A message for the log has arrived with a peer's snapshot.
+    Snapshot {
+        arrived: Box<Arrived>,
+        is_source_disputed: bool,
+    },
     /// A peer's state has arrived.
     State {
         slot: GroupSlot,
@@ -167,7 +171,8 @@ struct Check {
     marker: Marker,
     dispute_marker: Marker,
     copy_marker: Marker,
-    /// Set while the replica is a copy. Only a round that begins later can confirm it.
+    kept: Kept,
+    /// Set while the replica is a copy. Only a round that begins later can end that.
     copied_at: Option<std::time::Instant>,
     /// The time of the next request for a round.
     due: Option<Instant>,
@@ -209,7 +214,8 @@ impl Comparisons {
                 Some(others) => Standing::Disputed(others),
                 None => Standing::Unknown,
             };
-            board.add(GroupSlot(slot), seed, standing);
+            let kept = Kept::open(dir, seed.group, net.store.clone())?;
+            board.add(GroupSlot(slot), seed, standing, kept.clone());
 
             let copy_marker = Marker::new(dir, "copied", seed.group, &net.identity);
             let copied_at = copy_marker.read()?.map(|_| std::time::Instant::now());
@@ -220,6 +226,7 @@ impl Comparisons {
                 marker,
                 dispute_marker,
                 copy_marker,
+                kept,
                 copied_at,
                 due: None,
                 retry: MIN_RETRY,
@@ -240,6 +247,14 @@ impl Comparisons {
 }
 
 impl Check {
+    /// Makes the replica a copy. Returns what its lane must do before the state is replaced.
+    fn become_copy(&mut self, board: &Board, is_source_disputed: bool) -> Handover {
+        self.copied_at = Some(std::time::Instant::now());
+        let standing = board.standing(self.slot).expect("the group is compared");
+        let kept = standing.must_keep(is_source_disputed, Sound).then(|| self.kept.clone());
+        Handover { copy_marker: self.copy_marker.clone(), kept }
+    }
+
     fn deadline(&self) -> Option<Instant> {
         self.due.into_iter().chain(self.poll_at).min()
     }
@@ -255,11 +270,11 @@ impl Core {
                 core.reject(now, check, "as an earlier run of the node has found");
             } else if core.comparisons.board.is_disputed(check.slot) {
                 check.due = Some(now);
-            } else if check.copied_at.is_some() {
-                check.due = check.schedule.interval.map(|_| now);
             } else if check.schedule.is_at_start {
                 core.set_trust(now, check.slot, Trust::Unchecked);
                 check.due = Some(now);
+            } else if check.copied_at.is_some() {
+                check.due = check.schedule.interval.map(|_| now);
             }
         });
     }
@@ -307,7 +322,9 @@ impl Core {
                     core.report_digest(now, check, round, digest, took);
                 });
             }
-            Input::DisputedSnapshot(arrived) => self.take_disputed_snapshot(now, arrived),
+            Input::Snapshot { arrived, is_source_disputed } => {
+                self.take_snapshot(now, arrived, is_source_disputed);
+            }
             Input::State { slot, from, snapshot, claim } => {
                 self.with_check(now, slot, |core, check| {
                     core.take_state(check, from, snapshot, claim);
@@ -320,26 +337,21 @@ impl Core {
     }
 
     /// Makes the replica a copy, and then lets the log have the snapshot.
-    fn take_disputed_snapshot(&mut self, now: Instant, arrived: Box<Arrived>) {
+    fn take_snapshot(&mut self, now: Instant, arrived: Box<Arrived>, is_source_disputed: bool) {
         if !self.comparisons.groups.contains_key(&arrived.slot) {
             return self.inbox.put(|arrivals| arrivals.messages.push_back(*arrived));
         }
         self.with_check(now, arrived.slot, |core, check| {
-            if check.copied_at.replace(std::time::Instant::now()).is_none() {
-                let service = core.comparisons.board.service(check.slot);
-                warn!(%service, from = %arrived.from, "catching up from a disputed replica; this copy has no say in the dispute");
-            }
-            core.input(check.slot).user.compare(Step::MarkCopy(check.copy_marker.clone(), arrived));
+            let handover = check.become_copy(&core.comparisons.board, is_source_disputed);
+            core.input(check.slot).user.compare(Step::Receive(handover, arrived));
 
-            // The next round reports the dispute on this node too, or finds that it has ended.
+            // The group lacks a vote until all members agree. An early round also finds a wrong
+            // source before the next member copies it.
             check.retry = MIN_RETRY;
-            check.due = check.schedule.interval.map(|_| now + MIN_RETRY).or(check.due);
+            if check.schedule.interval.is_some() {
+                check.due = check.due.into_iter().chain([now + MIN_RETRY]).min();
+            }
         });
-    }
-
-    /// Whether the replica is disputed, or a copy of a disputed one.
-    fn is_in_doubt(&self, check: &Check) -> bool {
-        check.copied_at.is_some() || self.comparisons.board.is_disputed(check.slot)
     }
 
     fn take_compare_message(
@@ -371,7 +383,7 @@ impl Core {
     ) {
         let Some(mut check) = self.comparisons.groups.remove(&slot) else { return };
         step(self, &mut check);
-        if self.is_in_doubt(&check) {
+        if self.comparisons.board.is_disputed(slot) {
             self.change_trust(now, &check, Trust::Trusted, Trust::Disputed);
         } else {
             self.change_trust(now, &check, Trust::Disputed, Trust::Trusted);

@@ -115,6 +115,17 @@ impl Member {
         self.config.dir.join("rejected-0").exists()
     }
 
+    fn is_copy(&self) -> bool {
+        self.config.dir.join("copied-0").exists()
+    }
+
+    /// Whether a kept state has `note`.
+    fn keeps(&self, note: &str) -> bool {
+        let files = self.handle().comparison().unwrap().kept_states();
+        let mut states = files.iter().map(|file| std::fs::read(file).unwrap());
+        states.any(|bytes| String::from_utf8_lossy(&bytes).contains(note))
+    }
+
     /// The first note of this node's own copy. `None` if the node refuses the read.
     async fn first(&self) -> Option<Bytes> {
         let Outcome::Done(notes) = self.handle().query(()).await else { return None };
@@ -231,6 +242,7 @@ async fn a_changed_follower_or_leader_is_replaced_unasked_whether_idle_or_busy()
         assert_eq!(members.iter().filter(|member| member.was_replaced()).count(), 1);
         members[at].start();
         members[at].until_first_is("right").await;
+        assert!(members[at].keeps("wrong"));
     }
 }
 
@@ -317,20 +329,79 @@ async fn a_follower_catches_up_during_a_dispute_but_has_no_say_even_after_a_rest
         }
     }
 
-    // The two witnesses settle the dispute against the copy, which counts again once it agrees.
-    let marker = members[2].config.dir.join("copied-0");
-    assert!(marker.exists());
+    // The two witnesses settle the dispute against the copy, which counts again once all agree.
+    assert!(members[2].is_copy());
     for member in &members[..2] {
         member.change_first("settled").await;
     }
     members[0].compare_until(&Standing::Agrees).await;
     members[2].until_first_is("settled").await;
     members[2].compare_until(&Standing::Agrees).await;
-    until("it is no copy", || !marker.exists()).await;
+    until("it is no copy", || !members[2].is_copy()).await;
     members[0].change_first("wrong").await;
     while !members[0].was_replaced() {
         members[1].handle().node().compare().await;
         assert_eq!(members[1].standing(), Standing::Agrees);
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_leader_and_its_copy_do_not_outvote_the_right_replica() {
+    let mut members = cluster(None, |_| ()).await;
+    members[2].node = None;
+    write(&members, "missed").await;
+    let leader = position(&members[..2], true).await;
+    let right = 1 - leader;
+    members[leader].change_first("wrong").await;
+    members[leader].snapshot().await;
+
+    // Without the right replica, the late one can only catch up from the wrong leader.
+    members[right].node.take().unwrap().shutdown().await;
+    members[2].start();
+    members[2].until_first_is("wrong").await;
+    members[2].start();
+    members[right].start();
+
+    let others = [members[leader].config.node, NodeId(3)];
+    members[right].compare_until(&Standing::Disputed(others.into())).await;
+    members[right].until_first_is("right").await;
+}
+
+#[tokio::test]
+async fn a_disputed_follower_keeps_the_state_that_a_snapshot_replaces() {
+    let mut members = dispute().await;
+    let leader = position(&members[..2], true).await;
+    let follower = 1 - leader;
+    members[follower].change_first("its own").await;
+    members[2].start();
+    until("the third is a copy", || members[2].is_copy()).await;
+
+    // The follower's snapshot gets the value, and the others then trim their logs.
+    write_until_snapshot(&members, follower).await;
+    members[follower].node.take().unwrap().shutdown().await;
+    for _ in 0..2 {
+        write_until_snapshot(&members, leader).await;
+        write_until_snapshot(&members, 2).await;
+    }
+    members[follower].start();
+    members[follower].compare_until(&Standing::Agrees).await;
+
+    // No other state is left, but the alarm stays until its file is removed.
+    members[follower].start();
+    assert!(members[follower].keeps("its own"));
+    std::fs::remove_dir_all(members[follower].config.dir.join("blobs/kept")).unwrap();
+    assert!(members[follower].handle().comparison().unwrap().kept_states().is_empty());
+}
+
+/// Gives the member `at` a snapshot with all that was written so far.
+async fn write_until_snapshot(members: &[Member], at: usize) {
+    let began = Instant::now();
+    let status = || members[at].handle().status().log;
+    let before = status().last;
+    while status().snapshot <= before {
+        assert!(began.elapsed() < TIMEOUT, "no snapshot is written");
+        write(members, "more").await;
+        members[at].node.as_ref().unwrap().freezer(GROUP).unwrap().compact_log();
     }
 }
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::BufReader;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use synod_consensus::{Index, Membership, Payload};
+use synod_consensus::{Index, Membership, Payload, Snapshot};
 use synod_engine::GroupId;
 use synod_engines::EngineName;
 use synod_runtime::restore::stored_records;
@@ -18,8 +18,8 @@ use crate::history::History;
 pub struct StoredLog {
     /// The group's members, as the node last knew them.
     pub members: Arc<Membership>,
-    /// The directory of snapshots.
-    blobs: PathBuf,
+    /// The file of the snapshot, if there is one.
+    snapshot_file: PathBuf,
     history: History,
 }
 
@@ -43,10 +43,19 @@ impl StoredLog {
                 History::read(engine, &records).map_err(|why| format!("{group}: {why}"))?;
             if let Some(members) = history.members().filter(|members| !members.is_empty()).cloned()
             {
-                logs.insert(group, Self { members, blobs: lock.dir().join("blobs"), history });
+                let id = history.snapshot.map_or(0, |snapshot| snapshot.blob.id);
+                let snapshot_file = lock.dir().join(format!("blobs/{id:016x}"));
+                logs.insert(group, Self { members, snapshot_file, history });
             }
         }
         Ok(logs)
+    }
+
+    /// Takes `snapshot`, which is in `file`, in place of the log's own snapshot and entries.
+    pub fn substitute(&mut self, snapshot: Snapshot, file: &Path) {
+        self.history = History::default();
+        self.history.snapshot = Some(snapshot);
+        self.snapshot_file = file.to_owned();
     }
 
     /// The state in the snapshot, configured like `empty`. `None` if there is no snapshot.
@@ -55,8 +64,8 @@ impl StoredLog {
     /// A message for the operator, if the snapshot is unreadable or damaged.
     pub fn restore<S: HostedState>(&self, empty: &S) -> Result<Option<S>, String> {
         let Some(snapshot) = self.history.snapshot else { return Ok(None) };
-        let path = self.blobs.join(format!("{:016x}", snapshot.blob.id));
-        let file = File::open(&path).map_err(|error| error.to_string());
+        let path = &self.snapshot_file;
+        let file = File::open(path).map_err(|error| error.to_string());
         let read = file.and_then(|file| read_snapshot(empty, BufReader::new(file), snapshot.blob));
         read.map(Some).map_err(|why| format!("snapshot {}: {why}", path.display()))
     }

@@ -10,7 +10,6 @@ use synod_lifecycle::Problem;
 use synod_runtime::{Comparison, Standing};
 use tokio::time::timeout;
 
-use crate::disk_health::REPAIR_WARNING_TIME;
 use crate::pages::json;
 use crate::{HttpServer, refuse};
 
@@ -70,12 +69,18 @@ impl HttpServer {
                  start the members that are down; if the alarm stays, see the manual under \"Replicas that differ\"",
             ));
         }
-        if comparison.replaced.is_some_and(|at| at.elapsed() < REPAIR_WARNING_TIME) {
-            problems.push(Problem::warning(
+
+        let kept = comparison.kept_states();
+        if !kept.is_empty() {
+            let files = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));
+            problems.push(Problem::error(
                 "replica_replaced",
-                format!("node {node} had a replica that differed, and has replaced it from a majority"),
-                "its clients may have read wrong values before; check its memory and its disk; this \
-                 warning ends after a day, or with a restart",
+                format!(
+                    "node {node} has given up a replica that differed or was in dispute, and keeps it in {}",
+                    files.join(" and ")
+                ),
+                "one side has served wrong values; check the machines' memory; if the kept state may be \
+                 the right one, save it with `synod backup --from DIR --kept FILE`; `rm FILE` ends this alarm",
             ));
         }
         problems

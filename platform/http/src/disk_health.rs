@@ -8,7 +8,7 @@ use synod_runtime::{NodeControl, Unfit};
 use crate::HttpServer;
 
 /// Time for which a repair is reported. A disk that has damaged one file may damage more.
-pub(crate) const REPAIR_WARNING_TIME: Duration = Duration::from_hours(24);
+const REPAIR_WARNING_TIME: Duration = Duration::from_hours(24);
 
 impl HttpServer {
     /// The node that runs the services.

@@ -85,7 +85,9 @@ impl Status {
                     .iter()
                     .any(|peer| peer.node == member.node && peer.version.is_some()),
         });
-        let disputed_with = match handle.comparison().map(|comparison| comparison.standing) {
+        let comparison = handle.comparison();
+        let kept = comparison.as_ref().and_then(|comparison| comparison.kept_states().pop());
+        let disputed_with = match comparison.map(|comparison| comparison.standing) {
             Some(Standing::Disputed(others)) => others.iter().map(|other| other.0).collect(),
             Some(Standing::Unknown | Standing::Agrees | Standing::Differs) | None => Vec::new(),
         };
@@ -111,6 +113,12 @@ impl Status {
             None if !disputed_with.is_empty() => {
                 Some("its state differs from that of other nodes".into())
             }
+            None if kept.is_some() => kept.map(|file| {
+                format!(
+                    "it has given up a state that differed; remove {} to end this",
+                    file.display()
+                )
+            }),
             None if replica.views.available_permits() == 0 => {
                 Some("too many queries are running".into())
             }

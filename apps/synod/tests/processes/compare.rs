@@ -76,6 +76,16 @@ fn replaced(doctor: &str, node: usize) -> BTreeSet<String> {
     findings.filter(is_named).map(|finding| finding["service"].as_str().unwrap().into()).collect()
 }
 
+/// Waits until `node` has replaced its rejected replicas, and all members have agreed on each since.
+async fn until_it_votes_again(cluster: &Cluster, node: usize) {
+    let is_mark = |name: &str| name.starts_with("rejected-") || name.starts_with("copied-");
+    until("the node votes again", async || {
+        let mut files = fs::read_dir(cluster.path(&format!("node{node}"))).unwrap();
+        (!files.any(|file| is_mark(&file.unwrap().file_name().to_string_lossy()))).then_some(())
+    })
+    .await;
+}
+
 fn log(cluster: &Cluster, node: usize) -> String {
     fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap()
 }
@@ -157,6 +167,7 @@ async fn doctor_finds_a_changed_value_in_each_service_of_a_follower_and_of_a_lea
             })
         })
         .await;
+        until_it_votes_again(&site.cluster, node).await;
         timeout(TIMEOUT, subscriber.read_to_end(&mut Vec::new())).await.unwrap().unwrap();
 
         // Reads at a leader come from its own copy.
@@ -202,6 +213,7 @@ async fn a_changed_role_is_replaced_on_a_follower_and_on_a_leader() {
             ensure(replaced(&doctor.out, node) == ["auth".into()].into(), || format!("{doctor:?}"))
         })
         .await;
+        until_it_votes_again(&site.cluster, node).await;
     }
     assert!(site.synod("roles list").await.contains("mark-auth-a"));
 }
@@ -291,4 +303,23 @@ async fn without_a_majority_every_signal_gives_the_alarm_and_nothing_changes() {
     let is_replaced = || counter_of(&cluster, 1, "synod_replicas_replaced_total") == Some(1);
     until("the alarm ends", async || (is_replaced() && is_sound(&cluster)).then_some(())).await;
     assert_eq!(value(&cluster, 1).await, "Mark-kv-a");
+
+    // The replaced state is kept. A backup can read it, and only its removal ends the alarm.
+    let kept =
+        fs::read_dir(cluster.path("node1/blobs/kept")).unwrap().next().unwrap().unwrap().path();
+    until_it_votes_again(&cluster, 1).await;
+    cluster.kill(1);
+    let saved =
+        cluster.synod(&["backup", "saved", "--from", "node1", "--kept", kept.to_str().unwrap()]);
+    assert_eq!(saved.code, Some(0), "{saved:?}");
+    assert!(
+        String::from_utf8_lossy(&fs::read(cluster.path("saved")).unwrap()).contains("Mark-kv-x")
+    );
+
+    cluster.run(1);
+    cluster.ready().await;
+    let doctor = cluster.synod(&["doctor", "--json"]);
+    assert!(doctor.code == Some(1) && replaced(&doctor.out, 1).contains("kv"), "{doctor:?}");
+    fs::remove_file(kept).unwrap();
+    assert!(replaced(&cluster.synod(&["doctor", "--json"]).out, 1).is_empty());
 }

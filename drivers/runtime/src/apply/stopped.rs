@@ -48,6 +48,10 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                     let input = Input::Digested { slot, round, digest: None, took: Duration::ZERO };
                     self.inbox.control(Control::Compare(input));
                 }
+                // The log must still catch up, because it counts in quorums.
+                Work::Compare(Step::Receive(handover, arrived)) if !handover.reads_state() => {
+                    self.compare(Step::Receive(handover, arrived));
+                }
                 work => work.abandon(&mut self.answers),
             }
         }

@@ -122,12 +122,9 @@ fn receive(
     }
     let blob = message.attachment.ok_or_else(|| io::Error::other("nothing is attached"))?;
     let claim = Some(receive_bytes(net, blob, stream)?);
-    let arrived = Arrived { slot, from, session: None, message, claim };
-    if offer.kind == kind::DISPUTED_OFFER {
-        net.inbox.control(Control::Compare(compare::Input::DisputedSnapshot(Box::new(arrived))));
-    } else {
-        net.inbox.put(|arrivals| arrivals.messages.push_back(arrived));
-    }
+    let arrived = Box::new(Arrived { slot, from, session: None, message, claim });
+    let is_source_disputed = offer.kind == kind::DISPUTED_OFFER;
+    net.inbox.control(Control::Compare(compare::Input::Snapshot { arrived, is_source_disputed }));
     Ok(blob)
 }
 

@@ -1,31 +1,20 @@
 //! The published results of the comparisons, and their metrics.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Instant;
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use synod_engine::NodeId;
+use synod_replica::comparison::Standing;
 use tokio::sync::watch;
 
 use super::Input;
+use super::kept::Kept;
 use crate::api::groups::GroupSlot;
 use crate::core::inbox::Control;
 use crate::{AnySeed, NodeControl};
-
-/// The result of the last comparison that had one.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Standing {
-    /// The replica was not compared since the node started, or since it was replaced.
-    Unknown,
-    /// The replica equals that of a majority.
-    Agrees,
-    /// The replica differs from that of a majority. It serves nothing until it is replaced.
-    Differs,
-    /// The replica differs from those of these nodes, and no majority agrees on any state.
-    Disputed(Vec<NodeId>),
-}
 
 /// The comparisons of one replica.
 #[derive(Clone, Debug)]
@@ -41,6 +30,16 @@ pub struct Comparison {
     pub replaced: Option<Instant>,
     /// The start of the last attempt that has ended, with or without a result.
     attempted: Option<Instant>,
+    kept: Kept,
+}
+
+impl Comparison {
+    /// The files with the states that differed when they were replaced. Each is an alarm, until an
+    /// operator removes it.
+    #[must_use]
+    pub fn kept_states(&self) -> Vec<PathBuf> {
+        self.kept.files()
+    }
 }
 
 /// The comparisons of all groups that have a digest.
@@ -67,10 +66,11 @@ impl Board {
         board
     }
 
-    pub(super) fn add(&self, slot: GroupSlot, seed: &AnySeed, recorded: Standing) {
+    pub(super) fn add(&self, slot: GroupSlot, seed: &AnySeed, recorded: Standing, kept: Kept) {
         let service = seed.names.clone().map_or(seed.group.to_string(), |(service, _)| service);
         let standing = Standing::Unknown;
-        let new = Comparison { service, standing, judged: None, replaced: None, attempted: None };
+        let new =
+            Comparison { service, standing, judged: None, replaced: None, attempted: None, kept };
         self.groups.send_modify(|groups| drop(groups.insert(slot, new)));
         self.update(slot, |comparison| comparison.standing = recorded);
     }

@@ -11,6 +11,7 @@ use synod_replica::Work::{Commit, Install, Lead, Read};
 use tracing::{error, warn};
 
 use super::Input;
+use super::kept::{KeepError, Kept};
 use super::marker::Marker;
 use super::message::{Digest, RoundId};
 use super::worker::{Digester, Job};
@@ -30,6 +31,23 @@ pub(crate) enum InstallError {
     TooOld(Index),
     #[error(transparent)]
     Unreadable(#[from] file::ReadError),
+    #[error("the present state must be kept first: {0}")]
+    NotKept(#[from] KeepError),
+    #[error("the replica cannot be marked as a copy: {0}")]
+    NotMarked(std::io::Error),
+}
+
+/// The files that must be durable before a peer's state takes the place of this replica's.
+pub(crate) struct Handover {
+    pub(super) copy_marker: Marker,
+    /// The place for the present state, if it must be kept.
+    pub(super) kept: Option<Kept>,
+}
+
+impl Handover {
+    pub(crate) fn reads_state(&self) -> bool {
+        self.kept.is_some()
+    }
 }
 
 /// An order from the core, in sequence with the group's commits.
@@ -38,17 +56,17 @@ pub(crate) enum Step {
     Digest { round: RoundId, index: Index },
     /// Send the state to a peer.
     Supply { to: NodeId },
-    /// Write the marker, and stop applying.
-    Reject { marker: Marker, majority: Vec<NodeId>, service: String, why: String },
+    /// Stop applying, write the marker, and keep the state.
+    Reject { marker: Marker, kept: Kept, majority: Vec<NodeId>, service: String, why: String },
     /// A state that holds the entries up to this index is at hand, so they need not be kept.
     Skip(Index),
     /// Replace the rejected state, and go on applying.
-    Install(Snapshot, Claim),
+    Install(Handover, Snapshot, Claim),
     /// Record a dispute with these members.
     Mark(Marker, Vec<NodeId>),
-    /// Record that the replica is a copy, and then pass the message with the snapshot to the log.
-    MarkCopy(Marker, Box<Arrived>),
-    /// The new state is durable, or the dispute has ended.
+    /// Pass a message with a peer's snapshot to the log.
+    Receive(Handover, Box<Arrived>),
+    /// The new state is durable, the dispute has ended, or the replica is no copy any longer.
     Unmark(Marker),
 }
 
@@ -62,6 +80,9 @@ pub(crate) struct CompareLane {
     wanted: Arc<()>,
     /// Each peer has at most one job. The worker holds the token until the state is sent.
     supplies: BTreeMap<NodeId, Weak<()>>,
+    /// Whether the state was kept since it was last compared. One that has replaced it since is only
+    /// a peer's.
+    is_kept: bool,
     /// The epoch in which this node leads.
     leads: Option<Epoch>,
     /// The entries since the state was rejected. The log bounds them, as it does all that is not applied.
@@ -82,6 +103,7 @@ impl CompareLane {
             awaited: None,
             wanted: Arc::default(),
             supplies: BTreeMap::new(),
+            is_kept: false,
             leads: None,
             held: None,
             skip_through: Index::ZERO,
@@ -112,7 +134,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                 self.digest_if_reached();
             }
             Step::Supply { to } => self.supply(to),
-            Step::Reject { marker, majority, service, why } => {
+            Step::Reject { marker, kept, majority, service, why } => {
                 self.compare.held.get_or_insert_default();
                 self.machine.lead(None);
                 self.machine.reject();
@@ -123,13 +145,19 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                     warn!(%service, "the rejection of the replica cannot be recorded: {error}");
                 }
                 error!(%service, "the replica differs from the majority, {why}; it is being replaced");
+
+                // A restart before the replacement would lose the state in memory.
+                if let Err(error) = self.keep(&kept) {
+                    warn!(%service, "the replacement waits: {error}");
+                }
             }
             Step::Skip(index) => {
                 self.compare.skip_through = index;
                 self.compare.skip();
             }
-            Step::Install(snapshot, claim) => {
-                let result = self.replace(snapshot, &claim);
+            Step::Install(handover, snapshot, claim) => {
+                let result =
+                    self.hand_over(&handover).and_then(|()| self.replace(snapshot, &claim));
                 self.inbox.control(Control::Compare(Input::Installed { slot: self.slot, result }));
             }
             Step::Mark(marker, others) => {
@@ -137,13 +165,10 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                     warn!("a restart forgets the dispute between the replicas: {error}");
                 }
             }
-            // The marker must be durable first, or a crash could leave a copy that counts. The leader
-            // repeats a snapshot that is dropped.
-            Step::MarkCopy(marker, arrived) => match marker.write(&[arrived.from]) {
+            // The leader repeats a snapshot that is dropped.
+            Step::Receive(handover, arrived) => match self.hand_over(&handover) {
                 Ok(()) => self.inbox.put(|arrivals| arrivals.messages.push_back(*arrived)),
-                Err(error) => {
-                    warn!("a disputed snapshot cannot be recorded, and is dropped: {error}");
-                }
+                Err(error) => warn!(from = %arrived.from, "a snapshot is dropped: {error}"),
             },
             Step::Unmark(marker) => {
                 if let Err(error) = marker.remove() {
@@ -184,6 +209,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             let input = Input::Digested { slot, round, digest: None, took: Duration::ZERO };
             return self.inbox.control(Control::Compare(input));
         };
+        lane.is_kept = false;
         let feed = Box::new(move |digester: &mut Digester<'_>| {
             S::digest_chunks(&frozen).try_for_each(|chunk| digester.add(&chunk?))
         });
@@ -216,6 +242,30 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             Work::Attend | Work::Confirmed(_) | Work::Compare(_) => return Some(work),
         }
         None
+    }
+
+    fn hand_over(&mut self, handover: &Handover) -> Result<(), InstallError> {
+        if let Some(kept) = &handover.kept {
+            self.keep(kept)?;
+        }
+
+        // The marker precedes the new state, or a crash could leave a copy that votes.
+        handover.copy_marker.write(&[]).map_err(InstallError::NotMarked)
+    }
+
+    fn keep(&mut self, kept: &Kept) -> Result<(), KeepError> {
+        // A new member has no state, nor has a node that has not read its snapshot yet.
+        let applied = self.machine.applied();
+        if self.compare.is_kept || applied == Index::ZERO {
+            return Ok(());
+        }
+
+        let frozen = Frozen::of(self.machine.state(), applied, self.epoch);
+        let path = kept.add(&frozen, self.snapshots.stopped())?;
+        self.compare.is_kept = true;
+        let service = self.memory.account().name();
+        error!(%service, "the state that is being replaced is kept in {}", path.display());
+        Ok(())
     }
 
     fn supply(&mut self, to: NodeId) {

@@ -1,6 +1,6 @@
 //! The file `rejected-GROUP`, which exists while the snapshot or the log of a group may rebuild a state
 //! that differs from the majority's. A node that starts with it does not serve that state. The file
-//! `disputed-GROUP` likewise records a dispute, and `copied-GROUP` that the state comes from a disputed one.
+//! `disputed-GROUP` likewise records a dispute, and `copied-GROUP` that the replica is a copy.
 //!
 //! Each holds one frame: the cluster, the directory's incarnation, and the other members concerned.
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use synod_consensus::Index;
 use synod_engine::NodeId;
+use synod_replica::comparison::Report;
 
 /// Identifies a round. It is random.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -48,5 +49,15 @@ impl Digest {
     /// This digest as a copy reports it. The mark is in the version.
     pub(super) fn of_copy(self) -> Self {
         Self { version: !self.version, ..self }
+    }
+
+    /// The reports among `digests` that can be compared with this digest, which has no mark.
+    pub(super) fn comparable(self, digests: &Digests) -> BTreeMap<NodeId, Report> {
+        let reports = digests.iter().filter_map(|(node, Self { version, hash })| {
+            let is_copy = *version == self.of_copy().version;
+            (is_copy || *version == self.version)
+                .then_some((*node, Report { hash: *hash, is_copy }))
+        });
+        reports.collect()
     }
 }

@@ -67,6 +67,7 @@ impl Core {
         let replacement = check.replacement.as_ref().expect("a rejected replica is replaced");
         let step = Step::Reject {
             marker: check.marker.clone(),
+            kept: check.kept.clone(),
             majority: replacement.majority.clone(),
             service: self.comparisons.board.service(check.slot),
             why: why.into(),
@@ -93,8 +94,12 @@ impl Core {
             Phase::Fetching => return self.fetch_state(now, check),
             // The log can adopt a snapshot only of entries that it knows to be committed.
             Phase::Received(snapshot, claim) if committed >= snapshot.index => {
-                self.input(slot).user.compare(Step::Install(snapshot, claim));
-                Phase::Installing
+                replacement.phase = Phase::Installing;
+
+                // A disputed replica supplies no state.
+                let is_source_disputed = false;
+                let handover = check.become_copy(&self.comparisons.board, is_source_disputed);
+                return self.input(slot).user.compare(Step::Install(handover, snapshot, claim));
             }
             // A snapshot that is under way may be one of the rejected state.
             Phase::Installed if !is_writing && may_attempt => {
@@ -146,7 +151,7 @@ impl Core {
     /// Sends this node's state to a peer whose replica is rejected.
     pub(super) fn supply_state(&mut self, check: &Check, to: NodeId, min_index: Index) {
         let own = &self.groups[check.slot.0].own;
-        let is_sound = !own.trust.is_wrong() && !self.is_in_doubt(check);
+        let is_sound = !own.trust.is_wrong() && !self.comparisons.board.is_disputed(check.slot);
         if is_sound && own.members.contains(to) && own.committed >= min_index {
             self.input(check.slot).user.compare(Step::Supply { to });
         }

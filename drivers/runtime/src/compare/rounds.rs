@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_consensus::Index;
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, Sound};
+use synod_replica::comparison::{Standing, Verdict, judge};
 use tracing::{debug, error, info};
 
-use super::board::Standing;
 use super::lane::Step;
 use super::message::{Digest, Digests, Message, RoundId};
 use super::replace::Replacement;
-use super::verdict::{Verdict, judge};
 use super::{Check, MIN_RETRY, START_TIMEOUT, Trust};
 use crate::core::Core;
 
@@ -58,7 +57,8 @@ impl Core {
         let is_alone = own.members.contains(me) && self.other_replicas(check.slot).next().is_none();
         if is_alone || own.members.is_arbiter(me) {
             // A dispute ends when the other side is removed.
-            self.end_dispute(check, std::time::Instant::now());
+            self.end_dispute(check);
+            self.end_copy(check, std::time::Instant::now());
             self.comparisons.board.end_dispute(check.slot);
             return self.give_up(now, check);
         }
@@ -86,12 +86,15 @@ impl Core {
         self.retry_later(now, check, Duration::ZERO);
     }
 
-    /// Removes the marks of a dispute that had ended by the time `ended_at`.
-    fn end_dispute(&mut self, check: &mut Check, ended_at: std::time::Instant) {
+    fn end_dispute(&mut self, check: &Check) {
         if self.comparisons.board.is_disputed(check.slot) {
             self.input(check.slot).user.compare(Step::Unmark(check.dispute_marker.clone()));
         }
-        if check.copied_at.take_if(|copied_at| *copied_at < ended_at).is_some() {
+    }
+
+    /// Gives the replica its vote back, unless it has copied a state since all agreed.
+    fn end_copy(&mut self, check: &mut Check, agreed_at: std::time::Instant) {
+        if check.copied_at.take_if(|copied_at| *copied_at < agreed_at).is_some() {
             self.input(check.slot).user.compare(Step::Unmark(check.copy_marker.clone()));
         }
     }
@@ -225,7 +228,8 @@ impl Core {
         let Joined { index, began, digest, took, .. } = joined;
         let members = &self.groups[check.slot.0].own.members;
         let me = self.shared.net.me;
-        let verdict = digest.map_or(Verdict::Inconclusive, |own| judge(me, own, members, digests));
+        let reports = digest.map(|own| own.comparable(digests)).unwrap_or_default();
+        let verdict = judge(me, members, &reports, Sound);
         let board = self.comparisons.board.clone();
         let service = board.service(check.slot);
         debug!(%service, %index, ?verdict, ?took, "replicas compared");
@@ -235,13 +239,17 @@ impl Core {
             self.change_trust(now, check, Trust::Unchecked, Trust::Trusted);
         }
 
+        if verdict == Verdict::Unanimous {
+            self.end_copy(check, began);
+        }
+
         let rest = REST_FACTOR * took;
         match verdict {
-            Verdict::Agrees => {
+            Verdict::Unanimous | Verdict::Agrees => {
                 if board.is_disputed(check.slot) {
                     info!(%service, %index, "the replica agrees with a majority again");
                 }
-                self.end_dispute(check, began);
+                self.end_dispute(check);
                 board.judged(check.slot, Standing::Agrees);
                 check.retry = MIN_RETRY;
                 check.due = check.schedule.interval.map(|interval| now + interval.max(rest));
@@ -268,6 +276,11 @@ impl Core {
             Verdict::Inconclusive => self.retry_later(now, check, rest),
         }
         board.attempted(check.slot, began);
+
+        // A snapshot that has arrived during the round needs a round of its own.
+        if check.copied_at > Some(began) {
+            self.retry_later(now, check, rest);
+        }
 
         // An operator who has asked during the round may mean a later state.
         check.asked.take_if(|asked| *asked <= began);

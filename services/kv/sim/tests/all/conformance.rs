@@ -4,6 +4,7 @@
 //! To add an engine, add a line at the end of this file.
 
 mod batches;
+mod comparisons;
 mod foundings;
 mod rejoins;
 mod scenarios;
@@ -76,6 +77,12 @@ macro_rules! conform {
             #[test]
             fn the_bugs_of_a_founding_are_found() {
                 crate::conformance::foundings::bugs_are_found::<synod_engines::$Log<synod_engine::Without>>();
+            }
+
+            #[test]
+            #[ignore = "ci: computes for several seconds"]
+            fn a_wrong_replica_never_erases_a_right_one() {
+                crate::conformance::comparisons::are_sound::<synod_engines::$Log<synod_engine::Without>>();
             }
 
             #[test]

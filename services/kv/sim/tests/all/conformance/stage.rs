@@ -2,6 +2,7 @@
 //! client.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -23,9 +24,9 @@ const MAX_WAIT: Duration = Duration::from_secs(30);
 const BEAT: Duration = Duration::from_millis(1);
 const ASKER: ClientId = ClientId(0);
 
-/// Every line that was written, in order.
+/// Every line that was written, in order. The cell lets a test change one, as bad memory would.
 #[derive(Clone, Default)]
-pub(crate) struct Lines(Vec<Bytes>);
+pub(crate) struct Lines(pub(crate) RefCell<Vec<Bytes>>);
 
 impl StateMachine for Lines {
     type Response = usize;
@@ -34,16 +35,16 @@ impl StateMachine for Lines {
     type Frozen = Vec<Bytes>;
 
     fn apply(&mut self, _: Index, command: &[u8]) -> usize {
-        self.0.push(Bytes::copy_from_slice(command));
-        self.0.len()
+        self.0.get_mut().push(Bytes::copy_from_slice(command));
+        self.0.get_mut().len()
     }
 
     fn read(&self, (): &()) -> Vec<Bytes> {
-        self.0.clone()
+        self.0.borrow().clone()
     }
 
     fn freeze(&self) -> Vec<Bytes> {
-        self.0.clone()
+        self.0.borrow().clone()
     }
 
     fn chunks(lines: &Vec<Bytes>) -> impl Iterator<Item = Bytes> {
@@ -51,7 +52,7 @@ impl StateMachine for Lines {
     }
 
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
-        Ok(Self(chunks.collect()))
+        Ok(Self(RefCell::new(chunks.collect())))
     }
 }
 
