@@ -2,7 +2,7 @@
 //!
 //! Next: `server/src/connection.rs`, at the other end of each connection.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::pin::Pin;
@@ -32,8 +32,8 @@ use crate::{Error, Refusal};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for one node's answer to a master request, before another node is tried.
 const MASTER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time within which nodes that fail for one cause are expected to be gone.
-const JOINT_FAILURE_TIME: Duration = Duration::from_millis(500);
+/// Time by which the pause before a repetition grows with each further broken connection.
+const HANG_UP_PAUSE: Duration = Duration::from_millis(500);
 const MAX_IDLE_CONNECTIONS: usize = 64;
 
 /// The threads that read the replicas of this process's own server.
@@ -130,11 +130,11 @@ impl Links {
     ) -> Result<T, Error> {
         let deadline = self.now() + time;
         let mut call = MasterCall::new(matches!(request, Request::Command(_)), deadline);
-        let mut hung_up = BTreeSet::new();
+        let mut hang_ups = 0;
         loop {
             let address = lock(&self.masters).first()?;
-            let had_lost_none = hung_up.is_empty();
-            let failure = match self.ask(&address, request, deadline, &mut hung_up).await {
+            let earlier_hang_ups = hang_ups;
+            let failure = match self.ask(&address, request, deadline, &mut hang_ups).await {
                 Ok(answer) => return Ok(answer),
                 Err(Declined::NotLeader(leader)) => Failure::NotLeader(leader),
                 Err(Declined::Refused(why)) if Denial::decode(&why).is_some() => {
@@ -144,16 +144,16 @@ impl Links {
                 Err(Declined::Unknown) => Failure::Unknown,
             };
 
-            // One lost node is a failover. After a second, the request may be the cause, and must not
-            // end a third. Its time is then up.
-            let now = if hung_up.len() < 2 { self.now() } else { deadline };
-            let pause = call.failed(&address, failure, now, &mut lock(&self.masters))?;
+            // Repeating is safe: the master recognizes a command that it has applied.
+            let mut pause = call.failed(&address, failure, self.now(), &mut lock(&self.masters))?;
 
-            // A large cluster survives nodes that fail together. After a pause these refuse the
-            // connection, and so are not blamed on the request.
-            let may_lose_more =
-                had_lost_none && !hung_up.is_empty() && self.known().servers.len() > 3;
-            sleep(if may_lose_more { pause.max(JOINT_FAILURE_TIME) } else { pause }).await;
+            // One lost node is a failover. Further ones may be a crash of the cluster, which the call
+            // must outlast. The request may also be their cause, so it is repeated ever more slowly.
+            if hang_ups > earlier_hang_ups {
+                let time_left = deadline - self.now();
+                pause = pause.max((HANG_UP_PAUSE * earlier_hang_ups).min(time_left / 2));
+            }
+            sleep(pause).await;
         }
     }
 
@@ -166,13 +166,13 @@ impl Links {
         })
     }
 
-    /// Makes one attempt. A node that closes the connection instead of answering is added to `hung_up`.
+    /// Makes one attempt. A node that closes the connection instead of answering counts in `hang_ups`.
     async fn ask<T: DeserializeOwned>(
         &self,
         address: &str,
         request: &Request,
         deadline: synod_engine::Instant,
-        hung_up: &mut BTreeSet<NodeId>,
+        hang_ups: &mut u32,
     ) -> Result<T, Declined> {
         let capped = |timeout: Duration| timeout.min(deadline - self.now());
         let dialled = within(capped(CONNECT_TIMEOUT), self.dial(address)).await;
@@ -185,7 +185,7 @@ impl Links {
             io::ErrorKind::PermissionDenied => Declined::Refused(error.to_string()),
             io::ErrorKind::TimedOut => Declined::Unknown,
             _ => {
-                hung_up.insert(node);
+                *hang_ups += 1;
                 Declined::Unknown
             }
         })?;

@@ -130,8 +130,15 @@ impl Session {
         if let Some(incarnation) = self.incarnation() {
             return Ok(incarnation);
         }
-        self.shared.renew().await?;
-        self.incarnation().ok_or_else(|| Error::Unavailable("the master is too slow".into()))
+        loop {
+            self.shared.renew().await?;
+            match self.incarnation() {
+                Some(incarnation) => return Ok(incarnation),
+                // Another outage has delayed the answer beyond the session's timeout.
+                None if self.shared.outlasts_outages.load(Relaxed) => {}
+                None => return Err(Error::Unavailable("the master is too slow".into())),
+            }
+        }
     }
 
     /// Whether the session has timed out, and the last attempt to begin it again has failed.

@@ -91,7 +91,6 @@ async fn no_acknowledged_byte_is_lost_when_the_leader_and_chunk_servers_are_kill
         writers.spawn(async move { (writer, load.await) });
     }
 
-    // A client gives up a request that two nodes did not survive, so every writer must get past each kill.
     let progress = async || {
         for (goal, rounds) in rounds.each_ref().map(|rounds| (rounds.load(Relaxed) + 3, rounds)) {
             until("writes go on", async || (rounds.load(Relaxed) >= goal).then_some(())).await;

@@ -3,11 +3,14 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use rustix::process::Signal;
+use tokio::time::sleep;
 
 use super::{Errno, Mount, errno, runs_here};
 use crate::cluster::{Ran, until};
+use crate::fs::faults::leader;
 use crate::fs::{healthy, noise, start};
 
 /// Starts `dd`, which reports an error of `close`, and waits until it has written to its file.
@@ -82,4 +85,40 @@ async fn an_unreachable_cluster_causes_errors_and_no_silent_loss() {
     assert_eq!(cluster.synod_with_long_timeout(&["fs", "cat", "/unsynced"]).out, "again");
     mount.signal(Signal::TERM);
     mount.ended().await;
+}
+
+#[tokio::test]
+#[ignore = "ci: needs FUSE"]
+async fn calls_in_flight_outlast_a_crash_of_all_nodes_and_take_effect_once() {
+    if !runs_here(&["sh"]) {
+        return;
+    }
+    let (mut cluster, _) = start(3, "").await;
+    let mounts = [Mount::start(&cluster, "hard", &["--hard"]), Mount::start(&cluster, "soft", &[])];
+    // The programs are other processes: a new node would inherit this one's files.
+    let script = "mkdir $0.dir; echo 1 >>$0.log; echo 2 >>$0.log";
+    let names = ["hard", "soft"];
+    for mount in &mounts {
+        // The copies of a large file leave connections to all nodes.
+        mount.write("large", noise(1, 200_000));
+    }
+
+    // Paused nodes keep each request in flight, first at the leader and then at another node.
+    let first = leader(&cluster).await;
+    (1..=3).for_each(|node| cluster.signal(node, Signal::STOP));
+    let programs = names.map(|name| {
+        let path = cluster.path(name).join(name);
+        Command::new("sh").args(["-ec", script]).arg(path).stderr(Stdio::piped()).spawn().unwrap()
+    });
+    sleep(Duration::from_millis(300)).await;
+    cluster.kill(first);
+    sleep(Duration::from_millis(400)).await;
+    (1..=3).filter(|node| *node != first).for_each(|node| cluster.kill(node));
+    cluster.run_all();
+
+    for (name, program) in names.into_iter().zip(programs) {
+        let ran = Ran::of(program.wait_with_output().unwrap());
+        assert_eq!(ran.code, Some(0), "{name}: {ran:?}");
+        assert_eq!(mounts[0].text(&format!("{name}.log")), "1\n2\n");
+    }
 }
