@@ -81,6 +81,9 @@ impl Mount {
             view.are_times_shown = true;
             (view.stat.clone(), view.time_left(self.options.cache_time))
         };
+        // The kernel shares its pages and the file's size among all handles. Without cached attributes
+        // it asks before each read, and so a handle that has lost its lock can be refused.
+        let time_left = if self.may_have_lost_locks(node) { Duration::ZERO } else { time_left };
         let (size, rdev) = match &stat.kind {
             Kind::Symlink(target) => (target.len() as u64, 0),
             Kind::BlockDevice(number) | Kind::CharDevice(number) => (0, *number),
@@ -106,10 +109,18 @@ impl Mount {
         (attributes, time_left)
     }
 
-    /// The inode with recent attributes.
-    pub(crate) async fn current_node(&self, inode: INodeNo) -> Result<Arc<Node>> {
+    /// The inode with recent attributes. The kernel names a `handle` if it asks for a read or a seek.
+    pub(crate) async fn current_node(
+        &self,
+        inode: INodeNo,
+        handle: Option<Handle>,
+    ) -> Result<Arc<Node>> {
         let node = self.node(inode)?;
         let refreshed = self.refresh(&node).await;
+        if let Some(handle) = handle {
+            self.confirm_locks(&node, handle).await?;
+        }
+
         // A user with rights to one folder is denied an inode that has been freed.
         let is_gone = node.view().stat.links == 0 || refreshed == Err(Errno::EACCES);
         if inode == INodeNo::ROOT && is_gone {

@@ -95,13 +95,15 @@ impl Mount {
         handle: Handle,
         range: Range<u64>,
     ) -> Result<Vec<Bytes>> {
-        match self.contents(node, handle, false).await?.read(range.clone()).await {
+        let read = match self.contents(node, handle, false).await?.read(range.clone()).await {
             // Another client has truncated the file.
             Err(Errno::ESTALE | Errno::ENOENT) => {
                 self.contents(node, handle, true).await?.read(range).await
             }
             read => read,
-        }
+        };
+        self.confirm_locks(node, handle).await?;
+        read
     }
 
     /// The contents with all writes of this mount.
@@ -143,6 +145,7 @@ impl Mount {
         self.unlock_all(node, &mut data, Closing::Handle(handle)).await;
         if self.remove_handle(node.id) {
             data.close();
+            node.view().locked_in = None;
         }
     }
 }

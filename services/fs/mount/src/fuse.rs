@@ -59,9 +59,9 @@ impl Filesystem for Fuse {
         self.mount.forget(inode, lookups);
     }
 
-    fn getattr(&self, _: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
+    fn getattr(&self, _: &Request, inode: INodeNo, handle: Option<FileHandle>, reply: ReplyAttr) {
         self.run(async move |mount| {
-            reply_attributes(&mount, reply, mount.current_node(inode).await);
+            reply_attributes(&mount, reply, mount.current_node(inode, handle.map(Handle)).await);
         });
     }
 

@@ -1,7 +1,8 @@
 //! The locks of `fcntl` and `flock`, which the master keeps under the mount's session.
 //!
 //! Buffered changes are written back before a lock changes, and caches are dropped after one is
-//! taken. The holder of a lock therefore sees all writes of the holders before it.
+//! taken. The holder of a lock therefore sees all writes of the holders before it, and
+//! none of those after it: a read is answered only if the lock still holds after the fetch.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -96,6 +97,23 @@ impl Mount {
         self.client()?.conflict(node.id, self.current(lock)).await.map_err(errno)
     }
 
+    /// Whether the session has ended, or is in doubt, since the file was first locked.
+    pub(crate) fn may_have_lost_locks(&self, node: &Node) -> bool {
+        let locked_in = node.view().locked_in;
+        locked_in.is_some() && locked_in != self.session.incarnation()
+    }
+
+    /// Fails unless the locks of `handle` have held until now. Must follow each fetch for a reader,
+    /// which may otherwise get the changes of the next holder.
+    pub(crate) async fn confirm_locks(&self, node: &Node, handle: Handle) -> Result<()> {
+        if !self.may_have_lost_locks(node) {
+            return Ok(());
+        }
+        let mut data = node.data.lock().await;
+        self.check_session(node, &mut data).await?;
+        data.check_locks(handle)
+    }
+
     async fn try_lock(&self, node: &Node, handle: Handle, lock: Lock) -> Result<()> {
         let mut data = node.data.lock().await;
         self.write_back(node, &mut data, Destination::Any).await.ok();
@@ -112,6 +130,7 @@ impl Mount {
         if data.locks.is_empty() {
             data.locks.incarnation = incarnation;
         }
+        node.view().locked_in.get_or_insert(incarnation);
         let outcome = self.perform(Op::Lock(node.id.into(), self.current(lock))).await;
         // A request without an answer may have taken the lock too.
         if matches!(outcome, Ok(_) | Err(Errno::EIO)) {

@@ -55,6 +55,17 @@ impl Mount {
         data: &mut Data,
         to: Destination,
     ) -> Result<()> {
+        self.check_session(node, data).await?;
+        if !node.view().is_dirty {
+            return Ok(());
+        }
+        let sent = self.send_changes(node, data, to).await;
+        let sent = if self.take_lost_locks(node, data) { Err(Errno::EIO) } else { sent };
+        self.finish_write_back(node, data, sent).await
+    }
+
+    /// Fails if the file's locks have just been found lost. Its buffered changes are then dropped.
+    pub(crate) async fn check_session(&self, node: &Node, data: &mut Data) -> Result<()> {
         if self.options.is_hard && !data.locks.is_empty() {
             // Waits until the master has confirmed whether the locks still hold.
             self.session.confirm().await.map_err(errno)?;
@@ -62,12 +73,7 @@ impl Mount {
         if self.take_lost_locks(node, data) {
             return self.finish_write_back(node, data, Err(Errno::EIO)).await;
         }
-        if !node.view().is_dirty {
-            return Ok(());
-        }
-        let sent = self.send_changes(node, data, to).await;
-        let sent = if self.take_lost_locks(node, data) { Err(Errno::EIO) } else { sent };
-        self.finish_write_back(node, data, sent).await
+        Ok(())
     }
 
     fn take_lost_locks(&self, node: &Node, data: &mut Data) -> bool {

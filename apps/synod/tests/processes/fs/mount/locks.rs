@@ -125,3 +125,43 @@ async fn a_killed_or_stalled_mount_loses_its_locks_and_cannot_write_under_them()
     let reopened = async || std::fs::read_to_string(stalled.path("posix")).ok();
     assert_eq!(until("the file can be opened again", reopened).await, "new");
 }
+
+#[tokio::test]
+#[ignore = "ci: needs FUSE"]
+async fn no_read_outlives_its_lock() {
+    if !runs_here(&[]) {
+        return;
+    }
+    let (cluster, _) = start(1, "").await;
+    let flags = ["--session-timeout", "3s", "--cache-time", "1h"];
+    let stalled = Mount::start(&cluster, "stalled", &flags);
+    let next = Mount::start(&cluster, "next", &[]);
+    let [old, new] = [1, 2].map(|byte| vec![byte; 200_000]);
+    next.write("file", &old);
+    let (held, wanted) = (stalled.open("file"), next.open("file"));
+    fcntl_lock(&held, LockExclusive).unwrap();
+    let read = |offset| errno(held.read_exact_at(&mut [0; 100], offset));
+    assert_eq!(read(0), None);
+
+    // The paused node keeps a read in flight until the mount is paused too.
+    cluster.signal(1, Signal::STOP);
+    let in_flight = thread::scope(|scope| {
+        let reader = scope.spawn(|| read(190_000));
+        thread::sleep(Duration::from_millis(300));
+        stalled.signal(Signal::STOP);
+        cluster.signal(1, Signal::CONT);
+        let rewritten = fcntl_lock(&wanted, LockExclusive)
+            .map_err(Into::into)
+            .and_then(|()| wanted.write_all_at(&new, 0))
+            .and_then(|()| wanted.sync_all());
+        stalled.signal(Signal::CONT);
+        rewritten.unwrap();
+        reader.join().unwrap()
+    });
+    assert_eq!(in_flight, Some(Errno::IO));
+
+    // Another reader brings the new bytes into the kernel's pages, which all handles share.
+    let reopened = async || std::fs::read(stalled.path("file")).ok();
+    assert!(until("the file can be opened again", reopened).await == new);
+    assert_eq!(read(0), Some(Errno::IO));
+}
