@@ -16,6 +16,7 @@ use crate::errno::{Result, errno};
 use crate::locks::Closing;
 use crate::mount::Mount;
 use crate::node::Node;
+use crate::sqlite::CLAIM_OWNER;
 use crate::write_back::Destination;
 use crate::writes::Data;
 
@@ -45,6 +46,10 @@ impl Mount {
 
     pub(crate) fn add_handle(&self, file: InodeId, is_writable: bool) -> Handle {
         *lock(&self.open_files).entry(file).or_default() += 1;
+        self.new_handle(is_writable)
+    }
+
+    pub(crate) fn new_handle(&self, is_writable: bool) -> Handle {
         Handle(FileHandle(self.next_handle() << 1 | u64::from(is_writable)))
     }
 
@@ -144,6 +149,8 @@ impl Mount {
         }
         self.unlock_all(node, &mut data, Closing::Handle(handle)).await;
         if self.remove_handle(node.id) {
+            self.unlock_all(node, &mut data, Closing::Descriptor(CLAIM_OWNER)).await;
+            data.locks.claim = None;
             data.close();
             node.view().locked_in = None;
         }

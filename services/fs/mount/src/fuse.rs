@@ -420,7 +420,7 @@ impl Filesystem for Fuse {
         &self,
         _: &Request,
         inode: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         owner: LockOwner,
         first: u64,
         last: u64,
@@ -430,7 +430,9 @@ impl Filesystem for Fuse {
     ) {
         let wanted = self.describe_lock(LockFamily::Posix, owner.0, kind, pid, first..=last);
         self.run(async move |mount| {
-            match async { mount.conflict(&*mount.node(inode)?, wanted?).await }.await {
+            let test =
+                async { mount.test_lock(&*mount.node(inode)?, Handle(handle), wanted?).await };
+            match test.await {
                 Ok(Some(held)) => {
                     let kind =
                         if held.mode == LockMode::Shared { libc::F_RDLCK } else { libc::F_WRLCK };

@@ -21,7 +21,7 @@
 //! | `files`, `contents` | opening and reading; reading ahead |
 //! | `writes`, `extents`, `space` | buffering, while there is room |
 //! | `write_back`, `upload`, `appends` | sending the buffers |
-//! | `locks` | `fcntl` and `flock` |
+//! | `locks`, `sqlite` | `fcntl` and `flock`; databases that only one mount may use |
 
 #![cfg(target_os = "linux")]
 
@@ -41,6 +41,7 @@ mod node;
 mod owners;
 mod reserved;
 mod space;
+mod sqlite;
 mod tree;
 mod upload;
 mod write_back;

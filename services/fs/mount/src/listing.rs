@@ -112,6 +112,7 @@ impl Mount {
                 break;
             }
             if is_cached && *kind == FileType::RegularFile {
+                node.note_name(self.id(directory), name);
                 node.view().listed_as = Some(Name::In(self.id(directory), name.clone()));
             }
         }

@@ -17,6 +17,7 @@ use crate::errno::{Result, errno};
 use crate::files::Handle;
 use crate::mount::Mount;
 use crate::node::Node;
+use crate::sqlite::CLAIM_OWNER;
 use crate::write_back::Destination;
 use crate::writes::Data;
 
@@ -31,6 +32,8 @@ pub(crate) const END: u64 = i64::MAX as u64;
 pub(crate) struct Locks {
     holders: BTreeMap<(LockFamily, u64), Handle>,
     incarnation: u64,
+    /// The mode of the mount's [claim](crate::sqlite), if the master has confirmed one.
+    pub(crate) claim: Option<LockMode>,
 }
 
 impl Locks {
@@ -48,6 +51,7 @@ impl Locks {
         let is_lost = !self.is_empty() && session.has_lost(self.incarnation);
         if is_lost {
             self.holders.clear();
+            self.claim = None;
         }
         is_lost
     }
@@ -70,6 +74,7 @@ impl Mount {
         lock: Lock,
         interrupted: Option<&Notify>,
     ) -> Result<()> {
+        self.claim_database(node, handle, lock).await?;
         let mut pause = MIN_PAUSE;
         loop {
             let result = self.try_lock(node, handle, lock).await;
@@ -92,7 +97,18 @@ impl Mount {
         }
     }
 
-    pub(crate) async fn conflict(&self, node: &Node, lock: Lock) -> Result<Option<Lock>> {
+    /// Answers `F_GETLK`.
+    pub(crate) async fn test_lock(
+        &self,
+        node: &Node,
+        handle: Handle,
+        lock: Lock,
+    ) -> Result<Option<Lock>> {
+        self.claim_database(node, handle, lock).await?;
+        self.conflict(node, lock).await
+    }
+
+    async fn conflict(&self, node: &Node, lock: Lock) -> Result<Option<Lock>> {
         self.send_unsent().await?;
         self.client()?.conflict(node.id, self.current(lock)).await.map_err(errno)
     }
@@ -114,7 +130,7 @@ impl Mount {
         data.check_locks(handle)
     }
 
-    async fn try_lock(&self, node: &Node, handle: Handle, lock: Lock) -> Result<()> {
+    pub(crate) async fn try_lock(&self, node: &Node, handle: Handle, lock: Lock) -> Result<()> {
         let mut data = node.data.lock().await;
         self.write_back(node, &mut data, Destination::Any).await.ok();
         let holder = (lock.family, lock.owner);
@@ -137,6 +153,9 @@ impl Mount {
             data.locks.holders.insert(holder, handle);
         }
         outcome.map_err(|errno| if errno == Errno::EFBIG { Errno::ENOLCK } else { errno })?;
+        if lock.owner == CLAIM_OWNER {
+            data.locks.claim = Some(lock.mode);
+        }
         data.drop_caches();
         drop(data);
         self.invalidate_pages(node.id).await;

@@ -28,6 +28,8 @@ pub(crate) struct View {
     pub(crate) are_times_shown: bool,
     /// The name that the kernel has cached from a listing, until a lookup replaces it.
     pub(crate) listed_as: Option<Name>,
+    /// The directory and name of the SQLite database whose shared memory this file may be.
+    pub(crate) shared_memory_of: Option<(InodeId, String)>,
     /// The session's incarnation at the first lock since the file was opened.
     pub(crate) locked_in: Option<u64>,
     /// The time at which `stat` was requested; `None` if it may be out of date.
@@ -44,6 +46,7 @@ impl Node {
             is_dirty: false,
             are_times_shown: false,
             listed_as: None,
+            shared_memory_of: None,
             locked_in: None,
             asked_at: Some(asked_at),
             changed_at: asked_at,

@@ -57,6 +57,7 @@ impl Mount {
         }
         let stat = self.client()?.lookup(entry.to_name()).await.map_err(errno)?;
         let node = self.remember(stat.ok_or(Errno::ENOENT)?, asked_at);
+        node.note_name(directory, &entry.name);
         node.view().listed_as.take_if(|name| *name == entry.to_name());
         Ok(node)
     }
@@ -115,7 +116,9 @@ impl Mount {
         let stats = self.perform(Op::Make(make.into())).await?.stats;
         let stat = stats.into_iter().next().ok_or(Errno::EIO)?;
         lock(&self.reserved).add_numbers(stat.status.id, numbers);
-        Ok(self.remember(stat, asked_at))
+        let node = self.remember(stat, asked_at);
+        node.note_name(entry.directory.id, &entry.name);
+        Ok(node)
     }
 
     /// Makes a file and opens it with these `flags`. Without `O_EXCL`, a file that another client has
@@ -199,6 +202,7 @@ impl Mount {
             self.mark_dirty(&node);
             node
         })?;
+        node.note_name(entry.directory.id, &entry.name);
         let parent = &mut entry.directory.view().stat;
         (parent.modified, parent.changed) = (now(), now());
         Some(node)

@@ -7,6 +7,7 @@ mod everyday;
 mod failures;
 mod locks;
 mod names;
+mod sqlite;
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
