@@ -40,7 +40,7 @@ pub fn start(
     let mut fronts = Vec::new();
     let mut failure = None;
     let volumes = volumes_in(&node.dir, services);
-    let started = start_on_volumes(node, endpoints.with_founding(), volumes, |identity| {
+    let started = start_on_volumes(node, endpoints.with_founding(), volumes.clone(), |identity| {
         let base = Base {
             node,
             file: Some(file),
@@ -70,9 +70,10 @@ pub fn start(
     });
     let started = failure.map_or(started, Err)?;
 
-    // All groups share the quota, so any handle sets it.
+    // All groups share the quota and the node, so any handle reaches them.
     if let Some(store) = started.group::<Watched, ReplyTo>(SERVICES[0].group) {
         store.memory().set_limit_bytes(file.limits.memory_quota_bytes());
+        store.node().watch_volumes(&volumes);
     }
     Ok((started, fronts))
 }

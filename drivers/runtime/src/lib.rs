@@ -76,6 +76,7 @@ pub use resources::budget;
 pub use resources::disk::{FreeSpace, LogDisk};
 pub use resources::memory::{MemoryQuota, MemoryReservation, QuotaExceeded};
 pub use resources::reserve::{DiskReserve, InodeUse};
+pub use storage::disk_watch::DiskWatch;
 pub use storage::group_kinds::GroupKind;
 pub use storage::identity::{FORMAT, Identity, IdentityError, Lock};
 pub use storage::private;

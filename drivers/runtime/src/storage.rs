@@ -2,6 +2,7 @@
 
 pub(crate) mod commit_marks;
 pub(crate) mod directory;
+pub(crate) mod disk_watch;
 pub(crate) mod group_kinds;
 pub(crate) mod identity;
 pub(crate) mod known_peers;

@@ -29,6 +29,13 @@ impl HttpServer {
                     .map(|report| Problem::error(report.kind, what, report.advice)),
             );
         }
+        for disk in control.disk_watches().iter().filter(|disk| disk.is_hung()) {
+            problems.push(Problem::error(
+                "volume_hung",
+                format!("the disk of {} on node {node} hangs", disk.dir().display()),
+                "stop no other node; check that disk; the node uses it again once it answers",
+            ));
+        }
         for what in control.damage() {
             problems.push(Problem::error(
                 "file_damaged",

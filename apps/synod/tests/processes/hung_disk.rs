@@ -1,9 +1,13 @@
 //! A node whose syncs hang reports that at every port, gets no work, and serves again when they
-//! complete. Syncs that are only slow change nothing. If all disks hang, reads go on.
+//! complete. Syncs that are only slow change nothing. If all disks hang, reads go on. A hang of
+//! another volume takes only that volume out of service.
 
+use std::fs;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::time::Duration;
 
 use synod_engines::EngineName;
+use synod_fs_client::{Client as FsClient, Layout, NodeId, Options};
 use synod_kv_etcd::client::Client as EtcdClient;
 use synod_kv_etcd::messages::{HealthCheckRequest, ServingStatus};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -11,7 +15,9 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::cache_clients::resp::Client;
-use crate::cluster::{Cluster, TIMEOUT, steady, until};
+use crate::cluster::{Cluster, TIMEOUT, steady, synod, until};
+use crate::fs::storage::StorageNode;
+use crate::fs::{healthy, noise};
 use crate::operations::site::{ensure, eventually};
 use crate::s3::{KEYS, S3};
 use crate::serving::{counter_of, get};
@@ -169,4 +175,73 @@ async fn reads_go_on_while_all_disks_hang_on_paxos() {
 #[ignore = "long: disks hang for half a minute"]
 async fn reads_go_on_while_all_disks_hang_on_zab() {
     reads_go_on_while_all_disks_hang(EngineName::Zab).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn writers_avoid_a_node_whose_chunks_hang() {
+    let mut cluster = Cluster::make(3, "services = ['kv', 'fs']");
+    let mut command = synod(&cluster.path(""));
+    cluster.hang_in("/node3/chunks", &mut command);
+    cluster.run_command(3, command);
+    (1..=2).for_each(|node| cluster.run(node));
+    cluster.ready().await;
+    let new_client = || FsClient::new(&cluster.https, Options::default());
+    healthy(&new_client(), 3).await;
+
+    // Each client is new, so none remembers that node 3 has failed.
+    let put = async |name: &str| {
+        let path = name.parse().unwrap();
+        let file = new_client().create(&path, Layout::default()).await.unwrap();
+        file.write(0, noise(1, 200_000)).await.unwrap();
+        new_client().open(&path).await.unwrap().chunks(0..1).await.unwrap().remove(0).1.holders
+    };
+    cluster.set_hung(true);
+    assert!(!put("/delayed").await.contains(&NodeId(3)));
+    await_output(&cluster, "doctor", "chunks on node 3 hangs", true).await;
+    await_output(&cluster, "doctor", "no heartbeats from the chunk server of node 3", true).await;
+    assert_eq!(put("/prompt").await.len(), 2);
+    assert!(get(&cluster.https[2], "/readyz").contains("200 OK"));
+
+    cluster.set_hung(false);
+    healthy(&new_client(), 3).await;
+    await_output(&cluster, "doctor", "hangs", false).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_hang_is_noticed_on_idle_volumes_and_storage_nodes() {
+    let mut cluster = Cluster::make(1, "services = ['kv', 'fs', 'store']");
+    let device = |dir: &std::path::Path| fs::metadata(dir).map(|found| found.dev()).ok();
+    let is_other = |dir: &&str| device(dir.as_ref()) != device(&cluster.path(""));
+    let other = ["/dev/shm", "/var/tmp"].into_iter().find(is_other);
+    let disk = tempfile::Builder::new().prefix("bad-disk").tempdir_in(other.unwrap()).unwrap();
+    let volumes = ["blobs", "chunks", "store"];
+    fs::create_dir_all(cluster.path("node1")).unwrap();
+    for volume in volumes {
+        fs::create_dir(disk.path().join(volume)).unwrap();
+        symlink(disk.path().join(volume), cluster.path("node1").join(volume)).unwrap();
+    }
+    fs::write(cluster.path("node1/fs.toml"), "silence_ms = 3000").unwrap();
+
+    let mut node = synod(&cluster.path(""));
+    let mut storage = StorageNode::command(&cluster, "storage", &["bad-disk"]);
+    cluster.hang_in("/bad-disk", &mut node);
+    cluster.hang_in("/bad-disk", &mut storage);
+    cluster.run_command(1, node);
+    cluster.ready().await;
+    let _storage = StorageNode::spawn(storage);
+    let client = FsClient::new(&cluster.https, Options::default());
+    healthy(&client, 2).await;
+
+    cluster.set_hung(true);
+    for volume in volumes {
+        await_output(&cluster, "doctor", &format!("{volume} on node 1 hangs"), true).await;
+    }
+    await_output(&cluster, "doctor", "no heartbeats from disk", true).await;
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "key", "value"]).code, Some(0));
+
+    cluster.set_hung(false);
+    healthy(&client, 2).await;
+    await_output(&cluster, "doctor", "hangs", false).await;
 }

@@ -6,14 +6,23 @@ use std::process::Command;
 
 use crate::cluster::{Cluster, run, synod_of};
 
-/// A library whose syncs wait while the file `$HANG` exists.
+/// A library whose syncs wait while the file `$HANG` exists. With `$HANG_IN`, only those of paths
+/// that contain this text wait.
 const HANGING_SYNCS: &str = r#"
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/syscall.h>
 #include <unistd.h>
-static void hang(void) { while (access(getenv("HANG"), F_OK) == 0) usleep(20000); }
-int fsync(int file) { hang(); return syscall(SYS_fsync, file); }
-int fdatasync(int file) { hang(); return syscall(SYS_fdatasync, file); }
+static void hang(int file) {
+    char link[32], path[4096] = {0};
+    sprintf(link, "/proc/self/fd/%d", file);
+    const char *place = getenv("HANG_IN");
+    if (place && (readlink(link, path, sizeof path - 1) < 0 || !strstr(path, place))) return;
+    while (access(getenv("HANG"), F_OK) == 0) usleep(20000);
+}
+int fsync(int file) { hang(file); return syscall(SYS_fsync, file); }
+int fdatasync(int file) { hang(file); return syscall(SYS_fdatasync, file); }
 "#;
 
 /// Compiles `source` in `dir`. Returns the value for `LD_PRELOAD`.
@@ -41,6 +50,12 @@ impl Cluster {
         let mut command = self.preloaded(&library);
         command.env("HANG", self.path("hang"));
         self.run_command(node, command);
+    }
+
+    /// Makes the syncs of paths that contain `place` obey [`set_hung`](Self::set_hung).
+    pub(crate) fn hang_in(&self, place: &str, command: &mut Command) {
+        let library = compile(&self.path(""), HANGING_SYNCS);
+        command.env("LD_PRELOAD", library).env("HANG", self.path("hang")).env("HANG_IN", place);
     }
 
     pub(crate) fn set_hung(&self, is_hung: bool) {

@@ -1,6 +1,6 @@
 //! The damage to a node's files, and requests that concern all of its groups. For synod's own crates.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use synod_engine::NodeId;
@@ -8,7 +8,7 @@ use synod_engine::NodeId;
 use crate::compare::board::Board;
 use crate::core::inbox::{Control, Inbox};
 use crate::storage::scrub::Scrub;
-use crate::{Founding, Gate};
+use crate::{DiskWatch, Founding, Gate};
 
 /// A handle of a whole node.
 #[derive(Clone)]
@@ -17,6 +17,7 @@ pub struct NodeControl {
     pub(crate) scrub: Arc<Scrub>,
     pub(crate) board: Arc<Board>,
     pub(crate) founding: Founding,
+    pub(crate) disk_watches: Arc<OnceLock<Vec<DiskWatch>>>,
 }
 
 impl NodeControl {

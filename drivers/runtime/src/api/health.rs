@@ -175,11 +175,6 @@ impl Health {
         self.wait_for(|verdict| (verdict == Some(Unfit::Stopped)).then_some(()))
     }
 
-    /// Waits until the verdict is [`Unfit::DiskHung`].
-    pub fn disk_hung(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.wait_for(|verdict| (verdict == Some(Unfit::DiskHung)).then_some(()))
-    }
-
     fn wait_for<T>(
         &self,
         find: fn(Option<Unfit>) -> Option<T>,

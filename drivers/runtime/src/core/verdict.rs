@@ -28,7 +28,7 @@ const HANDOVER_INTERVAL: Duration = Duration::from_secs(2);
 /// Time without a leader in the cluster's group after which a node hands over the groups that follow it.
 const CUT_OFF_TIME: Duration = Duration::from_secs(5);
 /// Duration of a sync from which the disk counts as hung. Busy disks take a few seconds.
-const HUNG_AFTER: Duration = Duration::from_secs(10);
+pub(crate) const HUNG_AFTER: Duration = Duration::from_secs(10);
 /// Duration of a sync from which it is reported to the peers, and the time for which a report holds.
 /// Idle nodes sync every 3 s, so they notice the start and the end of a shared pause that far apart.
 const STALL_TIME: Duration = Duration::from_secs(5);
@@ -63,10 +63,14 @@ impl Checks {
     }
 
     fn observe_syncs(&mut self, current: Duration, last: Duration) {
-        // A disk on which each sync takes very long must not count as healthy between two of them.
-        let stays_hung = self.is_disk_hung && last >= HUNG_AFTER / 2;
-        self.is_disk_hung = current >= HUNG_AFTER || stays_hung;
+        self.is_disk_hung = counts_as_hung(self.is_disk_hung, current, last);
     }
+}
+
+/// Judges a disk by the time that its `current` sync has taken, and by the duration of the `last`.
+pub(crate) fn counts_as_hung(was_hung: bool, current: Duration, last: Duration) -> bool {
+    // A disk on which each sync takes very long must not count as healthy between two of them.
+    current >= HUNG_AFTER || was_hung && last >= HUNG_AFTER / 2
 }
 
 /// The facts beside a group's status from which its verdict follows.

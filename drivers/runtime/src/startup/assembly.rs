@@ -255,6 +255,7 @@ impl NodeParts {
                 scrub: self.net.scrub.clone(),
                 board: comparisons.board.clone(),
                 founding: self.net.founding.clone(),
+                disk_watches: Arc::default(),
             }),
             compare_jobs,
         }

@@ -31,7 +31,7 @@ const MAX_ASKED: usize = 16;
 /// Pause after the last batch until the disk is probed. The probe also marks that batch as synced.
 const FIRST_PROBE_PAUSE: Duration = Duration::from_secs(1);
 /// Interval between further probes. Without them, an idle node would not notice a hung disk.
-const PROBE_INTERVAL: Duration = Duration::from_secs(3);
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The handover slot for batches between the core and the sync thread.
 pub(crate) struct Handover {

@@ -91,9 +91,11 @@ impl Node {
     /// Fails only if the directory does.
     async fn send_heartbeat(self: &Arc<Self>, reporter: &mut Reporter) -> Result<(), Fault> {
         let measure = self.on_disk(|store| {
-            store.probe()?;
-            store.record_founding();
-            Ok((store.space.measure()?, store.space.is_full()))
+            store.watch.timed(|| {
+                store.probe()?;
+                store.record_founding();
+                Ok((store.space.measure()?, store.space.is_full()))
+            })
         });
         let (space, is_at_reserve) = measure.await?;
         // A capacity of 0 would drain the server.

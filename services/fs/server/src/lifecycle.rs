@@ -161,6 +161,8 @@ impl FileLifecycle {
             store.probe().map(|()| (store.space.is_full(), store.space.reserve.lacks_inodes(&dir)))
         });
         match probe.await {
+            // The node reports that for all its volumes.
+            Err(_) if self.node.store.require_answering_disk().is_err() => None,
             Err(fault) if self.node.store.is_unproven() => Some(Problem::error(
                 "chunk_directory_failed",
                 format!("{place} cannot be used: {fault}"),

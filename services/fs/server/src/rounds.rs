@@ -101,7 +101,9 @@ impl Node {
                         let edits = edits.clone();
                         let fetched = fetched.clone();
                         self.on_disk(move |store| {
-                            store.prepare(&mutation, &edits, fetched, allowance)
+                            store
+                                .watch
+                                .timed(|| store.prepare(&mutation, &edits, fetched, allowance))
                         })
                     };
                     Input::Written(match (write(Allowance::Room).await, self.local_master()) {

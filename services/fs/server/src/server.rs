@@ -22,7 +22,7 @@ use synod_runtime::{Handle, Oneshot, Unfit};
 use synod_tls::Connector;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::buffer::BufferPool;
 use crate::console::{self, Console};
@@ -44,6 +44,8 @@ const MAX_LISTINGS: usize = 8;
 const DRAIN: Duration = Duration::from_secs(1);
 /// Time after which a member that believes that it leads asks the others.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval at which work that waits for the disk checks whether that hangs.
+const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The running file system of one member.
 pub(crate) struct FileServer {
@@ -264,16 +266,16 @@ impl Node {
     ) -> Result<T, Fault> {
         // Writers turn to other servers at once, also those whose work is under way.
         let hung = async {
-            match self.local_master().filter(|_| self.store.shares_disk) {
-                Some(master) => master.group.health().disk_hung().await,
-                None => std::future::pending().await,
+            loop {
+                self.store.require_answering_disk()?;
+                sleep(HANG_CHECK_INTERVAL).await;
             }
         };
         let store = self.store.clone();
         let done = async { self.disk_threads.run(move || work(&store)).await };
         tokio::select! {
             biased;
-            () = hung => Err(Fault::Io("the disk hangs".into())),
+            refused = hung => refused,
             done = done => done.map_err(|error| Fault::Io(error.to_string()))?,
         }
     }

@@ -58,7 +58,12 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
             };
             store.journal().yield_to(Yielding::new(others));
         }
-        let store = store.in_founding(move || founding.id()).closed_while(is_outsider);
+        let mut store = store.in_founding(move || founding.id()).closed_while(is_outsider);
+        store.health = master.health().clone();
+        let mut watches = master.node().disk_watches().iter();
+        if let Some(watch) = watches.find(|watch| watch.dir() == config.dir) {
+            store.watch = watch.clone();
+        }
         let server = FileServer::start((cluster, id), address, config, store, master);
         let shown = server.shown().streaming(crate::webhdfs::routes(server.client(), id));
         let shown = shown.needs(crate::webhdfs::PREFIX, Needs::User);

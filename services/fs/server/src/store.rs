@@ -21,7 +21,7 @@ use synod_fs_core::server::{Inventory, replicas};
 use synod_fs_namespace::chunks::{Chunk, Fault, Handle, Mutation, Stamp, Version};
 use synod_fs_namespace::disks::Kept;
 use synod_io::sync::{self, lock};
-use synod_runtime::{DiskReserve, FreeSpace, InodeUse};
+use synod_runtime::{DiskReserve, DiskWatch, FreeSpace, Health, InodeUse, Unfit};
 
 use crate::Config;
 use crate::damage::{self, DamageLog};
@@ -52,6 +52,10 @@ pub(crate) struct Store {
     pub(crate) space: Space,
     /// Whether the directory is on the file system of the log.
     pub(crate) shares_disk: bool,
+    /// Times writes and the checks of heartbeats. Checkpoints and audits may be long on a working disk.
+    pub(crate) watch: DiskWatch,
+    /// The verdict on a member's copy of the master. A storage node has none, and so is always fit.
+    pub(crate) health: Health,
     locks: Vec<RwLock<()>>,
 }
 
@@ -82,6 +86,7 @@ fn claim(config: &Config, owner: Owner) -> io::Result<Claim> {
 
 impl synod_fs_client::LocalReplicas for Store {
     fn read(&self, handle: Handle, stamp: Stamp, range: Range<u32>) -> Result<Bytes, Fault> {
+        self.require_answering_disk()?;
         Self::read(self, handle, stamp, range)
     }
 }
@@ -150,6 +155,8 @@ impl Store {
         let device = |dir: &Path| fs::metadata(dir).map(|metadata| metadata.dev()).ok();
         Ok(Self {
             shares_disk: device(&config.dir) == device(&config.node_dir),
+            watch: DiskWatch::new(&path),
+            health: Health::default(),
             unproven: Mutex::default(),
             founding: Arc::new(|| None),
             is_outsider: Box::new(|| false),
@@ -279,6 +286,17 @@ impl Store {
             }
         }
         Ok(())
+    }
+
+    /// Fails while the directory's disk hangs, unless the other nodes can do no better.
+    pub(crate) fn require_answering_disk(&self) -> Result<(), Fault> {
+        let is_hung = if self.health.fault() == Some(Unfit::DiskHung) {
+            self.shares_disk || self.watch.is_hung()
+        } else {
+            // If the log hangs without a fault, most disks have paused. Cached chunks are then served.
+            self.watch.is_hung() && !self.health.is_disk_hung()
+        };
+        if is_hung { Err(Fault::Io("the disk hangs".into())) } else { Ok(()) }
     }
 
     fn require_proof(&self) -> Result<(), Fault> {

@@ -132,6 +132,7 @@ impl Disk {
             Ok(node) => node,
             Err(why) => return failed(why.to_string()),
         };
+        node.store.watch.start_probes();
         node.spawn_tasks(background);
         background.spawn(self.clone().record_mount(node.clone()));
         let (id, mut standing) = (node.id.0, node.standing.subscribe());
