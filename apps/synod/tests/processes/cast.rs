@@ -15,7 +15,7 @@ use synod_cast_server::KeyFile;
 use tempfile::TempDir;
 
 use crate::cluster::{Ran, run, synod, three_ports, until};
-use crate::signals;
+use crate::{preload, signals};
 
 /// A folder, and a group that no other test uses.
 struct Place {
@@ -402,4 +402,24 @@ fn what_cannot_be_sent_or_received_is_named() {
     let port = holder.local_addr().unwrap().port().to_string();
     fails(&["send", "file", "--port", &port], 7, "cannot be used");
     drop(holder);
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn a_file_that_has_not_reached_the_disk_replaces_nothing_and_fails_the_send() {
+    let place = Place::new();
+    let library = preload::compile(place.dir.path(), preload::FAILING_SYNCS);
+    std::fs::create_dir(place.dir.path().join("inbox")).unwrap();
+    let old = place.write("inbox/file", 5);
+    let new = place.write("file", 7);
+
+    for (flags, is_sent, expected) in [(&[][..], false, old), (&["--no-sync"], true, new)] {
+        let mut receive = place.command(&["receive", "inbox", "--once"]);
+        receive.args(flags).env("LD_PRELOAD", &library).stdout(Stdio::null());
+        let mut receiver = receive.spawn().unwrap();
+        let ran = run(&mut place.command(&["send", "file", "--receivers", "1"]));
+        assert_eq!(receiver.wait().unwrap().success(), is_sent);
+        assert_eq!(ran.code == Some(0), is_sent, "{ran:?}");
+        assert_eq!(place.read("inbox/file"), Some(expected));
+    }
 }

@@ -25,6 +25,13 @@ int fsync(int file) { hang(file); return syscall(SYS_fsync, file); }
 int fdatasync(int file) { hang(file); return syscall(SYS_fdatasync, file); }
 "#;
 
+/// A library whose syncs fail.
+pub(crate) const FAILING_SYNCS: &str = "
+#include <errno.h>
+int fsync(int file) { errno = EIO; return -1; }
+int fdatasync(int file) { errno = EIO; return -1; }
+";
+
 /// Compiles `source` in `dir`. Returns the value for `LD_PRELOAD`.
 pub(crate) fn compile(dir: &Path, source: &str) -> PathBuf {
     fs::write(dir.join("preload.c"), source).unwrap();

@@ -192,7 +192,7 @@ impl Folder {
 
         if is_synced {
             file.sync_all()?;
-            folder.sync_all()?;
+            sync_entries(&folder)?;
         }
         Ok(())
     }
@@ -273,11 +273,15 @@ impl Folder {
         let links = tree.links.iter().map(|link| (&link.name, self.make_link(link)));
         // A parent comes after its children, because it may end up closed even to its owner.
         let folders = tree.folders.iter().rev().map(|(path, attributes)| {
-            let finish = || {
+            let finish = || -> io::Result<()> {
                 let (parent, name) = self.parent(path)?;
                 let folder = open(&parent, name, OFlags::DIRECTORY)?;
                 apply_to_folder(&folder, *attributes)?;
-                if is_synced { folder.sync_all().and_then(|()| parent.sync_all()) } else { Ok(()) }
+                if is_synced {
+                    sync_entries(&folder)?;
+                    sync_entries(&parent)?;
+                }
+                Ok(())
             };
             (path, finish())
         });
@@ -306,6 +310,17 @@ impl Folder {
 fn open(folder: &File, name: &str, flags: OFlags) -> Result<File, Errno> {
     let flags = flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     at::openat(folder, name, flags, Mode::empty()).map(File::from)
+}
+
+/// Makes the entries of a folder durable, where that is possible.
+fn sync_entries(folder: &File) -> io::Result<()> {
+    match folder.sync_all() {
+        // A drop folder is open only as a path, and some network file systems sync no folders.
+        Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::BADF | Errno::INVAL)) => {
+            Ok(())
+        }
+        synced => synced,
+    }
 }
 
 /// The status of the regular file that has this name now.

@@ -32,9 +32,12 @@ pub struct ReceiveArgs {
     /// The address for senders that use --to [default: any free port]
     #[arg(long, value_name = "ADDRESS:PORT")]
     listen: Option<SocketAddr>,
-    /// Sync each file to disk before it gets its final name
+    /// Sync each file to disk before it gets its final name [default]
     #[arg(long)]
     sync: bool,
+    /// Do not wait for the disk. Small files arrive faster, but a power cut can empty them later
+    #[arg(long, conflicts_with = "sync")]
+    no_sync: bool,
     /// Send nothing, and take only --one-way transfers
     #[arg(long)]
     silent: bool,
@@ -62,7 +65,9 @@ pub(super) async fn run(args: &ReceiveArgs) -> Result<Exit> {
         listen: args.listen,
         name: args.name.clone().unwrap_or_else(|| name_of(args)),
         is_once: args.once,
-        is_synced: args.sync,
+        // The sender reports success when the receivers do, and its user may then delete the source.
+        // A stream has no file to sync, so it refuses the flag.
+        is_synced: if is_stream(&args.dir) { args.sync } else { !args.no_sync },
         drop_per_million: (args.drop_rate * 1e6) as u32,
     };
     let options = ReceiveOptions {
