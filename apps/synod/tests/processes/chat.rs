@@ -459,3 +459,18 @@ async fn a_process_without_the_key_is_refused_with_a_message_and_one_with_it_is_
     assert!(failure["error"].as_str().unwrap().contains("uses a key"), "{failure}");
     assert!(!talk.printed(2).contains("hello"));
 }
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn input_that_was_not_sent_fails_the_command() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), three_ports());
+    let talk = Talk { dir, port, running: Vec::new() };
+    talk.write("config.toml", &format!("hosts = [\"127.0.0.1:{port}\"]\n"));
+    // The first line is too long to send, and the second too long to read.
+    for bytes in [(1 << 20) - 1, 1 << 20] {
+        talk.write("input", &format!("{}\nlast\n", "x".repeat(bytes)));
+        let input = File::open(talk.dir.path().join("input")).unwrap();
+        let ran = run(talk.command(0, GOOD, "config.toml").stdin(input));
+        assert!(ran.code == Some(3) && ran.err.contains("not sent"), "{bytes}: {}", ran.err);
+    }
+}

@@ -150,6 +150,7 @@ async fn show(
             }
         }
     }
+    lines.finish()?;
     Ok(reports.into_iter().zip(seen).collect())
 }
 

@@ -163,7 +163,8 @@ async fn talk(args: &ChatArgs) -> Result<Exit> {
 
 /// Exchanges lines until this process leaves, and prints its report.
 async fn take_part(chat: &mut Chat, json: bool) -> Result<Exit> {
-    let earlier = exchange_lines(chat, json).await?;
+    let mut lines = Lines::read()?;
+    let Counts { earlier, refused } = exchange_lines(chat, &mut lines, json).await?;
     let report = chat.report();
     if json {
         print_json(&as_json(&report, earlier, chat.missed_lines()));
@@ -176,14 +177,32 @@ async fn take_part(chat: &mut Chat, json: bool) -> Result<Exit> {
         let what = "other processes answered but could not be joined: the lines reached nobody";
         return Err(Failure::new(Exit::Unreachable, what));
     }
-    Ok(if report.broken.is_some() { Exit::Violation } else { Exit::Done })
+    if report.broken.is_some() {
+        return Ok(Exit::Violation);
+    }
+
+    // A script sees only the exit code, so 0 must mean that all its lines were sent.
+    lines.finish()?;
+    if refused > 0 {
+        return Err(Failure::new(Exit::NotDone, format!("lines that were not sent: {refused}")));
+    }
+    Ok(Exit::Done)
 }
 
-/// Sends typed lines and prints delivered ones until this process leaves. Returns the number of
-/// earlier lines.
-async fn exchange_lines(chat: &mut Chat, json: bool) -> Result<u64> {
-    let (mut lines, mut stop) = (Lines::read()?, Stop::listen()?);
-    let (mut has_more, mut earlier, mut has_met) = (true, 0, false);
+/// The numbers of lines that the chat's report leaves out.
+#[derive(Default)]
+struct Counts {
+    /// Lines that were said before this process joined.
+    earlier: u64,
+    /// Typed lines that were not sent.
+    refused: u64,
+}
+
+/// Sends typed lines and prints delivered ones until this process leaves.
+async fn exchange_lines(chat: &mut Chat, lines: &mut Lines, json: bool) -> Result<Counts> {
+    let mut stop = Stop::listen()?;
+    let mut counts = Counts::default();
+    let (mut has_more, mut has_met) = (true, false);
     loop {
         // The output queue drops lines when it is full. Waiting here slows the group down instead.
         let can_print = backlog::bytes() < MAX_BACKLOG_BYTES;
@@ -200,7 +219,8 @@ async fn exchange_lines(chat: &mut Chat, json: bool) -> Result<u64> {
             },
             update = chat.next_update(), if can_print => match update.map_err(failure)? {
                 Some(Update::Shown(event)) => {
-                    earlier += u64::from(matches!(event, Shown::Earlier { .. }));
+                    counts.earlier += u64::from(matches!(event, Shown::Earlier { .. }));
+                    counts.refused += u64::from(matches!(event, Shown::Refused(_)));
                     has_met |= matches!(event, Shown::Changed { .. });
                     show(&event, json);
                 }
@@ -227,7 +247,7 @@ async fn exchange_lines(chat: &mut Chat, json: bool) -> Result<u64> {
     if !has_met && chat.report().sent > 0 {
         note!("no other process was here: nobody else saw these lines");
     }
-    Ok(earlier)
+    Ok(counts)
 }
 
 fn show_missed(by: usize, lines: u64, json: bool) {
