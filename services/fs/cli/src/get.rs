@@ -1,4 +1,4 @@
-//! `get`. Each file is written under another name and renamed when it is complete. A lost file does not
+//! `get`. Each file is written under another name and renamed when it is on the disk. A lost file does not
 //! keep the others from being copied.
 //!
 //! Nothing is written through a symbolic link below the destination: the plan refuses those that
@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, Permissions};
+use std::io::ErrorKind::{InvalidInput, PermissionDenied};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, symlink};
@@ -18,6 +19,7 @@ use synod_cli::exit::{Failure, Result};
 use synod_cli::note;
 use synod_fs_client::inode::Kind;
 use synod_fs_client::{Client, Error, LossDetector, Path, Refusal, SNAPSHOTS};
+use synod_io::file::sync_dir;
 use synod_io::mode::take_over;
 use synod_io::socket::own_uid;
 use tempfile::NamedTempFile;
@@ -37,6 +39,7 @@ use crate::times::Times;
 const MAX_NAMED: usize = 20;
 /// On a directory, this bit grants no rights, but chooses the group of new entries.
 const SET_GROUP_ID: u32 = 0o2000;
+const GROUP_OR_OTHERS_ENTER: u32 = 0o011;
 
 pub(crate) async fn get(
     client: &Client,
@@ -80,6 +83,7 @@ pub(crate) async fn get(
     for item in &plan.symlinks {
         make_symlink(item).about(item.local.display())?;
     }
+    sync_names(&plan)?;
     // A directory's new mode may deny access to its subdirectories.
     for item in plan.directories.iter().rev().filter(|item| item.times.is_some()) {
         keep_times(item, &item.local);
@@ -100,6 +104,22 @@ pub(crate) async fn get(
     Err(Failure::new(exit, what))
 }
 
+/// Makes the new names durable, because the user may delete the sources next.
+fn sync_names(plan: &Plan) -> Result<()> {
+    let items = plan.directories.iter().chain(&plan.files).chain(&plan.symlinks);
+    let folders = BTreeSet::from_iter(items.filter_map(|item| item.local.parent()));
+    for folder in folders {
+        // The parent of a bare name is empty.
+        let folder = folder.join(".");
+        match sync_dir(&folder) {
+            // A drop folder cannot be opened, and some network file systems sync no folders.
+            Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput) => {}
+            synced => synced.about(folder.display())?,
+        }
+    }
+    Ok(())
+}
+
 /// Makes a directory that its owner can fill, and that others can see no more of than the original.
 fn make_directory(item: &Item) -> io::Result<()> {
     // The folder that the user has named keeps its mode.
@@ -108,7 +128,15 @@ fn make_directory(item: &Item) -> io::Result<()> {
     }
     if item.local.is_dir() {
         // The directory may be all that protects the files, so it closes before they arrive.
-        warn(item, set_directory_mode(item, 0o700));
+        let closed = set_directory_mode(item, 0o700);
+        let present = fs::metadata(&item.local)?;
+        let stays_open = present.mode() & GROUP_OR_OTHERS_ENTER & !item.mode != 0;
+        // In the user's own directory, a failure means that the file system has no modes.
+        if closed.is_err() && stays_open && present.uid() != own_uid() {
+            let why = "belongs to another user, and would show the files to users whom the source keeps out; copy to another place";
+            return Err(io::Error::new(PermissionDenied, why));
+        }
+        warn(item, closed);
         return Ok(());
     }
     item.local.parent().map(fs::create_dir_all).transpose()?;
@@ -190,6 +218,8 @@ async fn download(
             Ok(Some(piece)) => piece,
             Ok(None) => {
                 keep_times(item, &draft);
+                // Without the sync, a power cut could leave an empty file in place of the old one.
+                blocking(move || file.sync_all()).await?;
                 return Ok(Ok(draft.persist(local)?));
             }
             Err(error) => return Ok(Err(error)),

@@ -57,7 +57,7 @@ pub(crate) async fn put(
         check_visible(path).about(path)?;
     }
     let existing = Existing::find(client, &plan, &roots).await?;
-    let skipped = existing.skip_finished(&mut plan, flags)?;
+    let skipped = existing.skip_finished(client, &mut plan, flags).await?;
     if !flags.force {
         for draft in existing.drafts(&plan) {
             draft::discard(client, draft, true).await;

@@ -1,21 +1,27 @@
 //! Lets a repeated `put -r` continue an unfinished one.
 //!
 //! A file gets its name only when it has all its bytes and its time. A file with the size and the
-//! time of its source is therefore complete.
+//! time of its source is therefore complete. Its contents are compared if the time proves nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use synod_cli::exit::Result;
 use synod_fs_client::inode::Kind;
 use synod_fs_client::{Client, Path};
 
 use crate::args::CopyArgs;
 use crate::entry::{self, Entry};
-use crate::plan::{Item, NEEDS_FORCE, NOT_A_FILE, Plan, refuse};
+use crate::plan::{Item, NEEDS_FORCE, NOT_A_FILE, PARALLEL, Plan, refuse};
+use crate::stream::blocking;
 use crate::{About, draft};
 
 const DIFFERS: &str = "already exists with another size or time; use --force to replace it";
+const HAS_OTHER_CONTENTS: &str = "already exists with other contents; use --force to replace it";
 
 /// The empty file that marks `copy` as an unfinished copy of the folder `source`. Without it, the
 /// repeated command would copy the folder into `copy`, which exists by then.
@@ -65,15 +71,20 @@ impl Existing {
 
     /// Takes the finished files and links out of the plan, and returns their number. Fails if another
     /// one would replace something without `--force`.
-    pub(crate) fn skip_finished(&self, plan: &mut Plan, flags: CopyArgs) -> Result<usize> {
-        let mut skipped = 0;
+    pub(crate) async fn skip_finished(
+        &self,
+        client: &Client,
+        plan: &mut Plan,
+        flags: CopyArgs,
+    ) -> Result<usize> {
+        let mut skipped = Vec::new();
         for items in [&mut plan.files, &mut plan.symlinks] {
             for item in std::mem::take(items) {
                 match self.0.get(&item.path) {
                     Some(found) if found.status.is_directory() => {
                         return refuse(item.path, NOT_A_FILE);
                     }
-                    Some(found) if !flags.force && is_copy(found, &item) => skipped += 1,
+                    Some(found) if !flags.force && is_copy(found, &item) => skipped.push(item),
                     Some(_) if !flags.force => {
                         let is_compared = item.kind == Kind::File && item.times.is_some();
                         return refuse(item.path, if is_compared { DIFFERS } else { NEEDS_FORCE });
@@ -82,7 +93,13 @@ impl Existing {
                 }
             }
         }
-        Ok(skipped)
+
+        let files = skipped.iter().filter(|item| item.kind == Kind::File);
+        stream::iter(files)
+            .map(Ok)
+            .try_for_each_concurrent(PARALLEL, |item| check_contents(client, item))
+            .await?;
+        Ok(skipped.len())
     }
 
     /// The drafts that a killed command has left of the files that are still to be copied.
@@ -102,4 +119,29 @@ fn is_copy(found: &Entry, item: &Item) -> bool {
     let Some(times) = item.times else { return false };
     let is_equal = found.status.size == item.bytes && times.has_time_of(found);
     found.kind == item.kind && (is_equal || item.kind != Kind::File)
+}
+
+/// Fails if a file with the size and the time of its source has other contents.
+async fn check_contents(client: &Client, Item { local, path, .. }: &Item) -> Result<()> {
+    let mut source = File::open(local).about(local.display())?;
+    let metadata = source.metadata().about(local.display())?;
+    // A write sets both times, so equal times date the contents. Otherwise a program may have chosen
+    // the time, as reproducible builds do for every version of a file.
+    if (metadata.mtime(), metadata.mtime_nsec()) == (metadata.ctime(), metadata.ctime_nsec()) {
+        return Ok(());
+    }
+
+    let mut copy = client.open(path).await.about(path)?.reader(0..metadata.len());
+    while let Some(piece) = copy.next().await.about(path)? {
+        let compare = move || {
+            let mut bytes = vec![0; piece.len()];
+            source.read_exact(&mut bytes)?;
+            Ok((bytes == piece).then_some(source))
+        };
+        match blocking(compare).await.about(local.display())? {
+            Some(rest) => source = rest,
+            None => return refuse(path, HAS_OTHER_CONTENTS),
+        }
+    }
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! What `put -r` and `get -r` keep, resuming, links and special files, `truncate` and `undelete`.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::os::unix::net::UnixListener;
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
@@ -10,6 +10,7 @@ use synod_fs_client::inode::{Kind, Make};
 
 use super::{path, start};
 use crate::cluster::{Cluster, run, until};
+use crate::preload;
 use crate::verbs::{expect, expect_all, objects};
 
 /// Local files and folders with their modes, each folder after its entries.
@@ -65,6 +66,8 @@ async fn a_tree_keeps_its_modes_times_and_links_and_no_link_is_followed() {
     assert_eq!(put(&cluster, "-r in /"), [0, 3]);
     fs::write(cluster.path("in/run"), "new").unwrap();
     expect_all(&cluster, &[("fs put -r in /", 2, "/in/run: already exists with another size")]);
+    set_time(&cluster, "in/run", MODIFIED);
+    expect_all(&cluster, &[("fs put -r in /", 2, "/in/run: already exists with other contents")]);
     fs::write(cluster.path("in/run"), "longer").unwrap();
     set_time(&cluster, "in/run", MODIFIED);
     expect(&cluster, "fs put -r in /", 2);
@@ -201,4 +204,43 @@ fn restore_older_versions(cluster: &Cluster) {
             ("fs cat /old /copy/text /text", 0, "firstsecondthird"),
         ],
     );
+}
+
+/// Runs `fs get -rf /in .` with a library that is compiled from `source`. Returns its error.
+fn failed_get(cluster: &Cluster, source: &str) -> String {
+    let library = preload::compile(&cluster.path(""), source);
+    let mut get = cluster.command(&["fs", "get", "-rf", "/in", ".", "--timeout", "60s"]);
+    let ran = run(get.env("LD_PRELOAD", library));
+    assert_eq!(ran.code, Some(3), "{ran:?}");
+    ran.err
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_download_that_has_not_reached_the_disk_replaces_nothing() {
+    let (cluster, _) = start(1, "").await;
+    make_tree(&cluster);
+    expect(&cluster, "fs put -r in /in", 0);
+    fs::write(cluster.path("in/run"), "old").unwrap();
+
+    failed_get(&cluster, preload::FAILING_SYNCS);
+    assert_eq!(fs::read_to_string(cluster.path("in/run")).unwrap(), "old");
+}
+
+#[tokio::test]
+#[ignore = "ci: needs root"]
+async fn the_files_of_a_private_folder_do_not_arrive_in_the_open_folder_of_another_user() {
+    let (cluster, _) = start(1, "").await;
+    make_tree(&cluster);
+    expect(&cluster, "fs put -r in /in", 0);
+    fs::remove_file(cluster.path("in/run")).unwrap();
+    fs::set_permissions(cluster.path("in"), Permissions::from_mode(0o777)).unwrap();
+    if chown(cluster.path("in"), Some(5_555), None).is_err() {
+        return synod_skip::skipped("needs root");
+    }
+
+    // Root may change any mode, so the library gives the answer that other users get.
+    let source = "#include <errno.h>\nint chmod(const char *path, unsigned mode) { errno = EPERM; return -1; }";
+    assert!(failed_get(&cluster, source).contains("belongs to another user"));
+    assert!(!cluster.path("in/run").exists());
 }
