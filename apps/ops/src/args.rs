@@ -96,7 +96,7 @@ pub struct RestoreArgs {
     /// With --dir: give the nodes the default settings instead of the saved ones
     #[arg(long, conflicts_with_all = ["into", "abandon"])]
     pub(crate) default_settings: bool,
-    /// Do not warn of a copy of etcd's member/snap/db, which has no checksum and may lack the last writes
+    /// Accept a copy of etcd's member/snap/db, which has no checksum and may lack the last writes
     #[arg(long, conflicts_with_all = ["into", "abandon"])]
     pub(crate) skip_hash_check: bool,
     /// Only write the rows and files, to this running cluster

@@ -18,7 +18,7 @@ use crate::saved::{self, Reader};
 pub fn read_for_member(args: &RestoreArgs) -> Result<(Store, Rights)> {
     let path = if args.file().is_dir() { saved::choose(args.file())? } else { args.file().into() };
     if !args.skip_hash_check {
-        saved::warn_without_checksum(&path);
+        saved::require_checksum(&path)?;
     }
     let mut reader = Reader::open(&path)?;
     let states = read(&mut reader);

@@ -42,7 +42,7 @@ pub(crate) fn backup_id(cluster: &str, taken_ms: u64) -> String {
 pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
     is_empty(dir).map_err(|error| unusable(dir, &error))?;
     if !args.skip_hash_check {
-        saved::warn_without_checksum(args.file());
+        saved::require_checksum(args.file())?;
     }
     let mut loaded = Vec::new();
     let saved = saved::read(args.file(), |service| loaded.push(service))?;

@@ -194,19 +194,20 @@ fn skip_etcd_database(input: &mut impl BufRead) -> io::Result<Origin> {
     Ok(if is_backup { Origin::OwnSnapshot } else { Origin::Etcd })
 }
 
-/// Warns of a database of etcd that lacks the checksum of a snapshot. etcd's own restore refuses it,
-/// but released commands restore such a copy, and one that is cut short fails when it is read.
-pub(crate) fn warn_without_checksum(path: &Path) {
+/// Refuses a database of etcd that lacks the checksum of a snapshot, as etcd's own restore does.
+pub(crate) fn require_checksum(path: &Path) -> Result<()> {
     // A database ends at a sector's end, and the checksum follows it. `Reader::open` reports other errors.
     let fills_sectors = path.metadata().is_ok_and(|file| file.is_file() && file.len() % 512 == 0);
     let origin = || skip_etcd_database(&mut BufReader::new(File::open(path)?));
     if fills_sectors && origin().is_ok_and(|origin| origin == Origin::Etcd) {
-        note!(
-            "warning: {} has no checksum; a copy of member/snap/db may lack the last writes, so \
-             prefer `etcdctl snapshot save`",
+        let what = format!(
+            "{} has no checksum, and a copy of member/snap/db may lack the last writes; use a file \
+             of `etcdctl snapshot save`, or give --skip-hash-check; nothing was changed",
             path.display()
         );
+        return Err(Failure::new(Exit::Data, what));
     }
+    Ok(())
 }
 
 /// The snapshot of etcd at `path`, as the bytes of a backup.

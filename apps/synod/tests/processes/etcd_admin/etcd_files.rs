@@ -158,14 +158,15 @@ async fn the_restore_of_etcdctl_works_for_snapshots_of_etcd_and_of_synod() {
         let bytes = fs::read(&file).unwrap();
         fs::write(&file, &bytes[..bytes.len() - 32]).unwrap();
         if count == 3 {
-            for (rest, warns) in [("warned", true), ("quiet --skip-hash-check", false)] {
-                let ran = members.synod(&format!("restore saved.db --data-dir {rest}"));
-                assert!(ran.out.contains("512 keys"), "{ran:?}");
-                assert_eq!(ran.err.contains("no checksum"), warns, "{ran:?}");
+            for place in ["--data-dir", "--dir"] {
+                let ran = members.synod(&format!("restore saved.db {place} unchecked"));
+                assert!(ran.code == Some(6) && ran.err.contains("--skip-hash-check"), "{ran:?}");
             }
+            let ran = members.synod("restore saved.db --data-dir unchecked --skip-hash-check");
+            assert!(ran.out.contains("512 keys"), "{ran:?}");
         }
         fs::write(&file, &bytes[..bytes.len() / 2]).unwrap();
-        let ran = members.synod("restore saved.db --data-dir cut");
+        let ran = members.synod("restore saved.db --data-dir cut --skip-hash-check");
         assert!(ran.code == Some(6) && ran.err.contains("cut short"), "{ran:?}");
         assert!(!members.dir.path().join("cut").exists());
     }
