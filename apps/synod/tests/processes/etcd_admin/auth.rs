@@ -261,6 +261,9 @@ async fn a_member_that_restarts_without_a_majority_keeps_the_keys_closed() {
     let mut members = Members::of_synod(3);
     members.is_insecure = true;
     members = members.run("").await;
+    // The first attempts to write the marker fail, because a folder has its temporary name.
+    let obstacle = members.dir.path().join("m0.etcd/synod/auth-enabled.new");
+    std::fs::create_dir(&obstacle).unwrap();
     enable(&members.client(0).await).await;
     let is_closed = async |members: &Members| {
         gateway::get_as_stranger(members.ports[0] + 1, "/kv/a?stale")
@@ -268,6 +271,11 @@ async fn a_member_that_restarts_without_a_majority_keeps_the_keys_closed() {
             .filter(|(code, _)| *code == 403)
     };
     until("the keys are closed", async || is_closed(&members).await).await;
+    until("the write fails", async || {
+        members.read("m0.log").contains("cannot update").then_some(())
+    })
+    .await;
+    std::fs::remove_dir(obstacle).unwrap();
     // The member writes this file in the background, after it has closed the keys.
     let marker = members.dir.path().join("m0.etcd/synod/auth-enabled");
     until("the marker is written", async || marker.exists().then_some(())).await;

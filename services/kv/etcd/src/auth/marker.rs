@@ -5,11 +5,15 @@
 //! the peer port closed to strangers.
 
 use std::path::Path;
+use std::time::Duration;
 
 use synod_http::HttpServer;
 use synod_rights::Rights;
+use tokio::time::timeout;
 
 const NAME: &str = "auth-enabled";
+/// Interval between the attempts to update the file.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads the file in the node's directory. The returned future keeps it up to date.
 pub(crate) fn remember_authentication(
@@ -17,29 +21,38 @@ pub(crate) fn remember_authentication(
     dir: &Path,
 ) -> impl Future<Output = ()> + use<> {
     let (security, path) = (http.security().clone(), dir.join(NAME));
-    let mut exists = path.exists();
-    if exists {
+    let mut is_required = path.exists();
+    if is_required {
         security.presume_authentication();
     }
-    security.plain_access().protect("etcd", exists);
+    security.plain_access().protect("etcd", is_required);
     async move {
         let Some(mut rights) = security.gate().map(|gate| gate.rights()) else { return };
         let is_enabled = |rights: &Rights| rights.enforced_since().is_some();
+        let mut has_failed = false;
         loop {
             let differs =
-                |rights: &Option<Rights>| rights.as_ref().map(is_enabled) == Some(!exists);
-            if rights.wait_for(differs).await.is_err() {
-                return;
+                |rights: &Option<Rights>| rights.as_ref().map(is_enabled) == Some(!is_required);
+            let interval = if has_failed { RETRY_INTERVAL } else { Duration::MAX };
+            match timeout(interval, rights.wait_for(differs)).await {
+                Ok(Ok(_)) => is_required = !is_required,
+                Ok(Err(_)) => return,
+                // A file that stayed absent, as after a full disk, would open the keys at a restart.
+                Err(_) => {}
             }
-            exists = !exists;
-            security.plain_access().protect("etcd", exists);
-            let changed = match exists {
+            security.plain_access().protect("etcd", is_required);
+
+            let updated = match is_required {
                 true => synod_io::file::write_durably(&path, b""),
-                false => std::fs::remove_file(&path),
+                false if path.exists() => std::fs::remove_file(&path),
+                false => Ok(()),
             };
-            if let Err(error) = changed {
-                tracing::warn!("cannot update {}: {error}", path.display());
+            if let Err(error) = &updated
+                && !has_failed
+            {
+                tracing::warn!("cannot update {}: {error}; still trying", path.display());
             }
+            has_failed = updated.is_err();
         }
     }
 }
