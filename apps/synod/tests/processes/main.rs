@@ -58,6 +58,7 @@ mod partitions;
 mod paxos;
 mod ports;
 mod preload;
+mod private_data;
 mod protocol_ports;
 mod queue;
 mod recover;

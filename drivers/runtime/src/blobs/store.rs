@@ -77,6 +77,7 @@ impl Store {
         needed: impl Fn(u64) -> bool,
     ) -> io::Result<(Self, Vec<Claim>)> {
         create_dir_durably(dir)?;
+        crate::private::protect(dir);
         let store = Self(Arc::new(Shared { dir: dir.to_owned(), room, blobs: Mutex::default() }));
 
         // A log that names a blob has seen all earlier ones.

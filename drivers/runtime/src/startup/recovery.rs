@@ -61,6 +61,7 @@ impl Recovery {
             move |error: io::Error| StartError::Io { path, error }
         };
         create_dir_durably(&dir).map_err(io(&dir))?;
+        crate::private::protect(&dir);
         let disk = config.log_disk.open(&dir).map_err(io(&dir))?;
         let disk =
             Arc::new(BudgetedDisk { disk, budget: config.budget().cloned().unwrap_or_default() });

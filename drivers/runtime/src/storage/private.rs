@@ -75,15 +75,17 @@ pub fn restrict_entries(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the directory of a node private. A failure is logged: the node may own nothing but its files, as on some
+/// Makes a directory of a node private. A failure is logged: the node may own nothing but its files, as on some
 /// mounted volumes.
+///
+/// The folders of the log and the snapshots need calls of their own. They may be links to another disk, or lie in a
+/// directory that stays open, and a program that embeds a node has its own umask.
 pub(crate) fn protect(dir: &Path) {
     let protected = restrict(dir).and_then(|()| {
         if fs::metadata(dir)?.mode() & OTHERS_PASS != 0 {
             restrict_entries(dir)?;
         }
-        // The log and the snapshots may be links to another disk.
-        ["log", "blobs"].iter().try_for_each(|name| ignore_missing(restrict(&dir.join(name))))
+        Ok(())
     });
     if let Err(error) = protected {
         tracing::warn!("other users may be able to read {}: {error}", dir.display());
