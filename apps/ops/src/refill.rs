@@ -61,10 +61,10 @@ pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
         return Err(Failure::new(Exit::NotDone, refused(&why)));
     }
     let id = backup_id(&saved.manifest.cluster, saved.manifest.taken_ms);
-    if first_step(&survey).is_some_and(|first| first != id) {
-        note!(
-            "the cluster was created from another backup, so its services will be of different times"
-        );
+    if !args.overwrite && first_step(&survey).is_some_and(|first| first != id) {
+        let why = "the cluster was created from another backup, so its services would be of \
+                   different times; name that backup, or accept the mix with --overwrite";
+        return Err(Failure::new(Exit::NotDone, refused(why)));
     }
     write_back(file, &saved, &target, &survey).await?;
     let written = saved.copies.iter().map(|copy| copy.name);

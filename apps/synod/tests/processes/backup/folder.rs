@@ -68,6 +68,7 @@ async fn both_steps_of_a_restore_read_the_same_backup_of_a_folder() {
     for command in ["fs mkdir /late", "backup folder --keep 2", "backup other --keep 1"] {
         succeed(command).await;
     }
+    succeed("backup late").await;
     old.cluster.kill_all();
 
     cluster.run_all();
@@ -77,6 +78,8 @@ async fn both_steps_of_a_restore_read_the_same_backup_of_a_folder() {
         |name| format!("restore {} --into cluster.toml", old.cluster.path(name).display());
     let ran = new.synod(&second_step("other")).await;
     assert!(ran.code == Some(6) && ran.err.contains("is not there"), "{ran:?}");
+    let ran = new.synod(&second_step("late")).await;
+    assert!(ran.code == Some(3) && ran.err.contains("from another backup"), "{ran:?}");
     assert_eq!(new.synod(&second_step("folder")).await.code, Some(0));
     assert_eq!(Vec::from_iter(new.tree().await.into_keys()), [path("/early")]);
 }
