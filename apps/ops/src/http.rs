@@ -28,6 +28,11 @@ pub(crate) async fn send(
     Client::new(Connector::current(), timeouts).send(address, request).await
 }
 
+/// Runs `requests` so that nodes of other clusters answer them too.
+pub(crate) async fn of_any_cluster<F: Future>(requests: F) -> F::Output {
+    Connector::current().with_cluster(None).scope(requests).await
+}
+
 pub(crate) async fn get(target: &Target, address: &str, path: &str) -> Result<Response, Error> {
     send(target, address, &Request::get(path)).await
 }

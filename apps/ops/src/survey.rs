@@ -9,7 +9,7 @@ use synod_cli::target::Target;
 use synod_net::Outcome;
 use synod_net::http::StatusCode;
 
-use crate::http::{get, get_json, json_of};
+use crate::http::{get, get_json, json_of, of_any_cluster};
 
 /// The status of a node.
 #[derive(Clone, Default, Deserialize)]
@@ -106,18 +106,11 @@ pub(crate) struct Survey {
     pub(crate) members: Vec<Member>,
 }
 
-fn http_addresses(target: &Target) -> Vec<String> {
-    match &target.cluster {
-        Some(cluster) => cluster.nodes.iter().filter_map(|node| node.http.clone()).collect(),
-        None => target.addresses.clone(),
-    }
-}
-
 impl Survey {
     /// Asks the nodes that `target` names, and the members that those name.
     pub(crate) async fn of(target: &Target) -> Result<Self> {
         let mut survey = Self::default();
-        survey.ask(target, http_addresses(target)).await;
+        survey.ask(target, target.http_addresses()?).await;
         let newest = survey.nodes.iter().max_by_key(|node| (node.status.term, node.status.commit));
         let Some(newest) = newest else {
             if let Some(refusal) = survey.refusal {
@@ -125,10 +118,7 @@ impl Survey {
             }
             let whys: Vec<_> =
                 survey.silent.iter().map(|(at, why)| format!("{at}: {why}")).collect();
-            return Err(match whys.is_empty() {
-                true => Failure::usage("no node has an `http` address; nothing was changed"),
-                false => Failure::unreachable(format!("no node answers: {}", whys.join("; "))),
-            });
+            return Err(Failure::unreachable(format!("no node answers: {}", whys.join("; "))));
         };
         let members = get_json(target, &newest.address, "/members");
         survey.members = members.await.unwrap_or_default();
@@ -143,7 +133,7 @@ impl Survey {
     /// Whether a node that `target` names fails the TLS handshake. Unlike a whole survey, this cannot fail.
     pub(crate) async fn finds_tls_fault(target: &Target) -> bool {
         let mut survey = Self::default();
-        survey.ask(target, http_addresses(target)).await;
+        survey.ask(target, target.http_addresses().unwrap_or_default()).await;
         survey.has_tls_fault
     }
 
@@ -155,7 +145,7 @@ impl Survey {
             }
             Err(error) => (Err(error.reason.into()), error.outcome == Outcome::Denied, false),
         };
-        let answers = join_all(addresses.iter().map(ask)).await;
+        let answers = of_any_cluster(join_all(addresses.iter().map(ask))).await;
         for (address, (answer, is_tls_fault, is_refused)) in addresses.into_iter().zip(answers) {
             self.has_tls_fault |= is_tls_fault;
             let named = target.cluster.as_ref().map(|file| format!("{:016x}", file.cluster));

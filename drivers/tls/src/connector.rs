@@ -45,6 +45,7 @@ pub struct Connector {
     /// An error in the environment's settings. Every connection fails with it.
     fault: Option<String>,
     check: Option<Check>,
+    cluster: Option<u64>,
     founding: Option<FoundingSource>,
     plain_access: Option<PlainAccess>,
 }
@@ -93,6 +94,20 @@ impl Connector {
     #[must_use]
     pub fn plain_access(&self) -> PlainAccess {
         self.plain_access.clone().unwrap_or_else(PlainAccess::current)
+    }
+
+    /// Binds the clients of this connector to the cluster with this id, or to none. Nodes of another
+    /// cluster then serve none of their requests.
+    #[must_use]
+    pub fn with_cluster(self, cluster: Option<u64>) -> Self {
+        Self { cluster, ..self }
+    }
+
+    /// The id of the cluster that clients must ask for, if any.
+    #[must_use]
+    pub fn cluster(&self) -> Option<u64> {
+        // A recovery changes the cluster's id and keeps the founding. Workers follow the founding.
+        self.cluster.filter(|_| self.founding().is_none())
     }
 
     /// Binds the clients of this connector to the founding whose id `source` returns. Nodes of

@@ -62,6 +62,21 @@ pub struct Target {
 }
 
 impl Target {
+    /// Like [`ClusterArgs::target`], for a command that has only the flag `--cluster`.
+    pub fn named(cluster: Option<String>) -> Result<Self> {
+        ClusterArgs { cluster, timeout_ms: None, json: false }.target()
+    }
+
+    /// The addresses for requests over HTTP. There is at least one.
+    pub fn http_addresses(&self) -> Result<Vec<String>> {
+        let listed = self.cluster.as_ref().map(Cluster::http_addresses);
+        let addresses = listed.unwrap_or_else(|| self.addresses.clone());
+        if addresses.is_empty() {
+            return Err(Failure::usage("no node has an `http` address; nothing was changed"));
+        }
+        Ok(addresses)
+    }
+
     /// Connects a client whose calls all end by the command's deadline.
     pub async fn connect(&self) -> Result<KvClient> {
         let kv = KvClient::connect(self.addresses.clone(), self.options.clone()).await?;
@@ -79,7 +94,7 @@ impl Target {
 
 impl ClusterArgs {
     /// Finds the cluster, and [installs](Connector::install) its connector for all clients of this
-    /// process.
+    /// process. If a file names the cluster, nodes of other clusters refuse these clients.
     pub fn target(&self) -> Result<Target> {
         let target = self.find().map_err(|failure| failure.in_json(self.json))?;
         CALLED.get_or_init(|| (target.addresses.clone(), target.options.clone()));
@@ -100,7 +115,9 @@ impl ClusterArgs {
                 let typed = typed.split(',').filter(|address| !address.trim().is_empty());
                 let addresses: Vec<String> = typed.map(address).collect::<Result<_>>()?;
                 let file = local().filter(|file| serves(file, &addresses));
-                connector_for_addresses(is_https, file.as_deref(), &addresses)?.install();
+                // Typed addresses mean whichever cluster answers there, such as a restored one.
+                let connector = connector_for_addresses(is_https, file.as_deref(), &addresses)?;
+                connector.with_cluster(None).install();
                 let runner = file.and_then(|file| runner_of(&file));
                 return Ok(Target { addresses, cluster: None, runner, options, deadline });
             }
@@ -169,20 +186,22 @@ fn default_file() -> Option<PathBuf> {
 pub fn addresses_in_url(hosts: &str) -> Result<Vec<String>> {
     // The connector from before the first call, for hosts of no known cluster.
     static ORIGINAL: OnceLock<Connector> = OnceLock::new();
-    let original = ORIGINAL.get_or_init(Connector::current).clone();
+    let original = ORIGINAL.get_or_init(Connector::current).clone().with_cluster(None);
     let cluster = std::env::var("SYNOD_CLUSTER").ok().filter(|name| !name.is_empty());
     if hosts.is_empty() {
-        let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
-        let nodes = target.cluster.iter().flat_map(|cluster| &cluster.nodes);
-        let http: Vec<_> = nodes.filter_map(|node| node.http.clone()).collect();
-        return Ok(if http.is_empty() { target.addresses } else { http });
+        return Target::named(cluster)?.http_addresses();
     }
     let addresses: Vec<_> = hosts.split_terminator(',').map(str::to_owned).collect();
     let mut files = cluster.map(PathBuf::from).into_iter().chain(local()).chain(joined());
-    match files.find(|file| serves(file, &addresses)) {
-        Some(file) => Cluster::read(&file)?.connector()?.install(),
-        None => original.install(),
-    }
+    let Some(file) = files.find(|file| serves(file, &addresses)) else {
+        original.install();
+        return Ok(addresses);
+    };
+
+    // A job writes the addresses of a file into its URLs, which then still mean that file's cluster.
+    let described = Cluster::read(&file)?;
+    let is_from_file = described.http_addresses() == addresses;
+    described.connector()?.with_cluster(is_from_file.then_some(described.cluster)).install();
     Ok(addresses)
 }
 

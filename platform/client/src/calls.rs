@@ -8,12 +8,13 @@ use synod_api::limits::MAX_VALUE_BYTES;
 use synod_api::message::{Command, Op, Rejected, SessionId};
 use synod_api::wire;
 use synod_consensus::Refusal;
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::NodeId;
 use tokio::time::Instant;
 
 use crate::call::{Call, Request, Work};
 use crate::connection::Connection;
 use crate::error::{Reason, Trouble};
+use crate::lineage::Lineage;
 use crate::session::Session;
 use crate::table::{Sent, Table};
 
@@ -35,8 +36,8 @@ pub(crate) struct CallState {
     reads: VecDeque<Call>,
     in_flight: Table<InFlight>,
     session: SessionState,
-    /// The cluster of the latest connection.
-    cluster: Option<ClusterId>,
+    /// The cluster that has issued the session.
+    lineage: Lineage,
     /// The reason reported to calls that time out.
     pub(crate) why: Reason,
     doubt: Doubt,
@@ -72,7 +73,7 @@ impl CallState {
             reads: VecDeque::new(),
             in_flight: Table::new(),
             session: SessionState::Absent,
-            cluster: None,
+            lineage: Lineage::default(),
             why: Reason::Deadline(Trouble::default()),
             doubt: Doubt::default(),
             low: None,
@@ -87,6 +88,11 @@ impl CallState {
     /// Whether any request is in flight.
     pub(crate) fn is_waiting(&self) -> bool {
         self.in_flight.len() > 0
+    }
+
+    /// Whether a cluster has issued a session.
+    pub(crate) fn has_session(&self) -> bool {
+        matches!(self.session, SessionState::Open(_))
     }
 
     /// Queues a new call.
@@ -263,11 +269,11 @@ impl CallState {
         self.len() == 0 && matches!(self.session, SessionState::Absent)
     }
 
-    /// Abandons the session if a new connection leads to another cluster.
-    pub(crate) fn on_connected(&mut self, cluster: ClusterId) {
+    /// Abandons the session if a new connection leads to another cluster or founding.
+    pub(crate) fn on_connected(&mut self, connection: &Connection) {
         // A new cluster may have given this session id to another client. Each client would then get the
         // other's stored responses, for writes that were never applied.
-        if self.cluster.replace(cluster) != Some(cluster)
+        if self.lineage.is_replaced_by(connection)
             && let SessionState::Open(session) = &self.session
         {
             self.lose_session(session.id);

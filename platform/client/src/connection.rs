@@ -101,7 +101,8 @@ pub(crate) struct Connection {
     /// Total bytes written to the socket.
     sent: u64,
     pub(crate) welcome: Welcome,
-    affiliation: Affiliation,
+    /// The server's founding at the time of the welcome.
+    pub(crate) affiliation: Affiliation,
     pub(crate) address: String,
     /// Time of the last input from the server, or of the first request after an idle period.
     pub(crate) last_received: Instant,
@@ -118,6 +119,7 @@ impl Connection {
 
     async fn shake_hands(address: String, cluster: Option<ClusterId>) -> Result<Self, OpenError> {
         let connector = Connector::current();
+        let cluster = cluster.or(connector.cluster().map(ClusterId));
         let mut stream = connector.connect(&address).await?;
         let mut output = Vec::new();
         connector.credential().inspect(|credential| credential.write(&mut output));

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_api::wire::founding::Affiliation;
 use synod_api::wire::{FromServer, WatchMessage};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
@@ -145,6 +146,13 @@ impl Driver {
 
     /// Does all work that needs no waiting. Returns false when the driver should exit.
     fn turn(&mut self, now: Instant) -> bool {
+        // A server that was empty at its welcome may belong to any founding by now. Sessions and
+        // revisions need a connection whose welcome has named the founding.
+        if self.link.connection().is_some_and(|open| open.affiliation == Affiliation::Pending)
+            && (self.calls.has_session() || self.seen.revision() > 0)
+        {
+            self.lost();
+        }
         if let Link::Down { until } = self.link {
             if until <= now {
                 let (servers, options) = (self.route.next(), self.options.clone());
@@ -258,8 +266,8 @@ impl Driver {
                 self.learn_trouble();
                 match found {
                     Some(connection) => {
-                        self.seen.on_connected(connection.welcome.cluster);
-                        self.calls.on_connected(connection.welcome.cluster);
+                        self.seen.on_connected(&connection);
+                        self.calls.on_connected(&connection);
                         let survivor = self.breaks.survivor(connection.welcome.node);
                         self.calls.give_up_suspects(survivor);
                         self.watching.give_up_suspects(survivor);

@@ -66,6 +66,7 @@ mod error;
 mod kv;
 mod leaders;
 mod lease;
+mod lineage;
 mod lock;
 mod members;
 mod nodes;

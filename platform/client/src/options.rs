@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 /// The settings of a client. The defaults suit a cluster on one continent.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The expected cluster; `None` accepts any.
+    /// The expected cluster. `None` stands for that of the connector, or else for any.
     pub cluster: Option<ClusterId>,
     /// Timeout of a call, after which it fails as not done or unknown. The default of 5 s covers
     /// several leader changes.

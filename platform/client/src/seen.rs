@@ -1,16 +1,20 @@
 //! The newest revision that a client has received on any of its connections.
 
+use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use synod_api::message::Revision;
-use synod_engine::ClusterId;
+use synod_io::sync::lock;
+
+use crate::connection::Connection;
+use crate::lineage::Lineage;
 
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
     revision: AtomicU64,
-    /// The id of the cluster that issued the revision.
-    cluster: AtomicU64,
+    /// The cluster that issued the revision.
+    lineage: Mutex<Lineage>,
 }
 
 impl Seen {
@@ -22,9 +26,9 @@ impl Seen {
         self.revision.fetch_max(revision, Relaxed);
     }
 
-    pub(crate) fn on_connected(&self, cluster: ClusterId) {
+    pub(crate) fn on_connected(&self, connection: &Connection) {
         // A new cluster counts from 1. Stale reads and new watches would wait for the old revision.
-        if self.cluster.swap(cluster.0, Relaxed) != cluster.0 {
+        if lock(&self.lineage).is_replaced_by(connection) {
             self.revision.store(0, Relaxed);
         }
     }

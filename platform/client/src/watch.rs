@@ -214,7 +214,7 @@ impl WatchError {
     pub(crate) fn replaced_by(other: ClusterId) -> Self {
         Self::Refused(format!(
             "cluster {:016x} answers in place of the one that was watched; if that was restored from a \
-             backup, read what the keys hold and watch from there",
+             backup or founded again, read what the keys hold and watch from there",
             other.0
         ))
     }

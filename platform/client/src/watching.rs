@@ -9,12 +9,13 @@ use std::sync::atomic::Ordering;
 
 use synod_api::message::{Event, Revision};
 use synod_api::wire::{Watch, WatchMessage, write_cancel, write_watch};
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::NodeId;
 use tokio::sync::mpsc;
 
 use crate::connection::Connection;
 use crate::crashes::Crashes;
 use crate::error::Reason;
+use crate::lineage::Lineage;
 use crate::watch::{Happened, Update, Waiting, WatchError, WatchOptions};
 
 /// Backlog of unconsumed bytes above which a watch is paused.
@@ -43,8 +44,8 @@ struct Live {
     watch: NewWatch,
     /// The first revision not completely delivered; `None` until a server has chosen the start.
     next: Option<Revision>,
-    /// The cluster in which the watch began; `None` until the program is notified of the start.
-    cluster: Option<ClusterId>,
+    /// The cluster in which the watch began. It is unknown until the program is notified of the start.
+    lineage: Lineage,
     asked: Asked,
     /// The servers that broke off before they had begun the watch.
     crashes: Crashes,
@@ -71,8 +72,13 @@ impl Watching {
     /// Registers a new watch.
     pub(crate) fn accept(&mut self, watch: NewWatch) {
         let next = watch.options.from;
-        let live =
-            Live { watch, next, cluster: None, asked: Asked::No, crashes: Crashes::default() };
+        let live = Live {
+            watch,
+            next,
+            lineage: Lineage::default(),
+            asked: Asked::No,
+            crashes: Crashes::default(),
+        };
         self.watches.insert(live.watch.id, live);
     }
 
@@ -146,18 +152,18 @@ impl Watching {
     ) {
         let Some(id) = self.asked.get(&asked).copied() else { return };
         let Some(live) = self.watches.get_mut(&id) else { return };
-        let cluster = connection.welcome.cluster;
+        let is_new = !live.lineage.is_known();
         match message {
             // The revisions of another cluster do not continue those that were delivered.
-            WatchMessage::Begun { .. } if live.cluster.is_some_and(|first| first != cluster) => {
-                live.notify(Update::Ended(WatchError::replaced_by(cluster)));
+            WatchMessage::Begun { .. } if live.lineage.is_replaced_by(connection) => {
+                live.notify(Update::Ended(WatchError::replaced_by(connection.welcome.cluster)));
                 self.forget(id, Some(connection));
             }
             WatchMessage::Begun { from } => {
                 live.asked = Asked::Begun(asked);
                 live.crashes = Crashes::default();
                 live.next.get_or_insert(from);
-                if live.cluster.replace(cluster).is_none() {
+                if is_new {
                     live.notify(Update::Begun(from));
                 }
             }

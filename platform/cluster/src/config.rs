@@ -153,6 +153,12 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// The addresses of the nodes that serve HTTP.
+    #[must_use]
+    pub fn http_addresses(&self) -> Vec<String> {
+        self.nodes.iter().filter_map(|node| node.http.clone()).collect()
+    }
+
     /// The file's text.
     #[must_use]
     pub fn to_toml(&self) -> String {

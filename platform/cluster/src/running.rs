@@ -11,7 +11,6 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use synod_client::{Options, status_of, survey};
-use synod_engine::ClusterId;
 use tokio::time::sleep;
 
 use crate::config::{AUTH, Cluster, Member, Node, Setting};
@@ -67,7 +66,7 @@ pub fn check(
 /// # Errors
 /// If the cluster's certificates cannot be read.
 pub async fn take_removed(dir: &Path, cluster: &mut Cluster) -> Result<Vec<u64>> {
-    let options = Options { cluster: Some(ClusterId(cluster.cluster)), ..Options::default() };
+    let options = Options::default();
     let addresses = Vec::from_iter(cluster.nodes.iter().map(|node| node.client.clone()));
     let nodes = cluster.own_connector()?.scope(survey(addresses, &options)).await;
     // Without a leader, any node may be the one that the majority lacks.
@@ -88,7 +87,7 @@ pub async fn take_removed(dir: &Path, cluster: &mut Cluster) -> Result<Vec<u64>>
 /// If a node ends again at once.
 pub async fn start_missing(dir: &Path, cluster: &Cluster) -> Result<BTreeMap<u64, u32>> {
     let connector = cluster.own_connector()?;
-    let options = Options { cluster: Some(ClusterId(cluster.cluster)), ..Options::default() };
+    let options = Options::default();
     let mut pids = BTreeMap::new();
     let mut started = BTreeMap::new();
     for member in &cluster.nodes {

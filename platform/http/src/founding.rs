@@ -1,12 +1,13 @@
-//! Keeps foundings with the same cluster id apart outside peer sessions, and reports them.
+//! Keeps clusters, and foundings with the same cluster id, apart outside peer sessions, and reports
+//! such foundings.
 //!
 //! | path | check |
 //! |---|---|
-//! | HTTP, and upgraded connections | the caller names its founding, and `guard` compares it |
+//! | HTTP, and upgraded connections | the caller names its cluster or founding, and `guard_cluster` or `guard` compares it |
 //! | the client's protocol | the server names its founding, and the caller compares it |
 //! | a service's own links at the peer port | [`HttpServer::shares_founding_with`] |
 //!
-//! A caller takes its founding from its [`Connector`](synod_tls::Connector).
+//! A caller takes both ids from its [`Connector`](synod_tls::Connector).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -16,7 +17,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
-use synod_engine::{FoundingId, NodeId};
+use synod_engine::{ClusterId, FoundingId, NodeId};
 use synod_lifecycle::{NodeHealth, Problem};
 use synod_net::http::{UNCHANGED, founding as header};
 use synod_rights::CLUSTER;
@@ -33,6 +34,22 @@ pub const SPLIT: &str = "foundings_differ";
 /// Time that a service's link waits for the peer session, which may open a moment later.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 const SESSION_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Middleware for all routes. It comes before the login, because the users of another cluster mean
+/// nothing here.
+pub(crate) async fn guard_cluster(
+    State(ClusterId(own)): State<ClusterId>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let Some(wanted) = header::read_cluster(request.headers()).filter(|wanted| *wanted != own)
+    else {
+        return next.run(request).await;
+    };
+    // Clients take this status as a reason to try their next address.
+    let why = format!("this node belongs to cluster {own:016x}, not {wanted:016x}{UNCHANGED}");
+    refuse(StatusCode::SERVICE_UNAVAILABLE, why)
+}
 
 /// Middleware for the routes of services. The node's own routes stay open to other foundings, so
 /// that the doctor in the console sees both.
@@ -68,7 +85,8 @@ impl HttpServer {
     }
 
     /// The id of the node's founding, as operators see it.
-    pub(crate) fn founding_name(&self) -> Option<String> {
+    #[must_use]
+    pub fn founding_name(&self) -> Option<String> {
         Some(self.founding()?.id()?.to_string())
     }
 

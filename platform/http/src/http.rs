@@ -395,7 +395,8 @@ impl HttpServer {
                     .merge(streams.route_layer(from_fn(limit_requests)).route_layer(admission));
             }
         }
-        routes.layer(from_fn(browser::guard))
+        let cluster = from_fn_with_state(self.common.cluster, founding::guard_cluster);
+        routes.layer((from_fn(browser::guard), cluster))
     }
 }
 

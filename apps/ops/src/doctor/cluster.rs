@@ -34,6 +34,7 @@ pub(super) fn members(examined: &Examined) -> Vec<Finding> {
             ensemble.advice("add it with `synod members add`, or stop it", ADMIT),
         )
     }));
+    findings.extend(foreign_non_members(examined));
     let voters = survey.members.iter().filter(|member| member.seat != "learner");
     findings.extend(finding::voters(voters.count()));
     findings.extend(automatic_founding(examined));
@@ -52,6 +53,22 @@ fn automatic_founding(Examined { hosts, ensemble, .. }: &Examined) -> Option<Fin
         .then(|| Finding::warning(what, "remove the variable, unless the data may be lost"))
 }
 
+/// The addresses of no member at which another cluster answers.
+fn foreign_non_members(Examined { survey, ensemble, .. }: &Examined) -> Vec<Finding> {
+    // A server that waits to join an ensemble only seems to belong to another cluster.
+    if ensemble.exists() {
+        return Vec::new();
+    }
+    let is_of_member =
+        |address| survey.members.iter().any(|member| member.http.as_ref() == Some(address));
+    let foreign = survey.silent.iter().filter(|(address, _)| survey.foreign.contains(address));
+    let findings = foreign.filter(|(address, _)| !is_of_member(*address)).map(|(address, why)| {
+        let advice = "remove this address from the cluster's file, or from --cluster";
+        Finding::warning(format!("{address}: {why}"), advice)
+    });
+    findings.collect()
+}
+
 fn member(examined: &Examined, member: &Member) -> Option<Finding> {
     let Examined { survey, healths, local, ensemble, .. } = examined;
     let id = member.node;
@@ -68,9 +85,15 @@ fn member(examined: &Examined, member: &Member) -> Option<Finding> {
             Some((address, why)) => format!("node {id} does not answer at {address}: {why}"),
             None => format!("node {id} cannot be queried: its HTTP address is unknown"),
         };
+        let is_foreign = silence.is_some_and(|(address, _)| survey.foreign.contains(address));
         let mut peers = statuses(survey).flat_map(|status| &status.peers);
         let mut healths = healths.iter().filter_map(|(_, health)| health.as_ref().ok());
         return Some(match peers.any(|peer| peer.node == id && peer.connected) {
+            false if is_foreign && !ensemble.exists() => {
+                let advice = "clients without this cluster's file may write to the other one; stop \
+                              that node, and start the member with its own directory";
+                Finding::problem(what, advice).of_kind(NODE_DOWN)
+            }
             false if healths.any(|health| health.cluster.is_restarting(NodeId(id))) => {
                 let what = format!("node {id} is down for a planned restart");
                 Finding::warning(what, "start it; after ten minutes it counts as failed")

@@ -8,7 +8,7 @@ use synod_lifecycle::Problem;
 
 use super::report::NODE_DOWN;
 use crate::finding::Finding;
-use crate::http::get_json;
+use crate::http::{get_json, of_any_cluster};
 use crate::survey::Survey;
 
 const SERVICE: &str = "zookeeper";
@@ -43,7 +43,12 @@ impl Ensemble {
         // A server that waits seems to belong to another cluster.
         let addresses = survey.nodes.iter().map(|node| &node.address).chain(&survey.foreign);
         let ask = async |address: &String| get_json(target, address, "/zookeeper/placement").await;
-        Self(join_all(addresses.map(ask)).await.into_iter().flatten().collect())
+        Self(of_any_cluster(join_all(addresses.map(ask))).await.into_iter().flatten().collect())
+    }
+
+    /// Whether the nodes run under `synod zookeeper serve`.
+    pub(super) fn exists(&self) -> bool {
+        !self.0.is_empty()
     }
 
     /// Whether the nodes run from `zoo.cfg`.

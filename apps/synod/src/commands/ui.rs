@@ -56,13 +56,7 @@ pub(super) fn how_to_log_in(cluster_flag: &str) -> String {
 
 /// The address of the first node that serves a console.
 async fn find_console(target: &Target) -> Result<String> {
-    let addresses = match &target.cluster {
-        Some(cluster) => cluster.nodes.iter().filter_map(|node| node.http.clone()).collect(),
-        None => target.addresses.clone(),
-    };
-    if addresses.is_empty() {
-        return Err(Failure::usage("no node has an `http` address, where the console is served"));
-    }
+    let addresses = target.http_addresses()?;
     let timeout = Duration::from_millis(target.options.timeout_ms);
     let client = Client::new(Connector::current(), Timeouts::new(CONNECT_TIMEOUT, timeout));
     let mut reasons = Vec::new();

@@ -77,6 +77,7 @@ mod store;
 mod syncs;
 mod tasks;
 mod torture;
+mod two_clusters;
 mod two_foundings;
 mod up;
 mod upgrade;

@@ -60,18 +60,20 @@ fn unusable(error: impl std::fmt::Display) -> Error {
 
 impl Cluster {
     /// The connector for clients, from `[tls]` and [the environment](Connector::from_environment).
+    /// Nodes of other clusters refuse its requests.
     ///
     /// # Errors
     /// If a file cannot be used.
     pub fn connector(&self) -> Result<Connector> {
-        Connector::from_environment(self.tls.as_ref().map(TlsSettings::files)).map_err(unusable)
+        let connector = Connector::from_environment(self.tls.as_ref().map(TlsSettings::files));
+        Ok(connector.map_err(unusable)?.with_cluster(Some(self.cluster)))
     }
 
     /// The connector for the process that runs the cluster, from `[tls]` alone.
     pub(crate) fn own_connector(&self) -> Result<Connector> {
         let tls =
             self.tls.as_ref().map(|tls| Tls::client(tls.files())).transpose().map_err(unusable)?;
-        Ok(tls.map(Connector::new).unwrap_or_default())
+        Ok(tls.map(Connector::new).unwrap_or_default().with_cluster(Some(self.cluster)))
     }
 }
 

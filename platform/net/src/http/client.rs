@@ -114,7 +114,7 @@ impl Client {
         if let Some(authorization) = &self.authorization {
             request.headers_mut().insert(AUTHORIZATION, authorization.clone());
         }
-        founding::write(self.connector.founding(), request.headers_mut());
+        founding::write_binding(&self.connector, request.headers_mut());
         let connection = capture_connection(&mut request);
         Ok((self.pool.request(request), connection))
     }

@@ -1,23 +1,45 @@
-//! The header that keeps two foundings with the same cluster id apart.
+//! The headers that keep clusters apart, and two foundings with the same cluster id.
 //!
-//! A [`Client`](super::Client) names the founding of its connector in each request, and a node of
-//! another founding answers 503. A node names its own when it refuses so, and when it upgrades a
-//! connection.
+//! A [`Client`](super::Client) names the cluster or the founding of its connector in each request,
+//! and a node of another one answers 503. A node names its own founding when it refuses a caller
+//! of another, and when it upgrades a connection.
 
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
+use synod_tls::Connector;
 
-const HEADER: &str = "synod-founding";
+const CLUSTER: &str = "synod-cluster";
+const FOUNDING: &str = "synod-founding";
 
 /// The id of the founding that a request or response names, if any.
 #[must_use]
 pub fn read(headers: &HeaderMap) -> Option<u64> {
-    u64::from_str_radix(headers.get(HEADER)?.to_str().ok()?, 16).ok()
+    read_id(FOUNDING, headers)
 }
 
 /// Names the founding `id`, if there is one.
 pub fn write(id: Option<u64>, headers: &mut HeaderMap) {
+    write_id(FOUNDING, id, headers);
+}
+
+/// The id of the cluster that a request is meant for, if it names one.
+#[must_use]
+pub fn read_cluster(headers: &HeaderMap) -> Option<u64> {
+    read_id(CLUSTER, headers)
+}
+
+/// Names the cluster or the founding that `connector` is bound to.
+pub(super) fn write_binding(connector: &Connector, headers: &mut HeaderMap) {
+    write_id(CLUSTER, connector.cluster(), headers);
+    write_id(FOUNDING, connector.founding(), headers);
+}
+
+fn read_id(name: &'static str, headers: &HeaderMap) -> Option<u64> {
+    u64::from_str_radix(headers.get(name)?.to_str().ok()?, 16).ok()
+}
+
+fn write_id(name: &'static str, id: Option<u64>, headers: &mut HeaderMap) {
     if let Some(Ok(value)) = id.map(|id| HeaderValue::try_from(format!("{id:016x}"))) {
-        headers.insert(HEADER, value);
+        headers.insert(name, value);
     }
 }

@@ -48,20 +48,14 @@ pub(crate) struct Nodes {
 
 impl AccessArgs {
     pub(crate) fn nodes(&self) -> Result<Nodes> {
-        let members = match &self.as_node {
+        let addresses = match &self.as_node {
             Some(file) => {
                 let node = Node::read(file)?;
-                node.connector()?.install();
-                Ok(node.nodes)
+                node.connector()?.with_cluster(Some(node.cluster)).install();
+                node.nodes.into_iter().filter_map(|node| node.http).collect()
             }
-            None => self.cluster.target().map(|target| {
-                target.cluster.map(|cluster| cluster.nodes).ok_or(target.addresses)
-            })?,
+            None => self.cluster.target()?.http_addresses()?,
         };
-        let addresses = members.map_or_else(
-            |typed| typed,
-            |nodes| nodes.into_iter().filter_map(|node| node.http).collect(),
-        );
         if Connector::current().tls().is_none() {
             let what = "only a cluster with TLS has users, and no TLS settings were found: use `synod up \
                         --secure`, a cluster.toml with [tls], or SYNOD_CA; nothing was changed";

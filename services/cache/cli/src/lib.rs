@@ -149,10 +149,7 @@ async fn hosts_only_redis(cache: &Client) -> bool {
 /// A client of the sharded cache in the cluster that the flags name.
 fn client(cluster: &ClusterArgs) -> Result<Client> {
     let target = cluster.target()?;
-    let nodes = match &target.cluster {
-        Some(cluster) => cluster.nodes.iter().filter_map(|node| node.http.clone()).collect(),
-        None => target.addresses.clone(),
-    };
+    let nodes = target.http_addresses()?;
     Ok(Client::new(nodes, Duration::from_millis(target.options.timeout_ms).min(MAX_TIMEOUT)))
 }
 

@@ -43,7 +43,7 @@ use std::io;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::confirm;
-use synod_cli::target::ClusterArgs;
+use synod_cli::target::Target;
 use synod_cli::{LogFormat, block_on, hosting, note};
 use synod_fs_client::{Attribute, Change, Client, Error, Options, Path, Refusal};
 
@@ -92,11 +92,10 @@ fn run(args: FsArgs, log_format: LogFormat) -> Result<Exit> {
 }
 
 fn connect(cluster: Option<String>, mut options: Options) -> Result<Client> {
-    let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
+    let target = Target::named(cluster)?;
     options.user = user();
-    let Some(described) = target.cluster else { return Ok(Client::new(target.addresses, options)) };
-    options.cluster = Some(described.cluster);
-    Ok(Client::new(described.nodes.into_iter().filter_map(|node| node.http), options))
+    options.cluster = target.options.cluster.map(|cluster| cluster.0);
+    Ok(Client::new(target.http_addresses()?, options))
 }
 
 /// The owner of new files and directories.

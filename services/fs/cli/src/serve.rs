@@ -9,7 +9,7 @@ use synod_cli::access::AccessArgs;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{print_json, start_logging};
-use synod_cli::target::{ClusterArgs, Target};
+use synod_cli::target::Target;
 use synod_cli::{LogFormat, block_on, outln};
 use synod_cluster::listening::allow_connections;
 use synod_cluster::notify;
@@ -111,17 +111,14 @@ impl ServeArgs {
             _ => return Err(usage("give --capacity once, or once for each disk")),
         };
         let (listen, name) = self.listen.as_deref().map(resolve).transpose()?.unzip();
-        let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
+        let target = Target::named(cluster)?;
         let mut options = StorageOptions::default();
         options.disks = self.disk.iter().cloned().zip(capacities).collect();
         (options.listen, options.advertise) = (listen, self.advertise.clone().or(name.flatten()));
         (options.host, options.rack) = (self.host.clone(), self.rack.clone());
         (options.reserve_bytes, options.tls) = (self.reserve, self.tls(&target)?);
         options.cluster = target.options.cluster;
-        options.members = match target.cluster {
-            Some(cluster) => cluster.nodes.into_iter().filter_map(|node| node.http).collect(),
-            None => target.addresses,
-        };
+        options.members = target.http_addresses()?;
         options.check().map_err(|error| failure(&error))?;
         if options.tls.is_none() {
             access.check_cluster(&options.members).map_err(usage)?;

@@ -3,7 +3,7 @@
 use clap::Args;
 use synod_cli::exit::Failure;
 use synod_cli::hosting;
-use synod_cli::target::{ClusterArgs, addresses_in_url};
+use synod_cli::target::{Target, addresses_in_url};
 use synod_error::ErrorMessage;
 
 /// The flags that all job commands share.
@@ -31,10 +31,7 @@ impl PlaceArgs {
         if let Some(hosts) = hosts.filter(|_| cluster.is_none()) {
             return addresses_in_url(hosts);
         }
-        let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
-        let nodes = target.cluster.iter().flat_map(|cluster| &cluster.nodes);
-        let http: Vec<_> = nodes.filter_map(|node| node.http.clone()).collect();
-        Ok(if http.is_empty() { target.addresses } else { http })
+        Target::named(cluster)?.http_addresses()
     }
 
     /// Rewords a failure if the cluster does not host jobs. `hosts` are as for [`Self::nodes`].

@@ -71,9 +71,7 @@ impl Client {
     pub(super) fn find(cluster: &ClusterArgs, queue: Name) -> Result<Self> {
         let target = cluster.target()?;
         let timeout = target.deadline.saturating_duration_since(Instant::now());
-        let addresses = target.cluster.map_or(target.addresses, |file| {
-            file.nodes.into_iter().map(|node| node.http.unwrap_or(node.client)).collect()
-        });
+        let addresses = target.http_addresses()?;
         Ok(Self { queue, timeout, nodes: Failover::new(addresses), id: random::u64(), number: 0 })
     }
 

@@ -38,7 +38,9 @@ async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> {
         *value = OsStringExt::from_vec(read?);
     }
     let target = cluster.target()?;
-    let store = client(&target);
+    let addresses = target.http_addresses()?;
+    let timeout = Duration::from_millis(target.options.timeout_ms);
+    let store = Client::new(addresses.clone()).within(timeout);
     let done = match command {
         Command::Put { key, write, ttl, value } => {
             keys::write(&store.expiring(ttl.unwrap_or_default()), key, write, Some(value), json)
@@ -63,24 +65,12 @@ async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> {
         Command::Status { wait } => {
             let timeout =
                 wait.then(|| cluster.timeout_ms.map_or(Duration::MAX, Duration::from_millis));
-            ring::status(&store, &target, timeout, json).await
+            ring::status(&store, &target, addresses, timeout, json).await
         }
         Command::Keyspace(command) => ring::keyspaces(&store, command, json).await,
     };
     let explain = |failure| hosting::explain(failure, "store", cluster.cluster.as_deref());
     done.map_err(|error| explain(failure(&store, error)).in_json(json))
-}
-
-/// The HTTP addresses of a cluster's nodes.
-fn addresses(target: &Target) -> Vec<String> {
-    match &target.cluster {
-        Some(cluster) => cluster.nodes.iter().filter_map(|node| node.http.clone()).collect(),
-        None => target.addresses.clone(),
-    }
-}
-
-fn client(target: &Target) -> Client {
-    Client::new(addresses(target)).within(Duration::from_millis(target.options.timeout_ms))
 }
 
 fn failure(store: &Client, error: Error) -> Failure {

@@ -20,11 +20,11 @@ const OWN_REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) async fn status(
     store: &Client,
     target: &Target,
+    mut addresses: Vec<String>,
     timeout: Option<Duration>,
     json: bool,
 ) -> Result<Exit, Error> {
     let mut view = store.status().await?;
-    let mut addresses = crate::addresses(target);
     if let Some(timeout) = timeout {
         // The user may have named only some nodes, and each has to answer for itself.
         let nodes = target.operator().nodes(OWN_REPORT_TIMEOUT).await;

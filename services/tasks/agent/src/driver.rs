@@ -84,7 +84,7 @@ pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::
     if records.is_empty() {
         OwnFounding::forget(&home)?;
     }
-    let founding = OwnFounding::install(&home);
+    let founding = OwnFounding::install(&home, placement.cluster);
     fs::create_dir_all(home.join("pids"))?;
     let mut info = config.info(&placement, &cgroups)?;
     let confirmer = Confirmer::open(&home, &mut info, config.agent.confirm_port)?;

@@ -19,8 +19,9 @@ pub(crate) struct OwnFounding {
 }
 
 impl OwnFounding {
-    /// Reads the file, and binds all later clients of this process.
-    pub(crate) fn install(home: &Path) -> Self {
+    /// Reads the file, and binds all later clients of this process: to `cluster`, until the
+    /// founding is known.
+    pub(crate) fn install(home: &Path, cluster: Option<u64>) -> Self {
         // An unreadable file must not stop the tasks. Masters also compare the id of their registry,
         // which is in the journal, so only the right one admits the agent again.
         let file = home.join(FILE);
@@ -30,7 +31,8 @@ impl OwnFounding {
             Arc::new(stored.map(OnceLock::from).unwrap_or_default());
 
         let source = id.clone();
-        Connector::current().with_founding(move || source.get().map(|id| id.0)).install();
+        let connector = Connector::current().with_cluster(cluster);
+        connector.with_founding(move || source.get().map(|id| id.0)).install();
         Self { file, id }
     }
 

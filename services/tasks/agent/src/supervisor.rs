@@ -37,6 +37,8 @@ pub struct Placement {
     pub dir: PathBuf,
     /// The HTTP addresses of the nodes.
     pub masters: Vec<String>,
+    /// The only cluster that may admit the agent for the first time, if a file names one.
+    pub cluster: Option<u64>,
     /// The node that runs the agent, if any.
     pub node: Option<u64>,
     /// The host of the node that runs the agent.
@@ -54,7 +56,17 @@ impl Placement {
     #[must_use]
     pub fn new(dir: PathBuf, masters: Vec<String>) -> Self {
         let umask = private::original_umask();
-        Self { dir, masters, node: None, host: None, incarnation: None, reserve_bytes: None, umask }
+        let cluster = Connector::current().cluster();
+        Self {
+            dir,
+            masters,
+            cluster,
+            node: None,
+            host: None,
+            incarnation: None,
+            reserve_bytes: None,
+            umask,
+        }
     }
 
     pub(crate) fn home(&self) -> PathBuf {

@@ -29,7 +29,7 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::start_logging;
-use synod_cli::target::ClusterArgs;
+use synod_cli::target::Target;
 use synod_cli::{LogFormat, block_on, hosting, note};
 use synod_io::process::die_with_parent;
 use synod_tasks_agent::{Config, Failures, Placement, Supervisor};
@@ -62,7 +62,8 @@ async fn dispatch(
     TasksArgs { cluster, timeout_ms, json, command }: TasksArgs,
     log_format: LogFormat,
 ) -> Result<Exit> {
-    let master = || addresses(cluster.clone()).map(|nodes| Master::new(nodes, timeout_ms));
+    let addresses = || Target::named(cluster.clone())?.http_addresses();
+    let master = || addresses().map(|nodes| Master::new(nodes, timeout_ms));
     match command {
         Command::Run(run) => run_app(master()?, *run, json).await,
         Command::Apply(args) => {
@@ -114,7 +115,7 @@ async fn dispatch(
         }
         Command::Agent { dir, access } => {
             let access = access.install()?;
-            let masters = addresses(cluster)?;
+            let masters = addresses()?;
             if Connector::current().tls().is_none() {
                 access.check_cluster(&masters).map_err(synod_cli::access::refused)?;
             }
@@ -131,14 +132,6 @@ async fn dispatch(
             })
         }
     }
-}
-
-/// The HTTP addresses of the nodes.
-fn addresses(cluster: Option<String>) -> Result<Vec<String>> {
-    let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
-    Ok(target.cluster.map_or(target.addresses, |file| {
-        file.nodes.into_iter().filter_map(|node| node.http).collect()
-    }))
 }
 
 async fn run_app(mut master: Master, run: Run, json: bool) -> Result<Exit> {

@@ -4,15 +4,14 @@ use std::path::Path;
 
 use synod_cli::exit::{Failure, Result};
 use synod_cli::note;
-use synod_cli::target::ClusterArgs;
+use synod_cli::target::Target;
 use synod_vm_server::{Arbiter, Ticket};
 
 use crate::failure;
 
 /// Finds a cluster, and makes its certificates those of this process.
 fn store(cluster: Option<&str>) -> Result<Arbiter> {
-    let cluster = cluster.map(str::to_owned);
-    let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
+    let target = Target::named(cluster.map(str::to_owned))?;
     Ok(Arbiter::Store(target.addresses, target.cluster.map(|file| file.cluster)))
 }
 

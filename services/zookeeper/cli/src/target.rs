@@ -12,10 +12,13 @@ use synod_cli::target::{ClusterArgs, address};
 use synod_net::{Error, Outcome};
 use synod_tls::{Connector, Pem};
 use synod_zookeeper_client::{Options, servers_in, status};
+use tokio::time::timeout;
 
 /// The default of `--timeout-ms`, and its upper limit.
 const TIMEOUT_MS: u64 = 5_000;
 const MAX_TIMEOUT_MS: u64 = 86_400_000;
+/// Time that further nodes have to name their ports, once one has answered.
+const FURTHER_NODES_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct TargetArgs {
@@ -49,6 +52,12 @@ fn is_between_servers(connector: &Connector) -> bool {
     text.is_some_and(|text| text.starts_with(Pem::ANY_HOST))
 }
 
+/// The address for clients of the server that has reported this status.
+fn own_address(status: &Value) -> Option<&str> {
+    let mut servers = status["servers"].as_array()?.iter();
+    servers.find(|server| server["id"] == status["id"])?["address"].as_str()
+}
+
 /// A value for people. A dash means unknown.
 pub(crate) fn plain(value: &Value) -> String {
     match value {
@@ -70,11 +79,7 @@ impl TargetArgs {
                 "this command needs --cluster instead of --server; nothing was changed",
             ));
         }
-        let target = self.cluster.target()?;
-        Ok(match target.cluster {
-            Some(cluster) => cluster.nodes.into_iter().filter_map(|node| node.http).collect(),
-            None => target.addresses,
-        })
+        self.cluster.target()?.http_addresses()
     }
 
     /// The addresses for clients, and the options for them.
@@ -88,12 +93,12 @@ impl TargetArgs {
                 typed.split(',').map(address).collect::<Result<_>>()?
             }
             None => {
-                let status = self.status(|server| server["address"].is_null()).await?;
+                let servers = self.servers_of_cluster().await?;
                 // Under `serve`, the cluster's TLS is that of the election ports, not of those for clients.
                 if is_between_servers(&Connector::current()) {
                     Connector::default().install();
                 }
-                servers_in(&status)
+                servers
             }
         };
         if servers.is_empty() {
@@ -106,30 +111,47 @@ impl TargetArgs {
         Ok((servers, Options { connect_timeout: self.timeout(), logins, ..Options::default() }))
     }
 
-    /// Gets the status. If any server `needs_asking`, all report their own addresses and states: the
-    /// lines of `zoo.cfg` need not have the ports for clients.
-    async fn status(&self, needs_asking: impl Fn(&Value) -> bool) -> Result<Value> {
+    /// The cluster's addresses for clients.
+    async fn servers_of_cluster(&self) -> Result<Vec<String>> {
+        let (nodes, connector) = (self.nodes()?, Connector::current());
+        let first = status(&nodes, &connector).await.map_err(http_failure)?;
+        let asked = nodes.iter().map(|node| {
+            timeout(FURTHER_NODES_TIMEOUT, status(std::slice::from_ref(node), &connector))
+        });
+        let others = Vec::from_iter(join_all(asked).await.into_iter().flatten().flatten());
+
+        // ZooKeeper's protocol cannot name a cluster, and another cluster may listen at the address
+        // of a member that is down. With a cluster's file, a port counts only if its own node has
+        // named it.
+        let named = [&first].into_iter().chain(&others).filter_map(own_address);
+        let listed = if connector.cluster().is_some() { Vec::new() } else { servers_in(&first) };
+        let mut servers = Vec::new();
+        for server in named.map(str::to_owned).chain(listed) {
+            if !servers.contains(&server) {
+                servers.push(server);
+            }
+        }
+        Ok(servers)
+    }
+
+    /// Gets the status. All servers report their own addresses and states: the lines of `zoo.cfg`
+    /// need not have the ports for clients.
+    async fn status(&self) -> Result<Value> {
         let (nodes, connector) = (self.nodes()?, Connector::current());
         let mut first = status(&nodes, &connector).await.map_err(http_failure)?;
         let Some(servers) = first["servers"].as_array_mut() else { return Ok(first) };
-        if servers.iter().any(needs_asking) {
-            let asked = nodes.iter().map(|node| status(std::slice::from_ref(node), &connector));
-            for other in join_all(asked).await.into_iter().flatten() {
-                let mut listed = other["servers"].as_array().into_iter().flatten();
-                let own = listed.find(|server| server["id"] == other["id"]);
-                if let Some((server, own)) =
-                    servers.iter_mut().find(|server| server["id"] == other["id"]).zip(own)
-                {
-                    (server["address"], server["state"]) =
-                        (own["address"].clone(), other["server_state"].clone());
-                }
+        let asked = nodes.iter().map(|node| status(std::slice::from_ref(node), &connector));
+        for other in join_all(asked).await.into_iter().flatten() {
+            if let Some(server) = servers.iter_mut().find(|server| server["id"] == other["id"]) {
+                server["address"] = own_address(&other).into();
+                server["state"] = other["server_state"].clone();
             }
         }
         Ok(first)
     }
 
     pub(crate) async fn show_status(&self) -> Result<Exit> {
-        let status = self.status(|_| true).await?;
+        let status = self.status().await?;
         let field = |name: &str| plain(&status[name]);
         if self.cluster.json {
             print_json(&status);
