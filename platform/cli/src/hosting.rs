@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use synod_cluster::config::{Cluster, Node};
-use synod_cluster::discovery::{local, runner_of};
+use synod_cluster::discovery::{default_file, runner_of};
 use synod_cluster::layout::node_file;
 
 use crate::exit::{Exit, Failure};
@@ -18,7 +18,7 @@ const DEFAULT_DIR: &str = "synod-data";
 pub fn explain(mut failure: Failure, service: &str, cluster: Option<&str>) -> Failure {
     // Any other code shows that the service has answered.
     let is_refusal = matches!(failure.exit, Exit::Usage | Exit::NotDone | Exit::Unreachable);
-    let file = || cluster.map(PathBuf::from).or_else(local);
+    let file = || cluster.map(PathBuf::from).or_else(|| default_file().ok()?);
     if is_refusal && let Some(dir) = file().and_then(|file| dir_without(service, &file)) {
         let flag = match dir == Path::new(DEFAULT_DIR) {
             true => String::new(),

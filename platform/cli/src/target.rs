@@ -1,21 +1,19 @@
-//! Selects the cluster of a command: the one that the user names, or that of the running `synod
-//! up`.
+//! Selects the cluster of a command: the one that the user names, or the only one in reach.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Once, OnceLock};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use synod_client::{KvClient, OpenError, Operator, Options, ask_admin};
 use synod_cluster::config::{Cluster, is_host_and_port};
-use synod_cluster::discovery::{joined, local, runner_of, serves};
+use synod_cluster::discovery::{default_file, in_reach, joined, local, runner_of, serves};
 use synod_cluster::lock::Holder;
 use synod_engine::{ClusterId, NodeId};
 use synod_lifecycle::{AdminReply, AdminRequest};
 use synod_tls::Connector;
 
 use crate::exit::{Exit, Failure, Result};
-use crate::program::shell_quote;
 
 /// Default timeout of a command, in milliseconds.
 const DEFAULT_TIMEOUT_MS: u64 = 5_000;
@@ -114,7 +112,7 @@ impl ClusterArgs {
                 let is_https = typed.contains("https://");
                 let typed = typed.split(',').filter(|address| !address.trim().is_empty());
                 let addresses: Vec<String> = typed.map(address).collect::<Result<_>>()?;
-                let file = local().filter(|file| serves(file, &addresses));
+                let file = local().into_iter().find(|file| serves(file, &addresses));
                 // Typed addresses mean whichever cluster answers there, such as a restored one.
                 let connector = connector_for_addresses(is_https, file.as_deref(), &addresses)?;
                 connector.with_cluster(None).install();
@@ -125,7 +123,7 @@ impl ClusterArgs {
                 let what = format!("{name} is neither a file nor addresses host:port,host:port");
                 return Err(Failure::usage(what));
             }
-            None => default_file().ok_or_else(|| {
+            None => default_file()?.ok_or_else(|| {
                 let what = "no cluster is running here; `synod up` starts one, and --cluster names \
                             another";
                 Failure::new(Exit::Unreachable, what)
@@ -164,23 +162,6 @@ pub fn explain(failure: &mut Failure) {
     }
 }
 
-/// The `cluster.toml` for a command that names no cluster.
-fn default_file() -> Option<PathBuf> {
-    static NOTED: Once = Once::new();
-    let (local, joined) = (local(), joined());
-    // A forgotten trial must not be mistaken for the real cluster, in a backup for instance.
-    if let (Some(local), Some(joined)) = (&local, &joined) {
-        NOTED.call_once(|| {
-            crate::note!(
-                "Using the local cluster of {}. For the cluster that you have connected to: export SYNOD_CLUSTER={}",
-                local.display(),
-                shell_quote(joined)
-            );
-        });
-    }
-    local.or(joined)
-}
-
 /// Returns the addresses for a URL such as `synod://HOSTS/PATH`, and installs the connector for
 /// them, which clients keep from their creation. Empty `hosts` mean the cluster that other commands find.
 pub fn addresses_in_url(hosts: &str) -> Result<Vec<String>> {
@@ -192,7 +173,7 @@ pub fn addresses_in_url(hosts: &str) -> Result<Vec<String>> {
         return Target::named(cluster)?.http_addresses();
     }
     let addresses: Vec<_> = hosts.split_terminator(',').map(str::to_owned).collect();
-    let mut files = cluster.map(PathBuf::from).into_iter().chain(local()).chain(joined());
+    let mut files = cluster.map(PathBuf::from).into_iter().chain(in_reach());
     let Some(file) = files.find(|file| serves(file, &addresses)) else {
         original.install();
         return Ok(addresses);
@@ -215,7 +196,7 @@ fn connector_for_addresses(
 ) -> Result<Connector> {
     let unusable = |error| Failure::usage(format!("{error}; nothing was changed"));
     let has_authority = std::env::var_os("SYNOD_CA").is_some_and(|path| !path.is_empty());
-    let joined = joined().filter(|file| local.is_none() && serves(file, addresses));
+    let joined = joined().into_iter().find(|file| local.is_none() && serves(file, addresses));
     let connector = match local.filter(|_| is_https).or(joined.as_deref()) {
         Some(file) if !has_authority => Cluster::read(file)?.connector()?,
         _ => Connector::from_environment(None).map_err(unusable)?,

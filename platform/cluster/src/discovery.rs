@@ -3,24 +3,71 @@
 //! A running `synod up` leaves a discovery file (`DiscoveryFile`) for the same user's commands in
 //! any directory.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use rustix::process::getuid;
 
 use crate::config::Cluster;
+use crate::error::{Error, Kind, Result};
 use crate::layout::CLUSTER_FILE;
 use crate::lock::{Holder, holder};
 
 /// The default cluster file of `synod up`.
 const DEFAULT_CLUSTER_FILE: &str = "synod-data/cluster.toml";
 
-/// The `cluster.toml` of the default cluster. Prefers a running cluster in this directory, then
-/// that of any running `synod up`, then a stopped one in this directory.
+/// The `cluster.toml` for a command that names no cluster, if any is in reach.
+///
+/// # Errors
+/// If several are. A forgotten trial must not take the commands for a real cluster, or the reverse.
+pub fn default_file() -> Result<Option<PathBuf>> {
+    only(in_reach(), "--cluster, or in SYNOD_CLUSTER")
+}
+
+/// The directory of the local cluster, for a command that has no `--dir`. As for `synod up`, a
+/// running cluster in this directory comes first.
+///
+/// # Errors
+/// If several clusters run elsewhere.
+pub fn local_dir() -> Result<Option<PathBuf>> {
+    let mut files = local();
+    if files.first().is_some_and(|file| file == Path::new(DEFAULT_CLUSTER_FILE)) {
+        files.truncate(1);
+    }
+    let dirs = files.iter().filter_map(|file| Some(file.parent()?.to_owned()));
+    only(dirs.collect(), "its directory")
+}
+
+fn only(mut clusters: Vec<PathBuf>, way_to_name: &str) -> Result<Option<PathBuf>> {
+    if clusters.len() < 2 {
+        return Ok(clusters.pop());
+    }
+    let lines: String =
+        clusters.iter().map(|path| ["\n  ", &path.to_string_lossy()].concat()).collect();
+    let what = format!(
+        "several clusters are in reach; nothing was changed; name one with {way_to_name}:{lines}"
+    );
+    Err(Error::new(Kind::Usage, what))
+}
+
+/// The `cluster.toml` of each cluster that a command could mean.
 #[must_use]
-pub fn local() -> Option<PathBuf> {
-    let here = || Some(PathBuf::from(DEFAULT_CLUSTER_FILE)).filter(|file| file.exists());
-    here().filter(|file| runner_of(file).is_some()).or_else(discovered).or_else(here)
+pub fn in_reach() -> Vec<PathBuf> {
+    [local(), joined()].concat()
+}
+
+/// The `cluster.toml` of each running `synod up`, that in this directory first. If none runs, that of
+/// a stopped cluster in this directory.
+#[must_use]
+pub fn local() -> Vec<PathBuf> {
+    let here = PathBuf::from(DEFAULT_CLUSTER_FILE);
+    let mut files = discovered();
+    files.retain(|file| !is_same(file, &here));
+    if here.exists() && (files.is_empty() || runner_of(&here).is_some()) {
+        files.insert(0, here);
+    }
+    files
 }
 
 /// The folder of a machine's configuration, if root runs `synod init` or `synod join`.
@@ -38,25 +85,36 @@ pub fn user_home() -> Option<PathBuf> {
     Some(base?.join("synod"))
 }
 
-/// The `cluster.toml` of the cluster that this user has connected to, or that this machine belongs to.
+/// The `cluster.toml` of the cluster that this user has connected to, and of the one that this
+/// machine belongs to. For one cluster, the user's own file is enough.
 #[must_use]
-pub fn joined() -> Option<PathBuf> {
+pub fn joined() -> Vec<PathBuf> {
     let homes = user_home().into_iter().chain([SYSTEM_HOME.into()]);
-    homes.map(|home| home.join(TLS_FOLDER).join(CLUSTER_FILE)).find(|file| file.exists())
+    let files = homes.map(|home| home.join(TLS_FOLDER).join(CLUSTER_FILE));
+    let mut files = Vec::from_iter(files.filter(|file| file.exists()));
+    let id = |file: &Path| Some(Cluster::read(file).ok()?.cluster);
+    if let [user, system] = &files[..]
+        && id(system).is_none_or(|system| id(user) == Some(system))
+    {
+        files.pop();
+    }
+    files
 }
 
-/// The directory of the default cluster.
-#[must_use]
-pub fn local_dir() -> Option<PathBuf> {
-    local()?.parent().map(Path::to_owned)
-}
-
-/// Whether this cluster is the default, in this directory and in others.
+/// Whether commands reach this cluster without a flag, in this directory and in others.
 #[must_use]
 pub fn is_default(cluster: &Path) -> bool {
-    let is_same = |file: PathBuf| file.canonicalize().ok() == cluster.canonicalize().ok();
-    let is_named = std::env::var_os("SYNOD_CLUSTER").is_none_or(|file| is_same(file.into()));
-    is_named && discovered().is_some_and(is_same) && local().is_some_and(is_same)
+    match std::env::var_os("SYNOD_CLUSTER") {
+        Some(named) if !is_same(named.as_ref(), cluster) => false,
+        _ => {
+            let is_only = matches!(&in_reach()[..], [file] if is_same(file, cluster));
+            is_only && [discovered(), joined()].concat().iter().any(|file| is_same(file, cluster))
+        }
+    }
+}
+
+fn is_same(one: &Path, other: &Path) -> bool {
+    one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
 }
 
 /// The `synod up` that runs the cluster of this file, if one does.
@@ -84,11 +142,8 @@ impl DiscoveryFile {
     /// Writes the discovery file. If that fails, commands must name the cluster.
     #[must_use]
     pub fn create(cluster: &Path) -> Self {
-        let (mut path, pid) = (primary_path(), std::process::id());
-        if discovered().is_some() {
-            // The first cluster stays the default while it runs.
-            path.set_file_name(format!("up-{pid}"));
-        }
+        let pid = std::process::id();
+        let path = discovery_dir().join(format!("up-{pid}"));
         let cluster = cluster.canonicalize().unwrap_or(cluster.to_owned());
         let text = format!("{pid}\n{}\n", cluster.display());
         let mut private = std::fs::DirBuilder::new();
@@ -103,34 +158,29 @@ impl DiscoveryFile {
 
 impl Drop for DiscoveryFile {
     fn drop(&mut self) {
-        // Another `synod up` may have replaced the file after finding it stale.
-        if let Some(path) = &self.0
-            && read_file(path).is_some_and(|(pid, _)| pid == std::process::id() as i32)
-        {
+        if let Some(path) = &self.0 {
             std::fs::remove_file(path).ok();
         }
     }
 }
 
-/// The running cluster that has a discovery file. Of several, the first one started, or any after
-/// it has stopped.
-fn discovered() -> Option<PathBuf> {
-    let first = primary_path();
-    let others = std::fs::read_dir(first.parent()?).ok()?.flatten().map(|entry| entry.path());
-    std::iter::once(first.clone()).chain(others).find_map(|path| {
-        let (pid, file) = read_file(&path)?;
+/// The running clusters that have a discovery file.
+fn discovered() -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(discovery_dir()).into_iter().flatten().flatten();
+    let running = entries.filter_map(|entry| {
+        let (pid, file) = read_file(&entry.path())?;
         runner_of(&file).is_some_and(|runner| runner.pid.as_raw_pid() == pid).then_some(file)
-    })
+    });
+    Vec::from_iter(BTreeSet::from_iter(running))
 }
 
-/// The path of the first cluster's discovery file: in the user's runtime directory or, without one,
-/// in the temporary directory.
-fn primary_path() -> PathBuf {
-    let dir = match std::env::var_os("XDG_RUNTIME_DIR").filter(|dir| !dir.is_empty()) {
+/// The folder of the discovery files: in the user's runtime directory or, without one, in the
+/// temporary directory.
+fn discovery_dir() -> PathBuf {
+    match std::env::var_os("XDG_RUNTIME_DIR").filter(|dir| !dir.is_empty()) {
         Some(dir) => PathBuf::from(dir).join("synod"),
         None => std::env::temp_dir().join(format!("synod-{}", getuid().as_raw())),
-    };
-    dir.join("up")
+    }
 }
 
 /// Reads the pid and cluster path from a discovery file. Another user's file is ignored.

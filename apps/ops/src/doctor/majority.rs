@@ -60,7 +60,8 @@ impl LocalNodes {
     /// Examines the nodes of `target` whose files are beside `cluster_file`, or in a usual place.
     pub(super) fn find(target: &Target, cluster_file: Option<&Path>) -> Self {
         let beside = cluster_file.and_then(|file| Some(file.canonicalize().ok()?.parent()?.into()));
-        let folders = [beside, local_dir(), Some(SYSTEM_FOLDER.into())].into_iter().flatten();
+        let folders =
+            [beside, local_dir().ok().flatten(), Some(SYSTEM_FOLDER.into())].into_iter().flatten();
         let files = folders.flat_map(|folder| fs::read_dir(folder).into_iter().flatten().flatten());
         let files = files.filter(|file| {
             let name = file.file_name();

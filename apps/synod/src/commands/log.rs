@@ -110,7 +110,7 @@ fn show(args: &LogArgs) -> Result<Exit> {
 fn files(from: &[PathBuf]) -> Result<Vec<PathBuf>> {
     if from.is_empty() {
         let what = "no cluster is running here; name a cluster's directory, or log files";
-        let dir = local_dir().ok_or_else(|| Failure::usage(what))?;
+        let dir = local_dir()?.ok_or_else(|| Failure::usage(what))?;
         return logs_in(&dir).map_err(Failure::usage);
     }
     let mut files = Vec::new();

@@ -347,7 +347,9 @@ fn what_is_printed_reaches_the_cluster_that_printed_it() {
     let (first, second) = (commands(&up("first one")), commands(&up("second one")));
     assert_eq!((first.len(), second.len()), (2, 2));
     assert_eq!(typed(dir.path(), &second[0]).out, "revision 1\n");
-    assert_eq!(typed(dir.path(), &first[1]).code, Some(1), "the first one has no such key");
+    let unnamed = typed(dir.path(), &first[1]);
+    let is_listed = ["--cluster", "first one", "second one"].map(|word| unnamed.err.contains(word));
+    assert!(unnamed.code == Some(2) && is_listed == [true; 3], "{unnamed:?}");
     assert_eq!(typed(dir.path(), &second[1]).out, "hello\n");
     let again = up("second one");
     assert!(again.code == Some(0) && again.out.contains("already running"), "{again:?}");
@@ -361,7 +363,9 @@ fn what_is_printed_reaches_the_cluster_that_printed_it() {
     assert_eq!(typed(dir.path(), &second[1]).code, Some(5), "it is gone");
     assert_eq!(typed(dir.path(), &first[1]).code, Some(1), "the first one goes on");
     assert_eq!(up("second one").code, Some(0));
-    let stopped: Value = serde_json::from_str(&down(&["--json"]).out).unwrap();
+    assert_eq!(down(&[]).code, Some(2), "either could be meant");
+    let stopped: Value =
+        serde_json::from_str(&down(&["--json", "--dir", "first one"]).out).unwrap();
     assert!(stopped["dir"].as_str().unwrap().ends_with("first one"), "{stopped}");
     assert_eq!(kv(dir.path(), &["get", "greeting"]).out, "hello\n", "now the second one is meant");
     assert_eq!(down(&[]).code, Some(0));

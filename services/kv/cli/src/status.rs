@@ -127,8 +127,8 @@ async fn check_ready(target: &Target, json: bool) -> Result<Exit> {
 
 /// Prints the command that starts the missing nodes of a local cluster. `named` is `--cluster`.
 fn show_how_to_start(named: Option<&str>) {
-    let file = named.and_then(|name| Path::new(name).canonicalize().ok()).or_else(discovery::local);
-    if let Some(dir) = file.as_deref().and_then(Path::parent) {
+    let beside = |name| Some(Path::new(name).canonicalize().ok()?.parent()?.to_owned());
+    if let Some(dir) = &named.and_then(beside).or_else(|| discovery::local_dir().ok()?) {
         note!("\n`{} up --dir {}` starts the nodes that are down.", program(), shell_quote(dir));
     }
 }

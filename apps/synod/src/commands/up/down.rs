@@ -37,7 +37,7 @@ pub(crate) async fn run(args: DownArgs) -> Result<Exit> {
 }
 
 async fn stop_and_report(args: &DownArgs) -> Result<Exit> {
-    let dir = args.dir.clone().or_else(local_dir);
+    let dir = if args.dir.is_some() { args.dir.clone() } else { local_dir()? };
     let cluster = match &args.dir {
         // An explicitly named directory must contain a cluster.
         Some(dir) => Some(Cluster::read(&dir.join(CLUSTER_FILE))?),

@@ -187,7 +187,7 @@ impl Home {
     pub(super) fn note_cluster_file(&self) {
         let file = self.cluster_file();
         let is_named = std::env::var_os("SYNOD_CLUSTER").is_some_and(|name| !name.is_empty());
-        if is_named || discovery::local().or_else(discovery::joined).as_ref() != Some(&file) {
+        if is_named || !discovery::is_default(&file) {
             note!("Commands find this cluster with: export SYNOD_CLUSTER={}", shell_quote(&file));
         }
     }

@@ -92,3 +92,21 @@ async fn a_command_names_a_local_cluster_that_hides_the_joined_one() {
     let joined = format!("SYNOD_CLUSTER={}", machines.path(1, "tls/cluster.toml").display());
     assert!(err.contains("trial/cluster.toml") && err.contains(&joined), "{err}");
 }
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn a_forgotten_trial_on_a_member_takes_no_command() {
+    let machines = Machines::new();
+    machines.init("--services kv");
+    let started = machines.done(1, "up --nodes 1 --port 0 --detach");
+    let refused = machines.on(1, "kv put key value");
+    machines.done(1, "down --dir synod-data");
+
+    assert!(started.contains("--cluster"), "{started}");
+    let files = ["synod-data/cluster.toml", "tls/cluster.toml"];
+    let is_listed = files.iter().all(|file| refused.err.contains(file));
+    assert!(refused.code == Some(2) && is_listed, "{refused:?}");
+
+    fs::remove_dir_all(machines.dir.path().join("synod-data")).unwrap();
+    machines.done(1, "kv put key value");
+}
