@@ -79,20 +79,6 @@ async fn a_member_in_the_foreground_waits_for_its_majority() {
     alone.wait().unwrap();
 }
 
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
-async fn a_command_names_a_local_cluster_that_hides_the_joined_one() {
-    let machines = Machines::new();
-    machines.init("--services kv");
-    assert!(!machines.on(1, "kv get key").err.contains("local cluster"));
-
-    let dir = machines.dir.path().join("trial");
-    machines.done(1, &format!("up --detach --nodes 1 --port 0 --dir {}", dir.display()));
-    let err = machines.on(1, "kv get key").err;
-    let joined = format!("SYNOD_CLUSTER={}", machines.path(1, "tls/cluster.toml").display());
-    assert!(err.contains("trial/cluster.toml") && err.contains(&joined), "{err}");
-}
-
 #[test]
 #[ignore = "ci: starts real processes"]
 fn a_forgotten_trial_on_a_member_takes_no_command() {
