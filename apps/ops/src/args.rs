@@ -87,7 +87,7 @@ pub struct BackupArgs {
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct RestoreArgs {
-    /// A file of `synod backup` or `etcdctl snapshot save`, or a folder for its newest complete backup; - is standard input
+    /// A file of `synod backup` or `etcdctl snapshot save`, or a folder with one founding for its newest complete backup; - is standard input
     #[arg(required_unless_present = "abandon")]
     pub(crate) file: Option<PathBuf>,
     /// The new cluster's data directory, which must be missing or empty
@@ -96,6 +96,9 @@ pub struct RestoreArgs {
     /// With --dir: give the nodes the default settings instead of the saved ones
     #[arg(long, conflicts_with_all = ["into", "abandon"])]
     pub(crate) default_settings: bool,
+    /// With --dir: go on with scheduled backups, in the old cluster's folder. Not for a trial
+    #[arg(long, conflicts_with_all = ["into", "abandon", "data_dir", "default_settings"])]
+    pub(crate) with_schedule: bool,
     /// Accept a copy of etcd's member/snap/db, which has no checksum and may lack the last writes
     #[arg(long, conflicts_with_all = ["into", "abandon"])]
     pub(crate) skip_hash_check: bool,

@@ -204,7 +204,7 @@ async fn fetch_with_retries(
         let survey = Survey::of(target).await?;
         let settings = settings::collect(target, &survey, plan.login).await;
         let mut whys = Vec::new();
-        for node in candidates(&survey, plan.node)? {
+        for node in candidates(&survey, plan)? {
             let mut decoder = Decoder::default();
             let why = match fetch(plan, target, &survey, node, &settings, &mut decoder, out).await {
                 Ok(draft) => {
@@ -238,8 +238,14 @@ async fn fetch_with_retries(
 
 /// The usable nodes, best first. A node that does not host every service is excluded, because its
 /// backup would silently lack one.
-fn candidates(survey: &Survey, wanted: Option<u64>) -> Result<Vec<&Node>> {
+fn candidates<'a>(survey: &'a Survey, plan: Plan<'_>) -> Result<Vec<&'a Node>> {
     let mut nodes: Vec<_> = survey.nodes.iter().collect();
+
+    // A member's address may lead to a node that has founded another cluster under the same id.
+    if let Some(own) = plan.scheduled_by.and_then(|own| own.server.founding_name()) {
+        nodes.retain(|node| node.status.founding.as_ref().is_none_or(|founding| *founding == own));
+    }
+    let wanted = plan.node;
     nodes.retain(|node| wanted.is_none_or(|wanted| wanted == node.status.node));
     if let Some(wanted) = wanted.filter(|_| nodes.is_empty()) {
         return Err(Failure::unreachable(format!("no node {wanted} answers")));

@@ -1,5 +1,6 @@
 //! The bytes of one node's backup: over HTTP, or from within the node that has the schedule.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::Bytes;
@@ -18,6 +19,16 @@ pub(crate) struct OwnNode {
     pub(crate) id: u64,
     pub(crate) server: HttpServer,
     pub(crate) sources: Sources,
+}
+
+impl OwnNode {
+    /// The ids by which a backup shows that it is of this node's founding. Earlier releases recorded
+    /// only incarnations.
+    pub(crate) fn founding_ids(&self) -> BTreeSet<String> {
+        let statuses = self.server.services().take(1);
+        let incarnation = statuses.map(|(_, status)| format!("{:016x}", status.incarnation.0));
+        incarnation.chain(self.server.founding_name()).collect()
+    }
 }
 
 /// The side of a transfer that failed.

@@ -64,7 +64,13 @@ impl Summary {
 
     /// Whether both backups are of one cluster, and it has not started empty between them.
     pub(crate) fn is_same_founding(&self, other: &Self) -> bool {
-        self.cluster == other.cluster && !self.incarnations.is_disjoint(&other.incarnations)
+        self.cluster == other.cluster && self.has_any(&other.incarnations)
+    }
+
+    /// Whether the backup is of the founding that has one of these ids: its own, or the incarnation
+    /// of a member.
+    pub(crate) fn has_any(&self, ids: &BTreeSet<String>) -> bool {
+        !self.incarnations.is_disjoint(ids)
     }
 
     /// Whether this backup is of the same founding as `other`, and leaves out no service that it has.
@@ -74,9 +80,9 @@ impl Summary {
             && other.copied.iter().all(|name| self.copied.contains(name))
     }
 
-    /// Whether `other` has a later state of some service, under the same cluster id.
+    /// Whether `other` has a later state of some service, in the same founding.
     fn is_behind(&self, other: &Self) -> bool {
-        self.cluster == other.cluster
+        self.is_same_founding(other)
             && self.indexes.iter().any(|(name, index)| other.indexes.get(name) > Some(index))
     }
 }
@@ -157,6 +163,19 @@ impl Contents {
         }
         contents.backups.sort_by_key(|backup| Reverse(backup.summary.taken_ms));
         Ok(contents)
+    }
+
+    /// The backups of each founding. Foundings and backups are sorted with the newest first.
+    pub(crate) fn by_founding(&self) -> Vec<Vec<&Backup>> {
+        let mut foundings = Vec::<Vec<&Backup>>::new();
+        for backup in &self.backups {
+            let is_related = |newer: &&Backup| newer.summary.is_same_founding(&backup.summary);
+            match foundings.iter_mut().find(|backups| backups.iter().any(is_related)) {
+                Some(backups) => backups.push(backup),
+                None => foundings.push(vec![backup]),
+            }
+        }
+        foundings
     }
 
     /// Moves the backups that lack a pack to `damage`. Call it after the lists were read, since a

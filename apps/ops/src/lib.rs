@@ -39,16 +39,21 @@ pub use args::{BackupArgs, Command, MemberArgs, NodesArgs, RestoreArgs};
 pub use check::check;
 pub use doctor::console::diagnose;
 pub use member::read_for_member;
+use saved::Purpose;
 pub use schedule::{BACKUP_TABLE, Backups};
 
 /// Runs the command.
 pub fn run(mut command: Command) -> Result<Exit> {
     // The choice is made once, since the folder may get a newer backup while the command runs.
+    let purpose = match command {
+        Command::Backup(_) => Purpose::Verify,
+        Command::Restore(_) | Command::Doctor(_) => Purpose::Restore,
+    };
     if let Command::Backup(BackupArgs { file, verify: true, nodes: NodesArgs { json, .. }, .. })
     | Command::Restore(RestoreArgs { file: Some(file), into: None, json, .. }) = &mut command
         && file.is_dir()
     {
-        *file = saved::choose(file).map_err(|failure| failure.in_json(*json))?;
+        *file = saved::choose(file, purpose).map_err(|failure| failure.in_json(*json))?;
     }
     let (json, ended) = match command {
         Command::Backup(args) if args.verify => (args.nodes.json, backup::verify(&args)),

@@ -9,14 +9,15 @@ use synod_kv_core::Store;
 use synod_rights::{AUTH, KV, Rights};
 
 use crate::RestoreArgs;
-use crate::saved::{self, Reader};
+use crate::saved::{self, Purpose, Reader};
 
 /// The keys and the users in the backup that `args` name, as they were saved.
 ///
 /// # Errors
 /// If the backup is damaged, or holds another service.
 pub fn read_for_member(args: &RestoreArgs) -> Result<(Store, Rights)> {
-    let path = if args.file().is_dir() { saved::choose(args.file())? } else { args.file().into() };
+    let file = args.file();
+    let path = if file.is_dir() { saved::choose(file, Purpose::Restore)? } else { file.into() };
     if !args.skip_hash_check {
         saved::require_checksum(&path)?;
     }

@@ -98,7 +98,7 @@ fn first_step(survey: &Survey) -> Option<&str> {
 
 /// The backup in a folder that continues the cluster's restore. The folder may have newer ones by now.
 fn choose(dir: &Path, survey: &Survey) -> Result<PathBuf> {
-    let Some(id) = first_step(survey) else { return saved::choose(dir) };
+    let Some(id) = first_step(survey) else { return saved::choose(dir, saved::Purpose::Restore) };
     let refused = |why: &str| {
         Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", dir.display()))
     };

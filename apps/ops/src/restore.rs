@@ -25,6 +25,7 @@ use synod_http::backup::format::{Manifest, NodeSettings};
 use synod_io::file::{sync_dir, write_durably};
 
 use crate::args::RestoreArgs;
+use crate::settings::Schedule;
 use crate::{saved, settings};
 
 /// Maximum number of members of a group.
@@ -47,7 +48,8 @@ pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
     let mut loaded = Vec::new();
     let saved = saved::read(args.file(), |service| loaded.push(service))?;
     let options = cluster_options(args, &saved.manifest, &loaded)?;
-    let settings = (!args.default_settings).then_some(&saved.manifest.settings[..]);
+    let schedule = if args.with_schedule { Schedule::Continue } else { Schedule::Omit };
+    let settings = (!args.default_settings).then_some((&saved.manifest.settings[..], schedule));
     let origin = backup_id(&saved.manifest.cluster, saved.manifest.taken_ms);
     let (cluster, notes) = make(dir, &options, &origin, &loaded, settings)?;
     let (id, nodes, engine) = (cluster.cluster, cluster.nodes.len(), cluster.engine);
@@ -147,7 +149,7 @@ fn make(
     options: &LocalOptions,
     origin: &str,
     loaded: &[Loaded],
-    saved: Option<&[NodeSettings]>,
+    saved: Option<(&[NodeSettings], Schedule)>,
 ) -> Result<(Cluster, Vec<String>)> {
     let failed = |error| unusable(dir, &error);
     let missing: Vec<_> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
@@ -169,7 +171,7 @@ fn build(
     options: &LocalOptions,
     origin: &str,
     loaded: &[Loaded],
-    saved: Option<&[NodeSettings]>,
+    saved: Option<(&[NodeSettings], Schedule)>,
 ) -> Result<(Cluster, Vec<String>)> {
     let (cluster, _hold) = prepare(dir, options)?;
 
@@ -183,7 +185,8 @@ fn build(
         write_durably(&node_dir(dir, member.id).join(ORIGIN_FILE), origin.as_bytes())
             .map_err(|error| unusable(dir, &error))?;
     }
-    let notes = saved.map(|saved| settings::restore(saved, dir, cluster.nodes.len() as u64));
+    let count = cluster.nodes.len() as u64;
+    let notes = saved.map(|(saved, schedule)| settings::restore(saved, schedule, dir, count));
     let notes = notes.transpose().map_err(|error| unusable(dir, &error))?;
     Ok((cluster, notes.unwrap_or_default()))
 }

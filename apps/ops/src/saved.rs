@@ -129,35 +129,53 @@ pub(crate) fn read(path: &Path, each: impl FnMut(Loaded)) -> Result<Saved> {
     })
 }
 
-/// The newest complete backup in a folder or, if there is none, the newest.
-pub(crate) fn choose(dir: &Path) -> Result<PathBuf> {
+/// The purpose for which a backup is chosen from a folder.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Restore,
+    Verify,
+}
+
+/// The newest complete backup in a folder or, if there is none, the newest. A restore needs a folder
+/// with one founding: the latest may be that of nodes that have started without their data.
+pub(crate) fn choose(dir: &Path, purpose: Purpose) -> Result<PathBuf> {
     let refused = |why: String| {
         Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", dir.display()))
     };
     let contents = folder::Contents::read(dir).map_err(|error| refused(error.to_string()))?;
     contents.damage.iter().for_each(|what| note!("{what}"));
-    let newest = contents.backups.first().ok_or_else(|| match Layout::of(dir) {
+    let foundings = contents.by_founding();
+    let latest = foundings.first().ok_or_else(|| match Layout::of(dir) {
         Some(layout) => refused(format!(
             "it holds {layout}, and no backup; `synod backup FILE --from DIR` takes one of a node"
         )),
         None => refused("the folder has no backup".into()),
     })?;
-    let complete = contents.backups.iter().find(|backup| backup.summary.is_complete());
-    let chosen = complete.unwrap_or(newest);
-    note!("reading {}", chosen.path.display());
-    if chosen.path != newest.path {
-        note!("{} is newer, but incomplete", newest.path.display());
+    if purpose == Purpose::Restore && foundings.len() > 1 {
+        let mut failure = refused("the folder has backups of several foundings".into());
+        failure.what += "; name a list file in its place. These are the best of each founding, \
+                         and `synod backup LIST --verify` shows their contents:";
+        for backups in &foundings {
+            let folder::Backup { path, summary, .. } = best(backups);
+            failure.what += &format!("\n  {} (cluster {})", path.display(), summary.cluster);
+        }
+        return Err(failure);
     }
 
-    // The chosen backup may be that of a cluster that has lost its data.
-    let mut complete = contents.backups.iter().filter(|backup| backup.summary.is_complete());
-    if let Some(earlier) = complete.find(|old| !old.summary.is_same_founding(&chosen.summary)) {
-        note!(
-            "{} is of an earlier cluster, and may hold data that this backup lacks",
-            earlier.path.display()
-        );
+    let chosen = best(latest);
+    note!("reading {}", chosen.path.display());
+    if chosen.path != latest[0].path {
+        note!("{} is newer, but incomplete", latest[0].path.display());
+    }
+    for earlier in &foundings[1..] {
+        note!("{} is of an earlier cluster, and is not read", best(earlier).path.display());
     }
     Ok(chosen.path.clone())
+}
+
+/// The newest complete backup of one founding or, if there is none, its newest.
+fn best<'a>(backups: &[&'a folder::Backup]) -> &'a folder::Backup {
+    backups.iter().copied().find(|backup| backup.summary.is_complete()).unwrap_or(backups[0])
 }
 
 /// The manifest of the backup at `path`, if there is one.

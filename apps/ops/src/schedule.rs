@@ -1,5 +1,5 @@
 //! Scheduled backups. A node with a `[backup]` table adds a backup to its folder whenever the newest
-//! one there is too old.
+//! one of its founding is too old.
 //!
 //! The folder is the only state. Nodes that share one take turns through its lock, and any of them
 //! takes over from a node that fails, so no election is needed.
@@ -35,7 +35,7 @@ use crate::destination::Destination;
 use crate::download::OwnNode;
 use crate::draft::Plan;
 use crate::external::ServiceCopy;
-use crate::folder::{Contents, Writer};
+use crate::folder::{Backup, Contents, Writer};
 use crate::restore::ORIGIN_FILE;
 use crate::settings;
 use progress::Progress;
@@ -143,7 +143,7 @@ impl Schedule {
     fn run(&self, own: &OwnNode, reserve: &DiskReserve) {
         // The age is known at once, while the first backup waits for the cluster to form. That
         // attempt reports a folder that cannot be read.
-        self.is_due().ok();
+        self.is_due(own).ok();
         let poll = POLL.min(self.every / 4);
         let mut pause = poll;
         loop {
@@ -163,13 +163,18 @@ impl Schedule {
     }
 
     /// Reads the folder, updates the node's report, and returns whether a backup is due.
-    fn is_due(&self) -> Result<bool> {
+    fn is_due(&self, own: &OwnNode) -> Result<bool> {
         let mut contents = match Contents::read(&self.dir) {
             Err(error) if error.kind() == ErrorKind::NotFound => Contents::default(),
             contents => contents.map_err(|error| unwritten(&self.dir, &error))?,
         };
+
+        // The backups of an earlier founding have none of this one's writes.
         let cluster = format!("{:016x}", self.node.cluster);
-        contents.backups.retain(|backup| backup.summary.cluster == cluster);
+        let ids = own.founding_ids();
+        contents
+            .backups
+            .retain(|Backup { summary, .. }| summary.cluster == cluster && summary.has_any(&ids));
 
         // A restore reads the packs, so a list alone neither counts as a backup nor delays the next.
         contents.require_packs(&self.dir).map_err(|error| unwritten(&self.dir, &error))?;
@@ -177,7 +182,7 @@ impl Schedule {
     }
 
     fn back_up_if_due(&self, own: &OwnNode, reserve: &DiskReserve) -> Result<()> {
-        if !self.is_due()? {
+        if !self.is_due(own)? {
             return Ok(());
         }
         // Backups must not take the space that the node's log needs.
@@ -188,10 +193,10 @@ impl Schedule {
         };
 
         // Another node may have finished a backup just before this one got the lock.
-        if self.is_due()? {
+        if self.is_due(own)? {
             block_on(self.back_up(own, Destination::folder(writer)))?;
         }
-        self.is_due().map(drop)
+        self.is_due(own).map(drop)
     }
 
     async fn back_up(&self, own: &OwnNode, mut out: Destination) -> Result<()> {

@@ -91,9 +91,23 @@ pub(crate) async fn collect(
     join_all(requests).await.into_iter().flatten().take_while(fits).collect()
 }
 
+/// The treatment of `[backup]` in a restore.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Schedule {
+    /// The new cluster takes the place of the old one.
+    Continue,
+    /// The new cluster may be a trial, which must not add its backups to the real ones.
+    Omit,
+}
+
 /// Gives the `saved` settings to nodes 1 to `count` of the new cluster in `dir`. Returns lines for
 /// the operator.
-pub(crate) fn restore(saved: &[NodeSettings], dir: &Path, count: u64) -> io::Result<Vec<String>> {
+pub(crate) fn restore(
+    saved: &[NodeSettings],
+    schedule: Schedule,
+    dir: &Path,
+    count: u64,
+) -> io::Result<Vec<String>> {
     if saved.is_empty() {
         let line = "NOT restored: the nodes' settings, and services that have no data of their own; \
                     older programs do not save them";
@@ -102,6 +116,7 @@ pub(crate) fn restore(saved: &[NodeSettings], dir: &Path, count: u64) -> io::Res
     // Replacements have ids above the number of nodes. They take the ids that are free.
     let mut others = saved.iter().filter(|old| old.node > count);
     let mut lines = Vec::new();
+    let mut has_schedule = false;
     for id in 1..=count {
         let Some(old) = saved.iter().find(|old| old.node == id).or_else(|| others.next()) else {
             lines.push(format!(
@@ -109,7 +124,8 @@ pub(crate) fn restore(saved: &[NodeSettings], dir: &Path, count: u64) -> io::Res
             ));
             continue;
         };
-        let Outcome { restored, left } = restore_node(old, dir, id)?;
+        let Outcome { restored, left } = restore_node(old, schedule, dir, id)?;
+        has_schedule |= schedule_of(old).is_some();
         if !restored.is_empty() {
             lines.push(format!(
                 "Node {id} has the settings of old node {}: {}",
@@ -121,9 +137,28 @@ pub(crate) fn restore(saved: &[NodeSettings], dir: &Path, count: u64) -> io::Res
             lines.push(format!("NOT restored on node {id}: {}", left.join(", ")));
         }
     }
+
+    // The old nodes that took the backups may have no successors.
+    if schedule == Schedule::Continue
+        && !has_schedule
+        && let Some((old, section)) =
+            saved.iter().find_map(|old| Some((old.node, schedule_of(old)?)))
+    {
+        let mut outcome = Outcome::default();
+        restore_sections(&section, schedule, &node_file(dir, 1), &mut outcome)?;
+        let verb = if outcome.left.is_empty() { "has" } else { "CANNOT use" };
+        lines.push(format!("Node 1 {verb} the [{BACKUP}] of old node {old}"));
+    }
+
     let unused = others.filter(|old| !old.sections.is_empty() || !old.files.is_empty());
     lines.extend(unused.map(|old| format!("NOT restored: the settings of old node {}", old.node)));
     Ok(lines)
+}
+
+/// A node's `[backup]`, as TOML.
+fn schedule_of(settings: &NodeSettings) -> Option<String> {
+    let section = settings.sections.parse::<Table>().ok()?.remove_entry(BACKUP)?;
+    Some(Table::from_iter([section]).to_string())
 }
 
 /// The names of one node's settings.
@@ -133,9 +168,14 @@ struct Outcome {
     left: Vec<String>,
 }
 
-fn restore_node(old: &NodeSettings, dir: &Path, id: u64) -> io::Result<Outcome> {
+fn restore_node(
+    old: &NodeSettings,
+    schedule: Schedule,
+    dir: &Path,
+    id: u64,
+) -> io::Result<Outcome> {
     let mut outcome = Outcome::default();
-    restore_sections(&old.sections, &node_file(dir, id), &mut outcome)?;
+    restore_sections(&old.sections, schedule, &node_file(dir, id), &mut outcome)?;
     for (service, text) in &old.files {
         let name = format!("{service}.toml");
         // Any other name could lead out of the directory, or replace the node's identity.
@@ -159,13 +199,18 @@ fn restore_node(old: &NodeSettings, dir: &Path, id: u64) -> io::Result<Outcome> 
     Ok(outcome)
 }
 
-fn restore_sections(sections: &str, file: &Path, outcome: &mut Outcome) -> io::Result<()> {
+fn restore_sections(
+    sections: &str,
+    schedule: Schedule,
+    file: &Path,
+    outcome: &mut Outcome,
+) -> io::Result<()> {
     let parse = |text: &str| text.parse::<Table>().map_err(io::Error::other);
     let mut text = fs::read_to_string(file)?;
     for (section, values) in parse(sections)? {
         let Value::Table(values) = values else { continue };
         let (portable, mut left): (Table, Table) =
-            values.into_iter().partition(|(key, _)| is_portable(&section, key));
+            values.into_iter().partition(|(key, _)| is_portable(&section, key, schedule));
         let mut merged = parse(&text)?;
         if let Value::Table(table) = merged.entry(section.clone()).or_insert(Table::new().into()) {
             table.extend(portable.clone());
@@ -187,11 +232,11 @@ fn restore_sections(sections: &str, file: &Path, outcome: &mut Outcome) -> io::R
 }
 
 /// Whether a setting is right for a new cluster, which may be a trial on another machine.
-fn is_portable(section: &str, key: &str) -> bool {
+fn is_portable(section: &str, key: &str, schedule: Schedule) -> bool {
     let ports = Service::named(section).map(|service| service.declaration().profile.ports);
     match (section, key) {
-        // A trial must not add its backups to the real ones.
-        (BACKUP | "listen", _) => false,
+        (BACKUP, _) => schedule == Schedule::Continue,
+        ("listen", _) => false,
         // The settings of the old certificates would keep the new nodes from starting.
         (AUTH, _) => false,
         // A restored cluster starts at the newest feature level.
@@ -217,6 +262,7 @@ mod tests {
         let mut outcome = Outcome::default();
         restore_sections(
             "[auth]\nnames = ['old']\n[limits]\nmax_unanswered_requests = 70000\n",
+            Schedule::Omit,
             &file,
             &mut outcome,
         )

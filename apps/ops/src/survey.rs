@@ -15,6 +15,7 @@ use crate::http::{get, get_json, json_of, of_any_cluster};
 #[derive(Clone, Default, Deserialize)]
 pub(crate) struct Status {
     pub(crate) cluster: String,
+    pub(crate) founding: Option<String>,
     pub(crate) node: u64,
     pub(crate) incarnation: String,
     pub(crate) role: String,
@@ -176,15 +177,16 @@ impl Survey {
         self.nodes.iter().map(|node| &node.status).find(|status| status.node == id)
     }
 
-    /// The incarnations of `node` and of the peers that accept it. A node that is left from an
-    /// earlier founding may answer too, but refuses the new directories.
+    /// The founding of `node`, and the incarnations of it and of the peers that accept it. A node that
+    /// is left from an earlier founding may answer too, but refuses the new directories.
     pub(crate) fn incarnations_around(&self, node: &Status) -> BTreeSet<String> {
         let is_connected = |from: &Status, to: &Status| {
             from.peers.iter().any(|peer| peer.node == to.node && peer.connected)
         };
         let others = self.nodes.iter().map(|other| &other.status);
         let peers = others.filter(|other| is_connected(node, other) && is_connected(other, node));
-        peers.chain([node]).map(|status| status.incarnation.clone()).collect()
+        let incarnations = peers.chain([node]).map(|status| status.incarnation.clone());
+        incarnations.chain(node.founding.clone()).collect()
     }
 
     /// The services that any node takes part in.

@@ -51,11 +51,6 @@ impl Ensemble {
         !self.0.is_empty()
     }
 
-    /// Whether the nodes run from `zoo.cfg`.
-    pub(super) fn exists(&self) -> bool {
-        !self.0.is_empty()
-    }
-
     /// The advice that fits the way in which the nodes run.
     pub(super) fn advice<'a>(&self, usual: &'a str, under_serve: &'a str) -> &'a str {
         if self.exists() { under_serve } else { usual }

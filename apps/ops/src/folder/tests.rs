@@ -1,6 +1,7 @@
 //! Sharing, retention and damage, with arbitrary bytes as backups.
 
 use super::*;
+use crate::saved::{Purpose, choose};
 
 const A: &[u8] = &[1; 10_000];
 const B: &[u8] = &[2; 10_000];
@@ -70,7 +71,7 @@ fn incomplete_backups_never_displace_the_newest_complete_one() {
         add(dir.path(), summary(time, 1), &[B]);
     }
     assert_eq!(times(dir.path()), [5, 4, 1]);
-    assert_eq!(crate::saved::choose(dir.path()).unwrap(), complete);
+    assert_eq!(choose(dir.path(), Purpose::Restore).unwrap(), complete);
     assert!(read(&complete) == A);
 
     // The clock has jumped back.
@@ -99,6 +100,23 @@ fn replaced_members_continue_a_founding_and_empty_nodes_begin_another() {
         add(dir.path(), Summary { incarnations, ..summary(time, 0) }, &[A]);
     }
     assert_eq!(times(dir.path()), [6, 5, 3, 2]);
+}
+
+#[test]
+fn a_restore_does_not_choose_between_foundings() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = add(dir.path(), summary(1, 0), &[A]);
+    let shorter = |time| Summary { indexes: [("kv".to_owned(), 2)].into(), ..summary(time, 0) };
+    assert!(open(dir.path()).unwrap().commit(shorter(2)).is_err(), "this founding has lost writes");
+
+    let new = [3, 4, 5].map(|time| {
+        add(dir.path(), Summary { incarnations: ["b".to_owned()].into(), ..shorter(time) }, &[B])
+    });
+    assert_eq!(times(dir.path()), [5, 4, 1]);
+    let refusal = choose(dir.path(), Purpose::Restore).unwrap_err().what;
+    let is_listed = [&old, &new[1], &new[2]].map(|list| refusal.contains(list.to_str().unwrap()));
+    assert_eq!(is_listed, [true, false, true], "{refusal}");
+    assert_eq!(choose(dir.path(), Purpose::Verify).unwrap(), new[2]);
 }
 
 #[test]

@@ -167,8 +167,8 @@ impl Writer {
 
     /// Makes the backup durable, deletes the oldest ones, and returns the path of its list.
     pub(crate) fn commit(mut self, mut summary: Summary) -> io::Result<PathBuf> {
-        // Nodes that have lost all their disks start empty, under the id in their configuration.
-        // The failure alerts the operator, and a restore still chooses the backup with the data.
+        // Directories that were rolled back keep their founding, so their backups would displace
+        // those with the later writes.
         let earlier = Contents::read(&self.dir)?.backups;
         if let Some(ahead) = earlier.iter().find(|old| summary.is_behind(&old.summary)) {
             return Err(io::Error::other(format!(

@@ -11,7 +11,7 @@ pub(super) struct Progress {
     node: u64,
     every: Duration,
     started_ms: u64,
-    /// This cluster's backups, when the folder was last read.
+    /// This founding's backups, when the folder was last read.
     contents: Contents,
     /// The reason why the last attempt has failed.
     pub(super) failure: Option<String>,
@@ -57,6 +57,12 @@ impl Progress {
                 "backup_overdue",
                 format!("the folder of node {node} has had no complete backup for {age}"),
                 "see the node's log; if a backup takes longer than `every` in [backup], raise that",
+            ));
+        } else if complete.is_none() {
+            health.problems.push(Problem::warning(
+                "backup_none",
+                format!("the folder of node {node} has no complete backup of this cluster yet"),
+                "check again in a minute, or when the first backup has had time to end",
             ));
         }
         if let Some(why) = &self.failure {

@@ -69,8 +69,8 @@ pub struct Manifest {
     /// Whether the backup is of a stopped or isolated node, which may lack acknowledged writes.
     #[serde(default)]
     pub is_from_stopped_node: bool,
-    /// The incarnations of some members' directories. Two foundings of a cluster have none in common,
-    /// even under one cluster id. Empty if they are unknown.
+    /// The incarnations of some members' directories, and the founding's id. Two foundings of a
+    /// cluster have none in common, even under one cluster id. Empty if they are unknown.
     #[serde(default)]
     pub incarnations: BTreeSet<String>,
 }

@@ -147,21 +147,43 @@ async fn a_cluster_that_starts_empty_under_its_old_id_displaces_no_backup() {
     cluster.ready().await;
 
     let [folder, file] = backups.map(|command| cluster.synod_with_long_timeout(&words(command)));
-    assert!(folder.code == Some(6) && folder.err.contains("has lost writes"), "{folder:?}");
-    assert!(cluster.synod(&words("backup folder --verify")).out.contains("keys 1,"));
+    assert_eq!(folder.code, Some(0), "{folder:?}");
     assert!(file.code == Some(0) && file.err.contains("it is now saved."), "{file:?}");
 
     let synod = |command| cluster.synod_with_long_timeout(&words(command));
-    until("the new log has outgrown the saved one", async || {
-        synod("kv put other value");
-        (synod(backups[0]).code == Some(0)).then_some(())
-    })
-    .await;
+    for _ in 0..6 {
+        assert_eq!(synod("kv put other value").code, Some(0));
+    }
     assert_eq!(synod(backups[0]).code, Some(0));
     assert_eq!(files(&cluster.path("folder"), "list").len(), 2);
     assert_eq!(cluster.synod(&["backup", good.to_str().unwrap(), "--verify"]).code, Some(0));
     assert!(synod("backup folder --verify").err.contains("is of an earlier cluster"));
     assert!(synod("backup copy").err.contains("it is now copy."));
+
+    let refused = cluster.synod(&words("restore folder --dir new --port 0"));
+    let is_listed = refused.err.contains(good.file_name().unwrap().to_str().unwrap());
+    assert!(refused.code == Some(6) && is_listed && !cluster.path("new").exists(), "{refused:?}");
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn doctor_is_content_only_with_a_backup_of_this_founding() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start_with(1, &format!("[backup]\ndir = {:?}", folder.path())).await;
+    let backup = ["backup", folder.path().to_str().unwrap(), "--keep", "2"];
+    assert_eq!(cluster.synod_with_long_timeout(&backup).code, Some(0));
+
+    // A node reads its folder at once, and waits before it takes a backup.
+    cluster.kill(1);
+    cluster.run(1);
+    let is_ok = async || cluster.synod(&["doctor"]).out.contains("ok       backup").then_some(());
+    until("doctor knows of the backup", is_ok).await;
+
+    crate::two_foundings::swap_volumes(&mut cluster, &[1]);
+    cluster.ready().await;
+    let doctor = cluster.synod_with_long_timeout(&["doctor"]);
+    let has_none = doctor.out.contains("no complete backup of this cluster yet");
+    assert!(has_none || files(folder.path(), "list").len() == 2, "{doctor:?}");
 }
 
 #[tokio::test]

@@ -284,8 +284,8 @@ fn unpack(backup: &Path, data: &Path) -> Result<Table> {
     // An interrupted attempt has left only a part of what the backup still has.
     let dir = data.join(RESTORING);
     fs::remove_dir_all(&dir).ok();
-    let mut restore =
-        own_command(&["restore", "--nodes", "1", "--port", "0", "--dir"].map(str::to_owned))?;
+    let words = ["restore", "--with-schedule", "--nodes", "1", "--port", "0", "--dir"];
+    let mut restore = own_command(&words.map(str::to_owned))?;
     let output = restore.arg(&dir).arg(backup).output().map_err(failed)?;
     let messages = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {

@@ -176,3 +176,24 @@ async fn a_backup_has_no_key_and_starts_a_cluster_with_a_new_authority() {
     assert!(new.done(2, "users list").contains("shop"));
     assert_eq!(new.holders(2), ["node-1", "node-2"]);
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn scheduled_backups_go_on_after_a_restore() {
+    // Only the second node has a schedule, and the new cluster starts with the first one's settings.
+    let folder = tempfile::tempdir().unwrap();
+    let mut old = crate::cluster::Cluster::make(2, "");
+    let schedule = format!("[backup]\ndir = {:?}\nevery = '2s'\n", folder.path());
+    fs::write(old.config(2), fs::read_to_string(old.config(2)).unwrap() + &schedule).unwrap();
+    old.run_all();
+    old.ready().await;
+    assert_eq!(old.synod_with_long_timeout(&["backup", "saved"]).code, Some(0));
+    old.kill_all();
+
+    let new = Machines::new();
+    new.init(&format!("--restore {}", old.path("saved").display()));
+    let id = synod_cluster::config::Node::read(&new.path(1, "node.toml")).unwrap().cluster;
+    let verify = format!("backup {} --verify", folder.path().display());
+    new.wait_for(1, &verify, &format!("whole: cluster {id:016x}")).await;
+    new.wait_for(1, "doctor", "ok       backup").await;
+}
