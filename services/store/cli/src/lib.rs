@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::hosting;
-use synod_cli::target::Target;
 use synod_store_client::Client;
 use synod_store_core::{Error, MAX_VALUE_BYTES};
 
