@@ -3,6 +3,8 @@
 use std::fs;
 
 use synod_client::{WatchError, WatchOptions};
+use synod_tls::Connector;
+use synod_zookeeper_client::status as zookeeper_status;
 
 use crate::cluster::{Cluster, TIMEOUT, until};
 use crate::secure::Secure;
@@ -44,7 +46,13 @@ async fn no_command_is_served_by_a_cluster_that_its_file_does_not_name() {
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn commands_pass_over_another_cluster_at_a_members_address_and_doctor_names_it() {
-    let mut cluster = Cluster::start_with(3, "services = ['kv', 'queue']").await;
+    let settings = "services = ['kv', 'queue', 'zookeeper']\nzookeeper.listen = '127.0.0.1:0'";
+    let mut cluster = Cluster::start_with(3, settings).await;
+    let first_server = until("node 2 knows the port of node 1", async || {
+        let status = zookeeper_status(&cluster.https[1..2], &Connector::default()).await.ok()?;
+        status["servers"][0]["address"].as_str().map(String::from)
+    })
+    .await;
     cluster.signal(1, rustix::process::Signal::TERM);
     cluster.ended(1).await;
 
@@ -52,7 +60,7 @@ async fn commands_pass_over_another_cluster_at_a_members_address_and_doctor_name
     let mut other = synod_cluster::config::Node::read(&cluster.config(1)).unwrap();
     (other.cluster, other.dir) = (0xc2, cluster.path("other"));
     other.nodes.truncate(1);
-    fs::write(cluster.config(1), other.to_toml()).unwrap();
+    fs::write(cluster.config(1), other.to_toml().replace("127.0.0.1:0", &first_server)).unwrap();
     cluster.run(1);
     cluster.ready().await;
 
@@ -61,6 +69,9 @@ async fn commands_pass_over_another_cluster_at_a_members_address_and_doctor_name
     let take = |node: usize| synod(&["queue", "take", "--cluster", &cluster.https[node - 1]]);
     assert!(!take(1).out.contains("work"));
     assert!(take(2).out.contains("work"));
+    assert_eq!(synod(&["zookeeper", "create", "/new"]).code, Some(0));
+    let listed = synod(&["zookeeper", "ls", "/", "--server", &first_server]);
+    assert!(listed.code == Some(0) && !listed.out.contains("new"), "{listed:?}");
 
     let doctor = cluster.synod(&["doctor"]);
     let is_named = doctor.out.contains("belongs to cluster 00000000000000c2");
