@@ -57,10 +57,11 @@ async fn commands_pass_over_another_cluster_at_a_members_address_and_doctor_name
     cluster.ended(1).await;
 
     // The first machine now runs a cluster of its own, at the same addresses.
-    let mut other = synod_cluster::config::Node::read(&cluster.config(1)).unwrap();
-    (other.cluster, other.dir) = (0xc2, cluster.path("other"));
-    other.nodes.truncate(1);
-    fs::write(cluster.config(1), other.to_toml().replace("127.0.0.1:0", &first_server)).unwrap();
+    let text = fs::read_to_string(cluster.config(1)).unwrap();
+    let (alone, _) = text.split_once("[[node]]\nid = 2").unwrap();
+    let other = alone.replace("00000000000000c1", "00000000000000c2");
+    fs::write(cluster.config(1), other.replace("127.0.0.1:0", &first_server)).unwrap();
+    fs::remove_dir_all(cluster.path("node1")).unwrap();
     cluster.run(1);
     cluster.ready().await;
 

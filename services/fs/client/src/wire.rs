@@ -230,6 +230,8 @@ impl Connection {
         let request = http::Request::get(ROUTE).upgrade(PROTOCOL);
         let response = client.send(address, &request).await.map_err(without_address)?;
         let founding = http::founding::read(response.headers()).map(FoundingId);
+        let content_type = response.headers().get(http::header::CONTENT_TYPE);
+        let is_json = content_type.is_some_and(|value| value == "application/json");
         let why = match response.status() {
             StatusCode::SWITCHING_PROTOCOLS
             | StatusCode::BAD_REQUEST
@@ -241,6 +243,10 @@ impl Connection {
             StatusCode::NOT_FOUND => "it hosts no file system; `synod up fs` starts one",
             StatusCode::UPGRADE_REQUIRED => "it speaks another version of the protocol",
             StatusCode::SERVICE_UNAVAILABLE if founding.is_some() => OTHER_FOUNDING,
+            // A node gives its reason as JSON, for example that it belongs to another cluster.
+            StatusCode::SERVICE_UNAVAILABLE if is_json => {
+                return Err(io::Error::other(response.into_error().await.reason));
+            }
             StatusCode::SERVICE_UNAVAILABLE => {
                 "all its connections are taken, or it has just started"
             }

@@ -192,7 +192,8 @@ async fn scheduled_backups_go_on_after_a_restore() {
 
     let new = Machines::new();
     new.init(&format!("--restore {}", old.path("saved").display()));
-    let id = synod_cluster::config::Node::read(&new.path(1, "node.toml")).unwrap().cluster;
+    let id =
+        synod_cluster::config::Cluster::read(&new.path(1, "tls/cluster.toml")).unwrap().cluster;
     let verify = format!("backup {} --verify", folder.path().display());
     new.wait_for(1, &verify, &format!("whole: cluster {id:016x}")).await;
     new.wait_for(1, "doctor", "ok       backup").await;
