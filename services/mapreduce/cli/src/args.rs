@@ -246,6 +246,7 @@ impl Common {
         let (mut spec, json) = self.spec(code, inputs);
         spec.json_results = json && spec.output.is_none();
         (spec.table, spec.skip_records) = (options, table.skip_bad_records.unwrap_or(0));
+        spec.accepts.clone_from(&table.accept);
         (spec, json)
     }
 }

@@ -58,6 +58,9 @@ pub(crate) struct TableArgs {
     /// Skip up to this many bad records per task
     #[arg(long, value_name = "N", help_heading = HEADING)]
     pub(super) skip_bad_records: Option<u64>,
+    /// Confirm a reading of doubtful input, as the job's failure advises. May be given more than once
+    #[arg(long, value_name = "DOUBT", value_delimiter = ',')]
+    pub(super) accept: Vec<String>,
 }
 
 /// How the numbers in a table are written.

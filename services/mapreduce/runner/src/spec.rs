@@ -34,6 +34,10 @@ pub struct Spec {
     /// Makes a built-in job read its input as a table.
     #[serde(default)]
     pub table: Option<crate::TableOptions>,
+    /// The doubts about its input that a built-in job accepts, such as `totals`. Any other fails the
+    /// job, with a message that names it.
+    #[serde(default)]
+    pub accepts: Vec<String>,
     /// Makes a sort without [`table`](Self::table) read lines even from a file that is named like CSV.
     #[serde(default)]
     pub sorts_lines: bool,
@@ -154,6 +158,7 @@ impl Spec {
             workers: None,
             memory_bytes: None,
             table: None,
+            accepts: Vec::new(),
             sorts_lines: false,
             pads_names: false,
             json_results: false,

@@ -123,10 +123,14 @@ fn the_output_of_jobs_over_words_and_lines_is_read_exactly_unless_a_key_has_a_ta
             site.write("in", &(keys.join("\n") + "\n"));
             produce(&site, round, command, "out");
 
-            // Keys of words and lines are never quoted, so a tab in one looks like a further column.
-            for errors in misreadings(&site, "out", ["1", "2"], &[], &counts(&keys)) {
-                let is_noticed = errors.contains("refused") || errors.contains("warning");
-                assert!(kinds == line && is_noticed, "round {round}, {command}: {errors}");
+            // Only keys with a tab are quoted, so a flag must say what a quote means.
+            let flags = ["--accept", "plain-quotes"];
+            let flags = if kinds == line { &[][..] } else { &flags };
+            for errors in misreadings(&site, "out", ["1", "2"], flags, &counts(&keys)) {
+                assert!(
+                    kinds == line && errors.contains("refused"),
+                    "{round}, {command}: {errors}"
+                );
             }
         }
     }
@@ -134,18 +138,12 @@ fn the_output_of_jobs_over_words_and_lines_is_read_exactly_unless_a_key_has_a_ta
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn a_count_of_lines_warns_of_keys_that_the_next_job_would_split() {
+fn a_count_of_lines_quotes_the_keys_that_the_next_job_would_split() {
     let site = Site::new();
     site.write("in", "Xbox\t360\nXbox\t360\nWii\t2\n");
-    for (command, must_warn) in [
-        ("count --lines in", true),
-        ("top --lines in", true),
-        ("count --lines --json in", false),
-        ("count in", false),
-    ] {
-        let ran = site.run(&Vec::from_iter(command.split(' ')));
-        let errors = String::from_utf8_lossy(&ran.stderr);
-        assert!(ran.status.success(), "{command}: {errors}");
-        assert_eq!(errors.contains("keys with a tab"), must_warn, "{command}: {errors}");
-    }
+    produce(&site, 0, "count --lines in", "counted");
+    let sum = ["sum", "--value", "2", "counted"];
+    assert!(site.refused(&sum).contains("--tsv --no-header"));
+    let total = site.printed(&[&sum[..], &["--tsv", "--no-header"]].concat());
+    assert!(total.ends_with(b"\n2\t3\t1\t2\t1.5\n"));
 }

@@ -92,20 +92,45 @@ fn a_resumed_job_gives_the_result_of_the_input_as_it_is_now() {
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn lines_that_may_be_misread_cause_a_warning() {
+fn a_line_that_may_be_misread_is_named_and_nothing_is_published() {
     let site = Site::new();
-    let warnings = |text: &str, job: &[&str]| {
+    let flags = ["--field", "2", "--separator", ",", "in"];
+    let error = |text: &str, job: &[&str]| {
         site.write("in", text);
-        let ran = site.run(&[job, &["--field", "2", "--separator", ",", "in"]].concat());
-        assert!(ran.status.success());
-        String::from_utf8(ran.stderr).unwrap()
+        site.refused(&[job, &flags, &["-o", "out"]].concat())
     };
     let (count, sort) = (&["count"][..], &["sort", "--numeric"][..]);
     for job in [count, sort] {
-        assert_eq!(warnings("\"a\",1\r\n\nb, -2.5e3 ,\"c,d\"\n", job), "");
-        assert!(warnings("a;1\nb;2\n", job).contains("--separator): 2"));
-        assert!(warnings("\"a,b\",1\n", job).contains("inside quotes"));
+        site.write("in", "\"a\",1\r\n\nb, -2.5e3 ,\"c,d\"\n");
+        site.printed(&[job, &flags].concat());
+        assert!(error("a;1\nb;2\n", job).contains("/in: the line lacks that field"));
+        assert!(error("\"a,b\",1\n", job).contains("inside quotes"));
     }
-    assert!(warnings("a,4-\nb,n/a\nc,25 000\nd,1\n", sort).contains("or as 0): 3"));
-    assert!(String::from_utf8(site.printed(&["logs"])).unwrap().contains("\"a,4-\""));
+    for line in ["a,4-", "b,n/a", "c,25 000"] {
+        assert!(error(&format!("d,1\n{line}\n"), sort).contains(line));
+    }
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn a_resumed_job_does_not_publish_an_output_that_has_lost_its_end() {
+    let site = Site::new();
+    site.write("a", "first\n");
+    site.write("b", "second\n");
+    let map = "if grep first || [ -e mended ]; then true; else exit 1; fi";
+    site.refused(&["run", "--map", map, "-i", "a", "b", "-o", "out", "--workers", "1"]);
+
+    // The scratch folder is beside the output. A power loss empties the files that were not synced.
+    let find =
+        ["-mindepth", "2", "-type", "f", "-size", "6c", "-exec", "truncate", "-s0", "{}", ";"];
+    assert!(
+        std::process::Command::new("find")
+            .arg(site.path(""))
+            .args(find)
+            .status()
+            .unwrap()
+            .success()
+    );
+    site.write("mended", "");
+    assert!(site.refused(&["resume"]).contains("has lost its end"));
 }

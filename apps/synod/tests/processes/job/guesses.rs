@@ -1,4 +1,4 @@
-//! Input that allows several readings: the job refuses it, or names the flag that settles it.
+//! Input that allows several readings: the job fails, and names the flag that settles it.
 
 use super::Site;
 
@@ -7,11 +7,12 @@ fn over(name: &str, text: impl AsRef<[u8]>, command: &str) -> (String, String) {
     let site = Site::new();
     std::fs::write(site.path(name), text).unwrap();
     let ran = site.run(&command.split(' ').chain([name]).collect::<Vec<_>>());
+    assert!(ran.status.success() || ran.stdout.is_empty(), "{command} has failed with a result");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (text(&ran.stdout), text(&ran.stderr))
 }
 
-/// Checks the result over a `.csv` file, and its warning or error. An empty `note` allows none.
+/// Checks the result over a `.csv` file, or its error. An empty `note` allows none.
 #[track_caller]
 fn check(text: &str, command: &str, result: &str, note: &str) {
     let (out, errors) = over("in.csv", text, command);
@@ -47,42 +48,79 @@ fn a_number_that_is_also_the_name_of_another_column_is_refused() {
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn a_header_is_reported_unless_a_name_or_a_flag_shows_it() {
+fn a_header_is_refused_unless_a_name_a_flag_or_its_numbers_show_it() {
     let text = "city,amount\nRome,5\n";
-    check(text, "count -c 1", "Rome\t1\n", "taken for a header");
+    check(text, "count -c 1", "Rome\t1\n", "");
+    check("Oslo,NA\nRome,5\n", "count -c 1", "", "--no-header");
     check(text, "count -c 1 --header", "Rome\t1\n", "");
     check(text, "count -c city", "Rome\t1\n", "");
-    check("Oslo,NO\nRome,IT\n", "sort", "Oslo,NO\nRome,IT\n", "taken for a header");
+    check("Oslo,NO\nRome,IT\n", "sort", "", "--no-header");
     check("0,1,2\n5.5,6,7\n", "count -c 1", "", "--select-by");
 }
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn other_doubts_name_their_remedy() {
-    let table = "city,amount\nRome,5\nOslo,7\n";
-    for (text, command, note) in [
-        (table.as_bytes(), "count -c 1", "--separator"),
-        (table.as_bytes(), "count -c 1 --separator ,", "read as data"),
-        (b"New York\t5\t100\n", "sum --field 3", "cut at spaces too"),
-        (b"New York\t5\n", "top --field 2", "cut at spaces too"),
-        (b"a\t\t1\n", "count -c 2", "--separator"),
-        (b"Sales\ncity;sales\nRome;5\n", "count -c sales", "--skip-lines"),
-        (b"a 1\nb 2\n", "count -c 1 --no-header", "--separator"),
-        (b"a,b\nsay \\\"hi\\\",1\n", "count -c a", "--escape"),
-        (b"a,b\n,\nx,1\n", "count -c a", "all blank"),
-        (b"a,b\n x ,1\n", "count -c a", "--trim"),
-        (b"a,b\n,kg\nx,1\n", "count -c a", "looks like a header too"),
-        (b"Sales,,\nx,1,2\ny,3,4\n", "count -c 1 --no-header", "may be a title"),
-        (b"a,b\nRome,1\nROME,2\n", "count -c a", "differ only in case"),
-        (b"a,b\nRome,1\nRome.,2\n", "sum --by a --value b", "differ only in case"),
-        (b"M\xfcnchen\n", "grep ü", "Windows-1252"),
-    ] {
-        let (_, errors) = over("in", text, command);
-        assert!(errors.contains("warning") && errors.contains(note), "{command}: {errors}");
+fn each_doubt_fails_the_job_until_a_flag_that_it_names_decides() {
+    let table = b"city,amount\nRome,5\nOslo,7\n";
+    let total = b"k,v\na,1\nTotal,1\n";
+    let cases: [(&[u8], &str, &str, &str); 25] = [
+        (table, "count -c 1", "--format csv --header", "Oslo\t1\nRome\t1\n"),
+        (table, "count -c 1 --separator ,", "--header", "Oslo\t1\nRome\t1\n"),
+        (b"New York\t5\t100\n", "sum --field 3", "--separator \\t", "1\t100\t100\t100\t100\n"),
+        (
+            b"a 5\nXbox 360\t5\n",
+            "sum --value 2",
+            "--separator \t --no-header --skip-lines 1",
+            "\t5\n",
+        ),
+        (b"New York\t5\n", "top --field 2", "--accept separator", "York\t1\n"),
+        (b"a\t\t1\n", "count -c 2", "--format text", "1\t1\n"),
+        (b"Sales\ncity;sales\nRome;5\n", "count -c sales", "--skip-lines 1", "5\t1\n"),
+        (b"a 1\nb 2\n", "count -c 1 --no-header", "--separator ,", "b 2\t1\n"),
+        (b"a,b\nsay \\\"hi\\\",1\n", "count -c a", "--escape \\", "say \"hi\"\t1\n"),
+        (b"a,b\n x ,1\n", "count -c a", "--trim", "x\t1\n"),
+        (b"a,b\n x ,1\n", "count -c a --skip-bad-records 9", "--accept padding", " x \t1\n"),
+        (b"a,b\n,kg\nx,1\n", "count -c a", "--accept first-records", "\t1\nx\t1\n"),
+        (b"Sales,,\nx,1,2\n", "count -c 1 --no-header", "--skip-lines 1", "x\t1\n"),
+        (b"M\xfcnchen\n", "count --match ü", "--accept windows-1252", "ü\t1\n"),
+        (b"M\xfcnchen\n", "grep ü", "--accept windows-1252", "nchen\n"),
+        (b"k;v\na;1.250\n", "sum --value v", "--decimal-mark ,", "\t1250\n"),
+        (b"k;v\na;1.250\n", "sum --value v", "--decimal-mark .", "\t1.25\n"),
+        (b"k,v,w\na,1\n", "count -c k", "--accept short-records", "a\t1\n"),
+        (total, "count -c v", "--skip-bad-records 1", "1\t1\n"),
+        (total, "count -c v", "--accept totals", "1\t2\n"),
+        (b"{\"k\":1}\n", "count -c v", "--accept absent-keys", "\t1\n"),
+        (b"a 1\nb\n", "count --field 2", "--accept short-records", "1\t1\n"),
+        (b"\"a,7\",1\n", "count --field 1 --separator ,", "--accept plain-quotes", "\"a\t1\n"),
+        (b"\"a,7,\",1\n", "sum --field 2 --separator ,", "--accept plain-quotes", "\t7\n"),
+        (b"25\n4-\n", "sort -n", "--accept non-numbers", "4-\n25\n"),
+    ];
+    for (text, command, remedy, end) in cases {
+        let (out, errors) = over("in", text, command);
+        let named = remedy.split(' ').take(1 + usize::from(remedy.starts_with("--accept")));
+        let named = Vec::from_iter(named).join(" ");
+        assert!(out.is_empty() && errors.contains(&named), "{command}: {out}{errors}");
+        let (out, errors) = over("in", text, &format!("{command} {remedy}"));
+        assert!(out.ends_with(end), "{command} {remedy}: {out}{errors}");
     }
-    assert_eq!(over("in", "b, he said\na, she said\n", "sort").1, "", "prose is no table");
-    check(table, "count --field 1 --separator ,", "Oslo\t1\nRome\t1\ncity\t1\n", "--column");
+    check("a,1\n", "count --field 1 --separator ,", "", "--no-header");
+    check("a,1\n", "count --field 1 --separator , --no-header", "a\t1\n", "");
     check("1,5;2,5\n3,5;4,5\n", "count -c 1 --no-header", "", "pass --separator");
+    check("a\n", "count --accept all", "", "--accept takes short-records");
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn clean_files_need_no_flag() {
+    check("a,b\n,\nx,1\na,b\n", "count -c a", "x\t1\n", "");
+    check("a,b\n", "count -c a", "", "");
+    check("a,b\nRome,1\nROME,2\n", "count -c a", "ROME\t1\nRome\t1\n", "");
+    check("a,b\nx,\ny,1\n", "count -c a", "x\t1\ny\t1\n", "");
+    check("a,b\nx,hello\ny,3 cats\nz,bye\n", "top -n 1 -c a", "x\t1\n", "");
+    check("name\n\"Doe, J\"\n\"Doe, J\"\n", "count -c name", "Doe, J\t2\n", "");
+    check("k,v\nTotal,1\nA,1\n", "sort", "k,v\nA,1\nTotal,1\n", "");
+    assert_eq!(over("in", "{\"a\":1}\n{\"b\":2}\n", "count -c b").0, "\t1\n2\t1\n");
+    assert_eq!(over("in", "b, he said\na, she said\n", "sort").1, "", "prose is no table");
 }
 
 #[test]
@@ -91,11 +129,11 @@ fn titles_and_comments_need_skip_lines() {
     let text = "# by \"year\n#\n# a,b\ncity,amount\nRome,5\n";
     check(text, "count -c city", "", "--skip-lines");
     check(text, "count -c city --skip-lines 50", "", "larger than the number of lines");
-    check("Sales\ncity,n\nBern,5\n", "sort", "Sales\nBern,5\ncity,n\n", "--skip-lines");
+    check("Sales\ncity,n\nBern,5\n", "sort", "", "--skip-lines");
     check("Sales,,\nx,n\na,5\n", "sum --value 2", "", "--skip-lines");
     check("Rome,5\n", "count -c city", "", "--no-header");
     check(text, "count -c city --skip-lines 3 --split 5", "Rome\t1\n", "");
-    check("# id, city\nid,city\n1,Rome\n", "count -c city", "Rome\t1\ncity\t1\n", "--skip-lines");
+    check("# id, city\nid,city\n1,Rome\n", "count -c city", "", "--skip-lines");
     check(";;\n\n#id;city\n1;Rome\n", "count -c city", "Rome\t1\n", "");
     check("#f00,red\nnone,red\n", "count -c 2 --no-header", "red\t2\n", "");
 }
@@ -117,7 +155,7 @@ fn backslash_escapes_need_their_flag() {
 #[ignore = "ci: starts real processes"]
 fn padding_is_removed_on_request() {
     check("k, v\n1, \"a, b\"\n2, c\n", "count -c v --trim --split 4", "a, b\t1\nc\t1\n", "");
-    check("1, a\n2, a\n", "count -c 2 --no-header", " a\t2\n", "--trim");
+    check("1, a\n2, a\n", "count -c 2 --no-header", "", "--trim");
     check("k,v\n1, a \n2,a\n", "count -c v --trim", "a\t2\n", "");
 }
 
@@ -126,7 +164,7 @@ fn padding_is_removed_on_request() {
 fn sorting_a_csv_file_keeps_its_header_on_top_and_its_records_whole() {
     let text = "name,size\nz,9\n\"b\na\",10\n";
     check(text, "sort", "name,size\n\"b\na\",10\nz,9\n", "");
-    check(text, "sort -n --field 2 --separator ,", "name,size\nz,9\n\"b\na\",10\n", "header");
+    check(text, "sort -n --field 2 --separator ,", "name,size\nz,9\n\"b\na\",10\n", "");
     check("b 2\na 3\n", "sort --field 2", "", "--lines");
     check("id,title\n2,\"A\" b\n", "sort", "", "--lines");
     check(text, "sort --lines", "\"b\na\",10\nname,size\nz,9\n", "");
@@ -142,7 +180,7 @@ fn a_late_record_that_lacks_the_tabs_of_the_first_is_refused() {
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn a_late_record_with_unexpected_quotes_causes_a_warning() {
+fn a_late_record_with_unexpected_quotes_is_refused() {
     for (header, usual, late, command, remedy) in [
         ("", "a\t1\n", "\"a\t1\nb\"\t1", "sum --value 2", "--tsv --no-header"),
         ("", "a\t1\n", "\"a\"\t1", "count -c 1", "--tsv --no-header"),
@@ -152,16 +190,16 @@ fn a_late_record_with_unexpected_quotes_causes_a_warning() {
         assert_eq!(over("in", &start, command).1, "", "{usual:?} alone");
 
         let text = format!("{start}{late}\n");
-        let errors = over("in", &text, &format!("{command} --split 200")).1;
+        let (out, errors) = over("in", &text, &format!("{command} --split 200"));
         let (flag, _) = remedy.split_once(' ').unwrap();
-        assert!(errors.contains("warning") && errors.contains(flag), "{late:?}: {errors}");
+        assert!(out.is_empty() && errors.contains(flag), "{late:?}: {errors}");
         assert_eq!(over("in", &text, &format!("{command} {remedy}")).1, "", "{late:?} {remedy}");
     }
 }
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn ordinary_irregular_text_causes_no_warning() {
+fn ordinary_irregular_text_is_in_no_doubt() {
     let log = "GET /a 200\nGET /b 404 not found\n".repeat(20) + "\tGET /c 200\nGET\t/d\t200\n";
     assert_eq!(over("in", log, "count -c 3"), ("200\t22\n404\t20\n".into(), String::new()));
     let padded = "a 1\n".repeat(40) + " b  2 \r\n";
@@ -172,15 +210,15 @@ fn ordinary_irregular_text_causes_no_warning() {
 #[ignore = "ci: starts real processes"]
 fn counts_of_words_with_quotes_and_of_unusual_keys_add_up() {
     let late = "a\t1\n".repeat(40) + "\"Hello,\t2\n\"Yes\t3\nno\"\t4\n";
-    for (text, total, note) in [
-        (&*late, "43\t49\t", "plain characters"),
-        ("\"Hello\t1\nbig\t2\nworld\"\t3\n", "3\t6\t", "plain characters"),
+    for (text, total, flags) in [
+        (&*late, "43\t49\t", " --accept plain-quotes"),
+        ("\"Hello\t1\nbig\t2\nworld\"\t3\n", "3\t6\t", " --accept plain-quotes"),
         ("{\"a\": 1}\t2\n{\"a\": 2}\t3\n", "2\t5\t", ""),
-        ("\t5\n", "1\t5\t", "--separator"),
+        ("\t5\nTotal\t1\n", "2\t6\t", ""),
     ] {
-        let (out, errors) = over("in", text, "sum --value 2 --split 7");
+        let (out, errors) = over("in", text, &format!("sum --value 2 --split 7{flags}"));
         assert!(out.lines().nth(1).is_some_and(|line| line.starts_with(total)), "{out}{errors}");
-        assert!(errors.contains(note) && errors.is_empty() == note.is_empty(), "{errors}");
+        assert_eq!(errors, "");
     }
     assert!(over("in", "a\t1\nb\t7\t1\n", "sum --value 2").1.contains("expected 2 fields"));
 }

@@ -17,9 +17,14 @@ fn map(command: &str, flags: &[&str]) -> Ran {
 #[test]
 #[ignore = "ci: starts real processes"]
 fn a_crash_in_the_middle_of_a_pipe_fails_the_task() {
-    for command in
-        ["./crash | cut -f1", "true; cat | ./crash | cat", "sh -c './crash; exit 3' 2>&- | cat"]
-    {
+    for command in [
+        "./crash | cut -f1",
+        "true; cat | ./crash | cat",
+        "sh -c './crash; exit 3' 2>&- | cat",
+        "sh -c 'grep absent' | cat",
+        "while read -r line; do [ $line = a ] || exit 1; done | cat",
+        "sh -c 'cat; echo Broken pipe >&2' | ./crash | cat",
+    ] {
         let ran = map(command, &[]);
         assert!(ran.code == Some(3) && ran.err.contains("in the pipe"), "{command}: {ran:?}");
     }
@@ -43,14 +48,13 @@ fn grep_without_a_match_and_a_stage_that_head_cuts_off_are_harmless() {
     for (command, expected) in [
         ("echo note >&2; LC_ALL=C grep absent | cut -f1", ""),
         ("cat > /dev/null; yes | head -n 1", "y\n"),
+        ("sh -c 'cat; echo Broken pipe >&2; exit 1' | head -n 1", "a\n"),
         ("(./crash || true) | cat", "a\n"),
     ] {
         let ran = map(command, &[]);
         assert!(ran.code == Some(0) && ran.out == expected, "{command}: {ran:?}");
         assert!(!ran.err.contains("warning"), "{command}: {ran:?}");
     }
-    let ran = map("sh -c 'grep absent' | cat", &[]);
-    assert!(ran.code == Some(0) && ran.err.contains("exit code 1 in a pipe"), "{ran:?}");
 }
 
 #[test]

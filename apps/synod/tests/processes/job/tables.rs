@@ -89,18 +89,6 @@ fn files_are_read_as_spreadsheets_save_them() {
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn records_that_may_be_misread_cause_a_warning() {
-    let site = Site::new();
-    site.write("a", "k;v;w\na;1.234;\nb;1\nk;v;w\nTotal;1235;\n");
-    site.write("b", "{\"k\":1}\n");
-    let stderr = String::from_utf8(site.run(&words("sum --value v a b")).stderr).unwrap();
-    for warning in ["1.234", "fewer fields", "repeated headers", "Total", "without that key"] {
-        assert!(stderr.contains(warning), "{stderr}");
-    }
-}
-
-#[test]
-#[ignore = "ci: starts real processes"]
 fn columns_are_found_in_each_file_by_name_or_by_number() {
     let site = Site::new();
     site.write("a.csv", "city,year\nRome,2025\nRome,2026\n");
@@ -111,7 +99,7 @@ fn columns_are_found_in_each_file_by_name_or_by_number() {
     assert_eq!(printed("top -n 1 --column year a.csv b c"), "2026\t3\n");
     assert_eq!(printed("count --column 1 a.csv"), "Rome\t2\n");
     assert_eq!(printed("count --column 1 --no-header a.csv"), "Rome\t2\ncity\t1\n");
-    assert_eq!(printed("count --field 1 --separator , a.csv"), "Rome\t2\ncity\t1\n");
+    assert_eq!(printed("count --field 1 --separator , --no-header a.csv"), "Rome\t2\ncity\t1\n");
     assert!(site.refused(&words("sort -c city a.csv b")).contains("b: its header differs"));
 }
 
@@ -119,9 +107,9 @@ fn columns_are_found_in_each_file_by_name_or_by_number() {
 #[ignore = "ci: starts real processes"]
 fn a_field_is_plain_text_in_every_job() {
     let text = "\"a 1\t5\"\nb 1\t7\n";
-    assert_eq!(over(text, "top --field 2"), "1\t2\n");
-    assert_eq!(over(text, "grep ^\"a$ --field 1"), "\"a 1\t5\"\n");
-    assert!(over(text, "sum --field 2").ends_with("\n2\t2\t1\t1\t1\n"));
+    assert_eq!(over(text, "top --field 2 --accept separator"), "1\t2\n");
+    assert_eq!(over(text, "grep ^\"a$ --field 1 --accept separator"), "\"a 1\t5\"\n");
+    assert!(over(text, "sum --field 2 --accept separator").ends_with("\n2\t2\t1\t1\t1\n"));
     for job in ["top", "grep a", "sum"] {
         for flags in ["--field name", "--field 1 --csv"] {
             assert!(error(text, &format!("{job} {flags}")).contains("use --column"), "{job}");
@@ -169,7 +157,7 @@ fn a_bad_record_is_named_with_its_file_and_line() {
         (format!("{rows}d,1,2\n"), "line 24: expected 2 fields separated by ',', found 3"),
         (format!("{rows}d\n"), "line 24: expected 2 fields"),
         (format!("{rows}\"d,1\ne,2\n"), "line 24: a quote is not closed"),
-        ("{\"v\":1}\n".repeat(9) + "{\"v\":1,}\n", "line 10: invalid JSON at byte 8"),
+        ("{\"k\":1,\"v\":1}\n".repeat(9) + "{\"v\":1,}\n", "line 10: invalid JSON at byte 8"),
         ("[{\"v\":1}]".to_owned(), "JSON array"),
         ("k,w\n".to_owned(), "no column \"v\"; the first record has [\"k\", \"w\"]"),
         ("k,v,v\n".to_owned(), "both named"),
@@ -193,21 +181,9 @@ fn a_table_whose_records_end_with_cr_is_refused() {
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn a_header_that_may_have_swallowed_records_gets_a_warning() {
-    for (text, command, warning) in [
-        ("a,b\n", "count --column a", Some("a header and no record")),
-        ("city,2020\r\nrome,5\r\n", "sum --value 2020 --by city", None),
-    ] {
-        let site = Site::new();
-        site.write("in.csv", text);
-        let ran = site.run(&words(&format!("{command} in.csv")));
-        let stderr = String::from_utf8(ran.stderr).unwrap();
-        assert!(ran.status.success(), "{stderr}");
-        assert!(
-            warning.map_or(!stderr.contains("warning"), |warning| stderr.contains(warning)),
-            "{stderr}"
-        );
-    }
+fn a_number_may_be_the_name_of_a_column() {
+    let totals = over("city,2020\r\nrome,5\r\n", "sum --value 2020 --by city");
+    assert!(totals.ends_with("rome\t1\t5\t5\t5\t5\n"), "{totals}");
 }
 
 #[test]

@@ -3,11 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use super::doubts::Doubts;
 use super::items::Finder;
 use super::print::Printer;
-use super::similar::SimilarKeys;
 use super::table::Table;
-use super::warnings::{Kind, Warnings};
 use crate::Items;
 use crate::functions::{Emit, Failed, MapReduce};
 use crate::sort::source::Values;
@@ -15,8 +14,7 @@ use crate::sort::source::Values;
 pub(super) struct Count {
     items: Finder,
     table: Table,
-    warnings: Warnings,
-    similar: SimilarKeys,
+    doubts: Doubts,
     printer: Printer,
     max_bytes: usize,
     /// For a top job, the number of items wanted; `best` holds the leaders so far. Ties go to the
@@ -31,33 +29,14 @@ impl Count {
         most: Option<usize>,
         max_bytes: usize,
         printer: Printer,
+        doubts: Doubts,
     ) -> Self {
         let (items, table) = (Finder::new(items), Table::default());
-        Self {
-            items,
-            table,
-            warnings: Warnings::default(),
-            similar: SimilarKeys::default(),
-            printer,
-            max_bytes,
-            most,
-            best: BinaryHeap::new(),
-        }
+        Self { items, table, doubts, printer, max_bytes, most, best: BinaryHeap::new() }
     }
 
     fn print(&mut self, item: &[u8], count: u64, out: &mut Emit<'_>) {
-        if self.printer.splits(item) {
-            self.warnings.note(Kind::TabInKey, item);
-        }
         self.printer.row(item, [("count", count.to_string().as_bytes())], out);
-    }
-
-    fn flush(&mut self, out: &mut Emit<'_>) {
-        // Any prose has words that differ only in case, so only fields are compared.
-        if matches!(self.items, Finder::Field(..)) {
-            self.table.sample(&mut self.similar);
-        }
-        self.table.empty(out);
     }
 }
 
@@ -67,21 +46,20 @@ impl MapReduce for Count {
     }
 
     fn map_lines(&mut self, lines: &[u8], out: &mut Emit<'_>) -> Result<(), Failed> {
-        let Self { items, table, warnings, .. } = self;
-        items.find(lines, warnings, |item| table.add(item));
+        let Self { items, table, doubts, .. } = self;
+        items.find(lines, doubts, |item| table.add(item));
+        doubts.fail(out);
         if self.table.size_bytes() > self.max_bytes {
-            self.flush(out);
+            self.table.empty(out);
         }
         Ok(())
     }
 
     fn end(&mut self, out: &mut Emit<'_>) -> Result<(), Failed> {
-        self.flush(out);
-        self.similar.report(&mut self.warnings);
+        self.table.empty(out);
         for Reverse((count, Reverse(item))) in std::mem::take(&mut self.best).into_sorted_vec() {
             self.print(&item, count, out);
         }
-        self.warnings.report(out);
         Ok(())
     }
 

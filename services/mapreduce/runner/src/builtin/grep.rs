@@ -1,15 +1,15 @@
 //! Prints the lines that match a pattern, with their original bytes.
 
+use super::doubts::Doubts;
 use super::pattern::Pattern;
 use super::print::Printer;
-use super::warnings::Warnings;
 use crate::functions::{Emit, Failed, MapReduce, lines, without_cr};
 
 pub(super) struct Grep {
     pattern: Pattern,
     is_inverted: bool,
     printer: Printer,
-    warnings: Warnings,
+    doubts: Doubts,
     /// Searching many lines at once would miss results: the search is inverted, or the pattern may
     /// be anchored to the whole text.
     needs_single_lines: bool,
@@ -18,28 +18,28 @@ pub(super) struct Grep {
 }
 
 impl Grep {
-    pub(super) fn new(pattern: Pattern, is_inverted: bool, printer: Printer) -> Self {
+    pub(super) fn new(
+        pattern: Pattern,
+        is_inverted: bool,
+        printer: Printer,
+        doubts: Doubts,
+    ) -> Self {
         let source = pattern.regex.as_str();
         let may_clear_multi_line = source.contains("(?") && source.contains('-');
         let is_anchored = may_clear_multi_line || source.contains(r"\A") || source.contains(r"\z");
         let needs_single_lines = is_inverted || is_anchored;
         let may_need_line_end = source.contains('$');
-        let warnings = Warnings::default();
-        Self { pattern, is_inverted, printer, warnings, needs_single_lines, may_need_line_end }
+        Self { pattern, is_inverted, printer, doubts, needs_single_lines, may_need_line_end }
     }
 }
 
 impl MapReduce for Grep {
     fn map(&mut self, line: &[u8], out: &mut Emit<'_>) -> Result<(), Failed> {
-        let text = self.pattern.searchable(without_cr(line), &mut self.warnings);
+        let text = self.pattern.searchable(without_cr(line), &mut self.doubts);
+        self.doubts.fail(out);
         if self.pattern.regex.is_match(&text) != self.is_inverted {
             self.printer.line(line, out);
         }
-        Ok(())
-    }
-
-    fn end(&mut self, out: &mut Emit<'_>) -> Result<(), Failed> {
-        self.warnings.report(out);
         Ok(())
     }
 

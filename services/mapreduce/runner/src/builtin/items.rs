@@ -1,8 +1,8 @@
 //! Extracts the items to count from lines.
 
 use super::compile_checked;
+use super::doubts::Doubts;
 use super::pattern::Pattern;
-use super::warnings::Warnings;
 use crate::Items;
 use crate::functions::lines;
 
@@ -24,18 +24,18 @@ impl Finder {
     }
 
     /// Calls `take` for each item of these lines.
-    pub(super) fn find(&self, text: &[u8], warnings: &mut Warnings, mut take: impl FnMut(&[u8])) {
+    pub(super) fn find(&self, text: &[u8], doubts: &mut Doubts, mut take: impl FnMut(&[u8])) {
         match self {
             Self::Words => words(text, take),
             Self::Lines => lines(text).for_each(take),
             Self::Field(number, separator) => {
                 lines(text)
-                    .filter_map(|line| warnings.field(line, *number, *separator))
+                    .filter_map(|line| doubts.field(line, *number, *separator))
                     .for_each(take);
             }
             Self::Matches(pattern) => {
                 let group = usize::from(pattern.regex.captures_len() > 1);
-                for line in lines(&pattern.searchable(text, warnings)) {
+                for line in lines(&pattern.searchable(text, doubts)) {
                     let found = pattern.regex.captures_iter(line).filter_map(|all| all.get(group));
                     found.for_each(|found| take(found.as_bytes()));
                 }

@@ -1,19 +1,19 @@
 //! Jobs that need no code: count, top, sum, sort and grep.
 
 mod count;
+mod doubts;
 mod grep;
 mod items;
 mod pattern;
 mod print;
-mod similar;
 pub(crate) mod sort;
 mod sum;
 mod table;
 pub(crate) mod tabular;
-mod warnings;
 
 use synod_mapreduce_core::Task;
 
+use self::doubts::Doubts;
 use self::pattern::Pattern;
 use crate::functions::MapReduce;
 use crate::{Code, JobError, Spec};
@@ -22,19 +22,20 @@ use crate::{Code, JobError, Spec};
 /// is not built in. The maps over a table are in [`tabular`] instead.
 pub(crate) fn make(spec: &Spec, task: Task, max_bytes: usize) -> Option<Box<dyn MapReduce>> {
     let printer = print::Printer::new(spec, task);
+    let doubts = Doubts::new(spec);
     let is_sum = spec.table.as_ref().is_some_and(|table| table.summed.is_some());
     Some(match &spec.code {
         Code::Programs { .. } | Code::Functions => return None,
         Code::Count(_) if is_sum => Box::new(sum::Sum::new(printer)),
-        Code::Count(items) => Box::new(count::Count::new(items, None, max_bytes, printer)),
+        Code::Count(items) => Box::new(count::Count::new(items, None, max_bytes, printer, doubts)),
         Code::Top(items, most) => {
-            Box::new(count::Count::new(items, Some(*most), max_bytes, printer))
+            Box::new(count::Count::new(items, Some(*most), max_bytes, printer, doubts))
         }
         Code::Sort(order) => {
-            Box::new(sort::Sort::new(*order, sort::is_plain(spec, *order), printer))
+            Box::new(sort::Sort::new(*order, sort::is_plain(spec, *order), printer, doubts))
         }
         Code::Grep { pattern, is_inverted } => {
-            Box::new(grep::Grep::new(compile_checked(pattern), *is_inverted, printer))
+            Box::new(grep::Grep::new(compile_checked(pattern), *is_inverted, printer, doubts))
         }
     })
 }

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use encoding_rs::{Encoding, WINDOWS_1252};
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::warnings::{Kind, Warnings};
+use super::doubts::{Doubt, Doubts};
 
 pub(super) struct Pattern {
     pub(super) regex: Regex,
@@ -33,14 +33,14 @@ impl Pattern {
     }
 
     /// The form of `text` that the pattern is matched against.
-    pub(super) fn searchable<'a>(&self, text: &'a [u8], warnings: &mut Warnings) -> Cow<'a, [u8]> {
+    pub(super) fn searchable<'a>(&self, text: &'a [u8], doubts: &mut Doubts) -> Cow<'a, [u8]> {
         if self.can_search(text) {
             return Cow::Borrowed(text);
         }
         // The choice of the encoding matters only to a pattern that has such characters.
         if !self.regex.as_str().is_ascii() {
             let line = crate::functions::lines(text).find(|line| !is_utf8(line));
-            warnings.note(Kind::NotUtf8, line.unwrap_or(text));
+            doubts.note(Doubt::NotUtf8, line.unwrap_or(text));
         }
         Cow::Owned(to_utf8(text).into_bytes())
     }

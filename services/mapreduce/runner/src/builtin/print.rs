@@ -88,18 +88,14 @@ impl Printer {
         out.emit(line, "");
     }
 
-    /// Whether a reader of the results would split this key. Only the keys of tables are quoted.
-    pub(super) fn splits(&self, key: &[u8]) -> bool {
-        !self.is_json && self.key_columns.is_none() && key.contains(&b'\t')
-    }
-
     fn push_key(&mut self, key: &[u8]) {
         match self.key_columns {
-            None => {
+            // A word or line is printed as it is, unless the next job would split it.
+            None if !key.contains(&b'\t') => {
                 self.line.extend_from_slice(key);
                 self.line.push(b'\t');
             }
-            Some(1) => push_field(key, &mut self.line),
+            None | Some(1) => push_field(key, &mut self.line),
             Some(_) => columns(key).for_each(|column| push_field(&column, &mut self.line)),
         }
     }

@@ -10,8 +10,8 @@
 
 use synod_mapreduce_core::Task;
 
+use super::doubts::Doubts;
 use super::print::Printer;
-use super::warnings::Warnings;
 use crate::failure::Try;
 use crate::functions::{Emit, Failed, MapReduce, lines, without_cr};
 use crate::sort::key::{Decimal, invert, push_text};
@@ -24,24 +24,23 @@ const IN_KEY: u8 = b'\n';
 pub(crate) struct Sort {
     order: Order,
     is_plain: bool,
-    warnings: Warnings,
+    doubts: Doubts,
     printer: Printer,
     /// Holds the current key of a map, or the current line of a reduce.
     buffer: Vec<u8>,
 }
 
 impl Sort {
-    pub(super) fn new(order: Order, is_plain: bool, printer: Printer) -> Self {
-        let (warnings, buffer) = (Warnings::default(), Vec::new());
-        Self { order, is_plain, warnings, printer, buffer }
+    pub(super) fn new(order: Order, is_plain: bool, printer: Printer, doubts: Doubts) -> Self {
+        Self { order, is_plain, doubts, printer, buffer: Vec::new() }
     }
 
-    /// The key of a line outside a task. No warning is logged.
+    /// The key of a line outside a task. Doubts are left to the task that reads the line.
     pub(crate) fn key_of(order: Order, line: &[u8]) -> Vec<u8> {
         if order.is_plain() {
             return without_cr(line).to_vec();
         }
-        let mut sort = Self::new(order, false, Printer::default());
+        let mut sort = Self::new(order, false, Printer::default(), Doubts::default());
         sort.set_fields(without_cr(line));
         end_key(&mut sort.buffer, line, order);
         sort.buffer
@@ -49,14 +48,14 @@ impl Sort {
 
     /// Starts a key in the buffer, with the part of the line that is compared first.
     fn set_fields(&mut self, line: &[u8]) {
-        let Self { order, warnings, buffer: key, .. } = self;
+        let Self { order, doubts, buffer: key, .. } = self;
         let part = match order.field {
-            Some(number) => warnings.field(line, number as usize - 1, order.separator),
+            Some(number) => doubts.field(line, number as usize - 1, order.separator),
             None => Some(line),
         };
         key.clear();
         match part {
-            Some(part) if order.is_numeric => warnings.number(line, part).push(key),
+            Some(part) if order.is_numeric => doubts.number(line, part).push(key),
             None if order.is_numeric => Decimal::plain(b"0").0.push(key),
             _ if order.field.is_some() => push_text(key, part.unwrap_or_default()),
             _ => {}
@@ -120,7 +119,7 @@ pub(crate) fn print_all(
 ) -> Try<()> {
     assert!(!order.is_unique, "equal lines are kept");
     let printer = Printer::new(spec, task);
-    let mut sort = Sort::new(order, is_plain(spec, order), printer);
+    let mut sort = Sort::new(order, is_plain(spec, order), printer, Doubts::default());
     sort.printer.begin(out);
     while out.failure.is_none() && records.advance()? {
         sort.print(records.key(), records.value(), out);
@@ -135,18 +134,18 @@ impl MapReduce for Sort {
             out.emit(text, &line[text.len()..]);
         } else {
             self.set_fields(text);
+            self.doubts.fail(out);
             emit(&mut self.buffer, line, self.order, out);
         }
         Ok(())
     }
 
-    /// No line can fail, so the current line is not recorded.
+    /// No line is skipped, so the current line is not recorded.
     fn map_lines(&mut self, text: &[u8], out: &mut Emit<'_>) -> Result<(), Failed> {
         lines(text).try_for_each(|line| self.map(line, out))
     }
 
     fn end(&mut self, out: &mut Emit<'_>) -> Result<(), Failed> {
-        self.warnings.report(out);
         self.printer.begin(out);
         Ok(())
     }

@@ -8,7 +8,6 @@ use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use synod_codec::hash;
 
-use super::similar::{SAMPLE_KEYS, SimilarKeys};
 use crate::functions::Emit;
 
 /// Maximum length of an item that is stored inline, in bytes.
@@ -93,17 +92,6 @@ impl Table {
     pub(super) fn size_bytes(&self) -> usize {
         let long = self.bytes.len() + self.long.len() * 2 * size_of::<Long>();
         self.slots.len() * size_of::<Slot>() + long
-    }
-
-    /// Adds some of the items to a search for similar keys.
-    pub(super) fn sample(&self, similar: &mut SimilarKeys) {
-        for slot in self.slots.iter().filter(|slot| slot.count > 0).take(SAMPLE_KEYS) {
-            let (bytes, length) = slot.item.unpacked();
-            similar.add(&bytes[..length]);
-        }
-        for long in self.long.iter().take(SAMPLE_KEYS) {
-            similar.add(&self.bytes[long.begin..long.begin + long.length]);
-        }
     }
 
     /// Emits all counts and empties the table.

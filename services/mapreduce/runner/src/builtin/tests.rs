@@ -28,7 +28,8 @@ fn mapped(code: &Code, text: impl AsRef<[u8]>) -> Vec<String> {
     check(code).unwrap();
     let (mut kept, mut counters) = (Kept::default(), Counters::new());
     let task = Task { phase: synod_mapreduce_core::Phase::Map, number: 0 };
-    let spec = Spec::new(code.clone(), Vec::new(), None);
+    let mut spec = Spec::new(code.clone(), Vec::new(), None);
+    spec.accepts = vec!["windows-1252".into()];
     let mut job = make(&spec, task, 1 << 20).unwrap();
     let mut out = Emit::new(&mut kept, &mut counters);
     job.map_lines(text.as_ref(), &mut out).unwrap();
@@ -201,19 +202,4 @@ fn sorted_lines_come_back_from_maps_of_both_record_forms() {
         }
         assert_eq!(printed.0, expected);
     }
-}
-
-#[test]
-fn similar_fields_cause_a_warning_and_similar_words_do_not() {
-    let warns = |items| {
-        let (mut kept, mut counters) = (Kept::default(), Counters::new());
-        let task = Task { phase: synod_mapreduce_core::Phase::Map, number: 0 };
-        let spec = Spec::new(Code::Count(items), Vec::new(), None);
-        let mut job = make(&spec, task, 1 << 20).unwrap();
-        let mut out = Emit::new(&mut kept, &mut counters);
-        job.map_lines(b"Rome\nROME\n", &mut out).unwrap();
-        job.end(&mut out).unwrap();
-        counters.keys().any(|name| name.contains("differ only in case"))
-    };
-    assert!(warns(Items::Field(1, None)) && !warns(Items::Words));
 }

@@ -1,7 +1,7 @@
 //! The coordinator's journal of facts.
 //!
 //! The journal is not synced. A coordinator that is killed loses nothing, and a machine that loses
-//! power loses the outputs of tasks as well.
+//! power may lose the outputs of tasks as well. Their sizes are checked before they are published.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};

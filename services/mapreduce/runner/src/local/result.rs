@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
+use synod_io::file::sync_dir;
 use synod_mapreduce_core::{Attempt, Failure, Phase, Tasks};
 
 use crate::join::{self, Part};
@@ -26,6 +27,7 @@ pub(crate) fn publish(plan: &Plan, tasks: &Tasks) -> Result<u64, JobError> {
         bytes: output.sizes.iter().sum(),
     });
     let results: Vec<_> = results.collect();
+    check_complete(plan, &results)?;
     let marker = plan.spec.success_marker();
     let bytes: u64 = tasks.results(phase).flat_map(|(_, output)| &output.sizes).sum();
     let Some(output) = &plan.spec.output else {
@@ -86,15 +88,35 @@ pub(crate) fn check_not_empty(plan: &Plan, mapped: u64) -> Result<(), JobError> 
     Ok(())
 }
 
-/// Renames a folder, and fails if the target exists.
+/// Gives a folder of files its name, durably. Fails if the name is taken.
 pub(crate) fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
+    // After a power loss, the name must not lead to files that are empty or incomplete.
+    for entry in fs::read_dir(from)? {
+        File::open(entry?.path())?.sync_all()?;
+    }
+    sync_dir(from)?;
+
     match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
         // Not every file system supports `NOREPLACE`.
         Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS) if !to.exists() => {
-            fs::rename(from, to)
+            fs::rename(from, to)?;
         }
-        moved => Ok(moved?),
+        moved => moved?,
     }
+    sync_dir(&to.join(".."))
+}
+
+/// Fails if a task's output is shorter than the task has reported, as after a power loss.
+fn check_complete(plan: &Plan, results: &[Part]) -> Result<(), JobError> {
+    let is_cut = |part: &&Part| fs::metadata(&part.path).is_ok_and(|file| file.len() < part.bytes);
+    let Some(part) = results.iter().find(is_cut) else { return Ok(()) };
+    let what = format!(
+        "{} has lost its end, perhaps in a power loss; nothing was written. Run `synod job cancel \
+         {}`, and start the job again",
+        part.path.display(),
+        plan.id
+    );
+    Err(JobError::new(Kind::Failed, what))
 }
 
 /// Prints one part of the result. With `ends_line`, a missing last line end is added, so that the
@@ -126,4 +148,20 @@ pub(super) fn failed(plan: &Plan, attempt: Attempt, failure: &Failure) -> JobErr
          its finished tasks; `synod job cancel {id}` frees its disk space"
     );
     JobError::new(Kind::Failed, what)
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_that_cannot_be_synced_does_not_get_its_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let [draft, output] = ["draft", "out"].map(|name| dir.path().join(name));
+        fs::create_dir(&draft).unwrap();
+        // Linux refuses to sync this device.
+        std::os::unix::fs::symlink("/dev/null", draft.join("mr-out-0")).unwrap();
+        assert!(rename_new(&draft, &output).is_err() && !output.exists());
+    }
 }

@@ -106,7 +106,6 @@ fn read_all(context: &TaskContext<'_>, sink: &mut dyn Sink, counters: &mut Count
             &mut out,
         );
     }
-    crate::builtin::tabular::check_lines(plan, context.work.attempt.task.number, &mut out);
     let mut window = Window::default();
     loop {
         let read = window.read(&mut reader).map_err(|error| bad_input(&error))?;

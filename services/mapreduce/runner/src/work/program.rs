@@ -81,15 +81,19 @@ fn run<T>(
     end_descendants(context);
     drop(folder);
 
-    let mut counters = std::mem::take(&mut errors.counters);
+    let counters = std::mem::take(&mut errors.counters);
     let failed = |what: String| Failure::Task(errors.explain(what));
     let (taken, fed) = (taken?, fed?);
     let status = status.map_err(|error| failed(format!("cannot wait for `{command}`: {error}")))?;
     let streaming = context.plan.spec.streaming.as_ref();
     let bad_end = match status.success() {
         _ if streaming.is_some_and(|streaming| streaming.ignores_exit_code) => None,
-        true => pipeline::failed_stage(&stages, &errors, &mut counters).map(|(stage, code)| {
-            (format!("`{stage}` ended with exit code {code} in the pipe `{command}`"), Some(code))
+        true => pipeline::failed_stage(command, &stages, &errors).map(|(stage, code)| {
+            let what = format!(
+                "`{stage}` ended with exit code {code} in the pipe `{command}` (if that is no \
+                 failure, write `({stage} || true)`)"
+            );
+            (what, Some(code))
         }),
         false => Some((format!("`{command}` {}", describe(status)), status.code())),
     };

@@ -10,7 +10,6 @@ use synod_codec::hash;
 
 use super::fixed::Fixed;
 use super::{Decimal, FIXED, NUMBER};
-use crate::builtin::similar::{SAMPLE_KEYS, SimilarKeys};
 use crate::builtin::table::{Packed, SHORT};
 use crate::functions::Emit;
 
@@ -191,13 +190,6 @@ impl Partials {
     pub(crate) fn size_bytes(&self) -> usize {
         let totals = size_of_val(self.groups.as_slice()) + size_of_val(self.wide.as_slice());
         self.index.allocation_size() + totals + self.long_keys.len()
-    }
-
-    /// Adds the first keys to a search for similar keys.
-    pub(in crate::builtin) fn sample(&self, similar: &mut SimilarKeys) {
-        for group in self.groups.iter().take(SAMPLE_KEYS) {
-            group.key.with_bytes(&self.long_keys, |key| similar.add(key));
-        }
     }
 
     /// Emits all totals and forgets them.

@@ -64,17 +64,36 @@ pub(super) fn starts_with_names(rows: &[Row]) -> bool {
     matches!(rows, [first, second, ..] if !first.has_number() && second.has_number())
 }
 
+/// Whether the first row has a name above a column that has only numbers and missing values.
+pub(super) fn has_header_of_numbers(rows: &[Row]) -> bool {
+    let [first, later @ ..] = rows else { return false };
+    first.names.iter().enumerate().any(|(index, name)| {
+        let fields = later.iter().filter_map(|row| row.names.get(index));
+        let mut values = fields.filter(|field| !is_missing(field)).peekable();
+        !is_missing(name) && values.peek().is_some() && values.all(|value| is_number(value))
+    })
+}
+
+/// Whether a field is empty, or has a usual text for a missing number.
+fn is_missing(field: &str) -> bool {
+    let texts = ["", "-", "?", "NA", "N/A", "NaN", "null", "none", "\\N"];
+    texts.iter().any(|text| field.trim().eq_ignore_ascii_case(text))
+}
+
+/// Whether a field has a digit and starts with no letter, as numbers and dates do.
+fn is_number(field: &str) -> bool {
+    !field.trim().starts_with(char::is_alphabetic)
+        && field.bytes().any(|byte| byte.is_ascii_digit())
+}
+
 impl Row {
     /// Number of fields that are not blank.
     pub(super) fn filled(&self) -> usize {
         self.names.iter().filter(|name| !name.trim_ascii().is_empty()).count()
     }
 
-    /// Whether a field has a digit and starts with no letter, as numbers and dates do.
     pub(super) fn has_number(&self) -> bool {
-        self.names.iter().map(|name| name.trim()).any(|name| {
-            !name.starts_with(char::is_alphabetic) && name.bytes().any(|byte| byte.is_ascii_digit())
-        })
+        self.names.iter().any(|name| is_number(name))
     }
 
     /// Whether this row has all wanted columns, if it is the header.

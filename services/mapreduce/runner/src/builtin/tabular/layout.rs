@@ -1,7 +1,7 @@
 //! Derives a table's layout from the job's options, the file's extension and its first record.
 //!
 //! Later records never change the layout. If they suggest another one, the layout has a doubt,
-//! which becomes a warning that names the deciding flag.
+//! which fails the job until a flag decides.
 
 use std::io::{self, Read};
 use std::sync::atomic::AtomicU64;
@@ -9,10 +9,10 @@ use std::sync::atomic::AtomicU64;
 use synod_error::{ErrorMessage, bail, message};
 
 use super::csv::Dialect;
-use super::header::{Row, SAMPLE_RECORDS, Sample, starts_with_names};
-use super::{TableFormat, TableOptions, has_csv_extension, has_extension};
+use super::header::{Row, SAMPLE_RECORDS, Sample, has_header_of_numbers, starts_with_names};
+use super::{TableFormat, TableOptions, has_csv_extension, has_extension, json};
+use crate::builtin::doubts::Doubt;
 use crate::builtin::pattern::to_utf8;
-use crate::builtin::warnings::Kind;
 use crate::functions::{lines, without_cr};
 use crate::input::{CR_LINE_ENDS, InputFile, Mode, Piece, Reader};
 
@@ -30,7 +30,7 @@ pub(super) struct Layout {
     /// The header without its LF. Empty if there is none.
     pub(super) header: Vec<u8>,
     /// The choices that the file does not settle, each with the text that shows it.
-    pub(super) doubts: Vec<(Kind, Vec<u8>)>,
+    pub(super) doubts: Vec<(Doubt, Vec<u8>)>,
 }
 
 pub(super) enum Syntax {
@@ -51,7 +51,7 @@ pub(super) struct CsvLayout {
     pub(super) width: usize,
     /// The position of each wanted column.
     pub(super) indexes: Vec<usize>,
-    /// No option says how quotes are written, so records with unexpected ones cause a warning.
+    /// No option says how quotes are written, so records with unexpected ones are in doubt.
     pub(super) checks_quotes: bool,
 }
 
@@ -104,7 +104,7 @@ impl Layout {
             TableFormat::Csv => {
                 Self::of_csv(file, lines, options.has_header.unwrap_or(is_csv), options)?
             }
-            TableFormat::JsonLines => Self::new(Syntax::Json { paths: json_paths(text, options)? }),
+            TableFormat::JsonLines => Self::of_json(lines, json_paths(text, options)?),
             TableFormat::Text if options.has_header.unwrap_or(has_names) => {
                 Self::of_text_with_header(text, options)?
             }
@@ -121,9 +121,30 @@ impl Layout {
     }
 
     /// Keeps the doubts that apply. `line` is their example.
-    fn doubt<const N: usize>(&mut self, line: &[u8], doubts: [(bool, Kind); N]) {
+    fn doubt<const N: usize>(&mut self, line: &[u8], doubts: [(bool, Doubt); N]) {
         let doubts = doubts.into_iter().filter(|(applies, _)| *applies);
         self.doubts.extend(doubts.map(|(_, kind)| (kind, line.to_vec())));
+    }
+
+    /// The layout of JSON Lines. Records may lack a key, but one that none has is probably misspelt.
+    fn of_json(lines: &[u8], paths: Vec<Vec<u8>>) -> Self {
+        let mut absent = paths.clone();
+        let mut has_record = false;
+        for line in lines.split_inclusive(|byte| *byte == b'\n') {
+            if absent.is_empty() {
+                break;
+            }
+            let mut cells = vec![&line[..0]; absent.len()];
+            if json::parse_line(line, &absent, &mut cells).is_ok() {
+                has_record = true;
+                let mut cells = cells.into_iter();
+                absent.retain(|_| cells.next().is_some_and(<[u8]>::is_empty));
+            }
+        }
+
+        let absent = absent.into_iter().filter(|_| has_record);
+        let doubts = absent.map(|path| (Doubt::AbsentPath, path)).collect();
+        Self { doubts, ..Self::new(Syntax::Json { paths }) }
     }
 
     /// The layout of a job's output. Quotes are plain characters, because a count of words prints
@@ -136,12 +157,13 @@ impl Layout {
         let csv = CsvLayout { dialect, width: sample.width(), indexes, checks_quotes: true };
 
         let mut layout = Self::new(Syntax::Csv(csv));
-        // Tabs that only indent or align text leave a field empty.
-        let may_be_aligned = first.filled() < sample.width();
+        // Tabs that only indent or align text leave a field empty. So does a count of empty keys.
+        let is_count = matches!(&first.names[..], [_, count] if count.parse::<u64>().is_ok());
+        let may_be_aligned = first.filled() < sample.width() && !is_count;
         let may_be_header = starts_with_names(&sample.rows);
         layout.doubt(
             &lines[first.start..first.end - 1],
-            [(may_be_aligned, Kind::Separator), (may_be_header, Kind::HeaderAsRecord)],
+            [(may_be_aligned, Doubt::Separator), (may_be_header, Doubt::HeaderAsRecord)],
         );
         Ok(layout)
     }
@@ -165,7 +187,7 @@ impl Layout {
             || separator.is_none() && has_csv_extension(file);
         layout.doubt(
             first_lines(lines).next().unwrap_or_default(),
-            [(may_be_header, Kind::HeaderAsRecord), (may_be_csv, Kind::Separator)],
+            [(may_be_csv, Doubt::Separator), (may_be_header, Doubt::HeaderAsRecord)],
         );
         Ok(layout)
     }
@@ -230,9 +252,14 @@ impl Layout {
         layout.body_start = skipped + if has_header { first.end } else { first.start };
 
         let has_names = starts_with_names(&rows);
+        // A first record such as `Rome,NA` has no number either, and is data.
+        let looks_like_header = has_names && has_header_of_numbers(&rows);
+        // A single column that quotes its commas is CSV already.
+        let has_separators = most_lines_have(&SEPARATORS, lines)
+            && !later.iter().any(|row| lines[row.start] == b'"');
         let may_be_title = if is_positional {
             // A title without a separator makes the whole table look like one column.
-            let is_uncut = width == 1 && !reads_columns && most_lines_have(&SEPARATORS, lines);
+            let is_uncut = width == 1 && !reads_columns && has_separators;
             is_uncut || first.filled() == 1 && later.first().is_some_and(|row| row.filled() > 1)
         } else {
             later.iter().any(|row| row.names != first.names && row.has_columns(options))
@@ -240,17 +267,18 @@ impl Layout {
         let may_be_uncut = reads_columns
             && stated.is_none()
             && width == 1
-            && (most_lines_have(&SEPARATORS, lines) || is_positional && line.contains(&b' '));
+            && (has_separators || is_positional && line.contains(&b' '));
         let has_second_header = has_header
             && reads_columns
             && starts_with_names(later)
+            && has_header_of_numbers(later)
             && later[0].names != first.names;
         let doubts = [
-            (has_second_header, Kind::SecondHeader),
-            (is_header_open && has_header && (reads_columns || !has_names), Kind::RecordAsHeader),
-            (is_header_open && !has_header && has_names, Kind::HeaderAsRecord),
-            (may_be_title, Kind::Title),
-            (may_be_uncut, Kind::Separator),
+            (may_be_title, Doubt::Title),
+            (may_be_uncut, Doubt::Separator),
+            (has_second_header, Doubt::SecondHeader),
+            (is_header_open && has_header && !looks_like_header, Doubt::RecordAsHeader),
+            (is_header_open && !has_header && has_names, Doubt::HeaderAsRecord),
         ];
         layout.doubt(line, doubts);
         Ok(layout)

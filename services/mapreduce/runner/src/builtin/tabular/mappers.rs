@@ -6,13 +6,12 @@ use super::TableOptions;
 use super::number::{self, Number};
 use super::rows::Rows;
 use crate::builtin::compile_checked;
+use crate::builtin::doubts::Doubts;
 use crate::builtin::pattern::Pattern;
 use crate::builtin::print::Printer;
-use crate::builtin::similar::SimilarKeys;
 use crate::builtin::sort;
 use crate::builtin::sum::{Decimal, Partials};
 use crate::builtin::table::Table;
-use crate::builtin::warnings::Warnings;
 use crate::functions::{Emit, without_cr};
 use crate::sort::key::{self, push_text};
 use crate::{Code, Order};
@@ -22,7 +21,6 @@ pub(super) struct Mapper<'a> {
     job: Job,
     /// A buffer for the key of the current row.
     key: Vec<u8>,
-    pub(super) similar: SimilarKeys,
 }
 
 enum Job {
@@ -45,7 +43,7 @@ impl<'a> Mapper<'a> {
                 unreachable!("only built-in jobs read tables")
             }
         };
-        Self { options, job, key: Vec::new(), similar: SimilarKeys::default() }
+        Self { options, job, key: Vec::new() }
     }
 
     /// Maps the current row. After an error the row has had no effect.
@@ -53,18 +51,18 @@ impl<'a> Mapper<'a> {
     pub(super) fn map(
         &mut self,
         row: &Rows<'_>,
-        warnings: &mut Warnings,
+        doubts: &mut Doubts,
         out: &mut Emit<'_>,
     ) -> Result<(), ErrorMessage> {
-        let Self { options, job, key, .. } = self;
+        let Self { options, job, key } = self;
         let columns = options.columns.len();
         if !matches!(job, Job::Sort(Order { is_numeric: true, .. })) {
-            row.check_padding(columns, warnings);
+            row.check_padding(columns, doubts);
         }
         match job {
             Job::Count(table) => table.add(group_key(row, columns, key)),
             Job::Sum(partials) => {
-                let number = number::read(row, columns, options, warnings)?;
+                let number = number::read(row, columns, options, doubts)?;
                 let key = group_key(row, columns, key);
                 match number {
                     Number::Missing => _ = partials.add_key(key),
@@ -73,12 +71,12 @@ impl<'a> Mapper<'a> {
                 }
             }
             Job::Sort(order) => {
-                start_sort_key(row, *order, options, warnings, key)?;
+                start_sort_key(row, *order, options, doubts, key)?;
                 sort::emit(key, row.text(), *order, out);
             }
             Job::Grep { pattern, is_inverted, printer } => {
                 let mut is_match =
-                    |text: &[u8]| pattern.regex.is_match(&pattern.searchable(text, warnings));
+                    |text: &[u8]| pattern.regex.is_match(&pattern.searchable(text, doubts));
                 let is_found = match columns {
                     0 => is_match(without_cr(row.text())),
                     _ => (0..columns).any(|column| is_match(row.cell(column))),
@@ -103,14 +101,8 @@ impl<'a> Mapper<'a> {
     /// Emits the results that are held in memory.
     pub(super) fn flush(&mut self, out: &mut Emit<'_>) {
         match &mut self.job {
-            Job::Count(table) => {
-                table.sample(&mut self.similar);
-                table.empty(out);
-            }
-            Job::Sum(partials) => {
-                partials.sample(&mut self.similar);
-                partials.empty(out);
-            }
+            Job::Count(table) => table.empty(out),
+            Job::Sum(partials) => partials.empty(out),
             Job::Sort(..) => {}
             Job::Grep { printer, .. } => printer.begin(out),
         }
@@ -134,7 +126,7 @@ pub(super) fn start_sort_key(
     row: &Rows<'_>,
     order: Order,
     options: &TableOptions,
-    warnings: &mut Warnings,
+    doubts: &mut Doubts,
     key: &mut Vec<u8>,
 ) -> Result<(), ErrorMessage> {
     key.clear();
@@ -143,7 +135,7 @@ pub(super) fn start_sort_key(
             push_text(key, row.cell(column));
             continue;
         }
-        let number = match number::read(row, column, options, warnings)? {
+        let number = match number::read(row, column, options, doubts)? {
             Number::Missing => {
                 // The key of every number starts with a greater byte.
                 key.push(0);

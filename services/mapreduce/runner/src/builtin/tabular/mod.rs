@@ -23,10 +23,8 @@ use std::io;
 use self::layout::Layout;
 use self::mappers::start_sort_key;
 use self::rows::{BadRow, Rows};
-use super::warnings::{Kind, Warnings};
-use crate::functions::Emit;
+use super::doubts::{Doubt, Doubts, check_names, shown};
 use crate::input::InputFile;
-use crate::plan::Plan;
 use crate::{Code, Items, JobError, Order, Spec};
 
 pub use options::{TableFormat, TableOptions};
@@ -49,25 +47,24 @@ fn adopt_sort(spec: &mut Spec, files: &[InputFile]) {
     spec.table = Some(TableOptions { is_table_assumed: true, ..options });
 }
 
-/// Warns if a job counts the fields of plain lines in a file that is named like CSV.
-pub(crate) fn check_lines(plan: &Plan, map: u32, out: &mut Emit<'_>) {
-    if !matches!(plan.spec.code, Code::Count(Items::Field(..)) | Code::Top(Items::Field(..), _)) {
-        return;
-    }
-    let mut warnings = Warnings::default();
-    for piece in &plan.splits[map as usize] {
-        let file = &plan.files[piece.file as usize];
-        if piece.offset == 0 && has_csv_extension(file) {
-            warnings.note(Kind::ReadAsLines, file.path.as_os_str().as_encoded_bytes());
+/// Refuses to count the fields of plain lines in a file that is named like CSV.
+fn check_lines(code: &Code, files: &[InputFile]) -> Result<(), JobError> {
+    let counts_fields =
+        matches!(code, Code::Count(Items::Field(..)) | Code::Top(Items::Field(..), _));
+    match files.iter().find(|file| counts_fields && has_csv_extension(file)) {
+        Some(file) => {
+            Err(JobError::usage(format!("{}: {}", file.path.display(), Doubt::ReadAsLines)))
         }
+        None => Ok(()),
     }
-    warnings.report(out);
 }
 
 /// Checks the table options of a job against its input, and completes them.
 pub(crate) fn prepare(spec: &mut Spec, files: &[InputFile]) -> Result<(), JobError> {
+    check_names(spec)?;
     adopt_sort(spec, files);
-    let Some(options) = &mut spec.table else { return Ok(()) };
+    let doubts = Doubts::new(spec);
+    let Some(options) = &mut spec.table else { return check_lines(&spec.code, files) };
     check(&spec.code, options).map_err(JobError::usage)?;
     let is_open = options.format.is_none() && options.has_header.is_none();
     if is_open && files.iter().any(has_csv_extension) {
@@ -78,8 +75,8 @@ pub(crate) fn prepare(spec: &mut Spec, files: &[InputFile]) -> Result<(), JobErr
     let first = files.iter().find_map(|file| Layout::read(file, options).transpose());
     options.header =
         first.transpose().map_err(unreadable)?.map_or(Vec::new(), |first| first.header);
-    for file in files.iter().take(CHECKED_FILES).skip(1) {
-        layout_of(file, &spec.code, options).map_err(unreadable)?;
+    for file in files.iter().take(CHECKED_FILES) {
+        layout_of(file, &spec.code, options, &doubts).map_err(unreadable)?;
     }
     Ok(())
 }
@@ -135,20 +132,26 @@ fn has_extension(file: &InputFile, wanted: &str) -> bool {
     name.split('.').skip(1).any(|extension| extension.eq_ignore_ascii_case(wanted))
 }
 
-/// The layout of a file. Jobs that print whole rows need the same header in all files.
-fn layout_of(file: &InputFile, code: &Code, options: &TableOptions) -> io::Result<Option<Layout>> {
+/// The layout of a file, unless it is in doubt. Jobs that print whole rows need the same header in
+/// all files.
+fn layout_of(
+    file: &InputFile,
+    code: &Code,
+    options: &TableOptions,
+    doubts: &Doubts,
+) -> io::Result<Option<Layout>> {
+    let Some(layout) = Layout::read(file, options)? else { return Ok(None) };
     let prints_rows = matches!(code, Code::Sort(_) | Code::Grep { .. });
-    match Layout::read(file, options)? {
-        Some(layout) if prints_rows && !layout.has_header(&options.header) => {
-            let what = format!(
-                "{}: its header differs from that of the first file (if the files have none, pass \
-                 --no-header)",
-                file.path.display()
-            );
-            Err(io::Error::new(io::ErrorKind::InvalidData, what))
-        }
-        layout => Ok(layout),
-    }
+    let doubt = layout.doubts.iter().find(|(doubt, _)| !doubts.accepts(*doubt));
+    let what = if prints_rows && !layout.has_header(&options.header) {
+        "its header differs from that of the first file (if the files have none, pass --no-header)"
+            .to_owned()
+    } else if let Some((doubt, text)) = doubt {
+        format!("{:?}: {doubt}", shown(text))
+    } else {
+        return Ok(Some(layout));
+    };
+    Err(io::Error::new(io::ErrorKind::InvalidData, format!("{}: {what}", file.path.display())))
 }
 
 /// Finds the sort keys in samples of tables.
@@ -173,13 +176,13 @@ impl<'a> Sampler<'a> {
         let (_, Some(layout)) = self.last.get_or_insert_with(read) else { return Vec::new() };
 
         let lines = memchr::memrchr(b'\n', text).map_or(0, |end| end + 1);
-        let (mut rows, mut warnings) = (Rows::new(&text[..lines], layout), Warnings::default());
+        let (mut rows, mut doubts) = (Rows::new(&text[..lines], layout), Doubts::default());
         let (mut keys, mut key) = (Vec::new(), Vec::new());
         loop {
-            match rows.advance(&mut warnings) {
+            match rows.advance(&mut doubts) {
                 Ok(false) | Err(BadRow::Quotes(_)) => return keys,
                 Ok(true)
-                    if start_sort_key(&rows, order, options, &mut warnings, &mut key).is_ok() =>
+                    if start_sort_key(&rows, order, options, &mut doubts, &mut key).is_ok() =>
                 {
                     super::sort::end_key(&mut key, rows.text(), order);
                     keys.push(key.clone());

@@ -4,9 +4,9 @@ use synod_error::{ErrorMessage, message};
 
 use super::TableOptions;
 use super::rows::Rows;
+use crate::builtin::doubts::{Doubt, Doubts};
 use crate::builtin::pattern::to_utf8;
 use crate::builtin::sum::Decimal;
-use crate::builtin::warnings::{Kind, Warnings};
 
 /// Characters that separate thousands, besides the one of `.` and `,` that is not the decimal mark.
 const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
@@ -27,7 +27,7 @@ pub(super) fn read(
     row: &Rows<'_>,
     column: usize,
     options: &TableOptions,
-    warnings: &mut Warnings,
+    doubts: &mut Doubts,
 ) -> Result<Number, ErrorMessage> {
     let text = row.cell(column).trim_ascii();
     if text.is_empty() || options.missing.iter().any(|missing| missing.as_bytes() == text) {
@@ -41,7 +41,7 @@ pub(super) fn read(
         && row.has_semicolons()
         && (1_000..1_000_000).contains(&units.abs())
     {
-        warnings.note(Kind::AmbiguousPoint, row.text());
+        doubts.note(Doubt::AmbiguousPoint, row.text());
     }
     Ok(Number::Short { units, scale })
 }

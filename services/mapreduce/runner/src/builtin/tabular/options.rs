@@ -16,8 +16,8 @@ pub struct TableOptions {
     /// space.
     pub separator: Option<u8>,
     /// Whether CSV starts with column names. By default it does if a column is given by name.
-    /// Otherwise the format or a file's extension must say CSV. That is counted as a warning, and a
-    /// first record with a number is refused.
+    /// Otherwise the format or a file's extension must say CSV, and the first record must name a
+    /// column of numbers, or the job is refused.
     pub has_header: Option<bool>,
     /// Number of lines to ignore at the start of each file.
     pub skip_lines: u32,

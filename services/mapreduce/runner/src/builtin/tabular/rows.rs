@@ -3,8 +3,8 @@
 use super::csv::{QuoteError, Records};
 use super::json;
 use super::layout::{CsvLayout, Layout, Syntax, TextLayout};
+use crate::builtin::doubts::{Doubt, Doubts};
 use crate::builtin::items::field;
-use crate::builtin::warnings::{Kind, Warnings};
 use crate::functions::without_cr;
 use crate::input::BYTE_ORDER_MARK;
 
@@ -65,14 +65,15 @@ impl<'a> Rows<'a> {
         if self.decoded[column].is_empty() { self.cells[column] } else { &self.decoded[column] }
     }
 
-    /// Notes a value of CSV among the first `columns` that has a space at either end.
+    /// Notes a value of CSV among the first `columns` that has a space at either end. Between
+    /// tabs, as in the output of a job, spaces are data.
     #[inline]
-    pub(super) fn check_padding(&self, columns: usize, warnings: &mut Warnings) {
+    pub(super) fn check_padding(&self, columns: usize, doubts: &mut Doubts) {
         let is_padded = |cell: &&[u8]| matches!(cell, [b' ', ..] | [.., b' ']);
         if self.cells[..columns].iter().any(is_padded)
-            && matches!(self.layout.syntax, Syntax::Csv(_))
+            && matches!(self.layout.syntax, Syntax::Csv(ref csv) if csv.dialect.separator != b'\t')
         {
-            warnings.note(Kind::Padding, self.text());
+            doubts.note(Doubt::Padding, self.text());
         }
     }
 
@@ -83,13 +84,13 @@ impl<'a> Rows<'a> {
 
     /// Moves to the next row that is not blank. Returns false at the end.
     #[inline(always)]
-    pub(super) fn advance(&mut self, warnings: &mut Warnings) -> Result<bool, BadRow> {
+    pub(super) fn advance(&mut self, doubts: &mut Doubts) -> Result<bool, BadRow> {
         while self.end < self.text.len() {
             self.start = self.end;
             let is_row = match &self.layout.syntax {
-                Syntax::Csv(layout) => self.read_csv(layout, warnings)?,
-                Syntax::Json { paths } => self.read_json(paths, warnings)?,
-                Syntax::Text(layout) => self.read_text(layout, warnings)?,
+                Syntax::Csv(layout) => self.read_csv(layout, doubts)?,
+                Syntax::Json { paths } => self.read_json(paths)?,
+                Syntax::Text(layout) => self.read_text(layout, doubts)?,
             };
             if is_row {
                 return Ok(true);
@@ -99,7 +100,7 @@ impl<'a> Rows<'a> {
     }
 
     #[inline(always)]
-    fn read_csv(&mut self, layout: &CsvLayout, warnings: &mut Warnings) -> Result<bool, BadRow> {
+    fn read_csv(&mut self, layout: &CsvLayout, doubts: &mut Doubts) -> Result<bool, BadRow> {
         self.records.advance().map_err(BadRow::Quotes)?;
         self.end = self.records.position();
         // The first byte rules out nearly all blank rows and repeated headers.
@@ -109,25 +110,28 @@ impl<'a> Rows<'a> {
             && self.records.field(0).0.trim_ascii().is_empty()
             && self.records.filled_from(1) == 0
         {
-            warnings.note(Kind::BlankRecord, self.text());
             return Ok(false);
         }
         if (self.layout.header.first() == Some(&first) || first == BYTE_ORDER_MARK[0])
             && layout.width > 1
             && self.is_header()
         {
-            warnings.note(Kind::RepeatedHeader, self.text());
             return Ok(false);
         }
-        if matches!(first, b'T' | b'"') && matches!(self.records.field(0).0, b"Total" | b"TOTAL") {
-            warnings.note(Kind::TotalRow, self.text());
+        // Only a job's output has no quotes. In a count of words, `Total` is one of them.
+        if matches!(first, b'T' | b'"')
+            && matches!(self.records.field(0).0, b"Total" | b"TOTAL")
+            && layout.dialect.has_quotes
+            && !doubts.accepts(Doubt::TotalRow)
+        {
+            return Err(BadRow::Content(Doubt::TotalRow.to_string()));
         }
         // A job that reads no column needs only the ends of the records.
         if self.records.width() != layout.width && !layout.indexes.is_empty() {
-            self.check_width(layout, warnings)?;
+            self.check_width(layout, doubts)?;
         }
         if layout.checks_quotes && self.records.has_inner_quote() {
-            self.check_quotes(layout, warnings);
+            self.check_quotes(layout, doubts);
         }
         for ((index, cell), decoded) in
             layout.indexes.iter().zip(&mut self.cells).zip(&mut self.decoded)
@@ -148,22 +152,22 @@ impl<'a> Rows<'a> {
         text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text) == without_cr(&self.layout.header)
     }
 
-    /// Warns if a quote that was read as a plain character may have another meaning.
+    /// Notes a quote that was read as a plain character, and may have another meaning.
     #[cold]
-    fn check_quotes(&self, layout: &CsvLayout, warnings: &mut Warnings) {
+    fn check_quotes(&self, layout: &CsvLayout, doubts: &mut Doubts) {
         let starts_with_quote = |index| self.records.field(index).0.starts_with(b"\"");
         if layout.dialect.has_quotes {
             if memchr::memmem::find(self.text(), b"\\\"").is_some() {
-                warnings.note(Kind::Backslash, self.text());
+                doubts.note(Doubt::Backslash, self.text());
             }
         } else if (0..self.records.width()).any(starts_with_quote) {
-            warnings.note(Kind::PlainQuotes, self.text());
+            doubts.note(Doubt::PlainQuotes, self.text());
         }
     }
 
-    /// Accepts extra fields that are empty, and missing fields that are not wanted.
+    /// Accepts extra fields that are empty, and on request missing fields that are not wanted.
     #[cold]
-    fn check_width(&self, layout: &CsvLayout, warnings: &mut Warnings) -> Result<(), BadRow> {
+    fn check_width(&self, layout: &CsvLayout, doubts: &Doubts) -> Result<(), BadRow> {
         let width = self.records.width();
         if self.records.filled_from(layout.width) > 0
             || layout.indexes.iter().any(|index| *index >= width)
@@ -175,14 +179,14 @@ impl<'a> Rows<'a> {
                 char::from(layout.dialect.separator)
             )));
         }
-        if width < layout.width {
-            warnings.note(Kind::ShortRecord, self.text());
+        if width < layout.width && !doubts.accepts(Doubt::ShortRecord) {
+            return Err(BadRow::Content(Doubt::ShortRecord.to_string()));
         }
         Ok(())
     }
 
     #[inline(never)]
-    fn read_json(&mut self, paths: &[Vec<u8>], warnings: &mut Warnings) -> Result<bool, BadRow> {
+    fn read_json(&mut self, paths: &[Vec<u8>]) -> Result<bool, BadRow> {
         match json::parse_line(&self.text[self.start..], paths, &mut self.cells) {
             Ok(end) => self.end = self.start + end + 1,
             Err(_) if !self.read_line() => return Ok(false),
@@ -192,9 +196,6 @@ impl<'a> Rows<'a> {
                     at + 1
                 )));
             }
-        }
-        if self.cells.iter().any(|cell| cell.is_empty()) {
-            warnings.note(Kind::AbsentPath, self.text());
         }
         for (cell, decoded) in self.cells.iter_mut().zip(&mut self.decoded) {
             decoded.clear();
@@ -210,7 +211,7 @@ impl<'a> Rows<'a> {
         Ok(true)
     }
 
-    fn read_text(&mut self, layout: &TextLayout, warnings: &mut Warnings) -> Result<bool, BadRow> {
+    fn read_text(&mut self, layout: &TextLayout, doubts: &mut Doubts) -> Result<bool, BadRow> {
         if !self.read_line() {
             return Ok(false);
         }
@@ -222,8 +223,11 @@ impl<'a> Rows<'a> {
                     index + 1
                 ))
             })?;
-            if layout.separator.is_none() {
-                warnings.check_tabs(line, *index, cell);
+            match layout.separator {
+                None => doubts.check_tabs(line, *index, cell),
+                // Many files with tabs use quotes as plain characters, and the user has said so.
+                Some(b'\t') => {}
+                Some(separator) => doubts.check_quotes(line, *index, separator),
             }
         }
         Ok(true)

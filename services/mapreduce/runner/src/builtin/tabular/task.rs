@@ -11,8 +11,8 @@ use super::csv::QuoteError;
 use super::layout::{Layout, Syntax};
 use super::mappers::Mapper;
 use super::rows::{BadRow, Rows};
+use crate::builtin::doubts::{Doubts, shown};
 use crate::builtin::print::Printer;
-use crate::builtin::warnings::{Kind, Warnings};
 use crate::failure::{Try, bad_input};
 use crate::functions::Emit;
 use crate::input::{BYTE_ORDER_MARK, InputFile, Mode, Piece, Reader};
@@ -35,24 +35,17 @@ pub(crate) fn map(
 ) -> Try<()> {
     let mapper = Mapper::new(&plan.spec.code, options, Printer::new(&plan.spec, task));
     let split = &plan.splits[task.number as usize];
-    let mut task =
-        MapTask { plan, mapper, warnings: Warnings::default(), max_bytes, read, out, rows: 0 };
+    let mut task = MapTask { plan, mapper, doubts: Doubts::new(&plan.spec), max_bytes, read, out };
     for piece in split {
         let file = &plan.files[piece.file as usize];
-        let layout = super::layout_of(file, &plan.spec.code, options);
+        let layout = super::layout_of(file, &plan.spec.code, options, &task.doubts);
         let Some(layout) = layout.map_err(|error| bad_input(&error))? else { continue };
         let piece = aligned(file, *piece, &layout).map_err(|error| {
             bad_input(&io::Error::new(error.kind(), format!("{}: {error}", file.path.display())))
         })?;
-        task.rows = 0;
         task.map_piece(piece, &layout)?;
-        if piece.offset == 0 && piece.bytes > 0 {
-            task.check_header(&layout, piece.bytes == file.bytes);
-        }
     }
     task.mapper.flush(task.out);
-    task.mapper.similar.report(&mut task.warnings);
-    task.warnings.report(task.out);
     task.out.failure.take().map_or(Ok(()), Err)
 }
 
@@ -80,12 +73,10 @@ fn aligned(file: &InputFile, piece: Piece, layout: &Layout) -> io::Result<Piece>
 struct MapTask<'a, 'b> {
     plan: &'a Plan,
     mapper: Mapper<'a>,
-    warnings: Warnings,
+    doubts: Doubts,
     max_bytes: usize,
     read: &'a AtomicU64,
     out: &'a mut Emit<'b>,
-    /// Number of rows in the current piece so far.
-    rows: u64,
 }
 
 /// A line of the input.
@@ -103,15 +94,6 @@ impl Place {
 }
 
 impl MapTask<'_, '_> {
-    /// Warns of doubts about the layout, and of a header that may have swallowed records. Call it
-    /// after the file's first piece.
-    fn check_header(&mut self, layout: &Layout, is_whole_file: bool) {
-        layout.doubts.iter().for_each(|(kind, text)| self.warnings.note(*kind, text));
-        if is_whole_file && self.rows == 0 {
-            self.warnings.note(Kind::OnlyHeader, &layout.header);
-        }
-    }
-
     fn map_piece(&mut self, piece: Piece, layout: &Layout) -> Try<()> {
         let pieces = [piece];
         let mut reader = Reader::new(&self.plan.files, &pieces, Mode::OriginalLines, self.read);
@@ -156,21 +138,24 @@ impl MapTask<'_, '_> {
     ) -> Try<usize> {
         let (mut rows, mut counted) = (Rows::new(text, layout), 0);
         loop {
-            let problem = match rows.advance(&mut self.warnings) {
+            let problem = match rows.advance(&mut self.doubts) {
                 Ok(false) => return Ok(text.len()),
-                Ok(true) => match self.mapper.map(&rows, &mut self.warnings, self.out) {
-                    Ok(()) => {
-                        self.rows += 1;
-                        continue;
-                    }
-                    Err(what) => BadRow::Content(what.into()),
+                Ok(true) => match self.mapper.map(&rows, &mut self.doubts, self.out) {
+                    Ok(()) if self.doubts.first.is_none() => continue,
+                    Ok(()) => None,
+                    Err(what) => Some(BadRow::Content(what.into())),
                 },
                 Err(BadRow::Quotes(QuoteError::Unclosed)) if !is_last => return Ok(rows.start()),
-                Err(problem) => problem,
+                Err(problem) => Some(problem),
             };
             place = place.after(&text[counted..rows.start()]);
             counted = rows.start();
-            match problem {
+
+            // A doubt is about the reading of the whole file, so its row cannot be left out.
+            if let Some((doubt, _)) = self.doubts.first {
+                return Err(self.fatal(place, rows.text(), &doubt.to_string()));
+            }
+            match problem.expect("a row without a doubt has a problem") {
                 BadRow::Quotes(error) => {
                     return Err(self.fatal(place, &text[counted..], &error.to_string()));
                 }
@@ -219,8 +204,6 @@ impl MapTask<'_, '_> {
             0 => String::new(),
             offset => format!(" after byte {offset}"),
         };
-        let shown = crate::functions::lines(&row[..row.len().min(120)]).next().unwrap_or_default();
-        let shown = String::from_utf8_lossy(shown).replace(char::is_control, " ");
-        format!("{file}, line {}{start}: {what}\n  {shown}", place.lines + 1)
+        format!("{file}, line {}{start}: {what}\n  {}", place.lines + 1, shown(row))
     }
 }

@@ -15,10 +15,7 @@ use std::fmt::Write;
 use std::ops::Range;
 use std::path::Path;
 
-use synod_mapreduce_core::Counters;
-
 use super::stderr::Summary;
-use crate::status::WARNING;
 
 const REPORT: &str = "reporter:stage:";
 /// The exit code that a shell gives for a program that SIGPIPE has ended.
@@ -60,39 +57,40 @@ pub(super) fn take_report(line: &mut Vec<u8>) -> Option<(usize, i32)> {
     Some(report)
 }
 
-/// The first stage that has failed, with its exit code. A doubtful end is counted as a warning.
+/// The first stage of `command` that has failed, with its exit code.
 pub(super) fn failed_stage<'a>(
+    command: &str,
     stages: &'a [String],
     errors: &Summary,
-    counters: &mut Counters,
 ) -> Option<(&'a str, i32)> {
     // Python, Node.js and Java ignore SIGPIPE, and exit with an error when `head` has had enough.
-    let was_cut_off = errors.last.contains("Broken pipe") || errors.last.contains("EPIPE");
-    for (&number, &code) in &errors.stage_codes {
-        let Some(stage) = stages.get(number) else { continue };
-        if code == READER_IS_GONE || was_cut_off || is_answer(stage, code) {
-            continue;
-        }
-        // A script that ends with `grep`, or a loop that ends with a test, gives 1 without failing.
-        let is_loop = stage.starts_with("while ") || stage.starts_with("for ");
-        if code != 1 || !is_loop && !errors.last.trim().is_empty() {
-            return Some((stage, code));
-        }
-        let name = format!("{WARNING}runs of `{stage:.60}` that ended with exit code 1 in a pipe");
-        *counters.entry(name).or_default() += 1;
-    }
-    None
+    // They print the same if their reader has crashed, so the message alone excuses no stage.
+    let has_broken_pipe = errors.last.contains("Broken pipe") || errors.last.contains("EPIPE");
+    let precedes_head = |stage: &str| {
+        let rest = command.split_once(stage).map_or(command, |(_, rest)| rest);
+        rest.split('|').skip(1).any(|later| program(later) == "head")
+    };
+    errors.stage_codes.iter().find_map(|(&number, &code)| {
+        let stage = stages.get(number)?.as_str();
+        let was_cut_off = code == READER_IS_GONE || has_broken_pipe && precedes_head(stage);
+        (!was_cut_off && !is_answer(stage, code)).then_some((stage, code))
+    })
 }
 
 /// Whether the exit code only means "no match" or "different".
 fn is_answer(stage: &str, code: i32) -> bool {
+    let name = program(stage);
+    // `xargs` turns the 1 of its program into 123.
+    matches!(code, 1 | 123) && (name.ends_with("grep") || matches!(name, "rg" | "diff" | "cmp"))
+}
+
+/// The name of the program that a stage runs.
+fn program(stage: &str) -> &str {
     let is_prefix = |word: &&str| {
         word.contains('=') || word.starts_with('-') || matches!(*word, "env" | "command" | "xargs")
     };
-    let program = stage.split_whitespace().find(|word| !is_prefix(word)).unwrap_or_default();
-    let name = program.rsplit('/').next().unwrap_or_default();
-    // `xargs` turns the 1 of its program into 123.
-    matches!(code, 1 | 123) && (name.ends_with("grep") || matches!(name, "rg" | "diff" | "cmp"))
+    let path = stage.split_whitespace().find(|word| !is_prefix(word)).unwrap_or_default();
+    path.rsplit('/').next().unwrap_or_default()
 }
 
 /// The stages that are followed by another. `None` for syntax that is not followed.
