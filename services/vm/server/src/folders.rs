@@ -2,6 +2,7 @@
 //! when it has ended.
 
 mod apply;
+mod versions;
 mod writer;
 
 use std::fs;
@@ -13,7 +14,8 @@ use synod_vm_core::{Folder, INODE_BYTES, Item};
 use crate::error::cannot;
 use crate::{Error, Result};
 
-pub use apply::write;
+pub(crate) use apply::write;
+pub(crate) use versions::Versions;
 pub(crate) use writer::{Writer, forget_written_entries, written_entries};
 
 /// Reads everything below `root`, and subtracts its size from `room_bytes`. Symbolic links are
@@ -61,8 +63,11 @@ pub(crate) fn too_many_changes() -> Error {
 }
 
 fn modified_ns(metadata: &fs::Metadata) -> u64 {
-    let seconds = u64::try_from(metadata.mtime()).unwrap_or(0);
-    seconds.saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec() as u64)
+    nanoseconds(metadata.mtime(), metadata.mtime_nsec() as u64)
+}
+
+fn nanoseconds(seconds: i64, fraction_ns: u64) -> u64 {
+    u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000_000_000).saturating_add(fraction_ns)
 }
 
 /// The permission bits to keep. A file that a guest can change loses set-user-id and set-group-id.

@@ -15,6 +15,7 @@
 //! | `first-failure.log`, `previous.log` | the logs of earlier guests; `abandoned` has the ids of failed ones |
 //! | `replica-N.log` | the stored log of a replica on this machine; `log` is a link to the primary's |
 //! | `machine` | the settings that a restart needs; `written` has the log position of the folders |
+//! | `versions` | the size and time of each file in the folders, as the guest has left it |
 //! | `output` | the output of a detached guest |
 //! | `outcome` | the guest's exit code or trap |
 

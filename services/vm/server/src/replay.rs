@@ -135,5 +135,6 @@ fn write(dir: &Path, image: &Image, world: &World, memory: &[u8]) -> Result<()> 
     let numbers = 1..=image.setup.folders.len();
     let roots: Vec<_> = numbers.map(|number| dir.join(format!("dir-{number}"))).collect();
     roots.iter().try_for_each(fs::create_dir).map_err(&failed)?;
-    folders::write(&roots, &world.changes().ok_or_else(folders::too_many_changes)?)
+    let changes = world.changes().ok_or_else(folders::too_many_changes)?;
+    folders::write(&roots, &changes, &mut folders::Versions::default())
 }

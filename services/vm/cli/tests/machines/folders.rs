@@ -84,6 +84,9 @@ fn a_large_file_is_patched_in_place_unless_the_host_has_changed_it() {
     fs::write(&path, "edited").unwrap();
     store.ask("write-sync /large 0 .");
     assert!(fs::read(&path).unwrap() == expected);
+    assert_eq!(read(&sandbox, "large.conflict-1").unwrap(), "edited");
+    wait_for("a notice", || sandbox.run("logs store").out.contains("conflict-1").then_some(()));
+    assert_eq!(fs::read_dir(sandbox.path("data")).unwrap().count(), 2);
 }
 
 #[test]

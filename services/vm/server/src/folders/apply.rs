@@ -2,6 +2,8 @@
 //!
 //! Every path is opened one component at a time with `O_NOFOLLOW`, so no symbolic link can lead a
 //! change out of its folder, even one that appears meanwhile.
+//!
+//! A file that another program has changed is never overwritten or removed. It gets a new name.
 
 use std::collections::BTreeSet;
 use std::fs::{File, Metadata, Permissions};
@@ -18,23 +20,26 @@ use synod_io::file::DEFAULT_MODE;
 use synod_vm_core::{Attributes, Change, Item, Patch, Update};
 
 use super::modified_ns;
+use super::versions::{Version, Versions};
 use crate::Result;
 use crate::error::cannot;
 
 const FLAGS: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC).union(OFlags::NONBLOCK);
+/// Maximum length of the part of a name that a kept file retains. A name has at most 255 bytes.
+const KEPT_NAME_BYTES: usize = 230;
 
 /// Applies changes below these roots. Writes as much as possible, and returns the first error.
 ///
 /// All replaced files are written under temporary names before the first is renamed. A removed path
 /// may have been renamed, so it is removed only after all writes succeed, unless it is in the way.
-pub fn write(roots: &[PathBuf], changes: &[Change]) -> Result<()> {
+pub(crate) fn write(roots: &[PathBuf], changes: &[Change], versions: &mut Versions) -> Result<()> {
     let select = |is_selected: fn(&Update) -> bool| -> Vec<&Change> {
         changes.iter().filter(|change| is_selected(&change.update)).collect()
     };
     let directories = select(|update| *update == Update::Put(Item::Directory));
     let files = select(|update| matches!(update, Update::Put(Item::File(_) | Item::Symlink(_))));
     let (in_the_way, removals) = split_removals(changes);
-    let mut batch = Batch { roots, unsynced: BTreeSet::new(), result: Ok(()) };
+    let mut batch = Batch { roots, versions, unsynced: BTreeSet::new(), result: Ok(()) };
     batch.each(&in_the_way, remove);
     batch.each(&directories, make_directory);
     let staged = batch.each(&files, stage);
@@ -78,6 +83,7 @@ enum Entries {
 
 struct Batch<'a> {
     roots: &'a [PathBuf],
+    versions: &'a mut Versions,
     /// The directories that must be synced, each with its root.
     unsynced: BTreeSet<(&'a Path, &'a str)>,
     result: Result<()>,
@@ -88,12 +94,12 @@ impl<'a> Batch<'a> {
     fn each(
         &mut self,
         changes: &[&'a Change],
-        step: fn(&Path, &Change) -> io::Result<Entries>,
+        step: fn(&Path, &Change, &mut Versions) -> io::Result<Entries>,
     ) -> Vec<&'a Change> {
         let mut succeeded = Vec::new();
         for &change in changes {
             let Some(root) = self.roots.get(change.folder) else { continue };
-            match step(root, change) {
+            match step(root, change, self.versions) {
                 Ok(entries) => {
                     if matches!(entries, Entries::Changed) {
                         self.unsynced.insert((root, split(&change.path).0));
@@ -181,12 +187,55 @@ fn timestamps(attributes: &Attributes) -> Timestamps {
     }
 }
 
-fn remove(root: &Path, change: &Change) -> io::Result<Entries> {
+/// The version of a directory's entry. `None` if it is missing, or is a directory.
+fn version_of(directory: &File, name: &str) -> io::Result<Option<Version>> {
+    let status = match statat(directory, name, AtFlags::SYMLINK_NOFOLLOW) {
+        Err(Errno::NOENT) => return Ok(None),
+        status => status?,
+    };
+    #[allow(clippy::unnecessary_cast, reason = "the types of these fields differ between systems")]
+    let version = Version {
+        size_bytes: status.st_size as u64,
+        modified_ns: super::nanoseconds(status.st_mtime as i64, status.st_mtime_nsec as u64),
+    };
+    Ok((FileType::from_raw_mode(status.st_mode) != FileType::Directory).then_some(version))
+}
+
+/// Renames the file at a change's path to `NAME.conflict-N`, if the guest has not seen its version.
+/// Returns whether it did.
+fn keep_if_changed(
+    root: &Path,
+    directory: &File,
+    change: &Change,
+    versions: &mut Versions,
+) -> io::Result<bool> {
+    let (parent, name) = split(&change.path);
+    let found = version_of(directory, name)?;
+    if found.is_none() || found == versions.get(change) {
+        return Ok(false);
+    }
+
+    let end = (0..=name.len().min(KEPT_NAME_BYTES)).rfind(|end| name.is_char_boundary(*end));
+    let stem = &name[..end.expect("a name starts at a boundary")];
+    let mut names = (1_u64..).map(|number| format!("{stem}.conflict-{number}"));
+    let free = names.find(|name| file_type(directory, name).is_none()).expect("a number is free");
+    renameat(directory, name, directory, &free)?;
+    versions.kept.push(root.join(parent).join(free));
+    Ok(true)
+}
+
+fn remove(root: &Path, change: &Change, versions: &mut Versions) -> io::Result<Entries> {
     let removed = open_parent(root, &change.path, false).and_then(|(directory, name)| {
+        if keep_if_changed(root, &directory, change, versions)? {
+            return Ok(());
+        }
         let is_directory = file_type(&directory, name) == Some(FileType::Directory);
         let flags = if is_directory { AtFlags::REMOVEDIR } else { AtFlags::empty() };
         Ok(unlinkat(&directory, name, flags)?)
     });
+    if removed.as_ref().err().is_none_or(is_absent) {
+        versions.set(change, None);
+    }
     match removed {
         // A directory stays if the host has put files of its own into it.
         Err(error) if is_absent(&error) || error.kind() == io::ErrorKind::DirectoryNotEmpty => {
@@ -196,12 +245,13 @@ fn remove(root: &Path, change: &Change) -> io::Result<Entries> {
     }
 }
 
-fn make_directory(root: &Path, Change { path, attributes, .. }: &Change) -> io::Result<Entries> {
+fn make_directory(root: &Path, change: &Change, versions: &mut Versions) -> io::Result<Entries> {
+    let Change { path, attributes, .. } = change;
     let (directory, name) = open_parent(root, path, true)?;
     match file_type(&directory, name) {
         Some(FileType::Directory) => return Ok(Entries::Unchanged),
         Some(_) if !attributes.is_new_name => return Ok(Entries::Unchanged),
-        Some(_) => unlinkat(&directory, name, AtFlags::empty())?,
+        Some(_) => _ = remove(root, change, versions)?,
         None => {}
     }
     // A moved directory is private until it is filled and gets its own mode.
@@ -210,7 +260,8 @@ fn make_directory(root: &Path, Change { path, attributes, .. }: &Change) -> io::
     Ok(Entries::Changed)
 }
 
-fn finish_directory(root: &Path, Change { path, attributes, .. }: &Change) -> io::Result<Entries> {
+fn finish_directory(root: &Path, change: &Change, _: &mut Versions) -> io::Result<Entries> {
+    let Change { path, attributes, .. } = change;
     let (parent, name) = open_parent(root, path, false)?;
     let directory = File::from(openat(&parent, name, FLAGS | OFlags::DIRECTORY, Mode::empty())?);
     if let Some(mode) = attributes.mode.filter(|_| attributes.is_new_name) {
@@ -227,7 +278,8 @@ fn temporary_name(name: &str) -> String {
 }
 
 /// Writes a file or a symbolic link under its temporary name.
-fn stage(root: &Path, Change { path, update, attributes, .. }: &Change) -> io::Result<Entries> {
+fn stage(root: &Path, change: &Change, _: &mut Versions) -> io::Result<Entries> {
+    let Change { path, update, attributes, .. } = change;
     let (directory, name) = open_parent(root, path, true)?;
     let temporary = temporary_name(name);
     let discard = || unlinkat(&directory, &temporary, AtFlags::empty()).ok();
@@ -262,16 +314,24 @@ fn choose_mode(directory: &File, name: &str, attributes: &Attributes) -> Option<
     if attributes.is_new_name { attributes.mode.or(old) } else { old.or(attributes.mode) }
 }
 
-fn commit(root: &Path, change: &Change) -> io::Result<Entries> {
+fn commit(root: &Path, change: &Change, versions: &mut Versions) -> io::Result<Entries> {
     let (directory, name) = open_parent(root, &change.path, false)?;
     let temporary = temporary_name(name);
     if file_type(&directory, name) == Some(FileType::Directory) {
         // If this fails, so does the rename.
         unlinkat(&directory, name, AtFlags::REMOVEDIR).ok();
     }
-    renameat(&directory, &temporary, &directory, name)
-        .inspect_err(|_| _ = unlinkat(&directory, &temporary, AtFlags::empty()))?;
-    Ok(Entries::Changed)
+    let mut replace = || {
+        // An earlier relay may have written this version, and ended before it could record that.
+        let staged = version_of(&directory, &temporary)?;
+        if version_of(&directory, name)? != staged {
+            keep_if_changed(root, &directory, change, versions)?;
+        }
+        renameat(&directory, &temporary, &directory, name)?;
+        versions.set(change, staged);
+        Ok(Entries::Changed)
+    };
+    replace().inspect_err(|_| _ = unlinkat(&directory, &temporary, AtFlags::empty()))
 }
 
 /// Opens the file to which a patch applies. A file with a second hard link is refused, because
@@ -291,97 +351,25 @@ fn open_base(root: &Path, path: &str, patch: &Patch) -> io::Result<File> {
     Err(io::Error::other("another program has changed the file"))
 }
 
-fn patch(root: &Path, Change { path, update, attributes, .. }: &Change) -> io::Result<Entries> {
+fn patch(root: &Path, change: &Change, versions: &mut Versions) -> io::Result<Entries> {
+    let Change { path, update, attributes, .. } = change;
     let Update::Patch(patch) = update else { unreachable!("only patches are applied in place") };
     let file = open_base(root, path, patch)?;
-    if patch.kept_bytes < patch.old_size_bytes {
-        file.set_len(patch.kept_bytes)?;
-    }
-    patch.ranges.iter().try_for_each(|(offset, bytes)| file.write_all_at(bytes, *offset))?;
-    file.set_len(patch.size_bytes)?;
-    futimens(&file, &timestamps(attributes))?;
-    file.sync_all().map(|()| Entries::Unchanged)
+    let write = || {
+        if patch.kept_bytes < patch.old_size_bytes {
+            file.set_len(patch.kept_bytes)?;
+        }
+        patch.ranges.iter().try_for_each(|(offset, bytes)| file.write_all_at(bytes, *offset))?;
+        file.set_len(patch.size_bytes)?;
+        futimens(&file, &timestamps(attributes)).map_err(io::Error::from)
+    };
+    let written = write();
+
+    // A patch that has failed halfway is the guest's change too.
+    let left = file.metadata()?;
+    versions.set(change, Some(Version { size_bytes: left.len(), modified_ns: modified_ns(&left) }));
+    written.and_then(|()| file.sync_all()).map(|()| Entries::Unchanged)
 }
 
 #[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::*;
-    use crate::folders::read;
-
-    fn change(path: &str, update: Update) -> Change {
-        let is_new_name = matches!(update, Update::Put(_));
-        let attributes = Attributes { is_new_name, modified_ns: 7, ..Attributes::default() };
-        Change { folder: 0, path: path.into(), update, attributes }
-    }
-
-    fn file(path: &str) -> Change {
-        change(path, Update::Put(Item::File("new".into())))
-    }
-
-    fn link(path: &str, target: &str) -> Change {
-        change(path, Update::Put(Item::Symlink(target.into())))
-    }
-
-    #[test]
-    fn no_change_leaves_its_folder_and_the_others_are_made() {
-        let outer = tempfile::tempdir().unwrap();
-        let (root, secret) = (outer.path().join("root"), outer.path().join("secret"));
-        fs::create_dir(&root).unwrap();
-        fs::write(&secret, "kept").unwrap();
-        let roots = [root.clone()];
-        write(&roots, &[link("up", ".."), link("link", secret.to_str().unwrap())]).unwrap();
-        assert_eq!(fs::read_link(root.join("link")).unwrap(), secret);
-        for path in ["up/secret", "../secret", secret.to_str().unwrap()] {
-            let error = write(&roots, &[file(path), file("fine")]).unwrap_err();
-            assert!(error.to_string().contains("leads out"), "{error}");
-        }
-        write(&roots, &[change("up/secret", Update::Remove), file("link")]).unwrap();
-        assert_eq!(fs::read_to_string(secret).unwrap(), "kept");
-        let folder = read(&root, "/", &mut (1 << 20)).unwrap();
-        assert_eq!(folder.items.keys().collect::<Vec<_>>(), ["fine", "link", "up"]);
-        assert_eq!(folder.items["link"], (Item::File("new".into()), 7));
-        assert!(read(&root, "/", &mut 1_000).unwrap_err().to_string().contains("does not fit"));
-    }
-
-    #[test]
-    fn a_file_keeps_its_old_name_until_the_new_one_is_written() {
-        let root = tempfile::tempdir().unwrap();
-        let (roots, old) = ([root.path().into()], root.path().join("old"));
-        write(&roots, &[file("old"), file("blocked")]).unwrap();
-        let rename = [change("old", Update::Remove), file("blocked/new")];
-        write(&roots, &rename).unwrap_err();
-        assert!(old.exists());
-        fs::remove_file(root.path().join("blocked")).unwrap();
-        write(&roots, &rename).unwrap();
-        write(&roots, &rename).unwrap();
-        assert!(!old.exists() && root.path().join("blocked/new").exists());
-    }
-
-    #[test]
-    fn a_directory_makes_way_for_a_file_of_its_name() {
-        let root = tempfile::tempdir().unwrap();
-        fs::create_dir_all(root.path().join("a/b")).unwrap();
-        write(&[root.path().into()], &[change("a/b", Update::Remove), file("a")]).unwrap();
-        assert_eq!(fs::read_to_string(root.path().join("a")).unwrap(), "new");
-    }
-
-    #[test]
-    fn a_patch_applies_only_to_the_unchanged_file_without_other_links() {
-        let root = tempfile::tempdir().unwrap();
-        let (roots, path) = ([root.path().into()], root.path().join("f"));
-        let ranges = vec![(2, "X".into())];
-        let patch =
-            Patch { old_size_bytes: 3, old_modified_ns: 7, kept_bytes: 1, ranges, size_bytes: 4 };
-        let changes = [change("f", Update::Patch(patch))];
-        fs::write(&path, "own").unwrap();
-        assert!(!patches_apply(&roots, &changes));
-        write(&roots, &[file("f")]).unwrap();
-        fs::hard_link(&path, root.path().join("twin")).unwrap();
-        assert!(!patches_apply(&roots, &changes));
-        fs::remove_file(root.path().join("twin")).unwrap();
-        write(&roots, &changes).unwrap();
-        assert_eq!(fs::read(path).unwrap(), b"n\0X\0");
-    }
-}
+mod tests;

@@ -14,8 +14,9 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout};
 
 use super::apply::{patches_apply, write};
-use super::too_many_changes;
+use super::{Versions, too_many_changes};
 use crate::timer::until;
+use crate::wire::Welcome;
 use crate::{Error, Home, Result};
 
 /// Interval between the replies that keep the guest waiting during a long write.
@@ -25,6 +26,8 @@ const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The file in the home with the id of the last transfer.
 const WRITTEN: &str = "written";
+/// The file in the home with the [`Versions`].
+const VERSIONS: &str = "versions";
 
 /// The number of log entries on which the files in the host's folders are known to depend.
 pub(crate) fn written_entries(home: &Home) -> u64 {
@@ -46,6 +49,7 @@ pub(crate) struct Writer {
 
 struct Task {
     roots: Arc<[PathBuf]>,
+    versions: Versions,
     written_path: PathBuf,
     inputs: mpsc::Sender<Inbound>,
     warnings: mpsc::Sender<String>,
@@ -62,12 +66,15 @@ impl Writer {
     /// Starts a writer whose replies go to the guest through `inputs`.
     pub(crate) fn start(
         roots: Vec<PathBuf>,
+        welcome: &Welcome,
         home: &Home,
         inputs: mpsc::Sender<Inbound>,
         warnings: mpsc::Sender<String>,
     ) -> Self {
         let unwritten = Error::File("the guest's last changes did not reach its folders".into());
+        let folders = &welcome.image.setup.folders;
         let task = Task {
+            versions: Versions::new(welcome.machine, folders, home.dir.join(VERSIONS)),
             retry_at: None,
             result: if roots.is_empty() { Ok(()) } else { Err(unwritten) },
             roots: roots.into(),
@@ -134,13 +141,17 @@ impl Task {
             self.note_written(id);
         }
         let roots = self.roots.clone();
-        let mut writing = spawn_blocking(move || apply(&roots, &bytes));
-        let applied = loop {
+        let mut versions = std::mem::take(&mut self.versions);
+        let mut writing = spawn_blocking(move || (apply(&roots, &bytes, &mut versions), versions));
+        let (applied, versions) = loop {
             match timeout(KEEPALIVE_INTERVAL, &mut writing).await {
                 Ok(applied) => break applied.expect("the writer does not panic"),
                 Err(_) => self.reply(received).await,
             }
         };
+        self.versions = versions;
+        self.report_kept();
+
         let Some(result) = applied else { return self.reply(WriterReply::Mismatch(id)).await };
         let reply = if result.is_ok() { WriterReply::Written } else { WriterReply::Failed };
         if is_final {
@@ -149,6 +160,22 @@ impl Task {
             self.schedule_retry(result);
         }
         self.reply(reply(id)).await;
+    }
+
+    /// Names the files that the last transfer has renamed instead of overwriting them.
+    fn report_kept(&mut self) {
+        let kept = std::mem::take(&mut self.versions.kept);
+        let Some(first) = kept.first() else { return };
+        let others = match kept.len() - 1 {
+            0 => String::new(),
+            count => format!(", and likewise for {count} more"),
+        };
+        let warning = format!(
+            "the guest and another program have both changed a file; the other program's version \
+             is now {}{others}",
+            first.display()
+        );
+        self.warnings.try_send(warning).ok();
     }
 
     /// The id only helps a restart to detect a stale log, so it is not worth a sync or a failure.
@@ -177,9 +204,10 @@ impl Task {
 }
 
 /// Applies a transfer. Returns `None`, and changes nothing, if one of its patches does not apply.
-fn apply(roots: &[PathBuf], transfer: &[u8]) -> Option<Result<()>> {
+fn apply(roots: &[PathBuf], transfer: &[u8], versions: &mut Versions) -> Option<Result<()>> {
     let Ok(Some(changes)) = decode::<Option<Vec<Change>>>(transfer) else {
         return Some(Err(too_many_changes()));
     };
-    patches_apply(roots, &changes).then(|| write(roots, &changes))
+    versions.open();
+    patches_apply(roots, &changes).then(|| write(roots, &changes, versions))
 }

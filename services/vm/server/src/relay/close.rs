@@ -83,6 +83,9 @@ impl Relay {
             Some(writer) => writer.close().await,
             None => Ok(()),
         };
+        while let Ok(warning) = self.queues.warnings.try_recv() {
+            self.console.print_notice(&warning);
+        }
         let is_written = self.outcome.is_some() && has_host && written.is_ok();
 
         let mut closure = self.closure(is_written);

@@ -326,7 +326,8 @@ impl Relay {
             settings.owns_guest && settings.is_local() && welcome.restart.is_none();
         let has_folders = settings.folders.len() == welcome.image.setup.folders.len();
         let (warning, warnings) = mpsc::channel(4);
-        let host = has_folders.then(|| Writer::start(settings.folders, &home, input, warning));
+        let host =
+            has_folders.then(|| Writer::start(settings.folders, &welcome, &home, input, warning));
         let (mesh, inbox) =
             Mesh::start(ticket.key, own, sockets.members, home, Arc::new(welcome), contacts);
         Ok(Self {
