@@ -9,13 +9,15 @@ use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, IsTerminal, PipeReader, Read, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{ExitCode, ExitStatus, Stdio};
+use std::time::Duration;
 
 use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionread};
 use synod_io::process::{self, Child, Signal};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
+use tokio::time::timeout;
 
 use crate::exit::{Exit, Failure};
 
@@ -60,7 +62,7 @@ pub struct Running {
     /// Gets a byte if the gate cannot execute the command.
     failure: PipeReader,
     /// Dropping this kills the watchdog before its input is closed.
-    _watchdog: Child,
+    watchdog: Child,
 }
 
 impl Running {
@@ -104,7 +106,7 @@ impl Running {
             // A command need not read its input.
             synod_io::task::spawn(async move { drop(stdin.write_all(&input).await) });
         }
-        Ok(Self { process, group: has_group.then_some(pid), failure, _watchdog: watchdog })
+        Ok(Self { process, group: has_group.then_some(pid), failure, watchdog })
     }
 
     /// Signals the command's group, or else the command. Does nothing if they have exited.
@@ -119,6 +121,20 @@ impl Running {
     /// Whether the gate has exited without running the command, as when a script lacks its interpreter.
     pub fn failed_to_start(&self) -> bool {
         ioctl_fionread(&self.failure).is_ok_and(|bytes| bytes > 0)
+    }
+
+    /// Whether a signal has ended the watchdog, or does within `wait`. Only a supervisor that signals
+    /// all processes reaches the watchdog, so the command got that signal too. Ends the watchdog,
+    /// and must therefore follow the command's exit.
+    pub async fn was_interrupted(&mut self, wait: Duration) -> bool {
+        // Even the shortest timer would delay each task by a millisecond.
+        if !wait.is_zero() && timeout(wait, self.watchdog.wait()).await.is_ok() {
+            return true;
+        }
+
+        // A fatal signal that is still pending decides the exit status before this one does.
+        let status = self.watchdog.kill().await;
+        status.is_ok_and(|status| status.signal() != Some(Signal::KILL.as_raw()))
     }
 
     /// Waits for the exit. Safe to cancel and to repeat.

@@ -266,6 +266,30 @@ async fn sigterm_to_a_worker_and_its_command_does_not_count_against_the_task() {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
+async fn a_task_comes_back_if_all_processes_get_sigterm_and_its_command_exits_with_0() {
+    let cluster = Cluster::start_with(1, SERVICES).await;
+    expect_all(&cluster, &[("queue limit 1", 0, ""), ("queue push task", 0, "")]);
+    let worker = start_worker(&cluster, "--silence 10m", &format!("trap 'exit 0' TERM; {WAITS}"));
+    let command = started(&cluster, "task").await;
+
+    // The command is last, so that a stall of this test changes nothing.
+    let parent = format!("\nPPid:\t{}\n", worker.id());
+    let is_other_child = |pid: &u32| {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        *pid != command && status.contains(&parent)
+    };
+    let processes = fs::read_dir("/proc").unwrap().flatten();
+    let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    for pid in pids.filter(is_other_child).chain([worker.id(), command]) {
+        signal(pid, Signal::TERM).unwrap();
+    }
+
+    assert_eq!(finish(worker).await.code, Some(0));
+    assert_eq!(objects(&cluster, "queue ls -q default", 0)[0]["state"], "waiting");
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
 async fn a_command_ends_with_its_task_its_cluster_and_its_worker() {
     let mut cluster = Cluster::start_with(1, SERVICES).await;
     expect(&cluster, "queue push purged", 0);

@@ -27,7 +27,8 @@ Processes that the command leaves behind are killed. --timeout limits calls to t
 `-- timeout 60 COMMAND` limits a task.
 
 After SIGTERM or Ctrl-C, the worker finishes its task and exits with code 0. A second signal stops
-the command, and gives the task back without counting the attempt.";
+the command, and gives the task back without counting the attempt. So does a signal to all of the
+worker's processes, whatever the command's exit code.";
 
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLE)]

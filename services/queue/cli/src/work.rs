@@ -186,7 +186,7 @@ impl Worker {
                     return Err(Failure::usage("the command cannot be started, so the task was given back"));
                 }
                 let cannot = |error| Failure::new(Exit::Fatal, format!("cannot wait for the command: {error}"));
-                return Ok(self.ending(status.map_err(cannot)?).await);
+                return Ok(self.ending(status.map_err(cannot)?, &mut command).await);
             }
             why = self.keep_alive(offer.attempt, confirmed) => Ending::Lost(why),
             _ = phase.wait_for(|phase| *phase == Phase::Aborting) => Ending::Aborted,
@@ -203,7 +203,17 @@ impl Worker {
 
     /// Judges the exit of a command. A supervisor may send SIGTERM to the worker and its command at
     /// once, as systemd does by default. The task is not to blame for that.
-    async fn ending(&self, status: ExitStatus) -> Ending {
+    async fn ending(&self, status: ExitStatus, command: &mut Running) -> Ending {
+        // The worker's own signal may have arrived together with the command's exit.
+        tokio::task::yield_now().await;
+
+        // Many programs exit with 0 on SIGTERM, so the exit code does not show that the work is done.
+        // A supervisor signals one process after the other, and may not have reached them all yet.
+        let wait = if self.is_stopping() { SAME_SIGNAL } else { Duration::ZERO };
+        if command.was_interrupted(wait).await {
+            return Ending::Aborted;
+        }
+
         // A shell reports the signal that ended its child as an exit code.
         let term = Signal::TERM.as_raw();
         let is_terminated = status.signal() == Some(term) || status.code() == Some(128 + term);
