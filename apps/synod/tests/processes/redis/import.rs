@@ -240,6 +240,30 @@ async fn the_comparison_finds_one_change() {
 
 #[tokio::test]
 #[ignore = "ci: needs valkey-server"]
+async fn the_check_finds_an_element_that_is_too_large() {
+    let Some(mut peer) = Peer::start(VALKEY, &[]).await else { return };
+    let cluster = start(1, "").await;
+    peer.client.send("RPUSH list first; SET small v").await;
+    peer.client.0.call(&[b"RPUSH", b"list", &vec![7; (64 << 20) + 1]]).await.unwrap();
+
+    expect(&cluster, &peer.address, "import --check", 1, &["gap key-sizes: 1 key", "an element"]);
+    expect(&cluster, &peer.address, "import --accept key-sizes", 0, &["1 key equal", "1 left out"]);
+}
+
+#[tokio::test]
+#[ignore = "ci: needs valkey-server"]
+async fn keys_whose_names_overfill_a_page_are_scanned_in_smaller_pages() {
+    let Some(mut peer) = Peer::start(VALKEY, &[]).await else { return };
+    let cluster = start(1, "").await;
+    let fill = b"for i = 1, 2000 do redis.call('SET', i .. string.rep('k', 70000), 1) end";
+    peer.client.0.call(&[b"EVAL", fill, b"0"]).await.unwrap();
+
+    let words = "import --check --accept memory";
+    expect(&cluster, &peer.address, words, 0, &["the source has 2000 keys"]);
+}
+
+#[tokio::test]
+#[ignore = "ci: needs valkey-server"]
 async fn a_list_above_the_limit_on_requests_travels_in_pieces() {
     let Some(mut peer) = Peer::start(VALKEY, &["--rdbcompression", "no"]).await else { return };
     let cluster = start(1, "").await;

@@ -424,7 +424,7 @@ impl Move<'_> {
         for (&gap, (count, example)) in &survey.unfit {
             let remedy = match gap {
                 Gap::KeyTypes => "Store their data in the basic types, or keep them on the source",
-                _ => "Split them into strings of at most 64 MiB",
+                _ => "Split them into strings or elements of at most 64 MiB",
             };
             self.gap(
                 gap,

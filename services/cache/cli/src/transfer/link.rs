@@ -15,6 +15,9 @@ pub(super) const REPLY_BYTES: usize = 16 << 20;
 /// Limit on all other replies. The longest element that synod stores fits.
 pub(super) const MAX_REPLY_BYTES: usize = 128 << 20;
 
+/// The number of keys in a page of `SCAN`, unless their names are long.
+const MAX_PAGE_KEYS: usize = 2000;
+
 /// A failed exchange.
 #[derive(Debug)]
 pub(super) enum Error {
@@ -100,11 +103,13 @@ pub(super) struct Link<'a> {
     pub database: u64,
     /// `None` before the first exchange, and after one that has failed.
     connection: Option<Connection>,
+    /// The number of keys to ask `SCAN` for.
+    page_keys: usize,
 }
 
 impl<'a> Link<'a> {
     pub(super) fn new(server: &'a Server<'a>, database: u64) -> Self {
-        Self { server, database, connection: None }
+        Self { server, database, connection: None, page_keys: MAX_PAGE_KEYS }
     }
 
     /// Runs commands, whose replies may be errors. Fails with `Refused` if they exceed `max_bytes`.
@@ -159,7 +164,22 @@ impl<'a> Link<'a> {
 
     /// Returns the next cursor, unless the scan has ended, and the encoded array of keys.
     pub(super) async fn scan(&mut self, cursor: &[u8]) -> Result<(Option<Vec<u8>>, Vec<u8>)> {
-        let page = self.call(&[b"SCAN", cursor, b"COUNT", b"2000"]).await?;
+        let page = loop {
+            let count = self.page_keys.to_string();
+            let max_bytes = if self.page_keys > 1 { REPLY_BYTES } else { MAX_REPLY_BYTES };
+            match self.call_within(&[b"SCAN", cursor, b"COUNT", count.as_bytes()], max_bytes).await
+            {
+                // Long names have made the page too large. A cursor may be used again.
+                Err(Error::Refused(_)) if self.page_keys > 1 => {
+                    self.page_keys = self.page_keys.div_ceil(8);
+                }
+                page => break page?,
+            }
+        };
+        if page.len() < REPLY_BYTES / 8 {
+            self.page_keys = MAX_PAGE_KEYS.min(2 * self.page_keys);
+        }
+
         let [cursor, keys] = Vec::from_iter(reply::elements(&page))[..] else {
             return Err(Error::Failed(format!("{}: the reply to SCAN has no cursor", self.server)));
         };

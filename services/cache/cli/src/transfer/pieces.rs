@@ -5,6 +5,7 @@
 use synod_cache_client::reply;
 use synod_cache_keyspace::formats::dump::{self, Stream, Value};
 use synod_cli::moving::Progress;
+use synod_io::sync::lock;
 
 use super::groups::{self, id_text, parse_id};
 use super::lifetime::Lifetime;
@@ -16,6 +17,7 @@ use super::{Copied, Move, Verdict};
 pub(super) const MAX_KEY_BYTES: usize = (16 << 20) - 1;
 pub(super) const MAX_VALUE_BYTES: usize = 64 << 20;
 const MAX_REQUEST_BYTES: usize = MAX_VALUE_BYTES + (32 << 10);
+const LARGE_ELEMENT: &str = "has an element above 64 MiB";
 /// The size that a piece should have, and the most elements that it takes.
 const PIECE_BYTES: usize = 1 << 20;
 const MAX_PIECE_ELEMENTS: usize = 4096;
@@ -82,6 +84,33 @@ pub(super) async fn shape(link: &mut Link<'_>, key: &[u8]) -> Result<Shape> {
     } else {
         Shape::Known(kind, length)
     })
+}
+
+/// Like [`shape`], but also reads a collection to find an element that synod cannot store.
+pub(super) async fn shape_with_elements(link: &mut Link<'_>, key: &[u8]) -> Result<Shape> {
+    let shape = shape(link, key).await?;
+    let mut reader = match shape {
+        Shape::Known(kind, length) if kind != Kind::Text => Reader::new(key, kind, length),
+        _ => return Ok(shape),
+    };
+    loop {
+        let piece = match reader.next(link).await {
+            Ok(Some(piece)) => piece,
+            Ok(None) => return Ok(shape),
+            // The copy would ask for the same piece, and get the same refusal.
+            Err(Error::Refused(why)) => {
+                return Ok(Shape::Unfit(Gap::KeySizes, format!("cannot be read in pieces: {why}")));
+            }
+            Err(error) => return Err(error),
+        };
+        let is_too_large = || {
+            strings(&piece.reply).any(|element| element.len() > MAX_VALUE_BYTES)
+                || piece.writes(key, reader.kind).is_err()
+        };
+        if piece.reply.len() + key.len() > MAX_VALUE_BYTES && is_too_large() {
+            return Ok(Shape::Unfit(Gap::KeySizes, LARGE_ELEMENT.into()));
+        }
+    }
 }
 
 /// A position in a value.
@@ -248,6 +277,18 @@ async fn lifetime(link: &mut Link<'_>, key: &[u8]) -> Result<Lifetime> {
 }
 
 impl Move<'_> {
+    /// The shape of a key of the source. Only the survey has looked at its elements.
+    async fn source_shape(&self, source: &mut Link<'_>, key: &[u8]) -> Result<Shape> {
+        let shape = shape(source, key).await?;
+        let gap = lock(&self.survey).gap_of(source.database, key);
+        Ok(match shape {
+            Shape::Known(kind, _) if kind != Kind::Text && gap == Some(Gap::KeySizes) => {
+                Shape::Unfit(Gap::KeySizes, LARGE_ELEMENT.into())
+            }
+            shape => shape,
+        })
+    }
+
     /// Reads the next piece. Fails at a field with a lifetime, unless the user has accepted its loss.
     async fn next_piece(
         &self,
@@ -278,7 +319,7 @@ impl Move<'_> {
         target: &mut Link<'_>,
         key: &[u8],
     ) -> Result<Copied> {
-        let reader = match shape(source, key).await? {
+        let reader = match self.source_shape(source, key).await? {
             Shape::Known(kind, length) => Reader::new(key, kind, length),
             Shape::Missing => return Ok(Copied::Gone),
             Shape::Unfit(gap, _) if self.accepts(gap) => return Ok(Copied::Gone),
@@ -364,7 +405,7 @@ impl Move<'_> {
         key: &[u8],
     ) -> Result<Verdict> {
         let lifetimes = (lifetime(source, key).await?, lifetime(target, key).await?);
-        let difference = match (shape(source, key).await?, shape(target, key).await?) {
+        let difference = match (self.source_shape(source, key).await?, shape(target, key).await?) {
             (Shape::Missing, _) => return Ok(Verdict::Gone),
             (Shape::Unfit(gap, why), _) if self.accepts(gap) => return Ok(Verdict::LeftOut(why)),
             // The copy keeps the fields that have expired since, and `HLEN` may count expired ones.

@@ -37,7 +37,7 @@ pub(super) struct Survey {
 /// A key's size, if the server shows it, and the reason why synod cannot store the key.
 pub(super) type Measure = (Option<usize>, Option<(Gap, String)>);
 
-/// Measures keys without reading their values.
+/// Measures keys. Reads only the values that are large enough for an element that is too large.
 pub(super) async fn measure(link: &mut Link<'_>, keys: &[&[u8]]) -> Result<Vec<Measure>> {
     let mut pipeline = Pipeline::default();
     for key in keys {
@@ -54,11 +54,10 @@ pub(super) async fn measure(link: &mut Link<'_>, keys: &[&[u8]]) -> Result<Vec<M
     for (index, key) in keys.iter().enumerate() {
         let (kind, size) = (replies.get(2 * index), replies.get(2 * index + 1));
         let bytes = (!size.starts_with(b"-")).then(|| reply::integer(size).unwrap_or(0) as usize);
-        let may_be_unfit = key.len() > MAX_KEY_BYTES
-            || Kind::of(kind)
-                .is_none_or(|kind| kind == Kind::Text && bytes > Some(MAX_VALUE_BYTES));
+        let may_be_unfit =
+            key.len() > MAX_KEY_BYTES || Kind::of(kind).is_none() || bytes > Some(MAX_VALUE_BYTES);
         let shape = if may_be_unfit && !kind.starts_with(b"-") {
-            pieces::shape(link, key).await
+            pieces::shape_with_elements(link, key).await
         } else {
             Ok(Shape::Missing)
         };
