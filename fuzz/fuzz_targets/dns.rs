@@ -12,13 +12,14 @@ use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, ResourceRecord, TYPE};
 use synod_fuzz::{heap, input};
 
-use message::{Subject, Transport};
+use message::{MAX_QUERY_BYTES, Subject, Transport};
 
 const DOMAIN: &str = "apps.test";
-/// The server reads no longer message.
-const MAX_QUERY_BYTES: usize = 1_024;
 
 fuzz_target!(init: input::write_seeds(seeds), |bytes: &[u8]| {
+    if let Some(refusal) = message::format_error(bytes) {
+        assert_eq!(message::format_error(&refusal), None, "a refusal gets no response");
+    }
     let bytes = &mut bytes[..bytes.len().min(MAX_QUERY_BYTES)].to_vec()[..];
     let Some(query) = heap::within(2 << 20, move || message::parse_query(bytes)) else { return };
     if let Ok(question) = message::question(&query) {

@@ -4,30 +4,30 @@
 mod message;
 mod zone;
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_io::panic::tolerate_future;
 use synod_runtime::{Handle, Oneshot};
 use synod_tasks_agent::DnsSettings;
 use synod_tasks_core::Replicated;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::probes::Probes;
-use message::Transport;
+use message::{MAX_QUERY_BYTES, Transport};
 use zone::Zone;
 
 /// Maximum queries over UDP in progress. Further ones are dropped, and their senders repeat them.
 const MAX_QUERIES: usize = 1_024;
+/// Maximum connections over TCP. A further one closes the oldest.
 const MAX_CONNECTIONS: usize = 128;
 /// Time for each query over TCP, including the wait for it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A query has one name of at most 255 bytes, and perhaps some options.
-const MAX_QUERY_BYTES: usize = 1_024;
 
 /// Opens the port, and serves it on the current runtime.
 pub(crate) fn start(
@@ -42,12 +42,7 @@ pub(crate) fn start(
 
     let zone = Arc::new(Zone::new(&settings.domain, group, Probes::with_witness(own_http)));
     synod_io::task::spawn(serve_udp(UdpSocket::from_std(socket)?.into(), zone.clone()));
-    let serve = move |stream| tolerate_future(Box::pin(serve_tcp(stream, zone.clone())));
-    synod_io::task::spawn(synod_net::serve(
-        TcpListener::from_std(listener)?,
-        MAX_CONNECTIONS,
-        serve,
-    ));
+    synod_io::task::spawn(accept_connections(TcpListener::from_std(listener)?, zone));
     tracing::info!(address = %settings.listen, domain = settings.domain, "tasks: answering DNS");
     Ok(())
 }
@@ -68,12 +63,29 @@ async fn serve_udp(socket: Arc<UdpSocket>, zone: Arc<Zone>) {
     }
 }
 
+async fn accept_connections(listener: TcpListener, zone: Arc<Zone>) {
+    let mut connections = VecDeque::<JoinHandle<()>>::new();
+    loop {
+        let (stream, _) = synod_net::accept(&listener).await;
+        connections.retain(|connection| !connection.is_finished());
+
+        // Idle connections must not keep a new client waiting. A client whose connection is closed
+        // repeats its open queries (RFC 7766, 6.2.4).
+        if connections.len() == MAX_CONNECTIONS {
+            connections.pop_front().expect("the limit is not zero").abort();
+        }
+        let zone = zone.clone();
+        connections.push_back(synod_io::task::spawn_tolerant(async move {
+            serve_tcp(stream, zone).await;
+        }));
+    }
+}
+
 /// Each message follows its length in two bytes (RFC 1035, 4.2.2).
 async fn serve_tcp(mut stream: TcpStream, zone: Arc<Zone>) -> Option<()> {
     loop {
         let exchange = async {
-            let length = usize::from(stream.read_u16().await.ok()?);
-            let mut query = vec![0; Some(length).filter(|length| *length <= MAX_QUERY_BYTES)?];
+            let mut query = vec![0; stream.read_u16().await.ok()?.into()];
             stream.read_exact(&mut query).await.ok()?;
             let response = zone.respond(&query, Transport::Tcp).await?;
             let length = u16::try_from(response.len()).ok()?.to_be_bytes();

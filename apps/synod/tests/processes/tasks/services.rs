@@ -365,3 +365,44 @@ async fn a_hung_instance_is_unlisted_before_its_check_times_out_and_is_not_kille
     let has_timed_out = begin.elapsed() >= Duration::from_secs(20);
     assert!(has_timed_out || !has_recorded(&cluster, "times in a row"));
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn dns_answers_long_and_malformed_queries_and_beside_idle_connections() {
+    let dns = three_ports();
+    let _cluster = start(1, &format!("{}\n[dns]\nlisten = '127.0.0.1:{dns}'", own_ports())).await;
+    let connect = || TcpStream::connect(("127.0.0.1", dns));
+    let mut oldest = until("DNS is open", async || connect().ok()).await;
+
+    // A query with the EDNS option for padding.
+    let padded = |padding_bytes: u16| {
+        let mut message = query("7f000001.addr.synod", 1);
+        message[11] = 1;
+        message.extend([0, 0, 41, 4, 208, 0, 0, 0, 0]);
+        message.extend([padding_bytes + 4, 12, padding_bytes].map(u16::to_be_bytes).concat());
+        message.resize(message.len() + usize::from(padding_bytes), 0);
+        message
+    };
+    let over_tcp = |stream: &mut TcpStream, message: &[u8]| {
+        stream.write_all(&[&(message.len() as u16).to_be_bytes(), message].concat()).ok()?;
+        let mut length = [0; 2];
+        stream.read_exact(&mut length).ok()?;
+        let mut response = vec![0; u16::from_be_bytes(length).into()];
+        stream.read_exact(&mut response).ok().map(|()| response[3] & 15)
+    };
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    for (message, code) in [(padded(1_050), 0), (padded(3_000), 1), (padded(0)[..15].to_vec(), 1)] {
+        let mut response = [0; 512];
+        socket.send_to(&message, ("127.0.0.1", dns)).unwrap();
+        socket.recv(&mut response).unwrap();
+        assert_eq!((response[0], response[3] & 15), (7, code));
+        assert_eq!(over_tcp(&mut oldest, &message), Some(code));
+    }
+
+    // The oldest connection makes room, although it keeps asking and so never times out.
+    let mut idle = Vec::from_iter((0..128).map(|_| connect().unwrap()));
+    let is_closed = async || over_tcp(&mut oldest, &padded(0)).is_none().then_some(());
+    until("the oldest connection is closed", is_closed).await;
+    assert_eq!(over_tcp(idle.last_mut().unwrap(), &padded(0)), Some(0));
+}

@@ -7,6 +7,8 @@ use simple_dns::{CLASS, Name, OPCODE, Packet, PacketFlag, QCLASS, QTYPE, Questio
 
 /// The size of a response over UDP without EDNS (RFC 1035), and with it at most. The latter needs no fragments.
 const UDP_BYTES: (u16, u16) = (512, 1_232);
+/// A longer query is cut, and is then malformed. Responses announce this size.
+pub(super) const MAX_QUERY_BYTES: usize = UDP_BYTES.1 as usize;
 const HEADER_BYTES: usize = 12;
 const MAX_LABEL_BYTES: u8 = 63;
 
@@ -36,6 +38,22 @@ pub(super) enum Subject {
 /// Decodes a message, and may change `bytes`. `None` if it is no query.
 pub(super) fn parse_query(bytes: &mut [u8]) -> Option<Packet<'_>> {
     parse(bytes).filter(|query| !query.has_flags(PacketFlag::RESPONSE))
+}
+
+/// The response to a query that cannot be decoded: its header with the code FORMERR. `None` if the
+/// bytes are no query, because two servers would otherwise answer each other forever.
+pub(super) fn format_error(bytes: &[u8]) -> Option<Vec<u8>> {
+    const IS_RESPONSE: u8 = 0x80;
+    const OPCODE_AND_RECURSION: u8 = 0x79;
+    let header: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
+    if header[2] & IS_RESPONSE != 0 {
+        return None;
+    }
+
+    let flags = IS_RESPONSE | header[2] & OPCODE_AND_RECURSION;
+    let mut response = vec![header[0], header[1], flags, RCODE::FormatError as u8];
+    response.resize(HEADER_BYTES, 0);
+    Some(response)
 }
 
 /// Decodes a message, and may change `bytes`.

@@ -43,8 +43,10 @@ impl Zone {
 
     /// The response to a message; `None` if it is no query.
     pub(super) async fn respond(&self, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let mut bytes = bytes.to_vec();
-        let query = message::parse_query(&mut bytes)?;
+        let mut copy = bytes[..bytes.len().min(message::MAX_QUERY_BYTES)].to_vec();
+        let Some(query) = message::parse_query(&mut copy) else {
+            return message::format_error(bytes);
+        };
         let mut response = message::begin_response(&query);
         let code = match message::question(&query) {
             Ok(question) => self.answer(&question.qname, question.qtype, &mut response).await,
