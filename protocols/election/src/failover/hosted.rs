@@ -32,7 +32,7 @@
 //!    `timeout_ms` to `lease_ms`.
 //! 3. **An empty copy replaces no data**: it is elected only after every host of the shard has
 //!    reported that it is empty.
-//! 4. **Safe mode elects a copy that is in sync**, unless all such copies are lost. The assignment
+//! 4. **The elected copy is in sync**, unless all such copies are lost. The assignment
 //!    then names the [`Loss`].
 //! 5. **A handover loses nothing.**
 //!

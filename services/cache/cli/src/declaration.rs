@@ -14,7 +14,7 @@ pub static REDIS_COMMANDS: Commands = Commands::of::<Redis>(&[Heading::Use.at(28
 pub static CACHE_COMMANDS: Commands = Commands {
     up_flags: &[UpFlag {
         name: "safe",
-        help: "Put the cache into safe mode, for locks: a failover loses no acknowledged write",
+        help: "Put the cache into safe mode: a failover loses no acknowledged write, and no key is evicted",
         effect: Effect::ModeOf("cache"),
     }],
     ..Commands::of::<Cache>(&[Heading::Use.at(30, "cache")])

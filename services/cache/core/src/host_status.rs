@@ -45,7 +45,7 @@ pub struct CopyStatus {
     pub hosts: Vec<NodeId>,
     /// The hosts that vote on the shard.
     pub voters: Vec<NodeId>,
-    /// The replicas that may succeed the primary in safe mode.
+    /// The replicas that may succeed the primary without a loss.
     pub in_sync: Vec<NodeId>,
     /// On a primary, the replicas that have caught up and could succeed it.
     pub synced: Vec<NodeId>,
@@ -57,7 +57,7 @@ pub struct CopyStatus {
     pub used_bytes: u64,
     /// Whether the epoch began without keys, because no copy had survived.
     pub lost_keys: bool,
-    /// Whether the epoch began with a copy that may lack acknowledged writes of safe mode.
+    /// Whether the epoch began with a copy that may lack writes whose replies had waited.
     pub lost_writes: bool,
 }
 
@@ -80,7 +80,7 @@ impl HostStatus {
                 status.is_primary =
                     assignment.role == Role::Primary && copy.election.serial == assignment.serial;
                 status.synced.clone_from(&copy.election.caught_up);
-                status.synced.retain(|node| !picture.map.safe || assignment.in_sync.contains(node));
+                status.synced.retain(|node| assignment.in_sync.contains(node));
                 status.offset = copy.election.progress.map(|progress| progress.offset);
                 (status.keys, status.used_bytes) = (copy.keys, copy.used_bytes);
             }

@@ -12,8 +12,8 @@
 //!
 //! 1. A [`Batch`] ends between two commits, so a replica never holds half of a transaction.
 //! 2. A replica that reports a position has exactly the data that its primary had there.
-//! 3. In safe mode, each replica that the election may consider [in sync](InSync) has confirmed
-//!    every write that a released reply depends on.
+//! 3. Each replica that the election may consider [in sync](InSync) has confirmed the stream up to
+//!    [`Primary::released`]. Conditional writes wait for that, and in safe mode all replies do.
 //! 4. The backlog exceeds [`Settings::backlog_bytes`] by at most one commit and one segment.
 
 mod backlog;

@@ -180,6 +180,29 @@ impl Command {
         matches!(self.id, Id::Eval | Id::Evalsha | Id::EvalRo | Id::EvalshaRo)
     }
 
+    /// Whether the command is a script, or a write that tests the key or returns its old value.
+    /// Clients build locks from these.
+    #[inline]
+    #[must_use]
+    pub fn is_conditional(&self, args: &[impl AsRef<[u8]>]) -> bool {
+        let is_any_of = |arg: &[u8], names: &[&str]| {
+            names.iter().any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
+        };
+        let from = |position: usize| args.iter().skip(position).map(AsRef::as_ref);
+        match self.id {
+            Id::Set => args.len() > 3 && from(3).any(|arg| is_any_of(arg, &["nx", "xx", "get"])),
+            Id::Setnx | Id::Msetnx | Id::Hsetnx | Id::Renamenx | Id::Lpushx | Id::Rpushx => true,
+            Id::Getset | Id::Getdel => true,
+            // All options of these commands are conditions.
+            Id::Expire | Id::Pexpire | Id::Expireat | Id::Pexpireat => args.len() > 3,
+            Id::Zadd => from(2)
+                .take_while(|arg| is_any_of(arg, &["nx", "xx", "gt", "lt", "ch", "incr"]))
+                .any(|arg| !is_any_of(arg, &["ch", "incr"])),
+            Id::Copy | Id::Restore => !from(3).any(|arg| is_any_of(arg, &["replace"])),
+            _ => self.is_eval(),
+        }
+    }
+
     /// Whether the command is a `SORT` that reads keys whose names depend on the data.
     #[must_use]
     pub fn reads_unnamed_keys(&self, args: &[&[u8]]) -> bool {

@@ -20,8 +20,8 @@ const LOCK_VALIDITY: Duration = Duration::from_millis(LOCK_MS * 9 / 10);
 /// The runs in which the cache must keep acknowledged writes and locks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Promise {
-    /// The cache may lose writes.
-    None,
+    /// The cache may lose plain writes, and locks only after a primary has announced a loss.
+    Locks,
     /// The cache may lose writes only after a primary has announced a loss.
     UnlessAnnounced,
     Always,
@@ -152,8 +152,12 @@ impl Workload<Machine, Front> for Clients {
         if let Err(violation) = self.check(&call, before, outside.now()) {
             match self.promise {
                 Promise::UnlessAnnounced if self.has_announced_loss.get() => {}
-                Promise::None => outside.reached("write lost outside safe mode"),
-                Promise::UnlessAnnounced | Promise::Always => outside.violated(violation),
+                Promise::Locks if !is_lock(call.key) || self.has_announced_loss.get() => {
+                    outside.reached("write lost outside safe mode");
+                }
+                Promise::Locks | Promise::UnlessAnnounced | Promise::Always => {
+                    outside.violated(violation);
+                }
             }
         }
     }

@@ -201,7 +201,11 @@ impl ShardCopy {
     ) {
         let (answer, effects) = self.keys.execute(key, command, now_ms(context));
         context.emit_now(Event::Served { shard: self.id, epoch: self.assignment.epoch });
-        match self.commit(&effects) {
+        let mut awaited = self.commit(&effects);
+        if matches!(command, Command::Lock(_) | Command::Unlock(_)) {
+            awaited = awaited.or_else(|| self.primary()?.unreleased());
+        }
+        match awaited {
             Some(offset) => self.held.push((offset, caller, answer)),
             None => context.emit_now(Event::Answer(caller, answer)),
         }

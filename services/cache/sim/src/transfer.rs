@@ -142,7 +142,7 @@ impl ShardCopy {
     /// The progress that the planner is told, which counts only data that the replicas have too.
     pub(crate) fn import_report(&self) -> Option<(MoveId, ImportReport)> {
         let (moving, primary) = (self.incoming()?, self.primary()?);
-        let has_replica = !(self.map.safe && primary.is_degraded());
+        let has_replica = !primary.is_degraded();
         let is_replicated = |offset, version| has_replica && primary.is_replicated(offset, version);
         let report = match self.import? {
             Import::Failed => ImportReport::Failed,

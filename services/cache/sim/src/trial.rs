@@ -70,7 +70,7 @@ pub fn run(plan: Plan, rules: Without) -> Run {
         is_safe,
         promise: match (is_safe, has_random_crashes) {
             (true, true) => Promise::UnlessAnnounced,
-            (false, _) if has_faults => Promise::None,
+            (false, _) if has_faults => Promise::Locks,
             _ => Promise::Always,
         },
         planner,

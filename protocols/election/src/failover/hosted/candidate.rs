@@ -143,19 +143,22 @@ impl Shard {
             };
         }
         let is_empty = own == Holding::Empty;
-        let needs_sync = term.is_safe && rules.candidate_is_in_sync();
+        let needs_sync = rules.candidate_is_in_sync();
         if self.is_in_sync(node, own)
             || if is_empty { !rules.empty_copy_waits() } else { !needs_sync }
         {
             return Eligibility::Yes(None);
         }
         // Electing this copy loses data, so every host that may have a better one must be heard.
+        // Outside safe mode, a host is also given up once the layout has taken its copy away.
+        let may_give_up = !term.is_safe && shared.layout.version >= term.layout_version;
         let is_lost = |holder| {
             term.has_left(holder, &shared.layout)
+                || may_give_up && !self.placed.contains(&holder)
                 || has_reported(holder) && !self.is_in_sync(holder, self.holding_of(shared, holder))
         };
         if self.placed.iter().chain(self.peers.keys()).all(|host| has_reported(*host))
-            && (!term.is_safe || term.holders().all(is_lost))
+            && term.holders().all(is_lost)
             && self.better_copies().next().is_none()
         {
             Eligibility::Yes(Some(if is_empty { Loss::Everything } else { Loss::RecentWrites }))

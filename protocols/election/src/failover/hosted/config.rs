@@ -18,8 +18,8 @@ pub struct Config<R = Sound> {
     pub lease_ms: u64,
     /// Base delay before a copy stands, in which it learns the positions of the other copies.
     pub stand_ms: u64,
-    /// Maximum time for which a primary pauses to wait for a replica: during a handover, and in
-    /// safe mode at the start of an epoch.
+    /// Maximum time for which a primary pauses to wait for a replica: during a handover, and at
+    /// the start of an epoch.
     pub pause_ms: u64,
     /// The vote rules in force, from [`failover::RULES`](crate::failover::RULES).
     pub vote_rules: R,

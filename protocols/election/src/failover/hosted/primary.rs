@@ -151,10 +151,9 @@ impl Shard {
         if is_committed || !config.rules.majority_records_in_sync() {
             primary.recorded = primary.proposed;
         }
-        // Each epoch starts without in-sync replicas. In safe mode a live replica gets time to
+        // Each epoch starts without in-sync replicas. A live replica gets time to
         // join before the first write, which would otherwise exist on this host only.
         let awaits_replica = primary.lease.is_none()
-            && term.is_safe
             && (term.in_sync.is_empty() || !is_committed)
             && self.placed.iter().any(|host| *host != config.node && shared.is_alive(*host))
             && shared.now.since(primary.elected_at) < config.pause();
@@ -200,7 +199,7 @@ impl Shard {
         preferred.find(|host| {
             report.caught_up.contains(host)
                 && self.peers.get(host).is_some_and(|peer| !peer.suspects)
-                && (!term.is_safe || term.in_sync.contains(host))
+                && term.in_sync.contains(host)
         })
     }
 

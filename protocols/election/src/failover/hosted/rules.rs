@@ -7,7 +7,7 @@ synod_engine::rules! {
         fn restart_ends_the_term;
         /// An empty copy stands only after all other copies have reported that they are empty.
         fn empty_copy_waits;
-        /// In safe mode, only the primary and its in-sync replicas stand.
+        /// Only the primary and its in-sync replicas stand.
         fn candidate_is_in_sync;
         /// A primary stops answering when its lease expires.
         fn lease_expires;

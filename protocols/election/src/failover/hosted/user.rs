@@ -24,7 +24,8 @@ pub struct Layout {
     pub version: u64,
     /// All hosts of the cluster.
     pub hosts: Vec<NodeId>,
-    /// Whether only copies that are in sync may be elected.
+    /// Whether a shard waits for a copy that is in sync until its host leaves the cluster. Otherwise
+    /// it waits only while the copy is in its [`Placement`].
     pub is_safe: bool,
     /// All shards.
     pub shards: Vec<Placement>,
@@ -130,7 +131,7 @@ pub enum Role {
 pub enum Loss {
     /// All copies were lost, and the shard started empty.
     Everything,
-    /// In safe mode, all copies that were in sync were lost, and another copy took over.
+    /// All copies that were in sync were lost, and another copy took over.
     RecentWrites,
 }
 

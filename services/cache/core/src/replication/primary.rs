@@ -19,8 +19,8 @@ pub struct Settings {
     /// A replica that is at most this far behind starts to join the in-sync set. Replies wait for it
     /// from then on, so the default is what a replica applies in some milliseconds.
     pub join_lag_bytes: u64,
-    /// A replica that is silent for this long is lost. In safe mode, writes stall for this time when
-    /// a replica's host fails.
+    /// A replica that is silent for this long is lost. Replies that wait for it stall for this time
+    /// when its host fails.
     pub replica_timeout_ms: u64,
 }
 
@@ -124,7 +124,6 @@ impl<R: Rules> Primary<R> {
     /// Switches safe mode on or off.
     pub fn set_safe(&mut self, is_safe: bool) {
         self.is_safe = is_safe;
-        self.settle();
     }
 
     /// Sets the hosts of the shard's other copies. Call it first after promotion, because the backlog
@@ -168,8 +167,7 @@ impl<R: Rules> Primary<R> {
     }
 
     /// Appends the effects of one command, transaction or script, which are empty for a read.
-    /// Returns `None` if the reply may leave, or else the offset that must be
-    /// [released](Self::released) first.
+    /// In safe mode, returns the [offset that the reply waits for](Self::unreleased).
     pub fn commit(&mut self, effects: &[u8]) -> Option<u64> {
         let waits = if effects.is_empty() {
             self.rules.reads_wait_for_the_replica()
@@ -177,10 +175,16 @@ impl<R: Rules> Primary<R> {
             self.append(effects);
             self.rules.replies_wait_for_the_replica()
         };
-        Some(self.backlog.end()).filter(|end| waits && *end > self.released)
+        self.unreleased().filter(|_| waits && self.is_safe)
     }
 
-    /// The offset up to which replies may leave.
+    /// The end of the stream, unless it is [released](Self::released). The reply to a conditional
+    /// write waits for this offset in either mode.
+    pub fn unreleased(&self) -> Option<u64> {
+        Some(self.backlog.end()).filter(|end| *end > self.released)
+    }
+
+    /// The offset up to which the replies that wait may leave.
     pub fn released(&self) -> u64 {
         self.released
     }
@@ -397,7 +401,7 @@ impl<R: Rules> Primary<R> {
         (self.followers[index].link, self.followers[index].retained) = (Link::Down, None);
     }
 
-    /// Whether replies wait for this replica in safe mode.
+    /// Whether replies wait for this replica, if they wait at all.
     fn is_gating(&self, follower: &Follower) -> bool {
         follower.sync != SyncState::OutOfSync
             || follower.removed_in > self.recorded && self.rules.removal_is_recorded_first()
@@ -426,7 +430,7 @@ impl<R: Rules> Primary<R> {
 
     fn release(&mut self) {
         let followers = self.followers.iter();
-        let gating = followers.filter(|follower| self.is_safe && self.is_gating(follower));
+        let gating = followers.filter(|follower| self.is_gating(follower));
         let lowest = gating.map(|follower| follower.confirmed.unwrap_or(0)).min();
         self.released = self.released.max(lowest.unwrap_or(self.backlog.end()));
     }

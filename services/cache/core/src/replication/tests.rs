@@ -152,10 +152,13 @@ fn a_confirmation_releases_replies_and_frees_the_backlog() {
 }
 
 #[test]
-fn no_reply_waits_outside_safe_mode() {
+fn outside_safe_mode_only_replies_that_ask_for_it_wait() {
     let mut pair = Pair::sound();
     pair.primary.set_safe(false);
     assert_eq!(pair.primary.commit(b"write"), None);
+    assert_eq!(pair.primary.unreleased(), Some(10));
+    pair.deliver();
+    assert_eq!(pair.primary.unreleased(), None);
 }
 
 #[test]

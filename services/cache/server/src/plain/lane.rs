@@ -39,8 +39,10 @@ thread_local! {
 /// The properties that the commands of a lane share.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Route {
-    /// In safe mode a batch waits for its shard's replica, which must not delay other shards.
+    /// A batch may wait for its shard's replica, which must not delay other shards.
     shard: ShardId,
+    /// Conditional writes wait for the replica in either mode, which must not delay other commands.
+    is_conditional: bool,
     pub(super) primary: NodeId,
     settings: Settings,
 }
@@ -50,7 +52,7 @@ impl Route {
     pub(super) fn to(slot: u16, picture: &Picture, settings: Settings) -> Option<Self> {
         let shard = picture.map.shard_of(slot)?;
         let primary = picture.primary(shard).filter(|primary| *primary != picture.me)?;
-        Some(Self { shard, primary, settings })
+        Some(Self { shard, is_conditional: false, primary, settings })
     }
 }
 
@@ -85,10 +87,11 @@ pub(super) fn admits(command: &Command, args: &[&[u8]]) -> bool {
 /// Queues a command. Must be called on a data thread. A client has at most one command in a lane.
 pub(super) fn submit(
     host: &Arc<Host>,
-    route: Route,
+    mut route: Route,
     args: Args,
     is_write: bool,
 ) -> oneshot::Receiver<Outcome> {
+    route.is_conditional = is_write && super::split::command(&args).is_conditional(&args);
     let (client, outcome) = oneshot::channel();
     let entry = Entry { args, is_write, client };
     LANES.with_borrow_mut(|lanes| {

@@ -140,14 +140,9 @@ impl Effect {
     }
 
     fn of_command(args: &[Vec<u8>]) -> Self {
-        let is_any_of = |arg: &Vec<u8>, names: &[&str]| {
-            names.iter().any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
-        };
         let command = command(args);
         match command.id {
-            Id::Set if args[3..].iter().any(|arg| is_any_of(arg, &["nx", "xx", "get"])) => {
-                Self::Update
-            }
+            Id::Set if command.is_conditional(args) => Self::Update,
             Id::Set | Id::Setex | Id::Psetex | Id::Mset | Id::Hmset => Self::Overwrite,
             // An expiry in the past deletes the key, so that a second run would report no key.
             Id::Expire | Id::Pexpire

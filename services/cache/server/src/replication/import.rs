@@ -29,7 +29,7 @@ pub(super) enum Progress {
 pub(super) fn report(replication: &ShardReplication) -> Option<Import> {
     let progress = replication.import?;
     let primary = replication.primary()?;
-    let has_replica = !(replication.is_safe && primary.is_degraded());
+    let has_replica = !primary.is_degraded();
     let is_sealed = replication.moving.as_ref()?.phase == Phase::Sealed;
     match progress {
         Progress::Failed => Some(Import::Failed),

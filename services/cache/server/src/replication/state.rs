@@ -189,6 +189,15 @@ impl ShardReplication {
         ticket
     }
 
+    /// The ticket of a reply that must wait for the replica in either mode.
+    pub(crate) fn hold(&mut self) -> Option<Ticket> {
+        let primary = self.primary()?;
+        let ticket = Ticket { history: primary.position().history, offset: primary.unreleased()? };
+        // Outside safe mode, the replica would acknowledge only with the next heartbeat.
+        self.request_ack();
+        Some(ticket)
+    }
+
     /// The end of the stream, for [`wait`](super::wait). `None` on a replica.
     pub(crate) fn written(&self) -> Option<Ticket> {
         let position = self.primary()?.position();

@@ -1,4 +1,4 @@
-//! Clients that wait for replicas: held replies in safe mode, and `WAIT`.
+//! Clients that wait for replicas: held replies, and `WAIT`.
 
 use std::sync::Arc;
 use std::time::Duration;

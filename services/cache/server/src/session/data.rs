@@ -81,6 +81,27 @@ pub(super) fn may_write(command: &Command) -> bool {
     command.is_write() || command.is_eval()
 }
 
+/// The kind of a request, which decides what its reply waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operation {
+    Read,
+    Write,
+    /// A conditional write, a script or a transaction. Its reply may grant a lock, so a failover
+    /// must not undo it.
+    Conditional,
+}
+
+impl Operation {
+    #[inline]
+    pub(super) fn of(command: &Command, args: &[&[u8]]) -> Self {
+        match may_write(command) {
+            false => Self::Read,
+            true if command.is_conditional(args) => Self::Conditional,
+            true => Self::Write,
+        }
+    }
+}
+
 impl Session {
     /// Runs a command on this host's primaries. After an error, nothing has run or was written.
     pub(crate) fn run_local(&mut self, args: &[&[u8]], out: &mut Vec<u8>) -> Result<(), Refusal> {
@@ -124,9 +145,9 @@ impl Session {
         let Some(slot) = common_slot(None, command, args)? else {
             return self.run_keyless(view, command, args, out);
         };
-        let (shard, is_write) = (view.locate(slot)?, may_write(command));
+        let (shard, operation) = (view.locate(slot)?, Operation::of(command, args));
         let state = &mut *shard.lock();
-        let admitted = state.replication.admit(Some(slot), is_write);
+        let admitted = state.replication.admit(Some(slot), operation != Operation::Read);
         admitted.map_err(|why| view.refusal(Some(slot), why))?;
         let reply = &mut Reply::new(out, self.protocol);
         if command.id == Id::Watch {
@@ -134,7 +155,7 @@ impl Session {
         } else {
             self.execute(state, Some(slot), command, args, view.now, reply);
         }
-        self.commit(shard, state, view.now, is_write);
+        self.commit(shard, state, view.now, operation);
         Ok(())
     }
 
@@ -209,16 +230,22 @@ impl Session {
         shard: &Arc<Shard>,
         state: &mut ShardState,
         now: Now,
-        is_write: bool,
+        operation: Operation,
     ) {
-        if let Some(ticket) = self.host.commit(state, now) {
+        let mut ticket = self.host.commit(state, now);
+        if operation == Operation::Conditional && ticket.is_none() {
+            ticket = state.replication.hold();
+        }
+        if let Some(ticket) = ticket {
             let mut held = self.held.iter_mut();
             match held.find(|(of, old)| Arc::ptr_eq(of, shard) && old.same_history(ticket)) {
                 Some((_, old)) => *old = ticket.max(*old),
                 None => self.held.push((shard.clone(), ticket)),
             }
         }
-        if is_write && let Some(ticket) = state.replication.written() {
+        if operation != Operation::Read
+            && let Some(ticket) = state.replication.written()
+        {
             if let Some((_, old)) = self.written.iter_mut().find(|(of, _)| Arc::ptr_eq(of, shard)) {
                 *old = ticket;
             } else {

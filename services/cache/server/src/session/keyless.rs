@@ -7,7 +7,7 @@ use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Protocol, Reply, SLOTS, parse_i64};
 use synod_cache_scripts::NON_LOCAL_KEY;
 
-use super::data::may_write;
+use super::data::{Operation, may_write};
 use super::script::OnShard;
 use super::{Refusal, Session};
 use crate::host::View;
@@ -62,7 +62,7 @@ impl Session {
         view.admit_all(&locked, may_write(command))?;
         self.execute_keyless(view, &mut locked, command, args, reply);
         for (shard, state) in &mut locked {
-            self.commit(shard, state, view.now, may_write(command));
+            self.commit(shard, state, view.now, Operation::of(command, args));
         }
         self.was_slow = true;
         Ok(())

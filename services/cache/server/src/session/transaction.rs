@@ -10,7 +10,7 @@ use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Flags, Now, OOM_ERROR, Reply, Watch};
 use tokio::net::TcpStream;
 
-use super::data::{common_slot, may_write};
+use super::data::{Operation, common_slot, may_write};
 use super::keyless::Locked;
 use super::{Forwarding, Refusal, Session};
 use crate::client::{WATCH_BYTES, discarded};
@@ -222,8 +222,9 @@ impl Session {
         } else {
             replies = Some(self.run_locked(view, &plan, home, &mut locked));
         }
+        let operation = if plan.is_write { Operation::Conditional } else { Operation::Read };
         for (shard, mut state) in locked {
-            self.commit(shard, &mut state, view.now, plan.is_write);
+            self.commit(shard, &mut state, view.now, operation);
         }
         if let Some((replies, ends)) = replies {
             self.complete_replies(&plan, &replies, &ends, out);

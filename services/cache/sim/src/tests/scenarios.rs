@@ -57,7 +57,7 @@ fn writable_shards(cluster: &Cluster) -> usize {
 
 #[test]
 fn three_hosts_survive_the_crash_of_each_in_turn_within_three_seconds() {
-    for (is_safe, promise) in [(true, Promise::Always), (false, Promise::None)] {
+    for (is_safe, promise) in [(true, Promise::Always), (false, Promise::Locks)] {
         let mut cluster = started(3, is_safe, promise);
         for host in [1, 2, 3, 1].map(NodeId) {
             cluster.sim.crash(host);
@@ -84,7 +84,7 @@ fn a_host_that_leads_two_shards_after_a_failover_is_replaced_too() {
 fn a_primary_that_restarts_at_once_hands_over_to_its_replica() {
     for is_safe in [true, false] {
         let mut cluster =
-            started(3, is_safe, if is_safe { Promise::Always } else { Promise::None });
+            started(3, is_safe, if is_safe { Promise::Always } else { Promise::Locks });
         cluster.sim.crash(NodeId(1));
         cluster.sim.restart(NodeId(1));
         wait(&mut cluster, SECOND);
@@ -96,7 +96,7 @@ fn a_primary_that_restarts_at_once_hands_over_to_its_replica() {
 
 #[test]
 fn an_empty_primary_waits_for_a_silent_replica() {
-    let mut cluster = started(3, false, Promise::None);
+    let mut cluster = started(3, false, Promise::Locks);
     cluster.sim.isolate(&[NodeId(2)]);
     wait(&mut cluster, 3 * SECOND);
     cluster.sim.crash(NodeId(1));
@@ -135,6 +135,19 @@ fn safe_mode_takes_a_stale_replica_only_after_the_primary_is_known_to_be_empty()
     assert_eq!(primary(&cluster), None);
     cluster.sim.restart(NodeId(1));
     wait(&mut cluster, SECOND + SECOND / 4);
+    assert_eq!(primary(&cluster), Some((2, Some(Loss::RecentWrites))));
+}
+
+#[test]
+fn the_default_mode_takes_a_stale_replica_only_after_the_primary_is_given_up() {
+    let mut cluster = started(3, false, Promise::Locks);
+    cluster.sim.isolate(&[NodeId(2)]);
+    wait(&mut cluster, 4 * SECOND);
+    cluster.sim.crash(NodeId(1));
+    cluster.sim.heal();
+    wait(&mut cluster, 10 * SECOND);
+    assert_eq!(primary(&cluster), None);
+    wait(&mut cluster, Duration::from_millis(PlannerConfig::default().replace_after_ms));
     assert_eq!(primary(&cluster), Some((2, Some(Loss::RecentWrites))));
 }
 

@@ -119,6 +119,43 @@ async fn a_deposed_primary_closes_the_connections_of_held_replies() {
 }
 
 #[tokio::test]
+async fn only_conditional_writes_scripts_and_transactions_wait_for_the_replica_by_default() {
+    let mut hosts = Hosts::start(2, false).await;
+    let mut plain = hosts.connect(0).await;
+    assert_eq!(call(&mut plain, "SET lock first NX").await.unwrap(), "+OK");
+    assert_eq!(hosts.contents(1, FIRST).len(), 1);
+    hosts.idle = Some(1);
+    hosts.publish().await;
+
+    let mut held = Vec::new();
+    for lines in [
+        &["SET a 1 PX 60000 nx"][..],
+        &["SETNX b 1"],
+        &["ZADD c CH NX 1 member"],
+        &["EVAL return(redis.call('SET',KEYS[1],1)) 1 d"],
+        &["MULTI", "SET e 1", "EXEC"],
+    ] {
+        let (mut client, before) = (hosts.connect(0).await, hosts.copy(0, FIRST).progress);
+        held.push(tokio::spawn(async move {
+            for line in lines {
+                call(&mut client, line).await?;
+            }
+            std::io::Result::Ok(())
+        }));
+        until("the write has run", || hosts.copy(0, FIRST).progress > before).await;
+    }
+    for line in ["SET f nx EX 60", "GET a", "INCR g", "ZADD c 1 nx", "EXPIRE a 60"] {
+        assert!(!call(&mut plain, line).await.unwrap().starts_with('-'), "{line}");
+    }
+
+    hosts.idle = None;
+    hosts.elect(FIRST, 1, &[0, 1]).await;
+    for write in held {
+        assert!(write.await.unwrap().is_err(), "the successor lacks this write");
+    }
+}
+
+#[tokio::test]
 async fn a_replica_never_holds_half_of_a_script() {
     let hosts = Hosts::start(2, false).await;
     let mut client = hosts.connect(0).await;
