@@ -11,6 +11,7 @@
 //! | [`oom`] | the kernel's choice of a process to kill for memory |
 //! | [`target`], [`hosting`] | selection of the cluster, and the message for a service that it lacks |
 //! | [`program`] | printing commands that can be pasted into a shell |
+//! | [`state`] | the default directory for durable state |
 //! | `guarded` | a command that must not outlive this process |
 //! | `usage` | the table of the resources that services use |
 //!
@@ -31,6 +32,7 @@ pub mod moving;
 pub mod oom;
 pub mod output;
 pub mod program;
+pub mod state;
 pub mod target;
 pub mod usage;
 

@@ -92,8 +92,8 @@ impl Campaign {
         if !(100..=3_600_000).contains(&timeout_ms) {
             return Err(invalid("timeout_ms must be between 100 and 3,600,000"));
         }
-        let defaults = synod_elect_server::Config::new(id, peers);
-        let config = synod_elect_server::Config { dir, name, algorithm, timeout_ms, ..defaults };
+        let defaults = synod_elect_server::Config::new(id, peers, dir);
+        let config = synod_elect_server::Config { name, algorithm, timeout_ms, ..defaults };
         let mut options = synod_elect_server::CampaignOptions::default();
         options.key = key;
         synod_elect_server::Campaign::start_with(&config, &options)

@@ -395,6 +395,7 @@ pub(crate) fn synod(dir: &Path) -> Command {
 pub(crate) fn synod_of(program: &Path, dir: &Path) -> Command {
     let mut command = Command::new(program);
     command.current_dir(dir).env("XDG_RUNTIME_DIR", dir);
+    command.env("XDG_STATE_HOME", dir.join(".local/state"));
     command.env_remove("SYNOD_CLUSTER").env_remove("SYNOD_LOG").stdin(Stdio::null());
     command
 }

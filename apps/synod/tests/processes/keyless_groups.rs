@@ -175,7 +175,7 @@ async fn control_ports_refuse_another_user() {
 
     // `up` must pass its flags on to the nodes.
     let peers = format!("--peers 1=127.0.0.1:{}", port + 1);
-    let up = format!("paxos up --nodes 1 --port {} --local-users 5557", port + 1);
+    let up = format!("paxos up --dir decision --nodes 1 --port {} --local-users 5557", port + 1);
     let _nodes = machine.start(OWNER, "paxos", &up);
     let status = format!("paxos status {peers}");
     until("the node serves", async || machine.run(OWNER, &status).code.filter(|code| *code == 0))

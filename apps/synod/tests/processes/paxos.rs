@@ -215,15 +215,17 @@ async fn up_starts_nodes_that_stop_with_it_and_know_the_outcome_when_they_come_b
         let ran = run(synod(dir.path()).args(asked));
         (ran.code, ran.out.lines().last().unwrap_or_default().to_owned())
     };
-    let up = || {
+    // The decision must not depend on the working folder, so each start has its own.
+    let up = |folder: &str| {
+        std::fs::create_dir(dir.path().join(folder)).unwrap();
         let log = std::fs::File::options().create(true).append(true).open(dir.path().join("log"));
         let log = log.unwrap();
         let mut command = synod(dir.path());
         command.args(["paxos", "up", "--json", "--port", &first.to_string()]);
-        command.stdout(log).spawn().unwrap()
+        command.current_dir(dir.path().join(folder)).stdout(log).spawn().unwrap()
     };
     for (value, code, starts) in [("red", 0, 3), ("blue", 1, 6)] {
-        let mut child = up();
+        let mut child = up(value);
         let output = until("they choose", async || {
             let output = propose(value);
             (output.0 == Some(code)).then_some(output.1)

@@ -100,7 +100,7 @@ mod tests {
         assert_eq!([0, 1, 2, 5, 6, u64::MAX].map(timeouts_after), [0, 4, 8, 64, 64, 64]);
 
         let dir = tempfile::tempdir().unwrap();
-        let mut config = Config::new(2, [(1, "a:1"), (2, "b:1")]);
+        let mut config = Config::new(2, [(1, "a:1"), (2, "b:1")], "unused".into());
         config.dir = dir.path().into();
         config.algorithm = Algorithm::Bully;
         config.timeout_ms = 60_000;

@@ -26,6 +26,11 @@ pub fn run(args: &ElectArgs, log_format: LogFormat) -> Result<Exit> {
     }
 }
 
+/// The name of a node's default directory.
+fn state_name(id: u64) -> String {
+    format!("elect/node{id}")
+}
+
 fn cannot_run(error: std::io::Error) -> Failure {
     failure(Error::Command(error))
 }

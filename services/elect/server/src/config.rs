@@ -100,14 +100,18 @@ impl Error {
 }
 
 impl Config {
-    /// The defaults: Raft, data in `synod-elect/nodeID`, and a leader timeout of one second.
-    pub fn new<T: Into<String>>(id: u64, peers: impl IntoIterator<Item = (u64, T)>) -> Self {
+    /// The defaults: Raft, and a leader timeout of one second.
+    pub fn new<T: Into<String>>(
+        id: u64,
+        peers: impl IntoIterator<Item = (u64, T)>,
+        dir: PathBuf,
+    ) -> Self {
         Self {
             id,
             peers: peers.into_iter().map(|(id, address)| (id, address.into())).collect(),
             algorithm: Algorithm::Raft,
             name: String::new(),
-            dir: PathBuf::from("synod-elect").join(format!("node{id}")),
+            dir,
             timeout_ms: 1_000,
             epochs_above: 0,
             stop_ms: 250,

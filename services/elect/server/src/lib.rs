@@ -10,7 +10,7 @@
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! // Between machines, `start_with` gives a key.
 //! let peers = [(1, "127.0.0.1:7501"), (2, "127.0.0.1:7502"), (3, "127.0.0.1:7503")];
-//! let mut campaign = Campaign::start(&Config::new(1, peers))?;
+//! let mut campaign = Campaign::start(&Config::new(1, peers, "/var/lib/election".into()))?;
 //! loop {
 //!     let standing = *campaign.standing.borrow_and_update();
 //!     if let Some(until) = standing.until.filter(|until| *until > Instant::now()) {

@@ -20,9 +20,8 @@ fn three(algorithm: Algorithm, dir: &TempDir) -> [Config; 3] {
     let peers: Vec<_> = peers.collect();
     [1, 2, 3].map(|id| Config {
         algorithm,
-        dir: dir.path().join(id.to_string()),
         timeout_ms: 500,
-        ..Config::new(id, peers.clone())
+        ..Config::new(id, peers.clone(), dir.path().join(id.to_string()))
     })
 }
 

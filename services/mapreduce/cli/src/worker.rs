@@ -66,15 +66,9 @@ pub(crate) fn run(place: &PlaceArgs, args: &WorkerArgs) -> Result<Exit> {
     let host = args.host.clone().or_else(|| nodes.iter().find_map(|node| own_address(node).ok()));
     let host =
         host.ok_or_else(|| Failure::new(Exit::Unreachable, "no route leads to the cluster"))?;
-    let named =
-        |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let state = || named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state")));
-    let dir = args
-        .dir
-        .clone()
-        .or_else(|| named("MESOS_SANDBOX"))
-        .or_else(|| Some(state()?.join("synod")));
-    let dir = dir.ok_or_else(|| Failure::usage("HOME is not set, so --dir is needed"))?;
+    let sandbox = || std::env::var_os("MESOS_SANDBOX").filter(|value| !value.is_empty());
+    let named = args.dir.clone().or_else(|| sandbox().map(PathBuf::from));
+    let dir = named.map_or_else(synod_cli::state::base, Ok)?;
     let dir = std::path::absolute(dir).map_err(|error| Failure::new(Exit::Data, error))?;
     let options = |number: u32| {
         let dir = dir.join(format!("worker-{number}"));

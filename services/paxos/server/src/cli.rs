@@ -23,7 +23,7 @@ const DEFAULT_PEERS: &str = "1=127.0.0.1:7401,2=127.0.0.1:7402,3=127.0.0.1:7403"
 
 const AFTER_HELP: &str = "\
 The nodes decide only once, and each directory belongs to one decision. To decide something else,
-use other directories and ports. Once a value is chosen, every proposal returns that value, even
+use another --dir and other ports. Once a value is chosen, every proposal returns that value, even
 after all nodes were killed and restarted.";
 
 /// The arguments of `synod paxos`.
@@ -58,9 +58,10 @@ pub(crate) struct UpArgs {
     /// Number of nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
     pub(crate) nodes: u64,
-    /// The directory for the nodes' durable state
-    #[arg(long, default_value = "synod-paxos")]
-    pub(crate) dir: PathBuf,
+    /// The directory for the nodes' durable state [default: synod/paxos in $XDG_STATE_HOME or
+    /// ~/.local/state]
+    #[arg(long)]
+    pub(crate) dir: Option<PathBuf>,
     /// The port of the first node; the others follow
     #[arg(long, default_value_t = 7401)]
     pub(crate) port: u16,

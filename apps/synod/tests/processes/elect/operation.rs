@@ -73,7 +73,8 @@ async fn the_control_socket_is_closed_to_other_users() {
     group.start(1, "", COMMAND);
     group.status(1, |status| status["members"].is_array()).await;
 
-    let socket = std::fs::metadata(group.path("synod-elect/node1/control.sock")).unwrap();
+    let socket =
+        std::fs::metadata(group.path(".local/state/synod/elect/node1/control.sock")).unwrap();
     assert_eq!(socket.permissions().mode() & 0o777, 0o600);
 }
 
@@ -325,7 +326,8 @@ async fn a_machine_is_replaced_at_a_new_address_while_the_command_runs() {
         group.kill(lost);
         group.start(lost, &format!("{flags} --join"), COMMAND);
         assert_eq!(group.exited(lost).await, Some(2), "its directory is a founder's");
-        std::fs::remove_dir_all(group.path(&format!("synod-elect/node{lost}"))).unwrap();
+        std::fs::remove_dir_all(group.path(&format!(".local/state/synod/elect/node{lost}")))
+            .unwrap();
         let moved = format!("{lost}=127.0.0.1:{}", crate::cluster::three_ports());
         let mut peers: Vec<_> = group.peers.split(',').collect();
         peers[lost as usize - 1] = &moved;

@@ -20,7 +20,11 @@ async fn a_leader_that_loses_its_directory_keeps_the_lease_until_its_command_has
     let mut group = Group::new();
     (1..=3).for_each(|node| group.start(node, "--timeout-ms 3000 --stop-ms 1000", &script));
     let (epoch, leader) = group.started(0).await;
-    std::fs::rename(group.path(&format!("synod-elect/node{leader}")), group.path("lost")).unwrap();
+    std::fs::rename(
+        group.path(&format!(".local/state/synod/elect/node{leader}")),
+        group.path("lost"),
+    )
+    .unwrap();
     group.started(epoch).await;
     assert_eq!(group.read("overlap"), "");
 }
@@ -106,7 +110,7 @@ async fn a_forgotten_epochs_above_is_learned_from_peers_and_from_earlier_runs() 
         group.start(2, &flags, COMMAND);
         group.started(100).await;
         until("node 2 has learned the offset", async || {
-            (group.read("synod-elect/node2/epochs_above") == "100").then_some(())
+            (group.read(".local/state/synod/elect/node2/epochs_above") == "100").then_some(())
         })
         .await;
 
@@ -183,4 +187,27 @@ async fn a_standby_without_its_commands_file_is_sick_and_a_leader_keeps_working(
 
     std::os::unix::fs::symlink("/bin/sh", &shell).unwrap();
     group.status(leader, |status| health(status, standby) == "healthy").await;
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn epochs_go_on_in_any_working_folder_also_from_the_directory_of_an_earlier_release() {
+    for first_flags in [&[][..], &["--dir", "synod-elect/node1"]] {
+        let group = Group::new();
+        let peers = group.peers.split(',').next().unwrap();
+        let elect = |folder: &str, flags: &[&str]| {
+            std::fs::create_dir_all(group.path(folder)).unwrap();
+            let mut command = crate::cluster::synod(group.dir.path());
+            command.current_dir(group.path(folder)).args(["elect", "--id", "1", "--peers", peers]);
+            command.args(["--timeout-ms", "4000"]).args(flags);
+            crate::cluster::run(command.args(["--", "printenv", "SYNOD_EPOCH"]))
+        };
+        let epochs = [elect("a", first_flags), elect("a", &[]), elect("b", &[])];
+        let epochs = epochs.map(|ran| ran.out.trim().parse::<u64>().expect(&ran.err));
+        assert!(epochs[0] < epochs[1] && epochs[1] < epochs[2], "{epochs:?}");
+
+        std::fs::create_dir_all(group.path("b/synod-elect/node1")).unwrap();
+        let ran = elect("b", &[]);
+        assert!(ran.code == Some(6) && ran.err.contains("--dir"), "{ran:?}");
+    }
 }

@@ -48,7 +48,8 @@ pub struct ElectArgs {
     /// The group's name; the same everywhere. It keeps the nodes apart from other groups
     #[arg(long, default_value = "")]
     pub(crate) name: String,
-    /// The directory for durable state [default: synod-elect/node<ID>]
+    /// The directory for durable state. Each group needs its own [default: synod/elect/node<ID> in
+    /// $XDG_STATE_HOME or ~/.local/state]
     #[arg(long)]
     pub(crate) dir: Option<PathBuf>,
     /// Timeout after which a silent leader is replaced, in milliseconds; the same everywhere

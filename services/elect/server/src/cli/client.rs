@@ -1,18 +1,18 @@
 //! `synod elect status`, `handover` and `replace`.
 
-use crate::Config;
 use crate::control::{self, ControlError, MemberStatus, Status};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
-use synod_cli::{block_on, outln};
+use synod_cli::{block_on, outln, state};
 
 use crate::cli::args::Request;
+use crate::cli::state_name;
 
 pub(crate) fn run(request: &Request) -> Result<Exit> {
     let (Request::Status { at } | Request::Handover { at, .. } | Request::Replace { at, .. }) =
         request;
-    let default_dir = at.id.map(|id| Config::new::<String>(id, []).dir);
-    let dir = at.dir.clone().or(default_dir).expect("one of both is required");
+    let default_dir = || state::find(&state_name(at.id.expect("--dir or --id is required")));
+    let dir = at.dir.clone().map_or_else(default_dir, Ok).map_err(|why| why.in_json(at.json))?;
     let status = block_on(async {
         let answer = match request {
             Request::Status { .. } => control::status(&dir).await,

@@ -4,11 +4,11 @@ use crate::{Config, Error, Event, FloatingAddresses, KeyFile, Options, watchdog}
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{make_nonblocking, start_logging};
-use synod_cli::{LogFormat, block_on, note, outln};
+use synod_cli::{LogFormat, block_on, note, outln, state};
 use synod_io::clock::now_us;
 
 use crate::cli::args::ElectArgs;
-use crate::cli::{cannot_run, failure};
+use crate::cli::{cannot_run, failure, state_name};
 
 pub(crate) fn run(args: &ElectArgs, log_format: LogFormat) -> Result<Exit> {
     // An operator waits for the line about a changed key before the next step of a rotation.
@@ -33,10 +33,10 @@ async fn serve(args: &ElectArgs) -> Result<Exit> {
 }
 
 fn config(args: &ElectArgs, id: u64) -> Result<Config> {
-    let mut config = Config::new(id, args.peers.iter().cloned());
+    let dir = args.dir.clone().map_or_else(|| state::claim(&state_name(id)), Ok)?;
+    let mut config = Config::new(id, args.peers.iter().cloned(), dir);
     config.algorithm = args.algorithm;
     config.name.clone_from(&args.name);
-    config.dir = args.dir.clone().unwrap_or(config.dir);
     config.timeout_ms = args.timeout_ms;
     config.epochs_above = args.epochs_above;
     config.stop_ms = args.stop_ms.unwrap_or(args.timeout_ms / 4);

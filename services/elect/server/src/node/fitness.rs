@@ -205,7 +205,8 @@ mod tests {
     use crate::config::Algorithm;
 
     fn start(algorithm: Algorithm) -> (Config, Fitness) {
-        let config = Config { algorithm, ..Config::new(2, [(1, "a:1"), (2, "b:1")]) };
+        let config =
+            Config { algorithm, ..Config::new(2, [(1, "a:1"), (2, "b:1")], "unused".into()) };
         let fitness = Fitness::start(&config, &Options::default(), Vec::new());
         (config, fitness)
     }

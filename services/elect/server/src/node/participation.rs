@@ -211,9 +211,8 @@ mod tests {
         drop(ports);
         let [low, high] = [1, 2].map(|id| Config {
             algorithm,
-            dir: dir.path().join(id.to_string()),
             timeout_ms: 500,
-            ..Config::new(id, peers.clone())
+            ..Config::new(id, peers.clone(), dir.path().join(id.to_string()))
         });
         let pause = || tokio::time::sleep(Duration::from_millis(20));
         let mut other = Campaign::start(&low).unwrap();

@@ -1,6 +1,7 @@
 //! `synod paxos up`: a few nodes, each a process of its own, that print into one terminal.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 
 use clap::ValueEnum;
@@ -9,7 +10,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{make_nonblocking, print_json};
 use synod_cli::program::program;
-use synod_cli::{LogFormat, block_on, outln};
+use synod_cli::{LogFormat, block_on, outln, state};
 use synod_io::clock::now_us;
 use synod_io::process::{Child, Monitor, Signal};
 use tokio::process::Command;
@@ -28,6 +29,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
         return Err(Failure::usage("--port leaves no room for all nodes; nothing was changed"));
     }
     let environment = args.access.install()?.settings().environment();
+    let dir = args.dir.clone().map_or_else(|| state::claim("paxos"), Ok)?;
     let mut stop = Stop::listen()?;
     let peers = (0..args.nodes).map(|node| {
         let port = u64::from(args.port) + node;
@@ -36,11 +38,11 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
     let peers = peers.collect::<Vec<_>>().join(",");
     let (mut running, mut exits, since_us) = (BTreeMap::new(), JoinSet::new(), now_us());
     for node in 1..=args.nodes {
-        let child = spawn(args, log_format, node, since_us, &peers, &environment)?.monitor();
+        let child = spawn(args, &dir, log_format, node, since_us, &peers, &environment)?.monitor();
         running.insert(node, child.clone());
         exits.spawn(async move { (node, child.wait().await) });
     }
-    show(args, &running, &peers);
+    show(args, &dir, &running, &peers);
     loop {
         tokio::select! {
             Some(Ok((node, status))) = exits.join_next() => {
@@ -87,6 +89,7 @@ fn print_exit(args: &UpArgs, node: u64, how: &str) {
 
 fn spawn(
     args: &UpArgs,
+    dir: &Path,
     log_format: LogFormat,
     node: u64,
     since_us: u64,
@@ -101,7 +104,7 @@ fn spawn(
     command
         .args(["--log-format", log_format.name(), "paxos", "node"])
         .args(["--id", &node.to_string(), "--peers", peers, "--dir"])
-        .arg(args.dir.join(format!("node{node}")))
+        .arg(dir.join(format!("node{node}")))
         .args(["--learning", learning.get_name()])
         .args(["--parent", &std::process::id().to_string()])
         .args(["--since-us", &since_us.to_string()])
@@ -112,7 +115,7 @@ fn spawn(
     Child::spawn(&mut command).map_err(cannot)
 }
 
-fn show(args: &UpArgs, running: &BTreeMap<u64, Monitor>, peers: &str) {
+fn show(args: &UpArgs, dir: &Path, running: &BTreeMap<u64, Monitor>, peers: &str) {
     let pids = || running.iter().map(|(node, child)| (*node, child.pid()));
     if args.show.json {
         for (node, pid) in pids() {
@@ -122,7 +125,7 @@ fn show(args: &UpArgs, running: &BTreeMap<u64, Monitor>, peers: &str) {
     }
     let strong = anstyle::Style::new().bold();
     for (node, pid) in pids() {
-        outln!("node {node}, pid {pid}, in {}", args.dir.join(format!("node{node}")).display());
+        outln!("node {node}, pid {pid}, in {}", dir.join(format!("node{node}")).display());
     }
     outln!("\nIn another terminal:\n");
     let at =
