@@ -16,7 +16,7 @@ use std::time::Duration;
 use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionread};
 use synod_io::process::{self, Child, Signal};
 use tokio::io::AsyncWriteExt;
-use tokio::process::Command;
+use tokio::process::{ChildStdin, Command};
 use tokio::time::timeout;
 
 use crate::exit::{Exit, Failure};
@@ -63,6 +63,8 @@ pub struct Running {
     failure: PipeReader,
     /// Dropping this kills the watchdog before its input is closed.
     watchdog: Child,
+    /// Kept apart from the watchdog, because a wait for a child closes its input.
+    _watchdog_input: Option<ChildStdin>,
 }
 
 impl Running {
@@ -99,14 +101,21 @@ impl Running {
         let mut watchdog = Command::new("/bin/sh");
         watchdog.args(["-c", WATCHDOG, "synod-kv-lock", &target]);
         watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        let watchdog = Child::spawn(&mut watchdog)?;
+        let mut watchdog = Child::spawn(&mut watchdog)?;
+        let watchdog_input = watchdog.take_stdin();
 
         opener.write_all(&[1])?;
         if let Some((mut stdin, input)) = process.stdin.take().zip(input) {
             // A command need not read its input.
             synod_io::task::spawn(async move { drop(stdin.write_all(&input).await) });
         }
-        Ok(Self { process, group: has_group.then_some(pid), failure, watchdog })
+        Ok(Self {
+            process,
+            group: has_group.then_some(pid),
+            failure,
+            watchdog,
+            _watchdog_input: watchdog_input,
+        })
     }
 
     /// Signals the command's group, or else the command. Does nothing if they have exited.

@@ -20,6 +20,7 @@ pub(super) struct Progress {
     /// The attempts that were reported as stalled.
     stalled: BTreeSet<String>,
     has_chosen_reduces: bool,
+    has_json_results: bool,
 }
 
 impl Progress {
@@ -31,12 +32,17 @@ impl Progress {
             hadoop_log: Log::if_enabled(),
             stalled: BTreeSet::new(),
             has_chosen_reduces: false,
+            has_json_results: false,
         }
     }
 
     /// The progress of a new job.
     pub(super) fn of(spec: &Spec, json: bool) -> Self {
-        Self { has_chosen_reduces: spec.reduces.is_some(), ..Self::new(json) }
+        Self {
+            has_chosen_reduces: spec.reduces.is_some(),
+            has_json_results: spec.json_results,
+            ..Self::new(json)
+        }
     }
 
     /// Names each attempt that has stalled, once.
@@ -83,6 +89,12 @@ impl Progress {
         status: std::result::Result<Status, JobError>,
         json: bool,
     ) -> Result<Exit> {
+        // The failure goes where the results do, which is usually a file or another program.
+        if self.has_json_results
+            && let Err(error) = &status
+        {
+            note!("error: {error}");
+        }
         let status = status.map_err(|error| failure(error).in_json(json))?;
         for (name, count) in &status.counters {
             if (name.starts_with(WARNING) || name == "records left out") && !json {

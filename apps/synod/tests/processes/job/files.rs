@@ -41,7 +41,8 @@ fn sort_and_grep_print_the_original_bytes() {
     assert_eq!(site.printed(&["sort", "in"]), b"a\r\na\na\tz\nb\xfc\r\n");
     assert_eq!(site.printed(&["sort", "-u", "in"]), b"a\r\na\tz\nb\xfc\r\n");
     assert_eq!(site.printed(&["sort", "-r", "in"]), b"b\xfc\r\na\tz\na\r\na\n");
-    assert_eq!(site.printed(&["grep", "^(a|bü)$", "in"]), b"b\xfc\r\na\r\na\n");
+    let grep = ["grep", "^(a|bü)$", "in", "--accept", "windows-1252"];
+    assert_eq!(site.printed(&grep), b"b\xfc\r\na\r\na\n");
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn each_doubt_fails_the_job_until_a_flag_that_it_names_decides() {
             "\t5\n",
         ),
         (b"New York\t5\n", "top --field 2", "--accept separator", "York\t1\n"),
-        (b"a\t\t1\n", "count -c 2", "--format text", "1\t1\n"),
+        (b"a\t\t1\n", "count -c 2", "--format tsv --no-header", "\t1\n"),
         (b"Sales\ncity;sales\nRome;5\n", "count -c sales", "--skip-lines 1", "5\t1\n"),
         (b"a 1\nb 2\n", "count -c 1 --no-header", "--separator ,", "b 2\t1\n"),
         (b"a,b\nsay \\\"hi\\\",1\n", "count -c a", "--escape \\", "say \"hi\"\t1\n"),
@@ -106,6 +106,8 @@ fn each_doubt_fails_the_job_until_a_flag_that_it_names_decides() {
     check("a,1\n", "count --field 1 --separator ,", "", "--no-header");
     check("a,1\n", "count --field 1 --separator , --no-header", "a\t1\n", "");
     check("1,5;2,5\n3,5;4,5\n", "count -c 1 --no-header", "", "pass --separator");
+    let errors = Site::new().refused(&["sum", "--value", "1", "--json", "absent"]);
+    assert!(errors.contains("absent"), "the failure is also on standard error: {errors}");
     check("a\n", "count --accept all", "", "--accept takes short-records");
 }
 

@@ -77,7 +77,7 @@ impl fmt::Display for Doubt {
             Self::QuotedSeparator => "the line would be cut inside quotes; pass --column with --csv to read quotes, or --accept plain-quotes",
             Self::PlainQuotes => "a field between tabs starts with a quote; pass --tsv --no-header if quotes enclose fields, or else --accept plain-quotes",
             Self::Backslash => r#"\" may be an escaped quote; pass --escape '\' if it is, or else --escape '"'"#,
-            Self::TabsAndSpaces => r"the line has tabs, and spaces within its fields; pass --separator '\t' to cut only at tabs, or --accept separator to cut at both",
+            Self::TabsAndSpaces => r"cut at its tabs, the line has other fields than cut at all white space; pass --separator '\t' for the first, or --accept separator for the second",
             Self::Separator => "the file may have another separator, or a title; pass --format, --separator or --skip-lines, or --accept separator",
             Self::NoNumber => "this is not a number such as -1234.5; --column has --decimal-mark, --missing and --header, and --accept non-numbers sorts by the leading digits, or as 0",
             Self::AmbiguousPoint => "in a file with semicolons, a number such as 1.250 may have a thousands separator; pass --decimal-mark , if it has, or else --decimal-mark .",
