@@ -27,7 +27,11 @@ fn counts(keys: &[String]) -> Counts {
 
 /// Saves the result of a job: as printed in the first two rounds, and later as a folder.
 fn produce(site: &Site, round: u64, command: &str, name: &str) {
-    let words = Vec::from_iter(command.split(' '));
+    let mut words = Vec::from_iter(command.split(' '));
+    // The random keys of the first input have spaces and quotes anywhere.
+    if words.contains(&"in") {
+        words.extend(["--accept", "padding,plain-quotes"]);
+    }
     if round < 2 || words.contains(&"--json") {
         return std::fs::write(site.path(name), site.printed(&words)).unwrap();
     }

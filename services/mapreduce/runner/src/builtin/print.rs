@@ -136,7 +136,13 @@ fn columns(key: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 
 /// Appends a field and a tab. The field is quoted as in CSV if it could be misread otherwise.
 fn push_field(field: &[u8], line: &mut Vec<u8>) {
-    if field.starts_with(b"\"") || field.iter().any(|byte| matches!(byte, b'\t' | b'\n' | b'\r')) {
+    let needs_quotes = field.iter().enumerate().any(|(at, byte)| match byte {
+        b'\t' | b'\n' | b'\r' => true,
+        // After a backslash, a bare quote would look like an escaped one.
+        b'"' => at == 0 || field[at - 1] == b'\\',
+        _ => false,
+    });
+    if needs_quotes {
         line.push(b'"');
         for byte in field {
             line.extend(std::iter::repeat_n(*byte, if *byte == b'"' { 2 } else { 1 }));
