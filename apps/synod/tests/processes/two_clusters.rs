@@ -6,7 +6,7 @@ use synod_client::{WatchError, WatchOptions};
 use synod_tls::Connector;
 use synod_zookeeper_client::status as zookeeper_status;
 
-use crate::cluster::{Cluster, TIMEOUT, until};
+use crate::cluster::{Cluster, TIMEOUT, three_ports, until};
 use crate::secure::Secure;
 use crate::two_foundings::swap_volumes;
 
@@ -47,20 +47,24 @@ async fn no_command_is_served_by_a_cluster_that_its_file_does_not_name() {
 #[ignore = "ci: starts real processes"]
 async fn commands_pass_over_another_cluster_at_a_members_address_and_doctor_names_it() {
     let settings = "services = ['kv', 'queue', 'zookeeper']\nzookeeper.listen = '127.0.0.1:0'";
-    let mut cluster = Cluster::start_with(3, settings).await;
-    let first_server = until("node 2 knows the port of node 1", async || {
+    let mut cluster = Cluster::make(3, settings);
+    let first_server = format!("127.0.0.1:{}", three_ports());
+    let text = fs::read_to_string(cluster.config(1)).unwrap().replace("127.0.0.1:0", &first_server);
+    fs::write(cluster.config(1), &text).unwrap();
+    cluster.run_all();
+    cluster.ready().await;
+    until("node 2 knows the port of node 1", async || {
         let status = zookeeper_status(&cluster.https[1..2], &Connector::default()).await.ok()?;
-        status["servers"][0]["address"].as_str().map(String::from)
+        (status["servers"][0]["address"] == first_server).then_some(())
     })
     .await;
     cluster.signal(1, rustix::process::Signal::TERM);
     cluster.ended(1).await;
 
     // The first machine now runs a cluster of its own, at the same addresses.
-    let text = fs::read_to_string(cluster.config(1)).unwrap();
     let (alone, _) = text.split_once("[[node]]\nid = 2").unwrap();
     let other = alone.replace("00000000000000c1", "00000000000000c2");
-    fs::write(cluster.config(1), other.replace("127.0.0.1:0", &first_server)).unwrap();
+    fs::write(cluster.config(1), other).unwrap();
     fs::remove_dir_all(cluster.path("node1")).unwrap();
     cluster.run(1);
     cluster.ready().await;
