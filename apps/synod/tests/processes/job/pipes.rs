@@ -24,6 +24,9 @@ fn a_crash_in_the_middle_of_a_pipe_fails_the_task() {
         "sh -c 'grep absent' | cat",
         "while read -r line; do [ $line = a ] || exit 1; done | cat",
         "sh -c 'cat; echo Broken pipe >&2' | ./crash | cat",
+        // The first stage ends as Python does when its reader has crashed.
+        "sh -c 'cat >/dev/null; yes; echo Broken pipe >&2; exit 1' | sh -c 'exit 1' | head -n 9",
+        "cat | xargs grep x | sort",
     ] {
         let ran = map(command, &[]);
         assert!(ran.code == Some(3) && ran.err.contains("in the pipe"), "{command}: {ran:?}");
@@ -49,6 +52,8 @@ fn grep_without_a_match_and_a_stage_that_head_cuts_off_are_harmless() {
         ("echo note >&2; LC_ALL=C grep absent | cut -f1", ""),
         ("cat > /dev/null; yes | head -n 1", "y\n"),
         ("sh -c 'cat; echo Broken pipe >&2; exit 1' | head -n 1", "a\n"),
+        ("sed s/.*/in/ | xargs grep absent | sort", ""),
+        ("cat > /dev/null; echo y | xargs yes | head -n 1", "y\n"),
         ("(./crash || true) | cat", "a\n"),
     ] {
         let ran = map(command, &[]);

@@ -88,7 +88,7 @@ fn run<T>(
     let streaming = context.plan.spec.streaming.as_ref();
     let bad_end = match status.success() {
         _ if streaming.is_some_and(|streaming| streaming.ignores_exit_code) => None,
-        true => pipeline::failed_stage(command, &stages, &errors).map(|(stage, code)| {
+        true => errors.stages.failed_stage(command, &stages).map(|(stage, code)| {
             let what = format!(
                 "`{stage}` ended with exit code {code} in the pipe `{command}` (if that is no \
                  failure, write `({stage} || true)`)"

@@ -10,12 +10,11 @@
 //! Only pipes at the top level of the command are wrapped. A command with syntax that the scanner
 //! does not follow runs unchanged.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Write;
 use std::ops::Range;
 use std::path::Path;
-
-use super::stderr::Summary;
 
 const REPORT: &str = "reporter:stage:";
 /// The exit code that a shell gives for a program that SIGPIPE has ended.
@@ -47,7 +46,7 @@ pub(super) fn watch(arguments: &mut [OsString]) -> Vec<String> {
 
 /// Removes a stage's report from the end of a line of standard error. Returns the stage's number and
 /// exit code. The line may begin with a message that had no line end.
-pub(super) fn take_report(line: &mut Vec<u8>) -> Option<(usize, i32)> {
+fn take_report(line: &mut Vec<u8>) -> Option<(usize, i32)> {
     let start = memchr::memmem::rfind(line, REPORT.as_bytes())?;
     let (stage, code) =
         str::from_utf8(&line[start + REPORT.len()..]).ok()?.trim_end().split_once(':')?;
@@ -57,38 +56,84 @@ pub(super) fn take_report(line: &mut Vec<u8>) -> Option<(usize, i32)> {
     Some(report)
 }
 
-/// The first stage of `command` that has failed, with its exit code.
-pub(super) fn failed_stage<'a>(
-    command: &str,
-    stages: &'a [String],
-    errors: &Summary,
-) -> Option<(&'a str, i32)> {
-    // Python, Node.js and Java ignore SIGPIPE, and exit with an error when `head` has had enough.
-    // They print the same if their reader has crashed, so the message alone excuses no stage.
-    let has_broken_pipe = errors.last.contains("Broken pipe") || errors.last.contains("EPIPE");
-    let precedes_head = |stage: &str| {
-        let rest = command.split_once(stage).map_or(command, |(_, rest)| rest);
-        rest.split('|').skip(1).any(|later| program(later) == "head")
-    };
-    errors.stage_codes.iter().find_map(|(&number, &code)| {
-        let stage = stages.get(number)?.as_str();
-        let was_cut_off = code == READER_IS_GONE || has_broken_pipe && precedes_head(stage);
-        (!was_cut_off && !is_answer(stage, code)).then_some((stage, code))
-    })
+/// The evidence on standard error of how the stages have ended.
+#[derive(Default)]
+pub(super) struct Reports {
+    /// The stages that did not end with 0, by their number.
+    ends: BTreeMap<usize, End>,
+    /// A message about a broken pipe has come since the last entry of `ends`.
+    has_broken_pipe: bool,
+    /// `grep` or a similar program has printed an error.
+    has_search_error: bool,
 }
 
-/// Whether the exit code only means "no match" or "different".
-fn is_answer(stage: &str, code: i32) -> bool {
-    let name = program(stage);
-    // `xargs` turns the 1 of its program into 123.
-    matches!(code, 1 | 123) && (name.ends_with("grep") || matches!(name, "rg" | "diff" | "cmp"))
+struct End {
+    code: i32,
+    has_broken_pipe: bool,
+}
+
+impl Reports {
+    /// Examines a line of standard error, and removes a stage's report from it.
+    pub(super) fn observe(&mut self, line: &mut Vec<u8>) {
+        let report = take_report(line);
+        let text = String::from_utf8_lossy(line);
+        // The last message is that of `xargs`.
+        let messages = ["Broken pipe", "EPIPE", "terminated by signal 13"];
+        self.has_broken_pipe |= messages.into_iter().any(|message| text.contains(message));
+        self.has_search_error |= text.split_once(": ").is_some_and(|(name, message)| {
+            is_search(program(name)) && !message.starts_with("warning")
+        });
+
+        // A stage's shell keeps its input open until it has reported. The message of the stage
+        // before it therefore comes after this report, and cannot excuse this stage.
+        if let Some((stage, code)) = report.filter(|(_, code)| *code != 0) {
+            let has_broken_pipe = std::mem::take(&mut self.has_broken_pipe);
+            self.ends.insert(stage, End { code, has_broken_pipe });
+        }
+    }
+
+    /// The first stage of `command` that has failed, with its exit code.
+    pub(super) fn failed_stage<'a>(
+        &self,
+        command: &str,
+        stages: &'a [String],
+    ) -> Option<(&'a str, i32)> {
+        let precedes_head = |stage: &str| {
+            let rest = command.split_once(stage).map_or(command, |(_, rest)| rest);
+            rest.split('|').skip(1).any(|later| program(later) == "head")
+        };
+        self.ends.iter().find_map(|(&number, end)| {
+            let stage = stages.get(number)?.as_str();
+            // Python, Node.js and Java ignore SIGPIPE, and exit with an error when `head` has had
+            // enough. They print the same if their reader has crashed, which then fails the pipe.
+            let was_cut_off =
+                end.code == READER_IS_GONE || end.has_broken_pipe && precedes_head(stage);
+            (!was_cut_off && !self.is_answer(stage, end.code)).then_some((stage, end.code))
+        })
+    }
+
+    /// Whether the exit code only means "no match" or "different".
+    fn is_answer(&self, stage: &str, code: i32) -> bool {
+        let mut prefixes = stage.split_whitespace().take_while(|word| is_prefix(word));
+        let has_xargs = prefixes.any(|word| word == "xargs");
+        // `xargs` exits with 123 after any failure of its program, and with 1 after its own.
+        let is_negative = if has_xargs { code == 123 && !self.has_search_error } else { code == 1 };
+        is_negative && is_search(program(stage))
+    }
+}
+
+/// Whether this program exits with 1 for "no match" or "different".
+fn is_search(name: &str) -> bool {
+    name.ends_with("grep") || matches!(name, "rg" | "diff" | "cmp")
+}
+
+/// Whether a word may precede the program of a stage.
+fn is_prefix(word: &str) -> bool {
+    word.contains('=') || word.starts_with('-') || matches!(word, "env" | "command" | "xargs")
 }
 
 /// The name of the program that a stage runs.
 fn program(stage: &str) -> &str {
-    let is_prefix = |word: &&str| {
-        word.contains('=') || word.starts_with('-') || matches!(*word, "env" | "command" | "xargs")
-    };
     let path = stage.split_whitespace().find(|word| !is_prefix(word)).unwrap_or_default();
     path.rsplit('/').next().unwrap_or_default()
 }

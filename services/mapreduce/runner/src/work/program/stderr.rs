@@ -8,7 +8,7 @@ use std::path::Path;
 
 use synod_mapreduce_core::Counters;
 
-use super::pipeline;
+use super::pipeline::Reports;
 use crate::hadoop::counters::unsigned;
 use crate::work::Progress;
 
@@ -24,8 +24,7 @@ pub(super) struct Summary {
     pub(super) counters: Counters,
     /// The last lines, for an error message.
     pub(super) last: String,
-    /// The number and the exit code of each stage of a pipe that did not end with 0.
-    pub(super) stage_codes: BTreeMap<usize, i32>,
+    pub(super) stages: Reports,
 }
 
 impl Summary {
@@ -46,7 +45,7 @@ pub(super) fn read(stderr: impl Read, log: &Path, progress: &Progress) -> Summar
     let mut file: Option<File> = None;
     let mut written = 0;
     let mut counters = BTreeMap::new();
-    let mut stage_codes = BTreeMap::new();
+    let mut stages = Reports::default();
     let mut status = Vec::new();
     let mut last = VecDeque::new();
     let mut line = Vec::new();
@@ -58,11 +57,9 @@ pub(super) fn read(stderr: impl Read, log: &Path, progress: &Progress) -> Summar
         }
         // As in Hadoop, every line restarts the task's timeout.
         progress.note_event();
-        if let Some((stage, code)) = pipeline::take_report(&mut line) {
-            stage_codes.extend((code != 0).then_some((stage, code)));
-            if line.is_empty() {
-                continue;
-            }
+        stages.observe(&mut line);
+        if line.is_empty() {
+            continue;
         }
         if let Some(report) = line.strip_prefix(b"reporter:counter:")
             && count(&String::from_utf8_lossy(report), &mut counters).is_some()
@@ -95,7 +92,7 @@ pub(super) fn read(stderr: impl Read, log: &Path, progress: &Progress) -> Summar
             last.pop_front();
         }
     }
-    Summary { counters: unsigned(counters), last: last.into_iter().collect(), stage_codes }
+    Summary { counters: unsigned(counters), last: last.into_iter().collect(), stages }
 }
 
 /// Adds `GROUP,NAME,AMOUNT`. Returns `None` if the report has another form.
