@@ -110,7 +110,7 @@ fn the_output_of_jobs_over_tables_is_read_exactly() {
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn the_output_of_jobs_over_words_and_lines_is_read_exactly_unless_a_key_has_a_tab() {
+fn the_output_of_jobs_over_words_and_lines_is_read_exactly() {
     let (word, field, line) = (4, 5, 6);
     let parts = ["z", "\"", "#", "360", " ", "\t"];
     for round in 0..4 {
@@ -127,15 +127,10 @@ fn the_output_of_jobs_over_words_and_lines_is_read_exactly_unless_a_key_has_a_ta
             site.write("in", &(keys.join("\n") + "\n"));
             produce(&site, round, command, "out");
 
-            // Only keys with a tab are quoted, so a flag must say what a quote means.
-            let flags = ["--accept", "plain-quotes"];
-            let flags = if kinds == line { &[][..] } else { &flags };
-            for errors in misreadings(&site, "out", ["1", "2"], flags, &counts(&keys)) {
-                assert!(
-                    kinds == line && errors.contains("refused"),
-                    "{round}, {command}: {errors}"
-                );
-            }
+            let flags =
+                if kinds == word { ["--accept", "plain-quotes"] } else { ["--tsv", "--no-header"] };
+            let misread = misreadings(&site, "out", ["1", "2"], &flags, &counts(&keys));
+            assert_eq!(misread, [""; 0], "round {round}, {command}");
         }
     }
 }
@@ -150,4 +145,13 @@ fn a_count_of_lines_quotes_the_keys_that_the_next_job_would_split() {
     assert!(site.refused(&sum).contains("--tsv --no-header"));
     let total = site.printed(&[&sum[..], &["--tsv", "--no-header"]].concat());
     assert!(total.ends_with(b"\n2\t3\t1\t2\t1.5\n"));
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn a_count_of_lines_that_start_with_a_quote_adds_up_without_a_flag() {
+    let site = Site::new();
+    site.write("in", "\"Hello\n\"Hello\nworld\"\n");
+    produce(&site, 0, "count --lines in", "counted");
+    assert!(site.printed(&["sum", "--value", "2", "counted"]).ends_with(b"\n2\t3\t1\t2\t1.5\n"));
 }

@@ -51,7 +51,13 @@ fn a_number_that_is_also_the_name_of_another_column_is_refused() {
 fn a_header_is_refused_unless_a_name_a_flag_or_its_numbers_show_it() {
     let text = "city,amount\nRome,5\n";
     check(text, "count -c 1", "Rome\t1\n", "");
-    check("Oslo,NA\nRome,5\n", "count -c 1", "", "--no-header");
+    for header in ["City,Amount", "ID,amount", "city,Amount"] {
+        check(&format!("{header}\nRome,5\n"), "count -c 1", "Rome\t1\n", "");
+    }
+    for record in ["Oslo,NA", "oslo,unknown", "Oslo,#N/A", "Oslo,closed", "Rome,Closed"] {
+        check(&format!("{record}\nRome,5\n"), "count -c 1", "", "--no-header");
+    }
+    check("a,void\nb,5\n", "sum --value 2 --missing void", "", "--no-header");
     check(text, "count -c 1 --header", "Rome\t1\n", "");
     check(text, "count -c city", "Rome\t1\n", "");
     check("Oslo,NO\nRome,IT\n", "sort", "", "--no-header");
@@ -91,7 +97,7 @@ fn each_doubt_fails_the_job_until_a_flag_that_it_names_decides() {
         (total, "count -c v", "--accept totals", "1\t2\n"),
         (b"{\"k\":1}\n", "count -c v", "--accept absent-keys", "\t1\n"),
         (b"a 1\nb\n", "count --field 2", "--accept short-records", "1\t1\n"),
-        (b"\"a,7\",1\n", "count --field 1 --separator ,", "--accept plain-quotes", "\"a\t1\n"),
+        (b"\"a,7\",1\n", "count --field 1 --separator ,", "--accept plain-quotes", "a\"\t1\n"),
         (b"\"a,7,\",1\n", "sum --field 2 --separator ,", "--accept plain-quotes", "\t7\n"),
         (b"25\n4-\n", "sort -n", "--accept non-numbers", "4-\n25\n"),
     ];

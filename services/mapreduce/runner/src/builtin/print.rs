@@ -4,13 +4,15 @@ use synod_mapreduce_core::{Phase, Task};
 
 use super::sum::RESULTS;
 use crate::functions::{Emit, without_cr};
-use crate::{Code, Spec};
+use crate::{Code, Items, Spec};
 
 #[derive(Default)]
 pub(super) struct Printer {
     is_json: bool,
     /// Number of key columns. `None` if the input is not a table.
     key_columns: Option<usize>,
+    /// The keys are cut at tabs or at all white space, so that none needs quotes.
+    has_bare_keys: bool,
     /// The line that precedes the results. It is emptied when it is printed.
     header: Vec<u8>,
     line: Vec<u8>,
@@ -34,7 +36,13 @@ impl Printer {
             _ => {}
         }
         let key_columns = spec.table.as_ref().map(|table| table.columns.len());
-        Self { is_json: spec.json_results, key_columns, header, line: Vec::new() }
+        let has_bare_keys = match &spec.code {
+            Code::Count(items) | Code::Top(items, _) => {
+                matches!(items, Items::Words | Items::Field(_, None | Some(b'\t')))
+            }
+            _ => false,
+        };
+        Self { is_json: spec.json_results, key_columns, has_bare_keys, header, line: Vec::new() }
     }
 
     /// Prints the header, unless it was printed before.
@@ -89,9 +97,11 @@ impl Printer {
     }
 
     fn push_key(&mut self, key: &[u8]) {
+        // The next job would split a key at its tab. In an output that may have such a key in
+        // quotes, no other key may start with a bare quote.
+        let needs_quotes = key.contains(&b'\t') || key.starts_with(b"\"") && !self.has_bare_keys;
         match self.key_columns {
-            // A word or line is printed as it is, unless the next job would split it.
-            None if !key.contains(&b'\t') => {
+            None if !needs_quotes => {
                 self.line.extend_from_slice(key);
                 self.line.push(b'\t');
             }

@@ -9,7 +9,9 @@ use std::sync::atomic::AtomicU64;
 use synod_error::{ErrorMessage, bail, message};
 
 use super::csv::Dialect;
-use super::header::{Row, SAMPLE_RECORDS, Sample, has_header_of_numbers, starts_with_names};
+use super::header::{
+    Row, SAMPLE_RECORDS, Sample, is_evident_header, names_above_numbers, starts_with_names,
+};
 use super::{TableFormat, TableOptions, has_csv_extension, has_extension, json};
 use crate::builtin::doubts::Doubt;
 use crate::builtin::pattern::to_utf8;
@@ -158,8 +160,7 @@ impl Layout {
 
         let mut layout = Self::new(Syntax::Csv(csv));
         // Tabs that only indent or align text leave a field empty. So does a count of empty keys.
-        let is_count = matches!(&first.names[..], [_, count] if count.parse::<u64>().is_ok());
-        let may_be_aligned = first.filled() < sample.width() && !is_count;
+        let may_be_aligned = first.filled() < sample.width() && !first.is_count();
         let may_be_header = starts_with_names(&sample.rows);
         layout.doubt(
             &lines[first.start..first.end - 1],
@@ -252,15 +253,15 @@ impl Layout {
         layout.body_start = skipped + if has_header { first.end } else { first.start };
 
         let has_names = starts_with_names(&rows);
-        // A first record such as `Rome,NA` has no number either, and is data.
-        let looks_like_header = has_names && has_header_of_numbers(&rows);
+        let looks_like_header = has_names && is_evident_header(&rows, options);
         // A single column that quotes its commas is CSV already.
         let has_separators = most_lines_have(&SEPARATORS, lines)
             && !later.iter().any(|row| lines[row.start] == b'"');
         let may_be_title = if is_positional {
             // A title without a separator makes the whole table look like one column.
             let is_uncut = width == 1 && !reads_columns && has_separators;
-            is_uncut || first.filled() == 1 && later.first().is_some_and(|row| row.filled() > 1)
+            let is_lone_text = first.filled() == 1 && !first.is_count();
+            is_uncut || is_lone_text && later.first().is_some_and(|row| row.filled() > 1)
         } else {
             later.iter().any(|row| row.names != first.names && row.has_columns(options))
         };
@@ -271,7 +272,7 @@ impl Layout {
         let has_second_header = has_header
             && reads_columns
             && starts_with_names(later)
-            && has_header_of_numbers(later)
+            && !names_above_numbers(later).is_empty()
             && later[0].names != first.names;
         let doubts = [
             (may_be_title, Doubt::Title),

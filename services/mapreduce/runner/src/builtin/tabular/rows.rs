@@ -155,12 +155,18 @@ impl<'a> Rows<'a> {
     /// Notes a quote that was read as a plain character, and may have another meaning.
     #[cold]
     fn check_quotes(&self, layout: &CsvLayout, doubts: &mut Doubts) {
-        let starts_with_quote = |index| self.records.field(index).0.starts_with(b"\"");
+        // Quotes that close within an unwanted field give the same result in both readings.
+        let is_in_doubt = |index: usize| {
+            let field = self.records.field(index).0;
+            field.starts_with(b"\"")
+                && (layout.indexes.contains(&index)
+                    || memchr::memchr_iter(b'"', field).count() % 2 == 1)
+        };
         if layout.dialect.has_quotes {
             if memchr::memmem::find(self.text(), b"\\\"").is_some() {
                 doubts.note(Doubt::Backslash, self.text());
             }
-        } else if (0..self.records.width()).any(starts_with_quote) {
+        } else if (0..self.records.width()).any(is_in_doubt) {
             doubts.note(Doubt::PlainQuotes, self.text());
         }
     }
