@@ -26,10 +26,24 @@ pub fn base() -> Result<PathBuf> {
 /// The directory for `name`, such as `elect/node1`. Changes nothing.
 ///
 /// # Errors
-/// If the user has no home directory, or both the default and the working folder have state.
+/// If the user has no home directory, the default is a link to a missing directory, or both the
+/// default and the working folder have state.
 pub fn find(name: &str) -> Result<PathBuf> {
+    // The old working folder may be deleted or not mounted. A new directory would forget promises.
+    if let Ok(default) = base().map(|base| base.join(name))
+        && let Ok(target) = fs::read_link(&default)
+        && !default.exists()
+    {
+        let what = format!(
+            "the state in {} is missing; nothing was changed; put it back, or, if it has moved or \
+             is lost for good, remove the link {}",
+            target.display(),
+            default.display()
+        );
+        return Err(Failure::new(Exit::Data, what));
+    }
+
     let Ok(local) = fs::canonicalize(format!("synod-{name}")) else {
-        // The target of a link may have been removed to start over, and is then created again.
         let default = base()?.join(name);
         return Ok(fs::read_link(&default).unwrap_or(default));
     };
@@ -67,9 +81,6 @@ pub fn claim(name: &str) -> Result<PathBuf> {
 fn link(default: &Path, dir: &Path) -> std::io::Result<()> {
     let parent = default.parent().expect("the default is below the state directory");
     create_dir_durably(parent)?;
-    if fs::read_link(default).is_ok_and(|target| target != dir) {
-        fs::remove_file(default)?;
-    }
     std::os::unix::fs::symlink(dir, default)?;
     sync_dir(parent)
 }

@@ -209,5 +209,11 @@ fn epochs_go_on_in_any_working_folder_also_from_the_directory_of_an_earlier_rele
         std::fs::create_dir_all(group.path("b/synod-elect/node1")).unwrap();
         let ran = elect("b", &[]);
         assert!(ran.code == Some(6) && ran.err.contains("--dir"), "{ran:?}");
+
+        if !first_flags.is_empty() {
+            std::fs::remove_dir_all(group.path("a")).unwrap();
+            let ran = elect("c", &[]);
+            assert!(ran.code == Some(6) && ran.err.contains("put it back"), "{ran:?}");
+        }
     }
 }
