@@ -192,9 +192,11 @@ impl Command {
         match self.id {
             Id::Set => args.len() > 3 && from(3).any(|arg| is_any_of(arg, &["nx", "xx", "get"])),
             Id::Setnx | Id::Msetnx | Id::Hsetnx | Id::Renamenx | Id::Lpushx | Id::Rpushx => true,
-            Id::Getset | Id::Getdel => true,
-            // All options of these commands are conditions.
-            Id::Expire | Id::Pexpire | Id::Expireat | Id::Pexpireat => args.len() > 3,
+            Id::Getset | Id::Getdel | Id::Smove | Id::Linsert | Id::Xclaim | Id::Xautoclaim => true,
+            // These renew a lock. A replica without the renewal would free the lock too early.
+            Id::Expire | Id::Pexpire | Id::Expireat | Id::Pexpireat | Id::Persist => true,
+            Id::Getex => args.len() > 2,
+            Id::Xadd => from(2).any(|arg| is_any_of(arg, &["nomkstream"])),
             Id::Zadd => from(2)
                 .take_while(|arg| is_any_of(arg, &["nx", "xx", "gt", "lt", "ch", "incr"]))
                 .any(|arg| !is_any_of(arg, &["ch", "incr"])),

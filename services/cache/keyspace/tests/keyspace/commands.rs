@@ -211,3 +211,24 @@ fn the_lag_of_a_group_leaves_out_entries_that_were_removed_unread() {
 fn sets_sorted_sets_streams_and_bitmaps_answer_as_valkey_does() {
     Node::new().expect(include_str!("families.txt"));
 }
+
+#[test]
+fn writes_that_test_their_key_are_conditional() {
+    let is_conditional = |line: &str| {
+        let args: Vec<&str> = line.split(' ').collect();
+        Command::find(args[0].as_bytes()).unwrap().is_conditional(&args)
+    };
+    for line in [
+        "EXPIREAT k 1",
+        "SMOVE k l m",
+        "LINSERT k BEFORE a b",
+        "XCLAIM k g c 0 1-1",
+        "XAUTOCLAIM k g c 0 0",
+        "XADD k NOMKSTREAM * f v",
+    ] {
+        assert!(is_conditional(line), "{line}");
+    }
+    for line in ["SET k v", "SET k v PX 1", "GETEX k", "XADD k * f v"] {
+        assert!(!is_conditional(line), "{line}");
+    }
+}

@@ -7,7 +7,7 @@ use synod_cache_core::SLOTS;
 use synod_cache_core::replication::{Position, Primary, Start};
 use synod_engine::NodeId;
 use tokio::task::yield_now;
-use tokio::time::sleep;
+use tokio::time::timeout;
 use tracing::info;
 
 use super::dump::Dump;
@@ -107,16 +107,19 @@ impl<'a> Feed<'a> {
             bytes_since_request: 0,
         };
         let work = self.shard.lock().replication.work.clone();
+        let ack_requested = self.shard.lock().replication.ack_requested.clone();
         writer.push(&Message::Start(self.start), &[])?;
         loop {
             let woken = work.notified();
+            let requested = ack_requested.notified();
             let next = self.collect(&mut self.shard.lock(), &mut sender, writer)?;
             if writer.pending_bytes() > 0 {
                 self.host.replication.sent_bytes.add(writer.flush().await?);
             }
             match next {
                 Next::Continue => yield_now().await,
-                Next::Pause => sleep(BATCH_PAUSE).await,
+                // A reply that waits for the replica must not wait for the pause as well.
+                Next::Pause => timeout(BATCH_PAUSE, requested).await.unwrap_or_default(),
                 // Each round of the supervisor also ends this wait, in time for a heartbeat.
                 Next::WaitForWork => woken.await,
             }

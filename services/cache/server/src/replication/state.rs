@@ -92,6 +92,8 @@ pub(crate) struct ShardReplication {
     pub(super) last_link: u64,
     /// Rises whenever the replicas should acknowledge at once.
     pub(super) ack_requests: u64,
+    /// Notified when `ack_requests` rises. Ends a sender's pause, which `work` does not.
+    pub(super) ack_requested: Arc<Notify>,
     /// Wakes the tasks that send.
     pub(super) work: Arc<Notify>,
     /// Whether a task waits for `work`. Saves a notification per command.
@@ -121,6 +123,7 @@ impl ShardReplication {
             links: BTreeMap::new(),
             last_link: 0,
             ack_requests: 0,
+            ack_requested: Arc::default(),
             work: Arc::default(),
             has_idle_sender: false,
         }
@@ -236,6 +239,7 @@ impl ShardReplication {
     /// Makes the replicas acknowledge the stream without the usual delay.
     pub(super) fn request_ack(&mut self) {
         self.ack_requests += 1;
+        self.ack_requested.notify_waiters();
         self.wake_senders();
     }
 

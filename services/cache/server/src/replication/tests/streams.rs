@@ -131,6 +131,9 @@ async fn only_conditional_writes_scripts_and_transactions_wait_for_the_replica_b
     for lines in [
         &["SET a 1 PX 60000 nx"][..],
         &["SETNX b 1"],
+        &["PEXPIRE lock 60000"],
+        &["PERSIST lock"],
+        &["GETEX lock EX 60"],
         &["ZADD c CH NX 1 member"],
         &["EVAL return(redis.call('SET',KEYS[1],1)) 1 d"],
         &["MULTI", "SET e 1", "EXEC"],
@@ -144,7 +147,7 @@ async fn only_conditional_writes_scripts_and_transactions_wait_for_the_replica_b
         }));
         until("the write has run", || hosts.copy(0, FIRST).progress > before).await;
     }
-    for line in ["SET f nx EX 60", "GET a", "INCR g", "ZADD c 1 nx", "EXPIRE a 60"] {
+    for line in ["SET f nx EX 60", "GET a", "INCR g", "ZADD c 1 nx", "GETEX a"] {
         assert!(!call(&mut plain, line).await.unwrap().starts_with('-'), "{line}");
     }
 
@@ -153,6 +156,17 @@ async fn only_conditional_writes_scripts_and_transactions_wait_for_the_replica_b
     for write in held {
         assert!(write.await.unwrap().is_err(), "the successor lacks this write");
     }
+}
+
+#[tokio::test]
+async fn a_reply_that_waits_ends_the_pause_of_the_sender() {
+    let hosts = Hosts::start(2, false).await;
+    let mut client = hosts.connect(0).await;
+    let shard = hosts.host(0).shard(FIRST).unwrap();
+    let ack_requested = shard.lock().replication.ack_requested.clone();
+    let requested = ack_requested.notified();
+    assert_eq!(call(&mut client, "SET lock first NX").await.unwrap(), "+OK");
+    assert!(timeout(A_WHILE, requested).await.is_ok());
 }
 
 #[tokio::test]
