@@ -37,7 +37,7 @@ pub(super) fn of(node: NodeId, map: &Map, survey: &Survey, members: &Members) ->
     }
 
     // Without one of two voters, the leader has to start new shards.
-    let is_lost = |shard: &ShardId| is_needed_to_vote || is_last_copy(node, *shard, map, survey);
+    let is_lost = |shard: &ShardId| is_needed_to_vote || is_last_copy(node, *shard, survey);
     let has_keys = |shard: &ShardId| {
         map.slot_count(*shard) > 0 && survey.primary(*shard).is_none_or(|(_, copy)| copy.keys > 0)
     };
@@ -48,20 +48,32 @@ pub(super) fn of(node: NodeId, map: &Map, survey: &Survey, members: &Members) ->
 }
 
 /// Whether `node` may have the keys of `shard`, and no other running host can take over with them.
-fn is_last_copy(node: NodeId, shard: ShardId, map: &Map, survey: &Survey) -> bool {
+fn is_last_copy(node: NodeId, shard: ShardId, survey: &Survey) -> bool {
     let is_empty = survey.host(node).is_some()
         && survey.copy(node, shard).is_none_or(|copy| copy.offset.is_none());
     let can_take_over = |(other, copy): (NodeId, &CopyStatus)| {
-        other != node
-            && (copy.is_primary
-                || copy.offset.is_some() && (!map.safe || copy.in_sync.contains(&other)))
+        other != node && (copy.is_primary || copy.offset.is_some() && copy.in_sync.contains(&other))
     };
     !is_empty && !survey.copies(shard).any(can_take_over)
 }
 
 #[cfg(test)]
 mod tests {
+    use synod_cache_core::HostStatus;
+    use synod_engine::Instant;
+
     use super::*;
+
+    #[test]
+    fn a_replica_that_is_out_of_sync_cannot_replace_the_last_copy() {
+        for (in_sync, is_last) in [(vec![NodeId(2)], false), (Vec::new(), true)] {
+            let replica = CopyStatus { offset: Some(1), in_sync, ..CopyStatus::default() };
+            let host = HostStatus { copies: [(ShardId(1), replica)].into(), ..Default::default() };
+            let mut survey = Survey::default();
+            survey.observe(NodeId(2), host, Instant::START);
+            assert_eq!(is_last_copy(NodeId(1), ShardId(1), &survey), is_last);
+        }
+    }
 
     #[test]
     fn a_drained_node_waits_until_the_map_has_followed_an_earlier_removal() {
