@@ -15,6 +15,8 @@ pub struct Founder<R = Sound> {
     pub state: State,
     /// Whether an operator has told this node to found a cluster.
     pub is_requested: bool,
+    /// Whether the node's directory was restored from a backup. Matters only while it is pending.
+    pub is_restored: bool,
     /// The peers that have answered with an existing cluster.
     witnesses: BTreeMap<NodeId, Answer>,
     /// Whether every listed peer has answered a survey, or has had the time to.
@@ -35,7 +37,14 @@ pub enum Step {
 impl<R: Rules> Founder<R> {
     /// A node that starts with this durable state.
     pub fn new(state: State, rules: R) -> Self {
-        Self { state, is_requested: false, witnesses: BTreeMap::new(), has_surveyed: false, rules }
+        Self {
+            state,
+            is_requested: false,
+            is_restored: false,
+            witnesses: BTreeMap::new(),
+            has_surveyed: false,
+            rules,
+        }
     }
 
     /// A peer whose cluster keeps this node from founding one.
@@ -69,7 +78,11 @@ impl<R: Rules> Founder<R> {
                 state.accepted = Some((ballot, id));
             }
         }
-        Answer::State(*state)
+        if self.is_restored && state.stage == Stage::Pending {
+            Answer::Restored(*state)
+        } else {
+            Answer::State(*state)
+        }
     }
 
     /// Records the peers' answers to a survey. The survey `is_complete` if all listed peers have
@@ -85,7 +98,10 @@ impl<R: Rules> Founder<R> {
                 Answer::Abstains | Answer::State(State { stage: Stage::Pending, .. }) => {
                     self.witnesses.remove(peer)
                 }
-                Answer::State(_) | Answer::OtherCluster => self.witnesses.insert(*peer, *answer),
+                Answer::Restored(_) if self.is_restored => self.witnesses.remove(peer),
+                Answer::State(_) | Answer::Restored(_) | Answer::OtherCluster => {
+                    self.witnesses.insert(*peer, *answer)
+                }
             };
 
             // The vote proves that this directory took part in the peer's founding.
@@ -129,9 +145,14 @@ impl<R: Rules> Founder<R> {
             Request::Prepare(ballot) => state.promised == ballot,
             Request::Accept(ballot, id) => state.accepted == Some((ballot, id)),
         };
-        let votes = voters.iter().filter_map(|voter| match answers.get(voter)? {
-            Answer::State(state) if state.stage == stage && agrees(state) => Some((*voter, *state)),
-            Answer::State(_) | Answer::Abstains | Answer::OtherCluster => None,
+        // If a majority is restored, every later election includes a node with the data.
+        let needs_restored = self.is_restored && stage == Stage::Pending;
+        let votes = voters.iter().filter_map(|voter| {
+            let state = match (answers.get(voter)?, needs_restored) {
+                (Answer::State(state), false) | (Answer::Restored(state), true) => state,
+                _ => return None,
+            };
+            (state.stage == stage && agrees(state)).then_some((*voter, *state))
         });
         let (nodes, states): (Vec<_>, Vec<_>) = votes.unzip();
         if nodes.len() < needed {
@@ -162,5 +183,42 @@ impl<R: Rules> Founder<R> {
         if self.state.stage.id().is_none() {
             self.state.stage = Stage::Founded(id);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lets the first of these pending nodes propose, and returns whether it founds a cluster.
+    fn founds(are_restored: [bool; 3]) -> bool {
+        let voters = [1, 2, 3].map(NodeId);
+        let mut nodes = are_restored.map(|is_restored| Founder {
+            is_requested: true,
+            is_restored,
+            has_surveyed: true,
+            ..Founder::new(State::new(Stage::Pending), Sound)
+        });
+
+        let mut step = Step::Ask(Request::Survey, voters.to_vec());
+        while let Step::Ask(request, asked) = step {
+            let mut answers = BTreeMap::new();
+            for (id, node) in voters.iter().zip(&mut nodes).filter(|(id, _)| asked.contains(id)) {
+                answers.insert(*id, node.answer(Stage::Pending, request));
+            }
+            if request == Request::Survey {
+                nodes[0].surveyed(&answers, true);
+            }
+            step = nodes[0].count(request, &answers, &voters, 7);
+        }
+        nodes[0].state.stage.id().is_some()
+    }
+
+    #[test]
+    fn restored_and_empty_nodes_found_no_cluster_together() {
+        assert!(!founds([true, false, false]));
+        assert!(!founds([false, false, true]));
+        assert!(founds([true, true, false]));
+        assert!(founds([true; 3]) && founds([false; 3]));
     }
 }

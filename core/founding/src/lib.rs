@@ -18,6 +18,8 @@
 //! 3. Nodes with different ids have no [`link`].
 //! 4. Only a node at which an operator has requested a founding proposes one. Silent peers may have
 //!    the data, so no survey proves that a cluster is new.
+//! 5. Restored and empty nodes never found a cluster together. The empty ones could be a majority,
+//!    and elect a leader without the data.
 //!
 //! A cluster of an earlier release is [unnamed](Stage::Unnamed), and serves without an id. Its
 //! members choose one in the same way once all of them answer.

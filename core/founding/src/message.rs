@@ -70,4 +70,6 @@ pub enum Answer {
     Abstains,
     /// The node belongs to a cluster with another configured id.
     OtherCluster,
+    /// The state after the request, of a pending node whose directory was restored from a backup.
+    Restored(State),
 }

@@ -258,10 +258,13 @@ impl Founding {
             // The request may come at any time while the node waits.
             let requested_in = shared.dir.as_deref().filter(|dir| Self::is_requested(dir));
             next.is_requested = shared.founds_when_empty || requested_in.is_some();
+            next.is_restored = requested_in.is_some_and(request::is_restored);
             let result = change(&mut next);
             shared.store(current.state, next.state)?;
 
-            if let Some(dir) = requested_in.filter(|_| next.knows_cluster()) {
+            // Without its request, a pending restored node would vote as an empty one.
+            let keeps_request = next.is_restored && next.state.stage == Stage::Pending;
+            if let Some(dir) = requested_in.filter(|_| next.knows_cluster() && !keeps_request) {
                 request::withdraw(dir);
             }
             shared.may_propose.store(next.is_requested, Relaxed);

@@ -18,6 +18,9 @@ use crate::volumes::Volumes;
 
 const NAME: &str = "may-found";
 const CONTENTS: &str = "This node may found a new cluster. It then deletes this file.\n";
+/// The request of a restored directory. It also tells such a directory from an empty one.
+const RESTORED: &str =
+    "This node was restored. It deletes this file when its cluster is founded.\n";
 
 impl Founding {
     /// The variable that lets a throwaway cluster do without a request.
@@ -48,6 +51,9 @@ impl Founding {
             let why = "it belongs to a cluster already, or waits to be added to one";
             return Err(io::Error::new(ErrorKind::AlreadyExists, why));
         }
+        if is_restored(dir) {
+            return Ok(());
+        }
         if !dir.exists() {
             create_dir_durably(dir)?;
             fs::set_permissions(dir, Permissions::from_mode(0o700))?;
@@ -55,6 +61,12 @@ impl Founding {
         write_durably(&dir.join(NAME), CONTENTS.as_bytes())?;
 
         // Root may make the request for a node that runs as another user.
+        crate::private::give_to_owner_of(dir, &dir.join(NAME))
+    }
+
+    /// Tells the node in the restored directory `dir` to found a cluster with other restored nodes.
+    pub(crate) fn request_restored(dir: &Path) -> io::Result<()> {
+        write_durably(&dir.join(NAME), RESTORED.as_bytes())?;
         crate::private::give_to_owner_of(dir, &dir.join(NAME))
     }
 
@@ -69,6 +81,11 @@ impl Founding {
     pub fn lacks_request(dir: &Path) -> bool {
         !Self::is_requested(dir) && is_unfounded(dir).unwrap_or(false)
     }
+}
+
+/// Whether `dir` was restored, and its cluster is not founded yet.
+pub(super) fn is_restored(dir: &Path) -> bool {
+    fs::read_to_string(dir.join(NAME)).is_ok_and(|text| text == RESTORED)
 }
 
 /// Whether the node in `dir` is pending, or would be after a start that does not join.

@@ -64,7 +64,7 @@ fn restore_encoded(
     let lock = Lock::take(dir)?;
     lock.identity(config.cluster, config.node, config.engine, false)?;
     // A restore is the operator's command to found a cluster.
-    Founding::request(dir).map_err(failed(dir))?;
+    Founding::request_restored(dir).map_err(failed(dir))?;
 
     let log_dir = dir.join("log");
     let blobs = dir.join("blobs");
