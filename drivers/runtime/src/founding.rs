@@ -194,9 +194,10 @@ impl Founding {
         let Some(NodeId(witness)) = *lock(&self.0.witness) else {
             return self.awaits_request().then(|| {
                 format!(
-                    "{dir} is new, and nobody has told this node to found a cluster; if a volume is \
-                     missing, put it back; a new or emptied node must join as a new member; only for \
-                     a new cluster, use `synod node --found` on one node, or `Node::found` in Rust"
+                    "{dir} is new, and nobody has told this node in the last hour to found a cluster; \
+                     if a volume is missing, put it back; a new or emptied node must join as a new \
+                     member; only for a new cluster, use `synod node --found` on one node, or \
+                     `Node::found` in Rust"
                 )
             });
         };

@@ -44,6 +44,7 @@ impl Drop for Closing {
 impl Node {
     /// Tells the node of `config` to found a new group with its peers. Call this once, for one node,
     /// before or after its start. The group forms when that node runs with a majority, unless a peer has data.
+    /// If it has not formed after an hour, the request expires.
     ///
     /// Call it from a command of its own, and never at each start: a node whose volume is missing would
     /// then found an empty group.

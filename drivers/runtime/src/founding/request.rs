@@ -2,6 +2,7 @@
 //!
 //! The request is a file in the node's directory. Unlike a setting, it is lost with the data, so a
 //! node whose volume is missing has none. The node deletes the file once it knows of a cluster.
+//! An unused request expires, because it may lie below a mount point or in an image.
 
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
@@ -9,6 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use synod_founding::Stage;
+use synod_io::clock;
 use synod_io::file::{create_dir_durably, sync_dir, write_durably};
 use tracing::warn;
 
@@ -17,8 +19,12 @@ use crate::Identity;
 use crate::volumes::Volumes;
 
 const NAME: &str = "may-found";
-const CONTENTS: &str = "This node may found a new cluster. It then deletes this file.\n";
-/// The request of a restored directory. It also tells such a directory from an empty one.
+/// The start of the file. The time of the request follows, in milliseconds since 1970.
+const CONTENTS: &str = "This node may found a new cluster within an hour of this time:\n";
+/// Time for which a request is valid. It allows for starting the other machines by hand.
+const LIFETIME_MS: u64 = 3_600_000;
+/// The request of a restored directory. It also tells such a directory from an empty one. It does
+/// not expire, since it is lost together with the data.
 const RESTORED: &str =
     "This node was restored. It deletes this file when its cluster is founded.\n";
 
@@ -42,7 +48,7 @@ impl Founding {
         }
     }
 
-    /// Tells the node in `dir` to found a cluster. The node may be waiting, or start later.
+    /// Tells the node in `dir` to found a cluster. The node may be waiting, or start within an hour.
     ///
     /// # Errors
     /// [`ErrorKind::AlreadyExists`] if the directory has a past, or any I/O error.
@@ -58,7 +64,7 @@ impl Founding {
             create_dir_durably(dir)?;
             fs::set_permissions(dir, Permissions::from_mode(0o700))?;
         }
-        write_durably(&dir.join(NAME), CONTENTS.as_bytes())?;
+        write_durably(&dir.join(NAME), format!("{CONTENTS}{}\n", clock::now_ms()).as_bytes())?;
 
         // Root may make the request for a node that runs as another user.
         crate::private::give_to_owner_of(dir, &dir.join(NAME))
@@ -70,10 +76,14 @@ impl Founding {
         crate::private::give_to_owner_of(dir, &dir.join(NAME))
     }
 
-    /// Whether `dir` has a request that no founding has used yet.
+    /// Whether `dir` has a request that no founding has used yet, and that has not expired.
     #[must_use]
     pub fn is_requested(dir: &Path) -> bool {
-        dir.join(NAME).exists()
+        let Ok(text) = fs::read_to_string(dir.join(NAME)) else { return false };
+        let made_ms = text.strip_prefix(CONTENTS).and_then(|time| time.trim().parse::<u64>().ok());
+
+        // A clock that was set back must not prolong the request without limit.
+        text == RESTORED || made_ms.is_some_and(|ms| clock::now_ms().abs_diff(ms) < LIFETIME_MS)
     }
 
     /// Whether `dir` has neither a past nor a request. A start reports an unreadable directory.
@@ -104,9 +114,29 @@ fn is_unfounded(dir: &Path) -> io::Result<bool> {
 
 /// Deletes the request in `dir`, if there is one. After a failure, the next start tries again.
 pub(super) fn withdraw(dir: &Path) {
-    if Founding::is_requested(dir)
+    if dir.join(NAME).exists()
         && let Err(error) = fs::remove_file(dir.join(NAME)).and_then(|()| sync_dir(dir))
     {
         warn!("{} cannot be deleted: {error}", dir.join(NAME).display());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unused_request_expires_and_can_be_repeated() {
+        let above = tempfile::tempdir().unwrap();
+        let dir = above.path().join("node");
+        let now_ms = clock::now_ms();
+        for made_ms in [now_ms - 2 * LIFETIME_MS, now_ms + 2 * LIFETIME_MS] {
+            Founding::request(&dir).unwrap();
+            assert!(Founding::is_requested(&dir));
+            fs::write(dir.join(NAME), format!("{CONTENTS}{made_ms}\n")).unwrap();
+            assert!(Founding::lacks_request(&dir));
+        }
+        withdraw(&dir);
+        assert!(!dir.join(NAME).exists());
     }
 }

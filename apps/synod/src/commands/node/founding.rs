@@ -49,6 +49,7 @@ pub(super) fn request(config: &Node) -> Result<Exit> {
         count => format!("it runs with a majority of the {count} nodes, unless one has data"),
     };
     outln!("Node {} founds the cluster once {condition}. Run nodes without --found.", config.id);
+    outln!("This request expires in an hour.");
     Ok(Exit::Done)
 }
 

@@ -195,9 +195,15 @@ impl Home {
 
 /// Refuses to start a member whose data is gone. Its cluster would not take it back by itself.
 pub(super) fn check_data(node: &Node) -> Result<()> {
+    // The request of an `init` whose node never started may have expired.
+    let first_start = if node.join {
+        ""
+    } else {
+        "; only if the cluster has never run, use `synod node --config FILE --found`"
+    };
     Layout::of(&node.dir).map(drop).ok_or_else(|| {
         refused(format!(
-            "{} has no data of node {1}; mount the volume, or if the data is lost, run `synod join --replace {1}`",
+            "{} has no data of node {1}; mount the volume, or if the data is lost, run `synod join --replace {1}`{first_start}",
             node.dir.display(),
             node.id
         ))
