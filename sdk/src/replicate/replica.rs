@@ -11,6 +11,7 @@ use synod_engine::{ClusterId, NodeId};
 use synod_io::sync::lock;
 use synod_runtime::{Founding, Freezer, Handle, Oneshot, Operation};
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 
 use super::connections::Dialler;
 use super::description::{Description, Programs};
@@ -41,6 +42,8 @@ pub(super) struct Replica {
     /// Whether this node has led, and has tried to write the first table of programs, if the group had none.
     pub(super) has_surveyed: watch::Sender<bool>,
     pub(super) founding: Founding,
+    /// The time until which requests wait, if the node has founded the group alone.
+    pub(super) serves_from: Option<Instant>,
     /// A configured peer that serves the group under another id, while this node is the only member.
     pub(super) rival: Mutex<Option<NodeId>>,
     pub(super) readers: Readers,
@@ -88,6 +91,9 @@ impl Replica {
     }
 
     pub(super) async fn execute(&self, request: Request) -> Result<Reply, Declined> {
+        if let Some(time) = self.serves_from.filter(|time| Instant::now() < *time) {
+            tokio::time::sleep_until(time).await;
+        }
         self.check_split()?;
         match request {
             Request::Propose(entry) => self.propose(entry).await.map(Reply::Applied),

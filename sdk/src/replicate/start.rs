@@ -11,7 +11,9 @@ use synod_engine::ClusterId;
 use synod_io::file::create_dir_durably;
 use synod_log::Part;
 use synod_net::{Port, SharedPorts};
-use synod_runtime::{AnyNode, Endpoints, Founding, Lock, NodeConfig, Resolver, start_mixed};
+use synod_runtime::{
+    AnyNode, Endpoints, Founding, Identity, Lock, NodeConfig, Resolver, start_mixed,
+};
 use synod_tls::{Connector, Mode, PlainAccess, PlainSettings};
 use tokio::sync::{Semaphore, watch};
 
@@ -68,6 +70,7 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
     let connector = connector.admitting(plain_access(config)?);
     let dialler = Dialler { name: config.name.clone(), connector: connector.clone() };
 
+    let is_new = Identity::stored(&config.dir).map_err(io::Error::other)?.is_none();
     let (settings, empty, record) = open(config, &address, &dialler, source, program, sample)?;
     let program = empty.program.clone();
     let disk = match &empty.state {
@@ -91,6 +94,11 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
     });
     let node = node.map_err(io::Error::other)?;
 
+    // A first node that is founded again by mistake knows no peer to ask. The members of its former group
+    // redial it within three times `redial_max_ms`, and it must not acknowledge a write before that.
+    let redial = Duration::from_millis(settings.limits.redial_max_ms * 4);
+    let serves_from = (is_new && peers.len() == 1).then(|| tokio::time::Instant::now() + redial);
+
     let incarnation = node.identity().incarnation;
     let contact = Contact { incarnation, client_address: address.clone(), address };
     let replica = Arc::new(Replica {
@@ -107,6 +115,7 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
         has_surveyed: watch::Sender::new(false),
         views: Arc::new(Semaphore::new(MAX_VIEWS)),
         founding: node.founding(),
+        serves_from,
         rival: None.into(),
         readers: Readers::default(),
         has_caught_up: false.into(),

@@ -32,9 +32,15 @@ async fn a_first_node_that_has_lost_its_directory_founds_no_second_group() {
     assert_eq!(refused.kind(), io::ErrorKind::NotFound, "{refused}");
     assert!(!group.dir.path().join("1").exists());
 
-    // After a mistaken founding, the node stops serving once the others have reached it.
+    // After this pause the others redial at their longest interval.
+    until(|| group.nodes[&2].status().members.iter().find(|member| !member.is_connected).map(drop))
+        .await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+
+    // After a mistaken founding, the node acknowledges nothing before the others have reached it.
     Node::found(&config).unwrap();
     group.restart(1);
+    assert!(group.nodes[&1].client::<Ledger>(Duration::from_secs(4)).write(Push(2)).await.is_err());
     problem(&group.nodes[&1], "two groups").await;
     assert!(group.nodes[&1].client::<Ledger>(BRIEF).write(Push(2)).await.is_err());
     assert_eq!(group.client::<Ledger>().read(()).await.unwrap(), [1]);
