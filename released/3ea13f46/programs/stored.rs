@@ -157,6 +157,7 @@ impl Group {
     }
 
     async fn write(&self) -> Result<Vec<Node>, Failure> {
+        Node::found(&self.config(1, 3, "1"))?;
         let nodes = self.start_all()?;
         let client = nodes[0].client::<OnDisk>(TIMEOUT);
         for number in 0..ITEMS {
