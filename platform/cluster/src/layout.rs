@@ -221,6 +221,12 @@ fn clear(dir: &Path, cluster: &Cluster) {
     let nodes = cluster.nodes.iter().map(|node| node_file(dir, node.id));
     let others = [CLUSTER_FILE, LOCK_FILE, PENDING_FILE].map(|name| dir.join(name));
     nodes.chain(others).for_each(|file| drop(std::fs::remove_file(file)));
+
+    if let Some(first) = cluster.nodes.first().map(|node| node_dir(dir, node.id)) {
+        Founding::withdraw_request(&first);
+        // A directory that has anything else stays.
+        std::fs::remove_dir(first).ok();
+    }
 }
 
 /// A node's configuration.
@@ -416,6 +422,14 @@ mod tests {
         let failure = prepare(&dir, &of(2, 0)).unwrap_err();
         assert!(failure.kind == Kind::Data && failure.what.contains("nothing was changed"));
         assert_eq!(names(&dir), ["node2.toml"]);
+    }
+
+    #[test]
+    fn an_undone_creation_leaves_no_request_to_found() {
+        let dir = tempfile::tempdir().unwrap();
+        let made = prepare(dir.path(), &of(1, 0)).unwrap();
+        clear(dir.path(), &made);
+        assert!(names(dir.path()).is_empty());
     }
 
     #[test]

@@ -86,6 +86,11 @@ impl Founding {
         text == RESTORED || made_ms.is_some_and(|ms| clock::now_ms().abs_diff(ms) < LIFETIME_MS)
     }
 
+    /// Deletes the request in `dir`, if there is one.
+    pub fn withdraw_request(dir: &Path) {
+        withdraw(dir);
+    }
+
     /// Whether `dir` has neither a past nor a request. A start reports an unreadable directory.
     #[must_use]
     pub fn lacks_request(dir: &Path) -> bool {
