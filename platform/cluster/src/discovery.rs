@@ -54,7 +54,19 @@ fn only(mut clusters: Vec<PathBuf>, way_to_name: &str) -> Result<Option<PathBuf>
 /// The `cluster.toml` of each cluster that a command could mean.
 #[must_use]
 pub fn in_reach() -> Vec<PathBuf> {
-    [local(), joined()].concat()
+    merge(local(), joined())
+}
+
+/// Adds the `joined` files to the `local` ones. A user may have connected to a local cluster, whose
+/// own file is then enough.
+fn merge(local: Vec<PathBuf>, mut joined: Vec<PathBuf>) -> Vec<PathBuf> {
+    let ids = Vec::from_iter(local.iter().filter_map(|file| cluster_id(file)));
+    joined.retain(|file| cluster_id(file).is_none_or(|id| !ids.contains(&id)));
+    [local, joined].concat()
+}
+
+fn cluster_id(file: &Path) -> Option<u64> {
+    Some(Cluster::read(file).ok()?.cluster)
 }
 
 /// The `cluster.toml` of each running `synod up`, that in this directory first. If none runs, that of
@@ -92,9 +104,8 @@ pub fn joined() -> Vec<PathBuf> {
     let homes = user_home().into_iter().chain([SYSTEM_HOME.into()]);
     let files = homes.map(|home| home.join(TLS_FOLDER).join(CLUSTER_FILE));
     let mut files = Vec::from_iter(files.filter(|file| file.exists()));
-    let id = |file: &Path| Some(Cluster::read(file).ok()?.cluster);
     if let [user, system] = &files[..]
-        && id(system).is_none_or(|system| id(user) == Some(system))
+        && cluster_id(system).is_none_or(|system| cluster_id(user) == Some(system))
     {
         files.pop();
     }
@@ -191,4 +202,22 @@ fn read_file(path: &Path) -> Option<(i32, PathBuf)> {
     let text = std::fs::read_to_string(path).ok()?;
     let (pid, file) = text.trim_end().split_once('\n')?;
     Some((pid.parse().ok()?, PathBuf::from(file)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_local_cluster_that_the_user_has_connected_to_counts_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let node = "[[node]]\nid = 1\nclient = '127.0.0.1:7101'\npeer = '127.0.0.1:7201'\n";
+        let [up, same, other] =
+            [("up", 0xc1), ("same", 0xc1), ("other", 0xc2)].map(|(name, id)| {
+                let file = dir.path().join(name);
+                std::fs::write(&file, format!("cluster = '{id:016x}'\n{node}")).unwrap();
+                file
+            });
+        assert_eq!(merge(vec![up.clone()], vec![same, other.clone()]), [up, other]);
+    }
 }
