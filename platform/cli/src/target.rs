@@ -75,6 +75,13 @@ impl Target {
         Ok(addresses)
     }
 
+    /// The addresses for requests over HTTP, for commands that need no `http` in `cluster.toml`.
+    #[must_use]
+    pub fn http_or_client_addresses(&self) -> Vec<String> {
+        let listed = self.cluster.as_ref().map(Cluster::http_or_client_addresses);
+        listed.unwrap_or_else(|| self.addresses.clone())
+    }
+
     /// Connects a client whose calls all end by the command's deadline.
     pub async fn connect(&self) -> Result<KvClient> {
         let kv = KvClient::connect(self.addresses.clone(), self.options.clone()).await?;
@@ -170,7 +177,7 @@ pub fn addresses_in_url(hosts: &str) -> Result<Vec<String>> {
     let original = ORIGINAL.get_or_init(Connector::current).clone().with_cluster(None);
     let cluster = std::env::var("SYNOD_CLUSTER").ok().filter(|name| !name.is_empty());
     if hosts.is_empty() {
-        return Target::named(cluster)?.http_addresses();
+        return Ok(Target::named(cluster)?.http_or_client_addresses());
     }
     let addresses: Vec<_> = hosts.split_terminator(',').map(str::to_owned).collect();
     let mut files = cluster.map(PathBuf::from).into_iter().chain(in_reach());
@@ -181,7 +188,7 @@ pub fn addresses_in_url(hosts: &str) -> Result<Vec<String>> {
 
     // A job writes the addresses of a file into its URLs, which then still mean that file's cluster.
     let described = Cluster::read(&file)?;
-    let is_from_file = described.http_addresses() == addresses;
+    let is_from_file = described.http_or_client_addresses() == addresses;
     described.connector()?.with_cluster(is_from_file.then_some(described.cluster)).install();
     Ok(addresses)
 }

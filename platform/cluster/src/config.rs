@@ -159,6 +159,18 @@ impl Cluster {
         self.nodes.iter().filter_map(|node| node.http.clone()).collect()
     }
 
+    /// As [`http_addresses`](Self::http_addresses), or the addresses for clients if there are none. A
+    /// file for clients may leave `http` out, since a node's other ports serve HTTP too.
+    #[must_use]
+    pub fn http_or_client_addresses(&self) -> Vec<String> {
+        let listed = self.http_addresses();
+        if listed.is_empty() {
+            self.nodes.iter().map(|node| node.client.clone()).collect()
+        } else {
+            listed
+        }
+    }
+
     /// The file's text.
     #[must_use]
     pub fn to_toml(&self) -> String {

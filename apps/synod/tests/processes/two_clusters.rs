@@ -108,3 +108,15 @@ async fn sessions_and_watches_end_with_their_founding() {
     let ended = tokio::time::timeout(TIMEOUT, watcher.next()).await.unwrap();
     assert!(matches!(ended, Err(WatchError::Refused(_))), "{ended:?}");
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn the_queue_needs_no_http_address_in_the_file_of_its_cluster() {
+    let cluster = Cluster::start_with(1, "services = ['kv', 'queue']").await;
+    let file = cluster.path("cluster.toml");
+    let mut described = synod_cluster::config::Cluster::read(&file).unwrap();
+    described.nodes[0].http = None;
+    fs::write(file, described.to_toml()).unwrap();
+    let pushed = cluster.synod_with_long_timeout(&["queue", "push", "work"]);
+    assert_eq!(pushed.code, Some(0), "{pushed:?}");
+}

@@ -31,7 +31,7 @@ impl PlaceArgs {
         if let Some(hosts) = hosts.filter(|_| cluster.is_none()) {
             return addresses_in_url(hosts);
         }
-        Target::named(cluster)?.http_addresses()
+        Ok(Target::named(cluster)?.http_or_client_addresses())
     }
 
     /// Rewords a failure if the cluster does not host jobs. `hosts` are as for [`Self::nodes`].

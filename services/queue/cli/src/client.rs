@@ -71,7 +71,7 @@ impl Client {
     pub(super) fn find(cluster: &ClusterArgs, queue: Name) -> Result<Self> {
         let target = cluster.target()?;
         let timeout = target.deadline.saturating_duration_since(Instant::now());
-        let addresses = target.http_addresses()?;
+        let addresses = target.http_or_client_addresses();
         Ok(Self { queue, timeout, nodes: Failover::new(addresses), id: random::u64(), number: 0 })
     }
 
