@@ -15,7 +15,7 @@ use synod_http::backup::format::{Held, LeftOut, Manifest};
 use synod_io::clock;
 use synod_kv_core::Store;
 use synod_rights::AUTH;
-use synod_runtime::{Frozen, Lock, kept_snapshot};
+use synod_runtime::{Founding, Frozen, Lock, kept_snapshot};
 
 use crate::backup::unwritten;
 use crate::destination::Destination;
@@ -117,6 +117,9 @@ fn read(
         incarnations: [format!("{:016x}", identity.incarnation.0)].into(),
         ..Manifest::default()
     };
+    // The data is worth saving even if the file with the founding is damaged.
+    let founding = Founding::stored(lock.dir()).ok().flatten();
+    manifest.incarnations.extend(founding.map(|id| id.to_string()));
 
     let mut held = Vec::new();
     let mut others = Vec::new();

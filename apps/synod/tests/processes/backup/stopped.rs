@@ -21,6 +21,11 @@ async fn a_killed_node_is_saved_up_to_its_last_write_on_every_engine() {
         both.cluster.kill_all();
         json_output(&both.synod("backup saved --from node1.toml --json").await);
 
+        // The founding relates this backup to those of other members.
+        let founding = synod_runtime::Founding::stored(&both.cluster.path("node1")).unwrap();
+        let saved = std::fs::read(both.cluster.path("saved")).unwrap();
+        assert!(String::from_utf8_lossy(&saved).contains(&founding.unwrap().to_string()));
+
         let mut new = both.restored("saved").await;
         assert!((new.rows().await, new.tree().await) == expected, "{engine}");
 
