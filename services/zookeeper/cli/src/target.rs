@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde_json::Value;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
@@ -12,13 +13,15 @@ use synod_cli::target::{ClusterArgs, address};
 use synod_net::{Error, Outcome};
 use synod_tls::{Connector, Pem};
 use synod_zookeeper_client::{Options, servers_in, status};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 /// The default of `--timeout-ms`, and its upper limit.
 const TIMEOUT_MS: u64 = 5_000;
 const MAX_TIMEOUT_MS: u64 = 86_400_000;
 /// Time that further nodes have to name their ports, once one has answered.
 const FURTHER_NODES_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time that the remaining nodes have, once a majority has answered.
+const MINORITY_TIMEOUT: Duration = Duration::from_millis(200);
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct TargetArgs {
@@ -56,6 +59,23 @@ fn is_between_servers(connector: &Connector) -> bool {
 fn own_address(status: &Value) -> Option<&str> {
     let mut servers = status["servers"].as_array()?.iter();
     servers.find(|server| server["id"] == status["id"])?["address"].as_str()
+}
+
+/// The answers that arrive in time. A machine that is off must not delay every command for long.
+async fn gather<F>(mut asked: FuturesUnordered<F>) -> Vec<Value>
+where
+    F: Future<Output = std::result::Result<Value, Error>>,
+{
+    let majority = asked.len() / 2 + 1;
+    let mut deadline = Instant::now() + FURTHER_NODES_TIMEOUT;
+    let mut answers = Vec::new();
+    while let Ok(Some(answer)) = timeout_at(deadline, asked.next()).await {
+        answers.extend(answer.ok());
+        if answers.len() >= majority {
+            deadline = deadline.min(Instant::now() + MINORITY_TIMEOUT);
+        }
+    }
+    answers
 }
 
 /// A value for people. A dash means unknown.
@@ -115,10 +135,9 @@ impl TargetArgs {
     async fn servers_of_cluster(&self) -> Result<Vec<String>> {
         let (nodes, connector) = (self.nodes()?, Connector::current());
         let first = status(&nodes, &connector).await.map_err(http_failure)?;
-        let asked = nodes.iter().map(|node| {
-            timeout(FURTHER_NODES_TIMEOUT, status(std::slice::from_ref(node), &connector))
-        });
-        let others = Vec::from_iter(join_all(asked).await.into_iter().flatten().flatten());
+        let asked = nodes.iter().map(|node| status(std::slice::from_ref(node), &connector));
+        let asked = FuturesUnordered::from_iter(asked);
+        let others = gather(asked).await;
 
         // ZooKeeper's protocol cannot name a cluster, and another cluster may listen at the address
         // of a member that is down. With a cluster's file, a port counts only if its own node has
@@ -174,5 +193,27 @@ impl TargetArgs {
             )),
             _ => Ok(Exit::Done),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn ask(is_off: bool) -> std::result::Result<Value, Error> {
+        if is_off {
+            std::future::pending::<()>().await;
+        }
+        Ok(Value::Null)
+    }
+
+    #[test]
+    fn a_silent_minority_is_not_awaited_for_the_whole_timeout() {
+        let timed = synod_cli::block_on(async {
+            let start = Instant::now();
+            let answers = gather(FuturesUnordered::from_iter([true, false, false].map(ask))).await;
+            Ok((answers.len(), start.elapsed() < FURTHER_NODES_TIMEOUT))
+        });
+        assert_eq!(timed.ok(), Some((2, true)));
     }
 }
