@@ -36,6 +36,8 @@ const MAX_LIFETIME: Duration = Duration::from_secs(10 * 365 * 86_400);
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// The folder in the data directory in which a backup is unpacked.
 const RESTORING: &str = "restoring";
+/// The table of a node's file that schedules backups.
+const BACKUP: &str = "backup";
 
 /// The arguments of `synod init`.
 #[derive(Args, Debug)]
@@ -54,6 +56,9 @@ pub(crate) struct InitArgs {
     /// Start from this backup, with its services and settings
     #[arg(long, value_name = "BACKUP")]
     restore: Option<PathBuf>,
+    /// With --restore, for a trial: add no scheduled backups to the old cluster's folder
+    #[arg(long, requires = "restore")]
+    no_schedule: bool,
 }
 
 impl InitArgs {
@@ -90,6 +95,10 @@ impl InitArgs {
         let names = Value::from(self.names.clone());
         let given = (!self.names.is_empty()).then_some(Some(&names));
         check_same("--name", given.as_ref(), &table.get("names"), &file)?;
+        if self.no_schedule {
+            let schedule: Table = node.settings(BACKUP).map_err(refused)?;
+            check_same("--no-schedule", Some(&true), &schedule.is_empty(), &file)?;
+        }
 
         let lifetime_s = home.folder.roster().map_err(failed)?.map(|roster| roster.lifetime_s);
         if self.lifetime.is_some_and(|given| Some(given.as_secs()) != lifetime_s) {
@@ -200,7 +209,7 @@ fn set_up(args: &InitArgs, home: &Home) -> Result<Node> {
     address::check_free([&me.client, &me.peer].into_iter().chain(&me.http))?;
 
     let mut table = match &args.restore {
-        Some(backup) => unpack(backup, &home.data)?,
+        Some(backup) => unpack(backup, args, &home.data)?,
         None => new_table(random::u64(), args.services())?,
     };
     set_names(&mut table, &args.names);
@@ -280,13 +289,14 @@ pub(super) fn node_of(mut table: Table, home: &Home, id: u64, nodes: &[Member]) 
 }
 
 /// Restores a backup as a cluster of one node inside the data directory. Returns that node's settings.
-fn unpack(backup: &Path, data: &Path) -> Result<Table> {
+fn unpack(backup: &Path, args: &InitArgs, data: &Path) -> Result<Table> {
     // An interrupted attempt has left only a part of what the backup still has.
     let dir = data.join(RESTORING);
     fs::remove_dir_all(&dir).ok();
-    let words = ["restore", "--with-schedule", "--nodes", "1", "--port", "0", "--dir"];
+    let words = ["restore", "--nodes", "1", "--port", "0", "--dir"];
     let mut restore = own_command(&words.map(str::to_owned))?;
-    let output = restore.arg(&dir).arg(backup).output().map_err(failed)?;
+    let schedule = (!args.no_schedule).then_some("--with-schedule");
+    let output = restore.arg(&dir).args(schedule).arg(backup).output().map_err(failed)?;
     let messages = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {
         return Err(Failure::new(
@@ -298,6 +308,11 @@ fn unpack(backup: &Path, data: &Path) -> Result<Table> {
 
     let text = fs::read_to_string(dir.join("node1.toml")).map_err(failed)?;
     let mut table: Table = text.parse().map_err(failed)?;
+    if let Some(folder) = table.get(BACKUP).and_then(|schedule| schedule.get("dir")) {
+        note!(
+            "Scheduled backups go on in {folder}. A trial needs --no-schedule, or you must delete its list files there."
+        );
+    }
 
     // The services' ports follow the node's address again.
     let is_local =

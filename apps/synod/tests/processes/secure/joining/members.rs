@@ -190,6 +190,11 @@ async fn scheduled_backups_go_on_after_a_restore() {
     assert_eq!(old.synod_with_long_timeout(&["backup", "saved"]).code, Some(0));
     old.kill_all();
 
+    let trial = Machines::new();
+    trial.init(&format!("--no-schedule --restore {}", old.path("saved").display()));
+    assert!(!fs::read_to_string(trial.path(1, "node.toml")).unwrap().contains("[backup]"));
+    drop(trial);
+
     let new = Machines::new();
     new.init(&format!("--restore {}", old.path("saved").display()));
     let id =
