@@ -233,12 +233,19 @@ async fn a_hang_is_noticed_on_idle_volumes_and_storage_nodes() {
     let _storage = StorageNode::spawn(storage);
     let client = FsClient::new(&cluster.https, Options::default());
     healthy(&client, 2).await;
+    let path = "/earlier".parse().unwrap();
+    let file = client.create(&path, Layout { copies: 1, ..Layout::default() }).await.unwrap();
+    file.write(0, noise(1, 200_000)).await.unwrap();
+    let chunk = client.open(&path).await.unwrap().chunks(0..1).await.unwrap().remove(0).1;
 
     cluster.set_hung(true);
     for volume in volumes {
         await_output(&cluster, "doctor", &format!("{volume} on node 1 hangs"), true).await;
     }
     await_output(&cluster, "doctor", "no heartbeats from disk", true).await;
+
+    // The disk of the only holder hangs, and its cache still serves.
+    assert_eq!(client.links().read(&chunk, 0..100).await.unwrap().len(), 100);
     assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "key", "value"]).code, Some(0));
 
     cluster.set_hung(false);

@@ -35,6 +35,8 @@ struct State {
     writes: Vec<Instant>,
     /// Whether the disk counted as hung when the last probe ended.
     was_hung: bool,
+    /// The end of the last write that has reached the disk.
+    completed_at: Option<Instant>,
 }
 
 impl DiskWatch {
@@ -59,11 +61,19 @@ impl DiskWatch {
         write()
     }
 
-    /// Whether a write has taken 10 s so far, or the probes have not recovered from such a write.
+    /// Records that a write has reached the disk. A timed call may also end without the disk.
+    pub fn note_progress(&self) {
+        lock(&self.0.state).completed_at = Some(Instant::now());
+    }
+
+    /// Whether a write has taken 10 s so far, or the probes have not recovered from such a write. A disk
+    /// that has completed another write within 10 s is only busy.
     #[must_use]
     pub fn is_hung(&self) -> bool {
         let state = lock(&self.0.state);
-        state.was_hung || state.writes.first().is_some_and(|began| began.elapsed() >= HUNG_AFTER)
+        let is_old = |time: &Instant| time.elapsed() >= HUNG_AFTER;
+        let is_late = state.was_hung || state.writes.first().is_some_and(is_old);
+        is_late && state.completed_at.as_ref().is_none_or(is_old)
     }
 
     /// Syncs the folder every 3 s until the last clone is dropped, so that an idle disk is judged too.
@@ -140,5 +150,24 @@ impl NodeControl {
     #[must_use]
     pub fn disk_watches(&self) -> &[DiskWatch] {
         self.disk_watches.get().map_or(&[], Vec::as_slice)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_that_completes_other_writes_is_not_hung() {
+        let watch = DiskWatch::new(Path::new("unused"));
+        let long_ago = Instant::now().checked_sub(HUNG_AFTER).unwrap();
+        lock(&watch.0.state).writes.push(long_ago);
+        watch.timed(|| ());
+        assert!(watch.is_hung(), "a call that has not reached the disk proves nothing");
+
+        watch.note_progress();
+        assert!(!watch.is_hung());
+        lock(&watch.0.state).completed_at = Some(long_ago);
+        assert!(watch.is_hung());
     }
 }

@@ -327,7 +327,8 @@ impl Node {
         let read = if let Some(master) = self.local_master().filter(|_| stamp.is_logged()) {
             self.read_indirect(master, handle, stamp, range).await.map(with_checksum)
         } else {
-            self.on_disk(move |store| store.read(handle, stamp, range).map(with_checksum)).await
+            self.read_on_disk(move |store| store.read(handle, stamp, range).map(with_checksum))
+                .await
         };
         // Other reads wait for this memory, so a client that does not read gets little time.
         let checksum = read.as_ref().map(|(checksum, _)| checksum);

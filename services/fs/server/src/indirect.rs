@@ -59,7 +59,8 @@ impl Node {
             return Ok(bytes);
         }
         let part = range.clone();
-        let stored = self.on_disk(move |store| store.read_if_current(handle, stamp, part)).await;
+        let stored =
+            self.read_on_disk(move |store| store.read_if_current(handle, stamp, part)).await;
 
         // This node's copy of the master may be behind the one that the client has asked.
         if stored.is_err()

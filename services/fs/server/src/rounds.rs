@@ -104,6 +104,7 @@ impl Node {
                             store
                                 .watch
                                 .timed(|| store.prepare(&mutation, &edits, fetched, allowance))
+                                .inspect(|()| store.watch.note_progress())
                         })
                     };
                     Input::Written(match (write(Allowance::Room).await, self.local_master()) {

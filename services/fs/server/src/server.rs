@@ -264,10 +264,27 @@ impl Node {
         &self,
         work: impl FnOnce(&Store) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
+        self.on_disk_while(Store::require_answering_disk, work).await
+    }
+
+    /// Like [`on_disk`](Self::on_disk), for a read that a client waits for.
+    pub(crate) async fn read_on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        self.on_disk_while(Store::require_readable_disk, work).await
+    }
+
+    /// Waits for `work` until `check` fails.
+    async fn on_disk_while<T: Send + 'static>(
+        &self,
+        check: fn(&Store) -> Result<(), Fault>,
+        work: impl FnOnce(&Store) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
         // Writers turn to other servers at once, also those whose work is under way.
         let hung = async {
             loop {
-                self.store.require_answering_disk()?;
+                check(&self.store)?;
                 sleep(HANG_CHECK_INTERVAL).await;
             }
         };

@@ -86,7 +86,7 @@ fn claim(config: &Config, owner: Owner) -> io::Result<Claim> {
 
 impl synod_fs_client::LocalReplicas for Store {
     fn read(&self, handle: Handle, stamp: Stamp, range: Range<u32>) -> Result<Bytes, Fault> {
-        self.require_answering_disk()?;
+        self.require_readable_disk()?;
         Self::read(self, handle, stamp, range)
     }
 }
@@ -288,7 +288,14 @@ impl Store {
         Ok(())
     }
 
-    /// Fails while the directory's disk hangs, unless the other nodes can do no better.
+    /// Fails while the disk hangs and a majority works without this node. The watch alone refuses no
+    /// read, because this server may have the only copy of a chunk.
+    pub(crate) fn require_readable_disk(&self) -> Result<(), Fault> {
+        let is_unfit = self.health.fault() == Some(Unfit::DiskHung);
+        if is_unfit { self.require_answering_disk() } else { Ok(()) }
+    }
+
+    /// Fails while the directory's disk hangs, unless the logs of most nodes hang too.
     pub(crate) fn require_answering_disk(&self) -> Result<(), Fault> {
         let is_hung = if self.health.fault() == Some(Unfit::DiskHung) {
             self.shares_disk || self.watch.is_hung()
