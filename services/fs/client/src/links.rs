@@ -32,8 +32,9 @@ use crate::{Error, Refusal};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for one node's answer to a master request, before another node is tried.
 const MASTER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time by which the pause before a repetition grows with each further broken connection.
-const HANG_UP_PAUSE: Duration = Duration::from_millis(500);
+/// Number of connections that may break under one request before it counts as the cause. All but the
+/// first are to a node that has just answered a query.
+const MAX_HANG_UPS: u32 = 3;
 const MAX_IDLE_CONNECTIONS: usize = 64;
 
 /// The threads that read the replicas of this process's own server.
@@ -133,8 +134,15 @@ impl Links {
         let mut hang_ups = 0;
         loop {
             let address = lock(&self.masters).first()?;
-            let earlier_hang_ups = hang_ups;
-            let failure = match self.ask(&address, request, deadline, &mut hang_ups).await {
+
+            // The request may have ended a node. Only a majority can answer the probe, so the last
+            // nodes are spared. In a crash of the cluster the probes fail, and those do not count.
+            let probed = if hang_ups > 0 { self.probe(&address, deadline).await } else { Ok(()) };
+            let attempt = async {
+                probed?;
+                self.ask::<T>(&address, request, deadline, &mut hang_ups).await
+            };
+            let failure = match attempt.await {
                 Ok(answer) => return Ok(answer),
                 Err(Declined::NotLeader(leader)) => Failure::NotLeader(leader),
                 Err(Declined::Refused(why)) if Denial::decode(&why).is_some() => {
@@ -144,17 +152,31 @@ impl Links {
                 Err(Declined::Unknown) => Failure::Unknown,
             };
 
-            // Repeating is safe: the master recognizes a command that it has applied.
-            let mut pause = call.failed(&address, failure, self.now(), &mut lock(&self.masters))?;
-
-            // One lost node is a failover. Further ones may be a crash of the cluster, which the call
-            // must outlast. The request may also be their cause, so it is repeated ever more slowly.
-            if hang_ups > earlier_hang_ups {
-                let time_left = deadline - self.now();
-                pause = pause.max((HANG_UP_PAUSE * earlier_hang_ups).min(time_left / 2));
-            }
+            // Repeating is safe: the master recognizes a command that it has applied. The time of a
+            // request that keeps ending nodes is up.
+            let now = if hang_ups < MAX_HANG_UPS { self.now() } else { deadline };
+            let pause = call.failed(&address, failure, now, &mut lock(&self.masters))?;
             sleep(pause).await;
         }
+    }
+
+    /// Checks with a harmless query that the master answers at `address`.
+    fn probe<'a>(
+        &'a self,
+        address: &'a str,
+        deadline: synod_engine::Instant,
+    ) -> Pending<'a, Result<(), Declined>> {
+        Box::pin(async move {
+            let request = Request::Query(Query::Servers);
+            let mut hang_ups = 0;
+            let reply: Result<Result<Answer, Refusal>, Declined> =
+                self.ask(address, &request, deadline, &mut hang_ups).await;
+            match reply {
+                // A denial is an answer too. The user may have the permission for the request.
+                Err(Declined::Refused(why)) if Denial::decode(&why).is_some() => Ok(()),
+                other => other.map(drop),
+            }
+        })
     }
 
     /// Like [`master`](Self::master), for a linearizable query.
@@ -373,5 +395,68 @@ impl Known {
                 return Some((node, connection));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::wire::{Hello, PROTOCOL};
+
+    /// Answers until `is_fatal` holds for a query, and then closes the connection.
+    async fn serve(mut stream: TcpStream, is_fatal: impl Fn(&Query) -> bool) -> io::Result<()> {
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            head.push(stream.read_u8().await?);
+        }
+        let status = "HTTP/1.1 101 Switching Protocols";
+        let head = format!("{status}\r\nconnection: upgrade\r\nupgrade: {PROTOCOL}\r\n\r\n");
+        stream.write_all(head.as_bytes()).await?;
+
+        let mut reply = Connection::frame(&Hello { cluster: 1, node: NodeId(1), leader: None });
+        loop {
+            stream.write_all(&reply).await?;
+            let mut body = vec![0; stream.read_u32_le().await? as usize];
+            let _checksum = stream.read_u64_le().await?;
+            stream.read_exact(&mut body).await?;
+            let answer: Result<Result<Answer, Refusal>, Declined> =
+                match synod_codec::decode::<Request>(&body).unwrap() {
+                    Request::Query(query) if is_fatal(&query) => return Ok(()),
+                    Request::Query(_) => Ok(Ok(Answer::Servers(BTreeMap::new()))),
+                    _ => Err(Declined::Unknown),
+                };
+            reply = Connection::frame(&answer);
+        }
+    }
+
+    /// Makes one call to a node that hangs up if `is_fatal` holds for a query and the number of earlier
+    /// hang-ups. Returns whether the call has succeeded, and the number of hang-ups.
+    async fn call(is_fatal: fn(&Query, u32) -> bool) -> (bool, u32) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let links = Links::new(vec![listener.local_addr().unwrap().to_string()], None, None);
+        let hang_ups = Arc::new(AtomicU32::new(0));
+        let counter = hang_ups.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let earlier = counter.load(Relaxed);
+                if serve(stream, move |query| is_fatal(query, earlier)).await.is_ok() {
+                    counter.fetch_add(1, Relaxed);
+                }
+            }
+        });
+        let answer = links.query(Query::Health, Duration::from_secs(20)).await;
+        (answer.is_ok(), hang_ups.load(Relaxed))
+    }
+
+    #[tokio::test]
+    async fn a_call_outlasts_many_crashes_unless_it_causes_them() {
+        assert_eq!(call(|_, earlier| earlier < 6).await, (true, 6));
+        assert_eq!(call(|query, _| matches!(query, Query::Health)).await, (false, MAX_HANG_UPS));
     }
 }
