@@ -40,15 +40,21 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         let Meta { node, incarnation, ring: old, held, .. } = &self.meta;
         let is_named = |nodes: &BTreeMap<_, _>| nodes.get(node) == Some(incarnation);
 
-        // A replica that was joining has no row of its own, and one that was drained has handed over all.
-        let was_owner = is_named(&old.nodes) && is_named(&old.next) && !held.is_empty();
+        // A replica that was joining has no row of its own.
+        let was_owner = is_named(&old.nodes) && !held.is_empty();
         if !was_owner || new.round == old.round || is_named(&new.nodes) {
             return false;
         }
 
         // The node has gone on with another disk. Nothing has checked that this one was dispensable.
-        if new.nodes.contains_key(node) {
+        let has_other_disk = new.next.contains_key(node) && !is_named(&new.next);
+        if new.nodes.contains_key(node) || has_other_disk {
             return true;
+        }
+
+        // Every drain ends with such a ring, after the replica has handed over all rows.
+        if !is_named(&old.next) {
+            return false;
         }
 
         // The node was removed while it was down. That loses no write that a quorum has acknowledged, if
