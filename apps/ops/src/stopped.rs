@@ -48,7 +48,9 @@ pub(crate) async fn save(
         Some(Layout::Etcd) => None,
         _ => Some(Lock::take_existing(dir).map_err(|error| Failure::new(Exit::Data, error))?),
     };
-    synod_host::check_not_rejected(dir).map_err(|why| refused(why.into()))?;
+    // A kept state stands in for a rejected replica, whose snapshot then is not used.
+    let substituted = kept.and_then(kept_snapshot).map(|(group, _)| group);
+    synod_host::check_not_rejected(dir, substituted).map_err(|why| refused(why.into()))?;
     let States { manifest, held, others } = match &lock {
         Some(lock) => read(lock, file.as_ref(), kept)
             .map_err(|why| refused(format!("{}: {why}", dir.display())))?,

@@ -23,7 +23,7 @@ pub(super) fn recover(config: &Config, open: Option<Open>) -> io::Result<()> {
         (false, Some(_)) => return Err(refused("has a `Service`, which needs `recover`")),
         _ => {}
     }
-    if let Some(marker) = rejection_marker(&config.dir) {
+    if let Some(marker) = rejection_marker(&config.dir, None) {
         return Err(refused(&format!(
             "has a state that differs from the majority's; use another node, or delete {} to keep that state",
             marker.display()

@@ -126,7 +126,7 @@ pub(crate) fn refound(dirs: &[PathBuf]) -> Result<(Identity, Vec<Choice>)> {
 
 fn check_dirs(dirs: &[PathBuf]) -> Result<()> {
     dirs.iter()
-        .try_for_each(|dir| synod_host::check_not_rejected(dir))
+        .try_for_each(|dir| synod_host::check_not_rejected(dir, None))
         .map_err(|why| Failure::new(Exit::Data, format!("{why}; nothing was changed")))?;
 
     // The lock would refuse a directory that is named twice too, but would blame a running node.

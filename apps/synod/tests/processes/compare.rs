@@ -309,9 +309,16 @@ async fn without_a_majority_every_signal_gives_the_alarm_and_nothing_changes() {
         fs::read_dir(cluster.path("node1/blobs/kept")).unwrap().next().unwrap().unwrap().path();
     until_it_votes_again(&cluster, 1).await;
     cluster.kill(1);
+
+    // A node that has not finished the replacement gives the kept state too, and only that.
+    let (group, _) = kept.file_name().unwrap().to_str().unwrap().split_once('-').unwrap();
+    let marker = cluster.path(&format!("node1/rejected-{group}"));
+    fs::write(&marker, "").unwrap();
+    assert_ne!(cluster.synod(&["backup", "refused", "--from", "node1"]).code, Some(0));
     let saved =
         cluster.synod(&["backup", "saved", "--from", "node1", "--kept", kept.to_str().unwrap()]);
     assert_eq!(saved.code, Some(0), "{saved:?}");
+    fs::remove_file(marker).unwrap();
     assert!(
         String::from_utf8_lossy(&fs::read(cluster.path("saved")).unwrap()).contains("Mark-kv-x")
     );

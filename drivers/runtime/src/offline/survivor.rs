@@ -45,10 +45,13 @@ pub fn first_cluster(dir: &Path) -> Option<ClusterId> {
 }
 
 /// The file in `dir` that marks a replica as differing from the majority. Its snapshot may hold a wrong state.
+/// The file of the group `except` does not count.
 #[must_use]
-pub fn rejection_marker(dir: &Path) -> Option<PathBuf> {
-    let mut entries = dir.read_dir().into_iter().flatten().flatten();
+pub fn rejection_marker(dir: &Path, except: Option<GroupId>) -> Option<PathBuf> {
+    let ignored = except.map(|group| dir.join(format!("rejected-{}", group.0)));
+    let entries = dir.read_dir().into_iter().flatten().flatten();
     entries
+        .filter(|entry| Some(entry.path()) != ignored)
         .find(|entry| entry.file_name().to_string_lossy().starts_with("rejected-"))
         .map(|entry| entry.path())
 }
