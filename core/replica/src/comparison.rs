@@ -6,7 +6,8 @@
 //! comparison is [unanimous](Verdict::Unanimous).
 //!
 //! 1. A right replica is never judged to [differ](Verdict::Differs).
-//! 2. A state that is known to differ is [kept](Standing::must_keep) before another replaces it.
+//! 2. A state that is known to differ is [kept](Standing::must_keep) before another replaces it. A driver
+//!    may omit that for a copy which catches up while an earlier state is kept.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -17,6 +17,8 @@ use tokio::time::sleep;
 
 use crate::harness::{TIMEOUT, addresses, config, raft, until};
 
+mod kept;
+
 const GROUP: GroupId = GroupId(0);
 
 /// Keeps every command. The lock lets a test change one, as bad memory would.

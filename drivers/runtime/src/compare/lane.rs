@@ -246,7 +246,13 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
 
     fn hand_over(&mut self, handover: &Handover) -> Result<(), InstallError> {
         if let Some(kept) = &handover.kept {
-            self.keep(kept)?;
+            // A dispute can last, and a follower may need any number of snapshots in it. Once the
+            // alarm is raised, a state that is only a peer's must not keep the log from catching up.
+            let is_copy = matches!(handover.copy_marker.read(), Ok(Some(_)));
+            let is_rejected = self.compare.held.is_some();
+            if is_rejected || !is_copy || kept.files().is_empty() {
+                self.keep(kept)?;
+            }
         }
 
         // The marker precedes the new state, or a crash could leave a copy that votes.

@@ -1,0 +1,40 @@
+//! The limits on kept states, and the standing of a copy.
+
+use synod_engine::NodeId;
+use synod_runtime::Standing;
+
+use super::{Member, cluster, write_until_snapshot};
+use crate::harness::until;
+
+impl Member {
+    fn kept_count(&self) -> usize {
+        self.handle().comparison().unwrap().kept_states().len()
+    }
+}
+
+/// Stops the member `at`, and starts it again when it needs a snapshot. Returns once it has one.
+async fn catch_up_by_snapshot(members: &mut [Member; 3], at: usize) {
+    members[at].node.take().unwrap().shutdown().await;
+    let others = [(at + 1) % 3, (at + 2) % 3];
+    for other in others.repeat(2) {
+        write_until_snapshot(&members[..], other).await;
+    }
+    let last = members[others[0]].handle().status().log.last;
+    members[at].start();
+    until("it catches up", || members[at].handle().status().log.last >= last).await;
+}
+
+#[tokio::test]
+async fn a_follower_catches_up_any_number_of_times_in_a_lasting_dispute() {
+    let mut members = cluster(Some(3_600_000), |_| ()).await;
+    members[0].change_first("one").await;
+    members[1].change_first("two").await;
+    members[2].compare_until(&Standing::Disputed(vec![NodeId(1), NodeId(2)])).await;
+    write_until_snapshot(&members, 2).await;
+    for _ in 0..6 {
+        catch_up_by_snapshot(&mut members, 2).await;
+        members[2].handle().node().compare().await;
+    }
+    assert!(members[2].keeps("right"));
+    assert_eq!(members[2].kept_count(), 1);
+}
