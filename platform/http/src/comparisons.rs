@@ -70,6 +70,15 @@ impl HttpServer {
             ));
         }
 
+        if let Some(why) = comparison.keep_failure() {
+            problems.push(Problem::error(
+                "replica_not_kept",
+                format!("node {node} must keep its replica before it takes another, and cannot: {why}"),
+                "the node neither catches up by a snapshot nor replaces the replica; move the files in \
+                 blobs/kept to another disk, or make room for one snapshot; it then goes on by itself",
+            ));
+        }
+
         let kept = comparison.kept_states();
         if !kept.is_empty() {
             let files = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));

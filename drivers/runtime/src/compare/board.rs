@@ -40,6 +40,12 @@ impl Comparison {
     pub fn kept_states(&self) -> Vec<PathBuf> {
         self.kept.files()
     }
+
+    /// The reason why the state cannot be kept, if that prevents its replacement.
+    #[must_use]
+    pub fn keep_failure(&self) -> Option<String> {
+        self.kept.failure()
+    }
 }
 
 /// The comparisons of all groups that have a digest.

@@ -28,6 +28,8 @@ pub(crate) struct Kept {
     group: GroupId,
     store: Store,
     files: Arc<Mutex<Vec<PathBuf>>>,
+    /// The reason why the present state could not be kept.
+    failure: Arc<Mutex<Option<String>>>,
 }
 
 /// The reason why a state was not kept.
@@ -50,7 +52,13 @@ impl Kept {
         };
         files.retain(|path| kept_snapshot(path).is_some_and(|(owner, _)| owner == group));
         files.sort();
-        Ok(Self { folder, group, store, files: Arc::new(Mutex::new(files)) })
+        Ok(Self {
+            folder,
+            group,
+            store,
+            files: Arc::new(Mutex::new(files)),
+            failure: Arc::default(),
+        })
     }
 
     /// The files that still exist. Without a known file, the disk is not touched.
@@ -58,6 +66,14 @@ impl Kept {
         let mut files = lock(&self.files);
         files.retain(|path| path.try_exists().unwrap_or(true));
         files.clone()
+    }
+
+    pub(super) fn failure(&self) -> Option<String> {
+        lock(&self.failure).clone()
+    }
+
+    pub(super) fn set_failure(&self, error: Option<&KeepError>) {
+        *lock(&self.failure) = error.map(KeepError::to_string);
     }
 
     /// Writes `frozen` durably, and returns its file.

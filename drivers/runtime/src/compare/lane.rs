@@ -58,6 +58,8 @@ pub(crate) enum Step {
     Supply { to: NodeId },
     /// Stop applying, write the marker, and keep the state.
     Reject { marker: Marker, kept: Kept, majority: Vec<NodeId>, service: String, why: String },
+    /// Try again to keep the rejected state.
+    Keep(Kept),
     /// A state that holds the entries up to this index is at hand, so they need not be kept.
     Skip(Index),
     /// Replace the rejected state, and go on applying.
@@ -149,6 +151,11 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                 // A restart before the replacement would lose the state in memory.
                 if let Err(error) = self.keep(&kept) {
                     warn!(%service, "the replacement waits: {error}");
+                }
+            }
+            Step::Keep(kept) => {
+                if let Err(error) = self.keep(&kept) {
+                    warn!("the replacement waits: {error}");
                 }
             }
             Step::Skip(index) => {
@@ -259,7 +266,14 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         handover.copy_marker.write(&[]).map_err(InstallError::NotMarked)
     }
 
+    /// Keeps the state if that is still to be done, and publishes the result.
     fn keep(&mut self, kept: &Kept) -> Result<(), KeepError> {
+        let result = self.try_keep(kept);
+        kept.set_failure(result.as_ref().err());
+        result
+    }
+
+    fn try_keep(&mut self, kept: &Kept) -> Result<(), KeepError> {
         // A new member has no state, nor has a node that has not read its snapshot yet.
         let applied = self.machine.applied();
         if self.compare.is_kept || applied == Index::ZERO {

@@ -31,6 +31,8 @@ pub(super) struct Replacement {
     /// The apply thread has not gone beyond this entry. Set by the first request.
     min_index: Option<Index>,
     fetches: usize,
+    /// Number of repeated attempts to keep the rejected state.
+    keeps: usize,
     next_fetch: Instant,
     next_attempt: Instant,
 }
@@ -55,6 +57,7 @@ impl Replacement {
             phase: Phase::Fetching,
             min_index: None,
             fetches: 0,
+            keeps: 0,
             next_fetch: Instant::START,
             next_attempt: Instant::START,
         }
@@ -91,6 +94,17 @@ impl Core {
         let newest = self.shared.net.scrub.state().snapshots.get(&group).copied();
         let is_writing = self.shared.snapshots.has(slot, None);
         replacement.phase = match std::mem::replace(&mut replacement.phase, Phase::Fetching) {
+            // A peer writes and sends its whole state for each request, which is of no use until this
+            // node has kept its own.
+            Phase::Fetching if check.kept.failure().is_some() => {
+                if may_attempt {
+                    let pause = MIN_FETCH_INTERVAL * (1 << replacement.keeps.min(16));
+                    replacement.next_attempt = now + pause.min(MAX_FETCH_INTERVAL);
+                    replacement.keeps += 1;
+                    self.input(slot).user.compare(Step::Keep(check.kept.clone()));
+                }
+                Phase::Fetching
+            }
             Phase::Fetching => return self.fetch_state(now, check),
             // The log can adopt a snapshot only of entries that it knows to be committed.
             Phase::Received(snapshot, claim) if committed >= snapshot.index => {

@@ -250,6 +250,7 @@ impl Core {
                     info!(%service, %index, "the replica agrees with a majority again");
                 }
                 self.end_dispute(check);
+                check.kept.set_failure(None);
                 board.judged(check.slot, Standing::Agrees);
                 check.retry = MIN_RETRY;
                 check.due = check.schedule.interval.map(|interval| now + interval.max(rest));

@@ -1,5 +1,7 @@
 //! The limits on kept states, and the standing of a copy.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use synod_engine::NodeId;
 use synod_runtime::Standing;
 
@@ -37,4 +39,20 @@ async fn a_follower_catches_up_any_number_of_times_in_a_lasting_dispute() {
     }
     assert!(members[2].keeps("right"));
     assert_eq!(members[2].kept_count(), 1);
+}
+
+#[tokio::test]
+async fn a_replica_that_cannot_be_kept_reports_that_and_goes_on_when_it_can() {
+    let members = cluster(None, |_| ()).await;
+    let member = &members[0];
+    let failure = || member.handle().comparison().unwrap().keep_failure();
+    member.fails_snapshots.store(true, Relaxed);
+    member.change_first("wrong").await;
+    member.compare_until(&Standing::Differs).await;
+    until("the failure is reported", || failure().is_some()).await;
+    assert!(!member.was_replaced());
+
+    member.fails_snapshots.store(false, Relaxed);
+    until("it is replaced", || member.was_replaced()).await;
+    assert!(member.keeps("wrong") && failure().is_none());
 }
