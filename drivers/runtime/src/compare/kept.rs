@@ -68,6 +68,12 @@ impl Kept {
         files.clone()
     }
 
+    /// Whether a file has a state that is no older than the entry `index`.
+    pub(super) fn reaches(&self, index: Index) -> bool {
+        let files = self.files();
+        files.iter().filter_map(|path| kept_snapshot(path)).any(|(_, kept)| kept.index >= index)
+    }
+
     pub(super) fn failure(&self) -> Option<String> {
         lock(&self.failure).clone()
     }

@@ -85,6 +85,8 @@ pub(crate) struct CompareLane {
     /// Whether the state was kept since it was last compared. One that has replaced it since is only
     /// a peer's.
     is_kept: bool,
+    /// Whether an earlier run has rejected the state, which is therefore that of its snapshot.
+    is_rejected_at_start: bool,
     /// The epoch in which this node leads.
     leads: Option<Epoch>,
     /// The entries since the state was rejected. The log bounds them, as it does all that is not applied.
@@ -106,6 +108,7 @@ impl CompareLane {
             wanted: Arc::default(),
             supplies: BTreeMap::new(),
             is_kept: false,
+            is_rejected_at_start: false,
             leads: None,
             held: None,
             skip_through: Index::ZERO,
@@ -138,6 +141,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             Step::Supply { to } => self.supply(to),
             Step::Reject { marker, kept, majority, service, why } => {
                 self.compare.held.get_or_insert_default();
+                self.compare.is_rejected_at_start = self.machine.applied() == Index::ZERO;
                 self.machine.lead(None);
                 self.machine.reject();
                 self.digest_if_reached();
@@ -217,6 +221,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             return self.inbox.control(Control::Compare(input));
         };
         lane.is_kept = false;
+        lane.is_rejected_at_start = false;
         let feed = Box::new(move |digester: &mut Digester<'_>| {
             S::digest_chunks(&frozen).try_for_each(|chunk| digester.add(&chunk?))
         });
@@ -277,6 +282,12 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         // A new member has no state, nor has a node that has not read its snapshot yet.
         let applied = self.machine.applied();
         if self.compare.is_kept || applied == Index::ZERO {
+            return Ok(());
+        }
+
+        // The earlier run has kept the state that differed. Its older snapshot would only mislead.
+        if self.compare.is_rejected_at_start && kept.reaches(applied) {
+            self.compare.is_kept = true;
             return Ok(());
         }
 

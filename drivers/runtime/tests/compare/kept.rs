@@ -56,3 +56,18 @@ async fn a_replica_that_cannot_be_kept_reports_that_and_goes_on_when_it_can() {
     until("it is replaced", || member.was_replaced()).await;
     assert!(member.keeps("wrong") && failure().is_none());
 }
+
+#[tokio::test]
+async fn a_restart_during_a_replacement_keeps_no_second_state() {
+    let mut members = cluster(None, |_| ()).await;
+    members[0].snapshot().await;
+    members[0].change_first("wrong").await;
+    members[1..].iter().for_each(|member| member.fails_snapshots.store(true, Relaxed));
+    members[0].compare_until(&Standing::Differs).await;
+    until("the state is kept", || members[0].keeps("wrong")).await;
+
+    members[0].start();
+    members[1..].iter().for_each(|member| member.fails_snapshots.store(false, Relaxed));
+    until("it is replaced", || members[0].was_replaced()).await;
+    assert_eq!(members[0].kept_count(), 1);
+}
