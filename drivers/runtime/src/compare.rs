@@ -312,7 +312,8 @@ impl Core {
                     }
                     // The leader need not wait for a member on which the service is switched off.
                     (None, Message::Begin { round, .. }) => {
-                        self.send_compare(from, group, &Message::Report { round, digest: None });
+                        let digest = Some(Digest::SWITCHED_OFF);
+                        self.send_compare(from, group, &Message::Report { round, digest });
                     }
                     (None, _) => {}
                 }

@@ -73,6 +73,8 @@ impl StateMachine for Notes {
 
 struct Member {
     config: NodeConfig,
+    /// The group that the node hosts. With another than `GROUP`, that one is switched off.
+    group: GroupId,
     schedule: CompareSchedule,
     version: u64,
     keep_log_bytes: usize,
@@ -92,7 +94,7 @@ impl Member {
         let fails_snapshots = self.fails_snapshots.clone();
         let empty = Notes { version: self.version, fails_snapshots, ..Notes::default() };
         let seed =
-            AnySeed::new::<Raft, Notes, Oneshot<Notes>>(Seed { group: GROUP, engine, empty });
+            AnySeed::new::<Raft, Notes, Oneshot<Notes>>(Seed { group: self.group, engine, empty });
         let seeds = |_: &_| vec![seed.compared(self.schedule)];
         self.node = Some(start_mixed(&self.config, Endpoints::default(), seeds).unwrap());
     }
@@ -180,6 +182,7 @@ async fn cluster(interval_ms: Option<u64>, prepare: impl Fn(&mut Member)) -> [Me
         let fails_snapshots = Arc::default();
         let mut member = Member {
             config,
+            group: GROUP,
             schedule,
             version: 0,
             keep_log_bytes: 0,

@@ -25,7 +25,7 @@ pub(super) async fn compare(target: &Target) -> Result<Vec<Finding>> {
             Ok(services) if services.is_empty() => return None,
             Ok(services) => (
                 format!("replica of {} with a majority", services.join(", ")),
-                "this needs a leader, and a majority on the same release; a node that has installed a snapshot counts once all members have agreed; a large state needs a longer --timeout",
+                "this needs a leader, and a majority on the same release; a node that has installed a snapshot counts once all members have agreed, so start or remove those that are down, learners too; a large state needs a longer --timeout",
             ),
             Err(why) => (format!("replicas: {why}"), "ask again, as a user with `admin cluster`"),
         };

@@ -36,6 +36,9 @@ pub(crate) enum Message {
 }
 
 impl Digest {
+    /// The report of a member on which the service is switched off. It is comparable with no digest.
+    pub(super) const SWITCHED_OFF: Self = Self { version: 0, hash: 0 };
+
     /// The version of digests whose state machine has the version `own`.
     ///
     /// The release is a part of it, so that no later change of a state or its encoding can cause a false

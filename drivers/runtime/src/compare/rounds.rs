@@ -216,6 +216,26 @@ impl Core {
         self.take_result(now, check, id, &digests);
     }
 
+    /// The verdict on this node's replica, whose digest is `own`.
+    fn compare_digests(&self, check: &Check, own: Option<Digest>, digests: &Digests) -> Verdict {
+        let members = &self.groups[check.slot.0].own.members;
+        let me = self.shared.net.me;
+        let reports = own.map(|own| own.comparable(digests)).unwrap_or_default();
+
+        // All running replicas may be equal, and have too few votes. A copy then stays one, and a dispute
+        // stays open: a member that is switched off may have the right state on its disk.
+        let has_answered = |node: NodeId| {
+            reports.contains_key(&node) || digests.get(&node) == Some(&Digest::SWITCHED_OFF)
+        };
+        let is_complete =
+            reports.contains_key(&me) && self.other_replicas(check.slot).all(has_answered);
+        let is_disputed = self.comparisons.board.is_disputed(check.slot);
+        match judge(me, members, &reports, Sound) {
+            Verdict::Inconclusive if is_complete && !is_disputed => Verdict::Agrees,
+            verdict => verdict,
+        }
+    }
+
     /// Judges this node's replica, and schedules the next round.
     pub(super) fn take_result(
         &mut self,
@@ -226,10 +246,7 @@ impl Core {
     ) {
         let Some(joined) = check.joined.take_if(|joined| joined.id == id) else { return };
         let Joined { index, began, digest, took, .. } = joined;
-        let members = &self.groups[check.slot.0].own.members;
-        let me = self.shared.net.me;
-        let reports = digest.map(|own| own.comparable(digests)).unwrap_or_default();
-        let verdict = judge(me, members, &reports, Sound);
+        let verdict = self.compare_digests(check, digest, digests);
         let board = self.comparisons.board.clone();
         let service = board.service(check.slot);
         debug!(%service, %index, ?verdict, ?took, "replicas compared");

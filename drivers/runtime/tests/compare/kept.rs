@@ -71,3 +71,15 @@ async fn a_restart_during_a_replacement_keeps_no_second_state() {
     until("it is replaced", || members[0].was_replaced()).await;
     assert_eq!(members[0].kept_count(), 1);
 }
+
+#[tokio::test]
+async fn a_copy_agrees_although_the_group_is_switched_off_on_a_member() {
+    let mut members = cluster(None, |_| ()).await;
+    catch_up_by_snapshot(&mut members, 1).await;
+    members[2].node.take().unwrap().shutdown().await;
+    members[2].group = synod_engine::GroupId(1);
+    members[2].start();
+
+    members[1].compare_until(&Standing::Agrees).await;
+    assert!(members[1].is_copy());
+}
