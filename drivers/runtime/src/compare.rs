@@ -174,6 +174,8 @@ struct Check {
     kept: Kept,
     /// Set while the replica is a copy. Only a round that begins later can end that.
     copied_at: Option<std::time::Instant>,
+    /// Whether the replica is a copy of a disputed one, and has not been judged since.
+    is_source_disputed: bool,
     /// The time of the next request for a round.
     due: Option<Instant>,
     /// The pause after the next comparison without agreement.
@@ -228,6 +230,7 @@ impl Comparisons {
                 copy_marker,
                 kept,
                 copied_at,
+                is_source_disputed: false,
                 due: None,
                 retry: MIN_RETRY,
                 asked: None,
@@ -250,6 +253,7 @@ impl Check {
     /// Makes the replica a copy. Returns what its lane must do before the state is replaced.
     fn become_copy(&mut self, board: &Board, is_source_disputed: bool) -> Handover {
         self.copied_at = Some(std::time::Instant::now());
+        self.is_source_disputed = is_source_disputed;
         let standing = board.standing(self.slot).expect("the group is compared");
         let kept = standing.must_keep(is_source_disputed, Sound).then(|| self.kept.clone());
         Handover { copy_marker: self.copy_marker.clone(), kept }
@@ -384,7 +388,7 @@ impl Core {
     ) {
         let Some(mut check) = self.comparisons.groups.remove(&slot) else { return };
         step(self, &mut check);
-        if self.comparisons.board.is_disputed(slot) {
+        if check.is_source_disputed || self.comparisons.board.is_disputed(slot) {
             self.change_trust(now, &check, Trust::Trusted, Trust::Disputed);
         } else {
             self.change_trust(now, &check, Trust::Disputed, Trust::Trusted);

@@ -58,6 +58,7 @@ impl Core {
         if is_alone || own.members.is_arbiter(me) {
             // A dispute ends when the other side is removed.
             self.end_dispute(check);
+            check.is_source_disputed = false;
             self.end_copy(check, std::time::Instant::now());
             self.comparisons.board.end_dispute(check.slot);
             return self.give_up(now, check);
@@ -258,6 +259,10 @@ impl Core {
 
         if verdict == Verdict::Unanimous {
             self.end_copy(check, began);
+        }
+
+        if verdict != Verdict::Inconclusive && check.copied_at < Some(began) {
+            check.is_source_disputed = false;
         }
 
         let rest = REST_FACTOR * took;
