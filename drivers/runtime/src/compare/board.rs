@@ -38,7 +38,7 @@ impl Comparison {
     /// operator removes it.
     #[must_use]
     pub fn kept_states(&self) -> Vec<PathBuf> {
-        self.kept.files()
+        self.kept.files_for_status()
     }
 
     /// The reason why the state cannot be kept, if that prevents its replacement.

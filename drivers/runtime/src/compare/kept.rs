@@ -4,9 +4,10 @@
 //! the alarm, which therefore survives restarts. It is a snapshot, named `GROUP-INDEX-EPOCH-CHECKSUM`.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
-use std::{fs, io};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+use std::{fs, io, thread};
 
 use synod_consensus::{Epoch, Index, Snapshot};
 use synod_engine::{Blob, GroupId};
@@ -20,6 +21,8 @@ use crate::blobs::{Store, file};
 /// Maximum number of files of one group. Beyond it, a state that differs is not replaced. Otherwise a
 /// node that differs again and again would fill its disk.
 const MAX_FILES: usize = 4;
+/// Time for which a status waits for the disk.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The kept states of one group. Clones share them.
 #[derive(Clone, Debug)]
@@ -27,6 +30,8 @@ pub(crate) struct Kept {
     folder: PathBuf,
     group: GroupId,
     store: Store,
+    /// Set while a thread looks for the files.
+    is_checking: Arc<AtomicBool>,
     files: Arc<Mutex<Vec<PathBuf>>>,
     /// The reason why the present state could not be kept.
     failure: Arc<Mutex<Option<String>>>,
@@ -58,14 +63,39 @@ impl Kept {
             store,
             files: Arc::new(Mutex::new(files)),
             failure: Arc::default(),
+            is_checking: Arc::default(),
         })
     }
 
     /// The files that still exist. Without a known file, the disk is not touched.
     pub(super) fn files(&self) -> Vec<PathBuf> {
+        // The disk may hang, so the lock is not held meanwhile.
+        let mut gone = lock(&self.files).clone();
+        gone.retain(|path| !path.try_exists().unwrap_or(true));
+
         let mut files = lock(&self.files);
-        files.retain(|path| path.try_exists().unwrap_or(true));
+        files.retain(|path| !gone.contains(path));
         files.clone()
+    }
+
+    /// Like [`files`](Self::files), but returns the last known files if the disk hangs. A status must
+    /// still answer then, in order to report the hang.
+    pub(super) fn files_for_status(&self) -> Vec<PathBuf> {
+        let has_files = !lock(&self.files).is_empty();
+        if has_files && !self.is_checking.swap(true, Ordering::SeqCst) {
+            let (done, ended) = mpsc::channel::<()>();
+            let kept = self.clone();
+            let check = move || {
+                kept.files();
+                kept.is_checking.store(false, Ordering::SeqCst);
+                drop(done);
+            };
+            if thread::Builder::new().name("kept-check".into()).spawn(check).is_err() {
+                self.is_checking.store(false, Ordering::SeqCst);
+            }
+            ended.recv_timeout(CHECK_TIMEOUT).ok();
+        }
+        lock(&self.files).clone()
     }
 
     /// Whether a file has a state that is no older than the entry `index`.
