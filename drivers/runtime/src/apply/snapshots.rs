@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use synod_consensus::{Index, Output, Snapshot};
 use synod_engine::TaskId;
-use synod_wal::pace::Activity;
+use synod_wal::pace::{Activity, Pacer};
 use tracing::{error, info, warn};
 
 use crate::api::groups::GroupSlot;
@@ -151,6 +151,11 @@ impl GroupSnapshots {
     /// Counts entries that were applied.
     pub(crate) fn applied(&self, size_bytes: usize) {
         self.writer.applied_bytes.fetch_add(size_bytes as u64, Relaxed);
+    }
+
+    /// The pace for another write of the whole state, which begins now.
+    pub(crate) fn pacer(&self) -> Pacer {
+        self.writer.log_activity.pacer()
     }
 
     /// The flag that is set when the node stops.

@@ -14,9 +14,11 @@ use synod_engine::{Blob, GroupId};
 use synod_io::fault::FaultKind;
 use synod_io::file::{create_dir_durably, rename_durably};
 use synod_io::sync::lock;
+use synod_wal::pace::Pacer;
 
 use crate::Frozen;
 use crate::blobs::{Store, file};
+use crate::resources::disk::FloorLoan;
 
 /// Maximum number of files of one group. Beyond it, a state that differs is not replaced. Otherwise a
 /// node that differs again and again would fill its disk.
@@ -113,12 +115,18 @@ impl Kept {
     }
 
     /// Writes `frozen` durably, and returns its file.
-    pub(super) fn add(&self, frozen: &Frozen, stopped: &AtomicBool) -> Result<PathBuf, KeepError> {
+    pub(super) fn add(
+        &self,
+        frozen: &Frozen,
+        stopped: &AtomicBool,
+        pacer: Pacer,
+    ) -> Result<PathBuf, KeepError> {
         if self.files().len() >= MAX_FILES {
             return Err(KeepError::TooMany(self.folder.clone()));
         }
         create_dir_durably(&self.folder)?;
-        let (blob, claim) = file::write(&self.store, frozen, stopped)?;
+        let (blob, claim) =
+            file::write_paced(&self.store, frozen, stopped, pacer, FloorLoan::NONE)?;
 
         // Equal states get one name, so a node that restarts in a loop adds no files.
         let Frozen { index, epoch, .. } = frozen;

@@ -292,7 +292,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         }
 
         let frozen = Frozen::of(self.machine.state(), applied, self.epoch);
-        let path = kept.add(&frozen, self.snapshots.stopped())?;
+        let path = kept.add(&frozen, self.snapshots.stopped(), self.snapshots.pacer())?;
         self.compare.is_kept = true;
         let service = self.memory.account().name();
         error!(%service, "the state that is being replaced is kept in {}", path.display());
