@@ -89,7 +89,7 @@ impl HttpServer {
                     files.join(" and ")
                 ),
                 "one side has served wrong values; check the machines' memory; if the kept state may be \
-                 the right one, save it with `synod backup --from DIR --kept FILE`; `rm FILE` ends this alarm",
+                 the right one, save it with `synod backup --from DIR --kept FILE`; moving FILE out of its folder ends this alarm",
             ));
         }
         problems

@@ -115,7 +115,7 @@ impl Status {
             }
             None if kept.is_some() => kept.map(|file| {
                 format!(
-                    "it has given up a state that differed; remove {} to end this",
+                    "it has given up a state that differed; move {} out of its folder to end this",
                     file.display()
                 )
             }),
