@@ -1,7 +1,8 @@
 //! The file system's part in a backup: its tree at one instant, piece by piece.
 //!
 //! A walk of the live tree would miss a file that is moved meanwhile. The copy is therefore made of
-//! a snapshot or, if the cluster cannot take one, of a node's frozen [`view`] of the namespace.
+//! a snapshot or, if the cluster cannot take one, of a node's frozen [`view`] of the namespace. A file
+//! that changes under a view is copied from a snapshot of its own.
 //!
 //! [`tree`] reads from either, or from a stopped node. [`walk`] turns that into [`piece`]s, and
 //! [`guard`] has the server's rules. A restore may be limited to a [`selection`], and
@@ -24,7 +25,10 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::stream::FuturesUnordered;
 use synod_error::{ErrorMessage, message};
-use synod_fs_client::{Change, Client, Error, LossDetector, Options, Path, Refusal, SNAPSHOTS};
+use synod_fs_client::inode::{Kind, Stat};
+use synod_fs_client::{
+    Change, Client, Error, InodeId, LossDetector, Options, Path, Refusal, SNAPSHOTS,
+};
 use synod_http::backup::external::{Counts, ExternalData, Sink, Source, Step, Transfer};
 use synod_io::clock::now;
 use synod_io::random;
@@ -54,6 +58,8 @@ const PARALLEL: usize = 16;
 const PREFIX: &str = "backup-";
 /// Age at which a snapshot counts as left behind by a killed backup.
 const ABANDONED: Duration = Duration::from_hours(72);
+/// Attempts to take the snapshot of one file. A write can give the file other chunks during one.
+const SNAPSHOT_ATTEMPTS: usize = 3;
 
 type Done<T = ()> = Result<T, Error>;
 
@@ -170,7 +176,7 @@ impl Files {
                 let view =
                     view.map_err(|why| format!("no snapshot ({error}), and no view ({why})"))?;
                 sink.note(&format!(
-                    "files that are overwritten during the backup may be saved with mixed contents, \
+                    "files that change during the backup are saved as of a later instant than the others, \
                      because no snapshot could be taken: {error}"
                 ));
                 Tree::View(self, self.view.get_or_init(|| view))
@@ -193,9 +199,40 @@ impl Files {
             }
         }
 
+        self.snapshot_of(&Path::root()).await
+    }
+
+    /// Replaces the snapshot by one of the file `id`, which must still be at `path`. Returns the copy.
+    async fn snapshot_file(&self, path: &Path, id: InodeId) -> Done<Stat> {
+        let tree = Tree::Snapshot(self);
+        for _ in 0..SNAPSHOT_ATTEMPTS {
+            if self.may_have_snapshot.get() {
+                remove(&self.client, &self.snapshot).await?;
+            }
+            let original = tree.chunks(id).await?;
+            self.snapshot_of(path).await?;
+            let copy = tree.root().await?;
+            if copy.kind != Kind::File {
+                break;
+            }
+
+            // Another file may have the name by now, as after the rotation of a log. A copy of the
+            // right file shares its chunks.
+            let copied = tree.chunks(copy.status.id).await?;
+            let is_shared = copied.iter().any(|(index, chunk)| {
+                original.get(index).is_some_and(|old| old.handle == chunk.handle)
+            });
+            if is_shared || original.is_empty() && copied.is_empty() {
+                return Ok(copy);
+            }
+        }
+        Err(Refusal::NotFound.into())
+    }
+
+    async fn snapshot_of(&self, path: &Path) -> Done {
         // The flag is set first, because the backup may be cancelled while the request is in flight.
         self.may_have_snapshot.set(true);
-        let taken = client.change(&Path::root(), Change::Snapshot(self.snapshot.clone())).await;
+        let taken = self.client.change(path, Change::Snapshot(self.snapshot.clone())).await;
         self.may_have_snapshot.set(matches!(taken, Ok(()) | Err(Error::Unknown(_))));
         taken
     }

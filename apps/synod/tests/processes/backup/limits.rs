@@ -1,10 +1,12 @@
 //! Backups of file systems at their limits.
 
 use std::fs;
+use std::io::Read;
+use std::process::Stdio;
 
 use futures_util::{StreamExt, stream};
 use synod_fs_client::inode::{Op, Stat};
-use synod_fs_client::{Change, Error, Layout, Path, Refusal};
+use synod_fs_client::{Change, Error, File, Layout, Path, Refusal};
 
 use super::outside::{Both, SERVICES, path};
 use super::{json_output, words};
@@ -80,16 +82,21 @@ async fn paths_that_renames_have_pushed_beyond_the_limit_are_restored() {
     assert_eq!(file.read(0..4).await.unwrap(), b"deep");
 }
 
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
-async fn a_file_system_that_is_too_large_for_a_snapshot_is_saved() {
+/// Writes `bytes` at the start of each of 520 chunks.
+async fn write_chunks(file: &File, bytes: &[u8]) {
+    let writes = (0..520_u64).map(|index| file.write(index << 16, bytes.to_vec()));
+    let results: Vec<_> = stream::iter(writes).buffer_unordered(16).collect().await;
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+}
+
+/// A cluster that is too large for a snapshot, and its only file.
+async fn too_large_for_a_snapshot(bytes_per_chunk: &[u8]) -> (Both, File) {
     // The limit of a million counts a file's chunks once for each of its names.
     let both = Both::start(1).await;
     let original = path("/file");
     let file =
         both.files.create(&original, Layout { copies: 1, chunk_bytes: 64 << 10 }).await.unwrap();
-    let write = async |index: u64| file.write(index << 16, "x").await.unwrap();
-    stream::iter(0..520).for_each_concurrent(16, write).await;
+    write_chunks(&file, bytes_per_chunk).await;
     let link = async |number: u32| {
         let name = path(&format!("/{number}"));
         both.files.perform(Op::Link((&original).into(), (&name).into())).await.unwrap();
@@ -97,7 +104,38 @@ async fn a_file_system_that_is_too_large_for_a_snapshot_is_saved() {
     stream::iter(0..2_000).for_each_concurrent(32, link).await;
     let refused = both.files.change(&Path::root(), Change::Snapshot(path("/copy"))).await;
     assert_eq!(refused, Err(Error::Refused(Refusal::TooManyFiles)));
+    (both, file)
+}
 
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_file_that_is_overwritten_during_a_backup_without_a_snapshot_is_not_mixed() {
+    let (both, file) = too_large_for_a_snapshot(&[b'a'; 8 << 10]).await;
+    let mut command = both.cluster.command(&words("backup - --timeout-ms 60000"));
+    let mut backup = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut output = backup.stdout.take().unwrap();
+
+    // The backup waits for its pipe after a quarter of the file. A replica keeps two states of a
+    // chunk, so only the second write removes the old bytes.
+    let mut saved = vec![0; 1 << 20];
+    output.read_exact(&mut saved).unwrap();
+    for _ in 0..2 {
+        write_chunks(&file, &[b'b'; 8 << 10]).await;
+    }
+    output.read_to_end(&mut saved).unwrap();
+    assert!(backup.wait().unwrap().success());
+
+    fs::write(both.cluster.path("saved"), saved).unwrap();
+    let new = both.restored("saved").await;
+    let restored = new.files.open(&path("/file")).await.unwrap();
+    let bytes = restored.read(0..u64::MAX).await.unwrap();
+    assert!(bytes.contains(&b'b') && !bytes.contains(&b'a'));
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_file_system_that_is_too_large_for_a_snapshot_is_saved() {
+    let (both, _) = too_large_for_a_snapshot(b"x").await;
     let ran = both.synod("backup saved --json").await;
     let copied = &json_output(&ran)["copied"]["fs"];
     assert!(copied["files"] == 2_001 && copied["bytes"] == 520, "{copied}");

@@ -79,7 +79,31 @@ impl Tree<'_> {
         Ok(chunks)
     }
 
-    pub(super) async fn read(self, inode: &Stat, extent: &Extent) -> Done<Bytes> {
+    /// The bytes of an extent, or `None` if its chunk has changed since the tree was frozen.
+    pub(super) async fn read_unchanged(self, inode: &Stat, extent: &Extent) -> Done<Option<Bytes>> {
+        let bytes = match self.read(inode, extent).await {
+            Err(Error::Truncated) if matches!(self, Self::View(..)) => return Ok(None),
+            read => read?,
+        };
+        let Self::View(files, _) = self else { return Ok(Some(bytes)) };
+        if extent.chunk.length == 0 {
+            return Ok(Some(bytes));
+        }
+
+        // A replica that no longer has the requested state answers with a later committed one. The
+        // bytes are therefore those of the view only if the master lists its state after the read.
+        let layout = inode.status.layout.expect("a file has a layout");
+        let index = (extent.chunk_offset / u64::from(layout.chunk_bytes)) as u32;
+        let query = Query::Chunks(inode.status.id, index);
+        let Answer::Chunks((_, page)) = files.client.links().query(query, files.timeout).await?
+        else {
+            return Err(Error::unexpected());
+        };
+        let state = |chunk: &Chunk| (chunk.handle, chunk.stamp, chunk.length);
+        Ok((page.get(&index).map(state) == Some(state(&extent.chunk))).then_some(bytes))
+    }
+
+    async fn read(self, inode: &Stat, extent: &Extent) -> Done<Bytes> {
         let Extent { chunk, range, .. } = extent;
         if chunk.length == 0 {
             return Ok(vec![0; (range.end - range.start) as usize].into());

@@ -137,7 +137,10 @@ impl Walk<'_> {
         let (without_contents, regular): (Vec<_>, Vec<_>) = files
             .into_iter()
             .partition(|file| file.piece.original().is_some() || file.piece.special().is_some());
-        self.save_contents(&regular).await?;
+        let changed = self.save_contents(self.tree, &regular).await?;
+        for file in regular.iter().filter(|file| changed.contains(&file.piece.path)) {
+            self.save_again(file).await?;
+        }
 
         for Entry { piece, .. } in without_contents {
             match piece.original().filter(|original| self.lost.contains(original)) {
@@ -148,8 +151,33 @@ impl Walk<'_> {
         Ok(())
     }
 
-    async fn save_contents(&mut self, files: &[Entry]) -> Result<(), ErrorMessage> {
-        let tree = self.tree;
+    /// Saves a file that has changed under a view, from a snapshot of that file alone. In a restore,
+    /// its first piece replaces the pieces that were saved before the change was noticed.
+    async fn save_again(&mut self, file: &Entry) -> Result<(), ErrorMessage> {
+        let Tree::View(files, _) = self.tree else { unreachable!("only a view's files change") };
+        let path = file.piece.path.clone();
+        match files.snapshot_file(&path, file.inode.status.id).await {
+            Ok(inode) => {
+                let tree = Tree::Snapshot(files);
+                let piece = about(path.clone(), tree.describe(path, &inode)).await?;
+                self.save_contents(tree, &[Entry { piece, inode }]).await?;
+            }
+            Err(error) => {
+                let why = format!("it changed during the backup, and got no snapshot: {error}");
+                self.sink.missing(path.as_str(), &why)?;
+                self.lost.insert(path);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the files that have changed since `tree` was frozen. Their last pieces are not saved.
+    async fn save_contents(
+        &mut self,
+        tree: Tree<'_>,
+        files: &[Entry],
+    ) -> Result<BTreeSet<Path>, ErrorMessage> {
+        let mut changed = BTreeSet::<Path>::new();
         let cuts = files
             .iter()
             .map(|file| about(file.piece.path.clone(), extents(tree, &file.inode.status)));
@@ -158,19 +186,25 @@ impl Walk<'_> {
             extents.iter().enumerate().map(move |(number, extent)| (file, number, extent))
         });
         loop {
-            let wanted = unread.by_ref().filter(|(file, ..)| !self.lost.contains(&file.piece.path));
+            let wanted = unread.by_ref().filter(|(file, ..)| {
+                !self.lost.contains(&file.piece.path) && !changed.contains(&file.piece.path)
+            });
             let batch = Vec::from_iter(wanted.take(PARALLEL));
             if batch.is_empty() {
-                return Ok(());
+                return Ok(changed);
             }
-            let reads = batch.iter().map(|&(file, _, extent)| tree.read(&file.inode, extent));
+            let reads =
+                batch.iter().map(|&(file, _, extent)| tree.read_unchanged(&file.inode, extent));
             let read = join_all(reads).await;
 
             for ((file, number, extent), bytes) in batch.into_iter().zip(read) {
                 let mut piece = file.piece.clone();
                 match bytes {
-                    _ if self.lost.contains(&piece.path) => {}
-                    Ok(bytes) => {
+                    _ if self.lost.contains(&piece.path) || changed.contains(&piece.path) => {}
+                    Ok(None) => {
+                        changed.insert(piece.path);
+                    }
+                    Ok(Some(bytes)) => {
                         piece.is_first = number == 0;
                         piece.is_last = extent.range.end == file.inode.status.size;
                         piece.offset = extent.range.start;
