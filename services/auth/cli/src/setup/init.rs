@@ -59,6 +59,9 @@ pub(crate) struct InitArgs {
     /// With --restore, for a trial: add no scheduled backups to the old cluster's folder
     #[arg(long, requires = "restore")]
     no_schedule: bool,
+    /// With --restore: accept a copy of etcd's member/snap/db, which has no checksum
+    #[arg(long, requires = "restore")]
+    skip_hash_check: bool,
 }
 
 impl InitArgs {
@@ -295,8 +298,10 @@ fn unpack(backup: &Path, args: &InitArgs, data: &Path) -> Result<Table> {
     fs::remove_dir_all(&dir).ok();
     let words = ["restore", "--nodes", "1", "--port", "0", "--dir"];
     let mut restore = own_command(&words.map(str::to_owned))?;
-    let schedule = (!args.no_schedule).then_some("--with-schedule");
-    let output = restore.arg(&dir).args(schedule).arg(backup).output().map_err(failed)?;
+    restore.arg(&dir).arg(backup);
+    restore.args((!args.no_schedule).then_some("--with-schedule"));
+    restore.args(args.skip_hash_check.then_some("--skip-hash-check"));
+    let output = restore.output().map_err(failed)?;
     let messages = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {
         return Err(Failure::new(

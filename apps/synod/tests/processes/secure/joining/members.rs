@@ -196,7 +196,7 @@ async fn scheduled_backups_go_on_after_a_restore() {
     drop(trial);
 
     let new = Machines::new();
-    new.init(&format!("--restore {}", old.path("saved").display()));
+    new.init(&format!("--skip-hash-check --restore {}", old.path("saved").display()));
     let id =
         synod_cluster::config::Cluster::read(&new.path(1, "tls/cluster.toml")).unwrap().cluster;
     let verify = format!("backup {} --verify", folder.path().display());
