@@ -61,10 +61,14 @@ pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
         return Err(Failure::new(Exit::NotDone, refused(&why)));
     }
     let id = backup_id(&saved.manifest.cluster, saved.manifest.taken_ms);
-    if !args.overwrite && first_step(&survey).is_some_and(|first| first != id) {
-        let why = "the cluster was created from another backup, so its services would be of \
-                   different times; name that backup, or accept the mix with --overwrite";
-        return Err(Failure::new(Exit::NotDone, refused(why)));
+    // `--overwrite` is no consent to this, because every interrupted restore needs that flag.
+    if first_step(&survey).is_some_and(|first| first != id) {
+        let why = format!(
+            "the cluster was created from another backup, so its services would be of different \
+             times; name that backup, or accept the mix by running `synod restore --abandon \
+             {cluster}` first"
+        );
+        return Err(Failure::new(Exit::NotDone, refused(&why)));
     }
     write_back(file, &saved, &target, &survey).await?;
     let written = saved.copies.iter().map(|copy| copy.name);

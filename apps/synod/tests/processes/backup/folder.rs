@@ -78,8 +78,10 @@ async fn both_steps_of_a_restore_read_the_same_backup_of_a_folder() {
         |name| format!("restore {} --into cluster.toml", old.cluster.path(name).display());
     let ran = new.synod(&second_step("other")).await;
     assert!(ran.code == Some(6) && ran.err.contains("is not there"), "{ran:?}");
-    let ran = new.synod(&second_step("late")).await;
-    assert!(ran.code == Some(3) && ran.err.contains("from another backup"), "{ran:?}");
+    for flag in ["", " --overwrite"] {
+        let ran = new.synod(&format!("{}{flag}", second_step("late"))).await;
+        assert!(ran.code == Some(3) && ran.err.contains("from another backup"), "{ran:?}");
+    }
     assert_eq!(new.synod(&second_step("folder")).await.code, Some(0));
     assert_eq!(Vec::from_iter(new.tree().await.into_keys()), [path("/early")]);
 }
