@@ -119,6 +119,7 @@ pub(crate) fn refound(dirs: &[PathBuf]) -> Result<(Identity, Vec<Choice>)> {
     let survivors = dirs.iter().map(|dir| Survivor::read(dir).map_err(failed));
     let survivors = survivors.collect::<Result<Vec<_>>>()?;
     let recovery = Recovery::plan(&survivors[0], &survivors[1..]).map_err(failed)?;
+    record_others(&survivors)?;
     let identity = recovery.execute().map_err(failed)?;
     adopt(&survivors, &identity)?;
     Ok((identity, recovery.choices))
@@ -139,17 +140,29 @@ fn check_dirs(dirs: &[PathBuf]) -> Result<()> {
     }
 }
 
-/// Moves the rows and chunks of the first survivor to its new cluster, which then awaits the others.
+/// Makes the first survivor await the others. Without these records, a backup would lack their rows
+/// unnoticed, so they must be durable before the log is switched.
+fn record_others(survivors: &[Survivor]) -> Result<()> {
+    let path = survivors[0].dir();
+    let own = survivors[0].identity().node;
+    let others = survivors.iter().map(|survivor| survivor.identity().node);
+    for other in others.filter(|node| *node != own) {
+        synod_service::survivors::record(path, other).map_err(|error| {
+            let what = format!(
+                "{}: cannot record node {} as a survivor: {error}; the logs were not changed",
+                path.display(),
+                other.0
+            );
+            Failure::new(Exit::Data, what)
+        })?;
+    }
+    Ok(())
+}
+
+/// Moves the rows and chunks of the first survivor to its new cluster.
 fn adopt(survivors: &[Survivor], identity: &Identity) -> Result<()> {
     let path = survivors[0].dir();
     let dir = path.display();
-    let others = survivors.iter().map(|survivor| survivor.identity().node);
-    for other in others.filter(|node| *node != identity.node) {
-        // The recovery has succeeded, and must still be reported.
-        if let Err(error) = synod_service::survivors::record(path, other) {
-            synod_cli::note!("{dir}: {error}; take no backup until all survivors have joined");
-        }
-    }
     synod_host::adopt_identity(path, identity).map_err(|why| {
         Failure::new(Exit::Data, format!("{why}; run `synod recover` again, with {dir} alone"))
     })

@@ -69,6 +69,21 @@ async fn a_survivor_becomes_the_cluster_and_the_old_members_are_fenced_off() {
 }
 
 #[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_recovery_that_cannot_record_a_survivor_fails_before_it_changes_the_log() {
+    let mut cluster = Cluster::start(3).await;
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).code, Some(0));
+    cluster.caught_up(3).await;
+    cluster.kill_all();
+    // A folder has the name of the record.
+    std::fs::create_dir(cluster.path("node3/survivor-2")).unwrap();
+
+    let ran = cluster.synod(&["recover", "node3", "node2", "--accept-data-loss"]);
+    assert!(ran.code == Some(6) && ran.err.contains("cannot record node 2"), "{ran:?}");
+    assert!(std::fs::read_to_string(cluster.path("node3/identity.toml")).unwrap().contains(OLD));
+}
+
+#[tokio::test]
 #[ignore = "ci: needs root"]
 async fn recover_as_root_leaves_the_chunk_directory_to_its_user() {
     const USER: u32 = 1;

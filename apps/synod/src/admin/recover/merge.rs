@@ -15,7 +15,7 @@ use synod_runtime::Lock;
 use synod_runtime::force::ForceError;
 use synod_runtime::survivor::Survivor;
 
-use super::{adopt, check_dirs, show_next_steps, stopped_node};
+use super::{adopt, check_dirs, record_others, show_next_steps, stopped_node};
 use crate::admin::args::RecoverArgs;
 
 pub(super) fn run(args: &RecoverArgs) -> Result<Exit> {
@@ -57,6 +57,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<Exit> {
         return Ok(if losses.is_empty() { Exit::Done } else { Exit::No });
     }
 
+    record_others(&survivors)?;
     let (identity, aside) = merge.execute().map_err(failed)?;
     adopt(&survivors, &identity)?;
     let node = identity.node.0;
