@@ -55,6 +55,8 @@ pub(crate) struct Folder {
     pub(crate) path: PathBuf,
     root: File,
     steps: Steps,
+    /// Whether the transfer ends with `finish_tree`, which syncs the names of all its files.
+    pub(crate) has_tree: bool,
     /// The paths of the folders that every user could write to when the transfer began.
     public: Mutex<BTreeSet<String>>,
 }
@@ -68,7 +70,13 @@ impl Folder {
             at::open(path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())
                 .map(File::from)
         });
-        Ok(Self { path: path.into(), root: root?, steps, public: Mutex::default() })
+        Ok(Self {
+            path: path.into(),
+            root: root?,
+            steps,
+            has_tree: false,
+            public: Mutex::default(),
+        })
     }
 
     /// Opens the folder that holds `path`. Returns it with the last component.
@@ -172,6 +180,7 @@ impl Folder {
             let what = "its checksum is wrong: did it change while it was sent? Send it again";
             return Err(io::Error::other(what));
         }
+        // Without this sync, a power cut could leave an empty file in place of the old one.
         if is_synced {
             file.sync_all()?;
         }
@@ -190,8 +199,7 @@ impl Folder {
         }
         drop(moving);
 
-        if is_synced {
-            file.sync_all()?;
+        if is_synced && !self.has_tree {
             sync_entries(&folder)?;
         }
         Ok(())
@@ -268,7 +276,8 @@ impl Folder {
         if before & 0o1777 == after { Ok(()) } else { opened }
     }
 
-    /// Creates the links, and gives the folders their attributes. Must come after the files.
+    /// Creates the links, gives the folders their attributes, and syncs each folder once. Must come
+    /// after the files.
     pub(crate) fn finish_tree(&self, tree: &Tree, is_synced: bool) -> Vec<Failure> {
         let links = tree.links.iter().map(|link| (&link.name, self.make_link(link)));
         // A parent comes after its children, because it may end up closed even to its owner.
@@ -279,7 +288,6 @@ impl Folder {
                 apply_to_folder(&folder, *attributes)?;
                 if is_synced {
                     sync_entries(&folder)?;
-                    sync_entries(&parent)?;
                 }
                 Ok(())
             };
@@ -288,7 +296,13 @@ impl Folder {
         let failed = |(path, result): (&String, io::Result<()>)| {
             result.err().map(|error| (path.clone(), error.to_string()))
         };
-        links.chain(folders).filter_map(failed).collect()
+        let mut failures: Vec<Failure> = links.chain(folders).filter_map(failed).collect();
+
+        // Every other parent is a folder of the tree, and was synced above.
+        if is_synced && let Err(error) = sync_entries(&self.root) {
+            failures.push((".".into(), error.to_string()));
+        }
+        failures
     }
 
     /// Creates a link, replacing a file or link of that name in one step.

@@ -98,7 +98,9 @@ pub(crate) enum Finished {
 impl Store {
     /// Creates the folders, and scans for complete files and parts, which is slow.
     pub(crate) fn open(dir: &Path, manifest: Manifest, steps: Steps) -> io::Result<Self> {
-        let folder = Arc::new(Folder::open(dir, steps)?);
+        let mut folder = Folder::open(dir, steps)?;
+        folder.has_tree = matches!(manifest.extension, Some(Extension::Tree(_)));
+        let folder = Arc::new(folder);
         let mut store = Self::new(Medium::Folder(Arc::clone(&folder)), &manifest.files);
         if let Some(Extension::Tree(tree)) = manifest.extension {
             for (path, attributes) in &tree.folders {
@@ -383,7 +385,7 @@ impl Store {
 }
 
 impl Finish {
-    /// Runs the job. With `is_synced`, its result is on disk afterwards.
+    /// Runs the job. With `is_synced`, all results are on disk after the transfer's last job.
     pub(crate) fn run(self, is_synced: bool) -> Finished {
         match self {
             Self::File { folder, file, listed, attributes } => {
