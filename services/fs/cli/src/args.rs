@@ -63,6 +63,9 @@ pub(crate) enum Command {
         local: PathBuf,
         #[command(flatten)]
         flags: CopyArgs,
+        /// Do not wait for the disk. Small files are copied faster, but a power cut can empty them later
+        #[arg(long)]
+        no_sync: bool,
     },
     /// Print files
     Cat {

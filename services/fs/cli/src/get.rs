@@ -46,6 +46,7 @@ pub(crate) async fn get(
     from: Path,
     to: PathBuf,
     flags: CopyArgs,
+    is_synced: bool,
     json: bool,
 ) -> Result<()> {
     let sources = expand(client, &[from]).await?;
@@ -65,7 +66,7 @@ pub(crate) async fn get(
     let (detector, failed) = (LossDetector::new(client), RefCell::new(Vec::new()));
     let copied = plan.run(async |item, progress| {
         let Item { local, path, .. } = item;
-        let downloaded = download(client, &detector, item, progress).await;
+        let downloaded = download(client, &detector, item, is_synced, progress).await;
         let Err(error) = downloaded.about(local.display())? else { return Ok(()) };
         // The user may have deleted the file since it was listed.
         let is_gone = error == Error::Refused(Refusal::NotFound);
@@ -83,7 +84,9 @@ pub(crate) async fn get(
     for item in &plan.symlinks {
         make_symlink(item).about(item.local.display())?;
     }
-    sync_names(&plan)?;
+    if is_synced {
+        sync_names(&plan)?;
+    }
     // A directory's new mode may deny access to its subdirectories.
     for item in plan.directories.iter().rev().filter(|item| item.times.is_some()) {
         keep_times(item, &item.local);
@@ -102,6 +105,14 @@ pub(crate) async fn get(
     let what =
         format!("{count} of {total} files cannot be read: {names}{more}; the others were copied");
     Err(Failure::new(exit, what))
+}
+
+fn sync_contents(file: &fs::File) -> io::Result<()> {
+    match file.sync_all() {
+        // The file system has no syncs.
+        Err(error) if error.kind() == InvalidInput => Ok(()),
+        synced => synced,
+    }
 }
 
 /// Makes the new names durable, because the user may delete the sources next.
@@ -200,6 +211,7 @@ async fn download(
     client: &Client,
     detector: &LossDetector,
     item: &Item,
+    is_synced: bool,
     progress: &ProgressBar,
 ) -> io::Result<std::result::Result<(), Error>> {
     let Item { local, path, .. } = item;
@@ -219,7 +231,9 @@ async fn download(
             Ok(None) => {
                 keep_times(item, &draft);
                 // Without the sync, a power cut could leave an empty file in place of the old one.
-                blocking(move || file.sync_all()).await?;
+                if is_synced {
+                    blocking(move || sync_contents(&file)).await?;
+                }
                 return Ok(Ok(draft.persist(local)?));
             }
             Err(error) => return Ok(Err(error)),

@@ -115,7 +115,9 @@ async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit>
                 _ => done(json, &summary),
             }
         }
-        Command::Get { path, local, flags } => get::get(client, path, local, flags, json).await?,
+        Command::Get { path, local, flags, no_sync } => {
+            get::get(client, path, local, flags, !no_sync, json).await?;
+        }
         Command::Cat { source, offset, length, records } => {
             let range = offset..offset.saturating_add(length.unwrap_or(u64::MAX));
             let cat = async |path: &Path| match records {

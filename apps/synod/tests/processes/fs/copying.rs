@@ -225,6 +225,12 @@ async fn a_download_that_has_not_reached_the_disk_replaces_nothing() {
 
     failed_get(&cluster, preload::FAILING_SYNCS);
     assert_eq!(fs::read_to_string(cluster.path("in/run")).unwrap(), "old");
+
+    let library = preload::compile(&cluster.path(""), preload::FAILING_SYNCS);
+    let mut get = cluster.command(&["fs", "get", "-rf", "--no-sync", "/in", "."]);
+    let ran = run(get.args(["--timeout", "60s"]).env("LD_PRELOAD", library));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert_ne!(fs::read(cluster.path("in/run")).unwrap(), b"old");
 }
 
 #[tokio::test]
