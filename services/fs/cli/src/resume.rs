@@ -3,6 +3,7 @@
 //! A file gets its name only when it has all its bytes and its time. A file with the size and the
 //! time of its source is therefore complete. Its contents are compared if the time proves nothing.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
@@ -11,6 +12,7 @@ use std::os::unix::fs::MetadataExt;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use synod_cli::exit::Result;
+use synod_cli::note;
 use synod_fs_client::inode::Kind;
 use synod_fs_client::{Client, Path};
 
@@ -95,9 +97,10 @@ impl Existing {
         }
 
         let files = skipped.iter().filter(|item| item.kind == Kind::File);
+        let noted = OnceCell::new();
         stream::iter(files)
             .map(Ok)
-            .try_for_each_concurrent(PARALLEL, |item| check_contents(client, item))
+            .try_for_each_concurrent(PARALLEL, |item| check_contents(client, item, &noted))
             .await?;
         Ok(skipped.len())
     }
@@ -122,7 +125,11 @@ fn is_copy(found: &Entry, item: &Item) -> bool {
 }
 
 /// Fails if a file with the size and the time of its source has other contents.
-async fn check_contents(client: &Client, Item { local, path, .. }: &Item) -> Result<()> {
+async fn check_contents(
+    client: &Client,
+    Item { local, path, .. }: &Item,
+    noted: &OnceCell<()>,
+) -> Result<()> {
     let mut source = File::open(local).about(local.display())?;
     let metadata = source.metadata().about(local.display())?;
     // A write sets both times, so equal times date the contents. Otherwise a program may have chosen
@@ -131,6 +138,10 @@ async fn check_contents(client: &Client, Item { local, path, .. }: &Item) -> Res
         return Ok(());
     }
 
+    // The comparison can take as long as a download, and comes before the progress bar.
+    if noted.set(()).is_ok() {
+        note!("comparing the files that exist already with their sources");
+    }
     let mut copy = client.open(path).await.about(path)?.reader(0..metadata.len());
     while let Some(piece) = copy.next().await.about(path)? {
         let compare = move || {
