@@ -148,9 +148,10 @@ impl<R: Rules> Founder<R> {
         // If a majority is restored, every later election includes a node with the data.
         let needs_restored = self.is_restored && stage == Stage::Pending;
         let votes = voters.iter().filter_map(|voter| {
-            let state = match (answers.get(voter)?, needs_restored) {
-                (Answer::State(state), false) | (Answer::Restored(state), true) => state,
-                _ => return None,
+            let ((Answer::State(state), false) | (Answer::Restored(state), true)) =
+                (answers.get(voter)?, needs_restored)
+            else {
+                return None;
             };
             (state.stage == stage && agrees(state)).then_some((*voter, *state))
         });

@@ -100,7 +100,9 @@ impl<L: Wired<Rules = Without>> Run<L> {
         self.leader = self.logs.leader_of(&up);
         self.logs.until("all have applied everything", |logs| {
             let last = up.iter().map(|node| logs.status(*node).last).max();
-            up.iter().all(|node| logs.sim.app(*node).map(|app| app.applied()) == last)
+            up.iter().all(|node| {
+                logs.sim.app(*node).map(synod_sim::replicated::Replica::applied) == last
+            })
         });
     }
 
