@@ -95,7 +95,9 @@ impl Member {
         let empty = Notes { version: self.version, fails_snapshots, ..Notes::default() };
         let seed =
             AnySeed::new::<Raft, Notes, Oneshot<Notes>>(Seed { group: self.group, engine, empty });
-        let seeds = |_: &_| vec![seed.compared(self.schedule)];
+        // Only a named group can be switched off.
+        let service = if self.group == GROUP { "notes" } else { "other" };
+        let seeds = |_: &_| vec![seed.named(service, "raft").compared(self.schedule)];
         self.node = Some(start_mixed(&self.config, Endpoints::default(), seeds).unwrap());
     }
 
