@@ -154,7 +154,16 @@ pub fn convert_etcd(path: &Path) -> Result<Converted, String> {
             directory.contents
         }),
     };
-    let Contents { store, rights, notes, .. } = contents.map_err(|error| error.to_string())?;
+    let Contents { store, rights, notes, is_corrupt, .. } =
+        contents.map_err(|error| error.to_string())?;
+    // A backup keeps no alarms, so nothing would show later that these keys are in doubt.
+    if is_corrupt {
+        return Err(format!(
+            "{} has etcd's alarm CORRUPT, so its keys may be wrong; use an earlier snapshot, or \
+             run `etcdctl alarm disarm` and take one from an intact member",
+            path.display()
+        ));
+    }
 
     let at = (Index::ZERO, Epoch(0));
     let states = vec![Frozen::of(&store, at.0, at.1), Frozen::of(&rights, at.0, at.1)];

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use synod_kv_etcd::Status;
 use synod_kv_etcd::client::Client;
-use synod_kv_etcd::messages::{LeaseTimeToLiveRequest, StatusRequest};
+use synod_kv_etcd::messages::{
+    AlarmAction, AlarmRequest, AlarmType, LeaseTimeToLiveRequest, StatusRequest,
+};
 
 use super::import::{contents, fill};
 use super::runbooks::save_snapshot;
@@ -169,5 +171,25 @@ async fn the_restore_of_etcdctl_works_for_snapshots_of_etcd_and_of_synod() {
         let ran = members.synod("restore saved.db --data-dir cut --skip-hash-check");
         assert!(ran.code == Some(6) && ran.err.contains("cut short"), "{ran:?}");
         assert!(!members.dir.path().join("cut").exists());
+    }
+}
+
+#[tokio::test]
+#[ignore = "ci: needs etcd"]
+async fn data_with_the_alarm_corrupt_becomes_no_backup() {
+    let Some(etcd) = peer("etcd") else { return };
+    let mut members = Members::of(etcd, 1).run("").await;
+    let client = members.client(0).await;
+    let member_id = client.call(&StatusRequest {}).await.unwrap().header.unwrap().member_id;
+    let action = AlarmAction::Activate as i32;
+    let alarm = AlarmType::Corrupt as i32;
+    client.call(&AlarmRequest { action, member_id, alarm }).await.unwrap();
+    save_snapshot(&client, &members.dir.path().join("saved.db")).await;
+    members.kill();
+
+    for command in ["backup new --from m0.etcd", "restore saved.db --data-dir new"] {
+        let ran = members.synod(command);
+        assert!(ran.code == Some(6) && ran.err.contains("alarm CORRUPT"), "{ran:?}");
+        assert!(!members.dir.path().join("new").exists());
     }
 }

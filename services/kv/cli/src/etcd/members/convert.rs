@@ -82,8 +82,8 @@ impl Members {
         }
         if directory.contents.is_corrupt {
             bail!(
-                "etcd has raised the alarm CORRUPT, so its members may differ; restore a \
-                        snapshot, or start an intact member with --force-new-cluster"
+                "etcd has raised the alarm CORRUPT, so its members may differ; restore an \
+                 earlier snapshot, or start an intact member with --force-new-cluster"
             );
         }
         // Every member of this cluster runs a program that can adopt, so none holds the level back.
