@@ -66,6 +66,7 @@ mod expiry;
 mod gaps;
 mod job;
 mod layout;
+mod lost_disks;
 mod message;
 mod node;
 mod proposer;

@@ -10,7 +10,7 @@
 use alloc::format;
 use alloc::string::ToString;
 
-use crate::{Conflicts, GRACE_ROUNDS, Keyspace, Ring, default_ttl};
+use crate::{Conflicts, GRACE_ROUNDS, Keyspace, Ring, default_ttl, lost_disks};
 
 /// Number of rounds in which survivors can bring their rows: a week, at one round a minute.
 const REJOIN_ROUNDS: u64 = 7 * 24 * 60;
@@ -66,8 +66,10 @@ impl Ring {
             return;
         }
         for slot in &mut self.keyspaces {
-            if slot.is_dropped() && Recovery::read(slot).is_none() && !default_ttl::is_record(slot)
-            {
+            let is_record = Recovery::read(slot).is_some()
+                || default_ttl::is_record(slot)
+                || lost_disks::is_record(slot);
+            if slot.is_dropped() && !is_record {
                 slot.name = self.round.to_string();
             }
         }

@@ -65,6 +65,7 @@ pub(super) fn next<R: Rules>(
         return None;
     }
 
+    ring.record_lost_disks();
     ring.round += 1;
     ring.nodes = ring.next.clone();
     ring.lost = BTreeSet::new();

@@ -52,9 +52,9 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             return true;
         }
 
-        // Every drain ends with such a ring, after the replica has handed over all rows.
+        // A drain hands over all rows, unless it ends without the disk.
         if !is_named(&old.next) {
-            return false;
+            return new.lost_disks().any(|disk| disk == *incarnation);
         }
 
         // The node was removed while it was down. That loses no write that a quorum has acknowledged, if

@@ -223,6 +223,33 @@ fn a_disk_that_was_replaced_during_a_drain_keeps_its_rows_out_of_service() {
 }
 
 #[test]
+fn a_disk_that_was_lost_during_a_drain_does_not_count_as_drained() {
+    for is_lost in [true, false] {
+        let mut scenario = scenario(3, config(), 1);
+        scenario.call(1, put("k", Some("v"), 3)).unwrap();
+
+        // The drain cannot end without node 3.
+        scenario.kill(3);
+        scenario.toggle(NodeId(1));
+        scenario.wait(5);
+        let disk = scenario.disk(1);
+        if is_lost {
+            scenario.wipe(NodeId(1));
+        }
+        scenario.sim.restart(NodeId(3));
+        scenario.settle();
+
+        scenario.kill(1);
+        scenario.world.borrow_mut().disks.insert(NodeId(1), disk);
+        scenario.sim.restart(NodeId(1));
+        scenario.toggle(NodeId(1));
+        scenario.wait(30);
+        assert!(scenario.has_row(1, 0, "k"));
+        assert_eq!(scenario.serves(1), !is_lost);
+    }
+}
+
+#[test]
 fn a_node_that_was_removed_while_it_was_down_is_emptied_only_if_others_had_its_rows() {
     for copies in [1, 3] {
         let mut scenario = scenario(3, config(), 1);
