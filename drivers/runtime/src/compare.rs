@@ -54,9 +54,9 @@ use message::{Digest, Message, RoundId};
 use replace::Replacement;
 use rounds::{Joined, Round};
 
-/// The longest time from a node's start to its first comparison. A node that is restarted more often
-/// than the interval is still compared.
-const FIRST_DELAY: Duration = Duration::from_secs(60);
+/// The longest time from a node's start to its first request for a comparison. The snapshot on its disk
+/// may be of a wrong state, so the node waits only for its links to open.
+const FIRST_DELAY: Duration = Duration::from_secs(1);
 /// The first pause after a comparison without agreement. It doubles, up to the interval.
 const MIN_RETRY: Duration = Duration::from_secs(1);
 /// Time for which a replica that is compared at its start waits for a round to begin.

@@ -450,6 +450,22 @@ async fn a_replica_that_is_compared_at_its_start_never_serves_a_wrong_state() {
 }
 
 #[tokio::test]
+async fn a_replica_that_is_wrong_at_its_start_is_replaced_long_before_the_interval() {
+    let mut members = cluster(Some(3_600_000), |_| ()).await;
+    until("all agree", || members.iter().all(|member| member.standing() == Standing::Agrees)).await;
+    let at = position(&members, false).await;
+    members[at].change_first("wrong").await;
+    members[at].snapshot().await;
+    members[at].node.take().unwrap().shutdown().await;
+
+    let began = Instant::now();
+    members[at].start();
+    until("it is replaced", || members[at].was_replaced()).await;
+    assert!(began.elapsed() < Duration::from_secs(45));
+    members[at].until_first_is("right").await;
+}
+
+#[tokio::test]
 #[ignore = "ci: computes for several seconds"]
 async fn load_restarts_and_snapshots_raise_no_alarm() {
     let mut members = cluster(Some(100), |_| ()).await;

@@ -29,6 +29,9 @@ async fn catch_up_by_snapshot(members: &mut [Member; 3], at: usize) {
 #[tokio::test]
 async fn a_follower_catches_up_any_number_of_times_in_a_lasting_dispute() {
     let mut members = cluster(Some(3_600_000), |_| ()).await;
+
+    // The comparison after the start must not fall between the two changes.
+    until("all agree", || members.iter().all(|member| member.standing() == Standing::Agrees)).await;
     members[0].change_first("one").await;
     members[1].change_first("two").await;
     members[2].compare_until(&Standing::Disputed(vec![NodeId(1), NodeId(2)])).await;
