@@ -227,6 +227,7 @@ impl Schedule {
             addresses: Vec::new(),
             cluster: Some(Cluster {
                 cluster,
+                founding: None,
                 engine,
                 tls: None,
                 nodes: vec![self.node.me().clone()],

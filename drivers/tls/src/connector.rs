@@ -46,6 +46,7 @@ pub struct Connector {
     fault: Option<String>,
     check: Option<Check>,
     cluster: Option<u64>,
+    named_founding: Option<u64>,
     founding: Option<FoundingSource>,
     plain_access: Option<PlainAccess>,
 }
@@ -100,14 +101,29 @@ impl Connector {
     /// cluster then serve none of their requests.
     #[must_use]
     pub fn with_cluster(self, cluster: Option<u64>) -> Self {
-        Self { cluster, ..self }
+        let named_founding = self.named_founding.filter(|_| cluster == self.cluster);
+        Self { cluster, named_founding, ..self }
+    }
+
+    /// Narrows the [cluster](Self::with_cluster) to the founding that its file names. Clients then
+    /// send both ids.
+    #[must_use]
+    pub fn with_named_founding(self, named_founding: Option<u64>) -> Self {
+        Self { named_founding, ..self }
+    }
+
+    /// The founding that the cluster's file [names](Self::with_named_founding), if any.
+    #[must_use]
+    pub fn named_founding(&self) -> Option<u64> {
+        self.named_founding
     }
 
     /// The id of the cluster that clients must ask for, if any.
     #[must_use]
     pub fn cluster(&self) -> Option<u64> {
         // A recovery changes the cluster's id and keeps the founding. Workers follow the founding.
-        self.cluster.filter(|_| self.founding().is_none())
+        let followed = self.founding.as_ref().and_then(|source| (source.0)());
+        self.cluster.filter(|_| followed.is_none())
     }
 
     /// Binds the clients of this connector to the founding whose id `source` returns. Nodes of
@@ -118,9 +134,10 @@ impl Connector {
     }
 
     /// The id of the founding that the connector is [bound](Self::with_founding) to, if any.
+    /// Without such a source, it is the [named](Self::with_named_founding) one.
     #[must_use]
     pub fn founding(&self) -> Option<u64> {
-        self.founding.as_ref().and_then(|source| (source.0)())
+        self.founding.as_ref().map_or(self.named_founding, |source| (source.0)())
     }
 
     /// Marks a caller that fails the [check](Self::checking) as [untrusted](Stream::distrust).

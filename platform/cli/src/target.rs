@@ -9,7 +9,7 @@ use synod_client::{KvClient, OpenError, Operator, Options, ask_admin};
 use synod_cluster::config::{Cluster, is_host_and_port};
 use synod_cluster::discovery::{default_file, in_reach, joined, local, runner_of, serves};
 use synod_cluster::lock::Holder;
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{ClusterId, FoundingId, NodeId};
 use synod_lifecycle::{AdminReply, AdminRequest};
 use synod_tls::Connector;
 
@@ -145,8 +145,8 @@ impl ClusterArgs {
     }
 }
 
-/// Adds the cause to a failure if the cluster waits for the end of an upgrade. To the clients of
-/// most protocols, such a cluster seems to be down or to have no leader.
+/// Adds the cause to a failure if the cluster waits for the end of an upgrade, or is another
+/// founding than its file names. To the clients of most protocols, it seems to be down or to have no leader.
 pub fn explain(failure: &mut Failure) {
     let is_unserved = matches!(failure.exit, Exit::NotDone | Exit::Unreachable);
     let Some((addresses, options)) = CALLED.get().filter(|_| is_unserved) else { return };
@@ -162,10 +162,18 @@ pub fn explain(failure: &mut Failure) {
         }
         Ok(None)
     };
-    if let Ok(Some(health)) = crate::block_on(first_health)
-        && let Some(problem) = health.closed_gate()
-    {
+    let Ok(Some(health)) = crate::block_on(first_health) else { return };
+    if let Some(problem) = health.closed_gate() {
         failure.what += &format!("\nThe cause: {problem}\n{}", problem.advice);
+    }
+    if let Some(named) = Connector::current().named_founding().map(FoundingId)
+        && let Some(found) = health.founding.as_ref().filter(|found| **found != named.to_string())
+    {
+        failure.what += &format!(
+            "\nThe cause: a node belongs to founding {found}, and cluster.toml names {named}\n\
+             If the cluster was founded again on purpose, delete the line `#:founding` from that \
+             file. See docs/operate/founding.md"
+        );
     }
 }
 

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use synod_api::limits::MAX_COMMAND_BYTES;
 use synod_consensus::Contact;
-use synod_engine::{ClusterId, Incarnation, NodeId, Sound};
+use synod_engine::{ClusterId, FoundingId, Incarnation, NodeId, Sound};
 use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
 use synod_error::{ErrorMessage, bail, message};
@@ -47,6 +47,10 @@ pub use tls::TlsSettings;
 /// Maximum size of a configuration file.
 const MAX_BYTES: u64 = 16 << 20;
 
+/// The start of the line of `cluster.toml` that names the founding. It is a comment and no key,
+/// because 0.1.5 refuses unknown keys, and a node's file may be made from a copy of this file.
+const FOUNDING_LINE: &str = "#:founding ";
+
 /// The contents of `cluster.toml`, which clients read.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -54,6 +58,9 @@ pub struct Cluster {
     /// The cluster's id, in hexadecimal digits.
     #[serde(with = "hexadecimal")]
     pub cluster: u64,
+    /// The founding that clients insist on. Without one, any founding of the cluster serves them.
+    #[serde(skip)]
+    pub founding: Option<FoundingId>,
     /// The replicated log that the cluster's nodes run.
     #[serde(default, skip_serializing_if = "EngineName::is_default")]
     pub engine: EngineName,
@@ -147,7 +154,12 @@ impl Cluster {
     /// # Errors
     /// If the file cannot be read, or describes no cluster.
     pub fn read(path: &Path) -> Result<Self> {
-        let mut cluster: Self = parse(path, &read_text(path)?)?;
+        let text = read_text(path)?;
+        let mut cluster: Self = parse(path, &text)?;
+        if let Some(id) = text.lines().find_map(|line| line.strip_prefix(FOUNDING_LINE)) {
+            let malformed = |_| invalid(path, "#:founding needs an id in hexadecimal digits");
+            cluster.founding = Some(id.trim().parse::<FoundingId>().map_err(malformed)?);
+        }
         cluster.tls.iter_mut().for_each(|tls| tls.resolve(path));
         check_nodes(path, &cluster.nodes)?;
         Ok(cluster)
@@ -176,7 +188,16 @@ impl Cluster {
     pub fn to_toml(&self) -> String {
         let head =
             "# A synod cluster: its id, and where clients, peers and metrics of each node are.\n";
-        format!("{head}{}", toml::to_string(self).expect("a cluster is a table"))
+        let founding = self.founding.map(|id| format!("{FOUNDING_LINE}{id}\n")).unwrap_or_default();
+        format!("{founding}{head}{}", toml::to_string(self).expect("a cluster is a table"))
+    }
+
+    /// Makes the file at `path` name the founding `id`. The rest of the file stays as it is.
+    pub(crate) fn write_founding(path: &Path, id: FoundingId) -> std::io::Result<()> {
+        let text = std::fs::read_to_string(path)?;
+        let rest: String =
+            text.split_inclusive('\n').filter(|line| !line.starts_with(FOUNDING_LINE)).collect();
+        synod_io::file::write_durably(path, format!("{FOUNDING_LINE}{id}\n{rest}").as_bytes())
     }
 }
 

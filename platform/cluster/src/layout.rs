@@ -302,7 +302,7 @@ fn new_cluster(options: &LocalOptions) -> Result<Cluster> {
         Ok(Member { id, client: address(0)?, peer: address(1)?, http: Some(address(2)?) })
     });
     let (engine, nodes) = (options.engine.unwrap_or_default(), members.collect::<Result<_>>()?);
-    Ok(Cluster { cluster: synod_io::random::u64(), engine, tls: None, nodes })
+    Ok(Cluster { cluster: synod_io::random::u64(), founding: None, engine, tls: None, nodes })
 }
 
 /// Checks that all addresses of a new cluster are free, before any file is written.

@@ -1,6 +1,6 @@
 //! Runs a whole local cluster: locks its directory and starts its nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -81,6 +81,25 @@ impl Local {
     /// of the key-value store. Other processes at these addresses are ignored.
     pub fn ready(&self) -> impl Future<Output = u64> + use<> {
         ready(&self.described, self.nodes.pids(), self.services.clone(), &self.connector)
+    }
+
+    /// Writes the founding of the nodes in `dir` into its `cluster.toml`, so that copies of that file
+    /// reach no later founding. Nodes of several foundings leave the file as it is.
+    ///
+    /// # Errors
+    /// If the file cannot be replaced.
+    pub fn record_founding(&self, dir: &Path) -> std::io::Result<()> {
+        let stored = self.described.nodes.iter().filter_map(|member| {
+            let node = Node::read(&layout::node_file(dir, member.id)).ok()?;
+            Founding::stored(&node.dir).ok().flatten()
+        });
+        let foundings = BTreeSet::from_iter(stored);
+        match foundings.first() {
+            Some(&id) if foundings.len() == 1 && self.described.founding != Some(id) => {
+                Cluster::write_founding(&dir.join(layout::CLUSTER_FILE), id)
+            }
+            _ => Ok(()),
+        }
     }
 }
 

@@ -205,6 +205,9 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
         tokio::select! {
             leader = cluster.ready(), if !is_ready => {
                 is_ready = true;
+                if let Err(error) = cluster.record_founding(&args.dir) {
+                    note!("the founding cannot be written into {CLUSTER_FILE}: {error}");
+                }
                 if args.json {
                     print_json(&json!({ "event": "ready", "leader": leader }));
                 } else {

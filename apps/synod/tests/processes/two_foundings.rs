@@ -147,3 +147,22 @@ async fn empty_nodes_found_nothing_beside_one_that_waits_for_a_volume() {
         assert_eq!(founding_of(&cluster, node).await, None);
     }
 }
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn the_file_of_one_founding_reaches_no_other() {
+    let terminal = crate::manual::Terminal::new();
+    let ran = terminal.bash(
+        r#"trap 'synod down' EXIT
+        synod up queue fs --nodes 1 --detach && cp synod-data/cluster.toml old.toml || exit 9
+        synod kv put a 1 --cluster old.toml && synod down && rm -r synod-data/node1 || exit 10
+        synod node --config synod-data/node1.toml --found && synod up --detach || exit 11
+        for words in 'kv put b 2' 'queue push b' 'fs mkdir /b'; do
+            synod $words --cluster old.toml --timeout-ms 2000 2>>refusals && exit 12
+        done
+        cat refusals
+        grep -q 'belongs to founding' refusals && synod kv put c 3 || exit 13
+        sed -i '/^#:founding/d' old.toml && synod kv put d 4 --cluster old.toml"#,
+    );
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+}

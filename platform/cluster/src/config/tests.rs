@@ -107,3 +107,24 @@ fn shares_are_percentages_of_hosted_services() {
     assert!(with("kv = 0").unwrap_err().what.contains("above 0"));
     assert!(with("queue = 5").unwrap_err().what.contains("`services` does not name it"));
 }
+
+#[test]
+fn clients_send_the_cluster_and_the_founding_that_a_comment_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("cluster.toml");
+    let text = "cluster = 'c1'\n[[node]]\nid = 1\nclient = 'a:1'\npeer = 'a:2'";
+    std::fs::write(&path, text).unwrap();
+    for id in [3, 5] {
+        Cluster::write_founding(&path, FoundingId(id)).unwrap();
+    }
+    assert_eq!(read_text(&path).unwrap(), format!("#:founding 0000000000000005\n{text}"));
+
+    let cluster = Cluster::read(&path).unwrap();
+    assert!(cluster.to_toml().starts_with("#:founding 0000000000000005\n"));
+    let connector = cluster.connector().unwrap();
+    assert_eq!((connector.cluster(), connector.founding()), (Some(0xc1), Some(5)));
+    assert_eq!(connector.with_cluster(None).founding(), None);
+
+    std::fs::write(&path, format!("#:founding soon\n{text}")).unwrap();
+    assert_eq!(Cluster::read(&path).unwrap_err().kind, Kind::Usage);
+}

@@ -60,13 +60,14 @@ fn unusable(error: impl std::fmt::Display) -> Error {
 
 impl Cluster {
     /// The connector for clients, from `[tls]` and [the environment](Connector::from_environment).
-    /// Nodes of other clusters refuse its requests.
+    /// Nodes of other clusters, or of another founding than the file's, refuse its requests.
     ///
     /// # Errors
     /// If a file cannot be used.
     pub fn connector(&self) -> Result<Connector> {
         let connector = Connector::from_environment(self.tls.as_ref().map(TlsSettings::files));
-        Ok(connector.map_err(unusable)?.with_cluster(Some(self.cluster)))
+        let connector = connector.map_err(unusable)?.with_cluster(Some(self.cluster));
+        Ok(connector.with_named_founding(self.founding.map(|id| id.0)))
     }
 
     /// The connector for the process that runs the cluster, from `[tls]` alone.

@@ -47,7 +47,8 @@ pub struct Testbed {
 impl Testbed {
     /// A cluster without nodes in the existing directory `dir`. Call [`found`](Self::found) next.
     pub fn new(dir: &Path, id: u64, engine: EngineName, links: Links) -> Self {
-        let described = Cluster { cluster: id, engine, tls: None, nodes: Vec::new() };
+        let described =
+            Cluster { cluster: id, founding: None, engine, tls: None, nodes: Vec::new() };
         Self { described, dir: dir.to_owned(), links, processes: Mutex::default() }
     }
 

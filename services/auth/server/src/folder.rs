@@ -154,8 +154,17 @@ impl Folder {
     /// Stores the members' addresses, with the files by which commands log in.
     pub fn store_cluster(&self, directory: &Directory, tls: TlsSettings) -> io::Result<()> {
         let Directory { cluster, engine, nodes, .. } = directory;
-        let cluster =
-            Cluster { cluster: *cluster, engine: *engine, tls: Some(tls), nodes: nodes.clone() };
+
+        // A second founding has the same keys and addresses, and must not take the file over.
+        let stored = self.cluster().filter(|stored| stored.cluster == *cluster);
+        let founding = stored.and_then(|stored| stored.founding).or(directory.founding);
+        let cluster = Cluster {
+            cluster: *cluster,
+            founding,
+            engine: *engine,
+            tls: Some(tls),
+            nodes: nodes.clone(),
+        };
         self.write(CLUSTER_FILE, &cluster.to_toml())
     }
 

@@ -79,6 +79,9 @@ pub struct Welcome {
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Directory {
     pub cluster: u64,
+    /// The node's founding. 0.1.5 sends none.
+    #[serde(default)]
+    pub founding: Option<synod_engine::FoundingId>,
     pub engine: EngineName,
     pub nodes: Vec<Member>,
     pub services: Vec<String>,

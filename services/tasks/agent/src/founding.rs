@@ -32,7 +32,8 @@ impl OwnFounding {
 
         let source = id.clone();
         let connector = Connector::current().with_cluster(cluster);
-        connector.with_founding(move || source.get().map(|id| id.0)).install();
+        let named = connector.named_founding();
+        connector.with_founding(move || source.get().map(|id| id.0).or(named)).install();
         Self { file, id }
     }
 

@@ -81,8 +81,13 @@ pub(crate) fn run(config: &Path, log_format: LogFormat) -> Result<Exit> {
         .map_err(refused)?;
     DECLARATION.check(&Node::of(&file, &node.to_toml())?).map_err(|why| refused(why.into()))?;
 
-    let cluster =
-        Cluster { cluster: node.cluster, engine: node.engine, tls, nodes: node.nodes.clone() };
+    let cluster = Cluster {
+        cluster: node.cluster,
+        founding: None,
+        engine: node.engine,
+        tls,
+        nodes: node.nodes.clone(),
+    };
     create_dir_durably(data_dir)
         .map_err(|why| unusable(format!("{}: {why}", data_dir.display())))?;
     translation.passwords.iter().try_for_each(|(file, password)| write(file, password))?;

@@ -131,6 +131,7 @@ impl Keeper {
         nodes.sort_by_key(|node| node.id);
         Directory {
             cluster: self.node.cluster,
+            founding: synod_runtime::Founding::stored(&self.node.dir).ok().flatten(),
             engine: self.node.engine,
             nodes,
             services: self.node.services.names().map(str::to_owned).collect(),

@@ -138,7 +138,8 @@ impl Disk {
     ) -> Result<(NodeId, Vec<String>), JoinError> {
         let mut options = Options::default();
         options.cluster = Some(cluster.0);
-        let connector = Connector::current().with_founding(move || founding.map(|id| id.0));
+        let wanted = Connector::current().named_founding().or(founding.map(|id| id.0));
+        let connector = Connector::current().with_founding(move || wanted);
         let client = connector.sync_scope(|| Client::new(&self.options.members, options));
         let Answer::Servers(servers) = query(&client, Query::Servers).await? else {
             return Err(unexpected());

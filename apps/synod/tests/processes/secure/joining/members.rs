@@ -203,3 +203,17 @@ async fn scheduled_backups_go_on_after_a_restore() {
     new.wait_for(1, &verify, &format!("whole: cluster {id:016x}")).await;
     new.wait_for(1, "doctor", "ok       backup").await;
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn the_files_of_init_and_join_name_the_founding() {
+    let machines = Machines::new();
+    let ticket = machines.init("");
+    machines.join(2, &ticket);
+    let founding = |machine: u8| {
+        let file = machines.path(machine, "tls/cluster.toml");
+        synod_cluster::config::Cluster::read(&file).ok()?.founding
+    };
+    let first = crate::cluster::until("the file names a founding", async || founding(1)).await;
+    assert_eq!(founding(2), Some(first));
+}
