@@ -118,6 +118,14 @@ pub(crate) fn existing(dir: &Path, options: &LocalOptions) -> Result<Cluster> {
     if let Some(wanted) = options.engine.filter(|wanted| *wanted != cluster.engine) {
         return Err(refuse(format!("on {}, not on {wanted}", cluster.engine), "--engine"));
     }
+
+    // Port 0 stands for any ports. Node 1 may have been removed since the cluster was created.
+    if let Some(wanted) = options.port.filter(|wanted| *wanted != 0)
+        && let Some(Member { id, client, .. }) = cluster.nodes.first()
+        && !client.ends_with(&format!(":{}", u64::from(wanted - 1).saturating_add(*id)))
+    {
+        return Err(refuse(format!("at {client}, not at port {wanted}"), "--port"));
+    }
     Ok(cluster)
 }
 
@@ -360,11 +368,12 @@ mod tests {
         assert_eq!(names(&dir), ["cluster.toml", "node1", "node1.toml", "node2.toml", "up.lock"]);
         let same = LocalOptions {
             engine: Some(EngineName::Raft),
-            port: Some(1),
+            port: Some(9_000),
             ..LocalOptions::default()
         };
         assert_eq!(prepare(&dir, &same).unwrap(), made);
-        assert_eq!(prepare(&dir, &of(3, 1)).unwrap_err().kind, Kind::Usage);
+        assert_eq!(prepare(&dir, &of(3, 0)).unwrap_err().kind, Kind::Usage);
+        assert!(prepare(&dir, &of(2, 9_001)).unwrap_err().what.contains("leave out --port"));
     }
 
     #[test]

@@ -97,19 +97,6 @@ impl UpArgs {
         }
         LocalOptions { services, nodes, engine, port, restart, is_restore: false }
     }
-
-    /// Warns if `--port` is ignored because an existing cluster keeps its own ports.
-    fn warn_of_ignored_port(&self, cluster: &Cluster) {
-        let first = cluster.nodes.first().map_or("", |node| &node.client);
-        let is_other = |port: &u16| *port != 0 && !first.ends_with(&format!(":{port}"));
-        if let Some(port) = self.port.filter(is_other) {
-            let dir = self.dir.display();
-            note!(
-                "{dir} already holds a cluster, which stays at {first}; --port {port} only applies \
-                 to new clusters"
-            );
-        }
-    }
 }
 
 fn port_help() -> String {
@@ -120,7 +107,7 @@ fn port_help() -> String {
     }
     format!(
         "The first client port of a new cluster [default: 7101]; peer ports are 100 higher, HTTP \
-         ports 200{services}; 0 picks free ports. An existing cluster keeps its own"
+         ports 200{services}; 0 picks free ports. An existing cluster takes only 0 or its own"
     )
 }
 
@@ -189,7 +176,6 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
     let mut stop = Stop::listen()?;
     let mut cluster =
         Local::start_with(&args.dir, &args.options(), &args.settings, program(log_format)?)?;
-    args.warn_of_ignored_port(&cluster.described);
     let _discovery = DiscoveryFile::create(&args.dir.join(CLUSTER_FILE));
     if args.json {
         print_json(&output::started_as_json(&cluster.described, &cluster.nodes.pids(), &args.dir));

@@ -105,12 +105,12 @@ pub(crate) async fn members_and_leaders_change_under_load_while_partitions_come_
 }
 
 /// `cargo test -p synod --features process-tests --test processes -- --ignored --nocapture a_long_churn`, with
-/// `SYNOD_SEED=…` for another one and `SYNOD_ENGINE=…` for another engine; the seed decides the cuts, not what the machine makes of them.
+/// `SYNOD_SEED=…` for another one and `SYNOD_TEST_ENGINE=…` for another engine; the seed decides the cuts, not what the machine makes of them.
 #[tokio::test]
 #[ignore = "timed: takes minutes"]
 async fn a_long_churn() {
     let seed = std::env::var("SYNOD_SEED").ok().map(|seed| seed.parse().expect("a number"));
-    let engine = std::env::var("SYNOD_ENGINE").ok();
+    let engine = std::env::var("SYNOD_TEST_ENGINE").ok();
     let engine = engine.map(|engine| EngineName::named(&engine).expect("an engine"));
     churn(engine.unwrap_or_default(), 40, seed.unwrap_or(1)).await;
 }

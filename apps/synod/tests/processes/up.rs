@@ -464,16 +464,17 @@ fn all_stands_for_every_service_that_needs_no_tls() {
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn an_existing_cluster_keeps_its_ports_and_warns() {
+fn an_existing_cluster_refuses_other_ports() {
     let dir = tempfile::tempdir().unwrap();
     let _end = Background(dir.path(), &["synod-data"]);
     let up = |port: &str| run(synod(dir.path()).args(["up", "-d", "--nodes", "1", "--port", port]));
-    let warns = |ran: &Ran| ran.err.contains("stays at 127.0.0.1:");
-    assert!(!warns(&up("0")));
-    for (port, should_warn) in [("1", true), ("0", false)] {
+    for _ in 0..2 {
+        assert_eq!(up("0").code, Some(0));
+        let while_running = up("1");
         run(synod(dir.path()).arg("down"));
-        let again = up(port);
-        assert!(again.code == Some(0) && warns(&again) == should_warn, "{again:?}");
+        for ran in [while_running, up("1")] {
+            assert!(ran.code == Some(2) && ran.err.contains("leave out --port"), "{ran:?}");
+        }
     }
 }
 

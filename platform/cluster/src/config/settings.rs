@@ -147,13 +147,10 @@ impl Settings {
             let is_setting = is_key(&key_of(rest));
             let example = if is_setting { rest } else { "NAME" };
             let why = format!("there is no such variable; settings are called {PREFIX}{example}");
-            // Only the prefix is reserved for settings. A script that starts a node from a file may
-            // have variables of its own, such as `SYNOD_DIR`, and released versions accepted them.
-            if file.is_none() || name.starts_with(PREFIX) {
+            // A script that starts a node from a file may have variables of its own, unless they
+            // look like settings.
+            if file.is_none() || is_setting || name.starts_with(PREFIX) {
                 return Err(refused(name, &why));
-            }
-            if is_setting {
-                tracing::warn!("{name} is ignored: {why}");
             }
         }
         let (path, text) = file.unwrap_or((Path::new(WITHOUT_FILE), ""));
@@ -303,8 +300,7 @@ mod tests {
         );
 
         let mut settings =
-            settings("SYNOD_NODE_ID=9 SYNOD_NODE_LOG_HEARTBEAT_MS=30 SYNOD_X=1 SYNOD_DIR=/x")
-                .unwrap();
+            settings("SYNOD_NODE_ID=9 SYNOD_NODE_LOG_HEARTBEAT_MS=30 SYNOD_X=1").unwrap();
         settings.set("--id", "id", "1").unwrap();
         let node = settings.resolve_on(Some((path, file)), "db-10").unwrap();
         assert_eq!((node.id, node.log.heartbeat_ms, node.join), (1, Some(30), true));
@@ -318,7 +314,9 @@ mod tests {
         };
         let what = resolve("SYNOD_NODE_SERVICE=fs").unwrap_err().what;
         assert!(what.starts_with("SYNOD_NODE_SERVICE: there is no such variable"), "{what}");
-        resolve("SYNOD_INSECURE=true SYNOD_FOUND_WHEN_EMPTY=true SYNOD_NODE=1 SYNOD_DIR=/x")
+        let what = resolve("SYNOD_DIR=/x").unwrap_err().what;
+        assert!(what.starts_with("SYNOD_DIR: ") && what.contains("SYNOD_NODE_DIR"), "{what}");
+        resolve("SYNOD_INSECURE=true SYNOD_FOUND_WHEN_EMPTY=true SYNOD_NODE=1 SYNOD_CLUSTER=a:1")
             .unwrap();
     }
 

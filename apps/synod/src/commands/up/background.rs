@@ -26,7 +26,6 @@ pub(super) async fn start(args: &UpArgs, log_format: LogFormat) -> Result<Exit> 
     // The files are created here, so that this process reports any errors in them.
     let (cluster, lock) = layout::prepare_with(dir, &args.options(), &args.settings)?;
     drop(lock);
-    args.warn_of_ignored_port(&cluster);
     let mut stop = Stop::listen()?;
     let started = program(log_format)?;
     let started = Background::start(dir, &started, args.restart);
@@ -49,7 +48,6 @@ pub(super) async fn start(args: &UpArgs, log_format: LogFormat) -> Result<Exit> 
 pub(super) async fn complete(args: &UpArgs, holder: Holder) -> Result<Exit> {
     let dir = &args.dir;
     let mut cluster = running::check(dir, holder, &args.options(), &args.settings)?;
-    args.warn_of_ignored_port(&cluster);
     for node in running::take_removed(dir, &mut cluster).await? {
         output::show_removed(node, args.json);
     }
