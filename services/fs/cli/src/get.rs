@@ -68,9 +68,12 @@ pub(crate) async fn get(
         let Item { local, path, .. } = item;
         let downloaded = download(client, &detector, item, is_synced, progress).await;
         let Err(error) = downloaded.about(local.display())? else { return Ok(()) };
-        // The user may have deleted the file since it was listed.
-        let is_gone = error == Error::Refused(Refusal::NotFound);
-        let goes_on = plan.files.len() > 1 && (is_gone || detector.is_loss(&error).await);
+        // The user may have deleted or rewritten the file since it was listed.
+        let has_changed = matches!(
+            error,
+            Error::Refused(Refusal::NotFound) | Error::Truncated | Error::Overwritten
+        );
+        let goes_on = plan.files.len() > 1 && (has_changed || detector.is_loss(&error).await);
         match Err(error).about(path) {
             Err(failure) if goes_on => {
                 progress.suspend(|| note!("{}", failure.what));
@@ -216,8 +219,8 @@ async fn download(
 ) -> io::Result<std::result::Result<(), Error>> {
     let Item { local, path, .. } = item;
     let open = async {
-        let file = client.open(path).await?.pinned(u64::MAX).await;
-        detector.check(&file, 0..u64::MAX).await.map(|()| file.reader(0..u64::MAX))
+        let file = client.file(path, &client.stat(path).await?)?.pinned(u64::MAX).await;
+        detector.check(&file, 0..u64::MAX).await.map(|()| file.reader(0..u64::MAX).unmixed())
     };
     let mut reader = match open.await {
         Ok(reader) => reader,

@@ -35,6 +35,8 @@ pub struct File {
     pub(crate) fence: Option<Arc<dyn Fn() -> Option<bool> + Send + Sync>>,
     /// Keeps the contents: see [`pinned`](Self::pinned).
     pub(crate) pin: Option<Pin>,
+    /// Whether the file is known to be part of a snapshot.
+    pub(crate) is_read_only: bool,
 }
 
 impl File {
@@ -59,6 +61,7 @@ impl File {
             lease: Arc::default(),
             fence: None,
             pin: None,
+            is_read_only: false,
         }
     }
 

@@ -145,7 +145,9 @@ impl Client {
         if stat.kind != Kind::File {
             return Err(InodeError::WrongKind.into());
         }
-        Ok(File::new(self.clone(), path, stat.status.id, layout, stat.status.size))
+        let mut file = File::new(self.clone(), path, stat.status.id, layout, stat.status.size);
+        file.is_read_only = stat.is_read_only;
+        Ok(file)
     }
 
     pub(crate) async fn query_inode(&self, query: InodeQuery) -> Result<InodeAnswer, Error> {

@@ -39,6 +39,8 @@ pub mod sharing;
 #[cfg(feature = "s3")]
 pub mod signature;
 pub mod staging;
+#[cfg(test)]
+mod tests;
 pub mod threads;
 pub mod wire;
 mod write;

@@ -403,37 +403,10 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::{TcpListener, TcpStream};
+    use tokio::net::TcpListener;
 
     use super::*;
-    use crate::wire::{Hello, PROTOCOL};
-
-    /// Answers until `is_fatal` holds for a query, and then closes the connection.
-    async fn serve(mut stream: TcpStream, is_fatal: impl Fn(&Query) -> bool) -> io::Result<()> {
-        let mut head = Vec::new();
-        while !head.ends_with(b"\r\n\r\n") {
-            head.push(stream.read_u8().await?);
-        }
-        let status = "HTTP/1.1 101 Switching Protocols";
-        let head = format!("{status}\r\nconnection: upgrade\r\nupgrade: {PROTOCOL}\r\n\r\n");
-        stream.write_all(head.as_bytes()).await?;
-
-        let mut reply = Connection::frame(&Hello { cluster: 1, node: NodeId(1), leader: None });
-        loop {
-            stream.write_all(&reply).await?;
-            let mut body = vec![0; stream.read_u32_le().await? as usize];
-            let _checksum = stream.read_u64_le().await?;
-            stream.read_exact(&mut body).await?;
-            let answer: Result<Result<Answer, Refusal>, Declined> =
-                match synod_codec::decode::<Request>(&body).unwrap() {
-                    Request::Query(query) if is_fatal(&query) => return Ok(()),
-                    Request::Query(_) => Ok(Ok(Answer::Servers(BTreeMap::new()))),
-                    _ => Err(Declined::Unknown),
-                };
-            reply = Connection::frame(&answer);
-        }
-    }
+    use crate::tests::{reply, serve};
 
     /// Makes one call to a node that hangs up if `is_fatal` holds for a query and the number of earlier
     /// hang-ups. Returns whether the call has succeeded, and the number of hang-ups.
@@ -445,7 +418,12 @@ mod tests {
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let earlier = counter.load(Relaxed);
-                if serve(stream, move |query| is_fatal(query, earlier)).await.is_ok() {
+                let answer = move |request: Request| match request {
+                    Request::Query(query) if is_fatal(&query, earlier) => None,
+                    Request::Query(_) => Some(reply(Answer::Servers(BTreeMap::new()))),
+                    _ => Some(Connection::frame(&Err::<(), _>(Declined::Unknown))),
+                };
+                if serve(stream, answer).await.is_ok() {
                     counter.fetch_add(1, Relaxed);
                 }
             }

@@ -40,6 +40,8 @@ pub enum Error {
     Truncated,
     /// The master refused an operation on an inode, for a reason that is no [`Refusal`].
     Inode(InodeError),
+    /// Bytes of the file were overwritten while it was being read. Discard the bytes read so far.
+    Overwritten,
 }
 
 impl Error {
@@ -101,6 +103,9 @@ impl fmt::Display for Error {
                 "the name .snapshot is reserved for snapshots; listings and backups leave it out",
             ),
             Self::Truncated => f.write_str("the file was truncated while it was being read"),
+            Self::Overwritten => f.write_str(
+                "the file was overwritten while it was being read; try again, or read a snapshot",
+            ),
             Self::Inode(error) => error.fmt(f),
             Self::Deleted => f.write_str(
                 "the file or its directory was deleted or replaced while it was being written",

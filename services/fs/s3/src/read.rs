@@ -6,7 +6,6 @@
 //! Next: `Client::query` in `client/src/client.rs` for the query, and `Reader` in
 //! `client/src/read.rs` for the chunks.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -17,7 +16,7 @@ use s3s::dto::{self, ETag, ETagCondition, StreamingBlob, Timestamp, TimestampFor
 use s3s::{S3ErrorCode, S3Result, s3_error};
 use synod_fs_client::objects::public::{Acl, Action, Grants};
 use synod_fs_client::objects::{Key, Object, ObjectAnswer, ObjectQuery, Summary};
-use synod_fs_client::{Chunk, File, Path, Reader};
+use synod_fs_client::{Path, Reader};
 use synod_http::{BufferCharge, Buffers};
 use synod_rights::Kind;
 use tokio::sync::OwnedSemaphorePermit;
@@ -146,10 +145,9 @@ fn slices(piece: S3Result<Bytes>) -> Vec<S3Result<Bytes>> {
 
 /// The reading of a range of a file.
 struct Download {
-    file: File,
-    chunks: BTreeMap<u32, Chunk>,
+    reader: Reader,
+    /// The range at whose start the reader pauses.
     rest: Range<u64>,
-    reader: Option<Reader>,
     /// The buffers that count the pieces. A copy has none: the upload that it feeds waits for them.
     buffers: Option<Buffers>,
     /// The memory for reading ahead.
@@ -161,9 +159,7 @@ impl Download {
         let mut reserved: Option<BufferCharge> = None;
         loop {
             let working = self.buffers.as_ref().map(Buffers::working);
-            if let Some(reader) = &mut self.reader
-                && let Some(piece) = reader.next().await.map_err(translate)?
-            {
+            if let Some(piece) = self.reader.next().await.map_err(translate)? {
                 return Ok(Some(match (reserved, &self.buffers) {
                     (Some(charge), _) => charge.attach(piece),
                     (None, Some(buffers)) => buffers.hold(piece),
@@ -186,7 +182,7 @@ impl Download {
             if let (None, Some(buffers)) = (&self.share, &self.buffers) {
                 reserved = Some(buffers.reserve((end - self.rest.start) as usize).await);
             }
-            self.reader = Some(self.file.reader_of(self.chunks.clone(), self.rest.start..end));
+            self.reader.pause_at(end);
             self.rest.start = end;
         }
     }
@@ -259,8 +255,9 @@ impl Gateway {
             Some((permit, Some(buffers.try_reserve(bytes as usize)?)))
         };
         let share = (length > SMALL_SPAN_BYTES).then(take_share).flatten();
-        let download =
-            Download { file, chunks: opened.chunks, rest: range, reader: None, buffers, share };
+        let mut reader = file.reader_of(opened.chunks, range.clone()).unmixed();
+        reader.pause_at(range.start);
+        let download = Download { reader, rest: range, buffers, share };
         let pieces = stream::try_unfold(download, async |mut download| {
             Ok(download.next().await?.map(|piece| (piece, download)))
         });

@@ -62,6 +62,17 @@ pub struct Chunk {
     pub holders: Vec<NodeId>,
 }
 
+impl Chunk {
+    /// Names the contents, without their holders.
+    ///
+    /// A replica that no longer has the requested state answers with a later committed one. The bytes
+    /// of a read are therefore those of this state only if the master still lists it after the read.
+    #[must_use]
+    pub fn state(&self) -> (Handle, Stamp, u32) {
+        (self.handle, self.stamp, self.length)
+    }
+}
+
 /// The right to change a chunk, until the master grants another or revokes it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Lease {

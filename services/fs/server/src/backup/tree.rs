@@ -90,8 +90,7 @@ impl Tree<'_> {
             return Ok(Some(bytes));
         }
 
-        // A replica that no longer has the requested state answers with a later committed one. The
-        // bytes are therefore those of the view only if the master lists its state after the read.
+        // The bytes are those of the view only if the master lists its state after the read.
         let layout = inode.status.layout.expect("a file has a layout");
         let index = (extent.chunk_offset / u64::from(layout.chunk_bytes)) as u32;
         let query = Query::Chunks(inode.status.id, index);
@@ -99,8 +98,7 @@ impl Tree<'_> {
         else {
             return Err(Error::unexpected());
         };
-        let state = |chunk: &Chunk| (chunk.handle, chunk.stamp, chunk.length);
-        Ok((page.get(&index).map(state) == Some(state(&extent.chunk))).then_some(bytes))
+        Ok((page.get(&index).map(Chunk::state) == Some(extent.chunk.state())).then_some(bytes))
     }
 
     async fn read(self, inode: &Stat, extent: &Extent) -> Done<Bytes> {
