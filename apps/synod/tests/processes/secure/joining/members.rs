@@ -214,6 +214,6 @@ async fn the_files_of_init_and_join_name_the_founding() {
         let file = machines.path(machine, "tls/cluster.toml");
         synod_cluster::config::Cluster::read(&file).ok()?.founding
     };
-    let first = crate::cluster::until("the file names a founding", async || founding(1)).await;
+    let first = until("the file names a founding", async || founding(1)).await;
     assert_eq!(founding(2), Some(first));
 }
