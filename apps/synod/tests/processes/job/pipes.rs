@@ -20,6 +20,7 @@ fn a_crash_in_the_middle_of_a_pipe_fails_the_task() {
     for command in [
         "./crash | cut -f1",
         "true; cat | ./crash | cat",
+        "./crash | cat # a comment",
         "sh -c './crash; exit 3' 2>&- | cat",
         "sh -c 'grep absent' | cat",
         "while read -r line; do [ $line = a ] || exit 1; done | cat",

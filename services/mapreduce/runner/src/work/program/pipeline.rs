@@ -154,7 +154,16 @@ fn find_stages(script: &[u8]) -> Option<Vec<Range<usize>>> {
                 at += 2;
                 continue;
             }
-            [b'#', ..] | [b'|', b'&', ..] | [b'&', b'>', ..] => return None,
+            [b'#', ..] => {
+                // A comment before a stage is no part of that stage, and does not end its pipe.
+                let is_before_stage = depth == 0 && script[start..at].trim_ascii().is_empty();
+                at += script[at..].iter().take_while(|byte| **byte != b'\n').count();
+                if is_before_stage {
+                    start = at;
+                }
+                continue;
+            }
+            [b'|', b'&', ..] | [b'&', b'>', ..] => return None,
             [b'|', b'|', ..] | [b'&', b'&', ..] => 2,
             [b'|' | b'&' | b';' | b'\n', ..] => 1,
             _ => {
@@ -236,7 +245,7 @@ mod tests {
 
     #[test]
     fn the_stages_of_top_level_pipes_are_found_and_the_output_stays_the_same() {
-        let cases: [(&str, &[&str]); 14] = [
+        let cases: [(&str, &[&str]); 17] = [
             ("echo a | cat|cat", &["echo a", "cat"]),
             (
                 "echo 'a|b' \"c|$(echo \"d|\" | cat)\" e\\|f | cat",
@@ -257,6 +266,9 @@ mod tests {
             ("echo $(case a in a|b) echo c;; esac) | cat", &[]),
             ("cat <<E | cat\na | b\nE", &[]),
             ("echo a # b | c", &[]),
+            ("echo a#b | cat # it's c | d", &["echo a#b"]),
+            ("# a | b\necho a | # c\n cat | cat", &["echo a", "cat"]),
+            ("{ # it's }\n echo a; } | cat", &["{ # it's }\n echo a; }"]),
         ];
         for (script, expected) in cases {
             let mut arguments = ["sh", "-c", script].map(OsString::from);
