@@ -182,7 +182,8 @@ fn has_no_schedule(Examined { survey, healths, .. }: &Examined) -> bool {
 }
 
 async fn examine(target: &Target) -> Result<Examined> {
-    let mut examined = Examined { survey: Survey::of(target).await?, ..Examined::default() };
+    let survey = Survey::with_other_foundings(target).await?;
+    let mut examined = Examined { survey, ..Examined::default() };
     examined.ensemble = Ensemble::of(target, &examined.survey).await;
     let nodes = &examined.survey.nodes;
     for (node, host) in

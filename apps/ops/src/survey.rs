@@ -39,6 +39,12 @@ pub(crate) struct Status {
 }
 
 impl Status {
+    /// Whether the node belongs to another founding than the file of `target` names.
+    fn is_of_other_founding(&self, target: &Target) -> bool {
+        let named = target.cluster.as_ref().and_then(|file| file.founding);
+        named.zip(self.founding.as_ref()).is_some_and(|(named, own)| named.to_string() != *own)
+    }
+
     fn is_same_process(&self, other: &Self) -> bool {
         (self.node, &self.incarnation, self.pid) == (other.node, &other.incarnation, other.pid)
     }
@@ -108,8 +114,16 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    /// Asks the nodes that `target` names, and the members that those name.
+    /// Asks the nodes that `target` names, and the members that those name. Nodes of another
+    /// founding are left out here, because routes such as `/backup` serve callers of any founding.
     pub(crate) async fn of(target: &Target) -> Result<Self> {
+        let mut survey = Self::with_other_foundings(target).await?;
+        survey.nodes.retain(|node| !node.status.is_of_other_founding(target));
+        Ok(survey)
+    }
+
+    /// Like [`of`](Self::of), but keeps the nodes of other foundings. Fails if only such nodes answer.
+    pub(crate) async fn with_other_foundings(target: &Target) -> Result<Self> {
         let mut survey = Self::default();
         survey.ask(target, target.http_addresses()?).await;
         let newest = survey.nodes.iter().max_by_key(|node| (node.status.term, node.status.commit));
@@ -121,6 +135,17 @@ impl Survey {
                 survey.silent.iter().map(|(at, why)| format!("{at}: {why}")).collect();
             return Err(Failure::unreachable(format!("no node answers: {}", whys.join("; "))));
         };
+        if survey.nodes.iter().all(|node| node.status.is_of_other_founding(target)) {
+            let found = newest.status.founding.as_deref().unwrap_or_default().escape_debug();
+            let what = format!(
+                "{} belongs to founding {found}, and no node of the founding in cluster.toml \
+                 answers; nothing was changed; if the cluster was founded again on purpose, delete \
+                 the line `#:founding` from that file",
+                newest.address
+            );
+            return Err(Failure::new(Exit::Unreachable, what));
+        }
+
         let members = get_json(target, &newest.address, "/members");
         survey.members = members.await.unwrap_or_default();
         let others = survey.members.iter().filter(|member| survey.node(member.node).is_none());

@@ -160,6 +160,8 @@ fn the_file_of_one_founding_reaches_no_other() {
         for words in 'kv put b 2' 'queue push b' 'fs mkdir /b'; do
             synod $words --cluster old.toml --timeout-ms 2000 2>>refusals && exit 12
         done
+        synod doctor --cluster old.toml 2>>refusals && exit 14
+        synod backup kv.backup --without fs --cluster old.toml 2>>refusals && exit 15
         cat refusals
         grep -q 'belongs to founding' refusals && synod kv put c 3 || exit 13
         sed -i '/^#:founding/d' old.toml && synod kv put d 4 --cluster old.toml"#,
