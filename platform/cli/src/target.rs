@@ -162,6 +162,8 @@ pub fn explain(failure: &mut Failure) {
         }
         Ok(None)
     };
+    // A node of another founding would refuse this question too.
+    let first_health = Connector::current().with_named_founding(None).scope(first_health);
     let Ok(Some(health)) = crate::block_on(first_health) else { return };
     if let Some(problem) = health.closed_gate() {
         failure.what += &format!("\nThe cause: {problem}\n{}", problem.advice);

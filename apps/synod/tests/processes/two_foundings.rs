@@ -160,6 +160,7 @@ fn the_file_of_one_founding_reaches_no_other() {
         for words in 'kv put b 2' 'queue push b' 'fs mkdir /b'; do
             synod $words --cluster old.toml --timeout-ms 2000 2>>refusals && exit 12
         done
+        grep -q 'on purpose' refusals || exit 16
         synod doctor --cluster old.toml 2>>refusals && exit 14
         synod backup kv.backup --without fs --cluster old.toml 2>>refusals && exit 15
         cat refusals
