@@ -10,6 +10,13 @@
 #![doc = concat!("# // ", include_str!("../examples/tickets.rs"))]
 //! ```
 //!
+//! # Types that can be stored
+//!
+//! A value comes back as it went in, or is refused. Each is read back and compared before it is stored or sent.
+//! [`Node::start`] tries your types with made-up values, and names one that fails.
+//! Serde's `flatten`, `tag`, `untagged` and `skip_serializing` are refused, and so is a type that calls
+//! `deserialize_any`. The check cannot see what `Serialize` hides, such as a field with `skip`.
+//!
 //! # Changing types
 //!
 //! Values are stored and sent with the names of their fields and variants. These changes need nothing more:
@@ -28,9 +35,9 @@
 //! until every member reads it, and so is a command of a later version. A node that gets such a snapshot stops
 //! until it is upgraded. A client does ignore the new fields of a result, and follows its aliases.
 //!
-//! A value has no names if it is from release 0.1.4 or earlier, if its names would exceed a limit, or if its type's
-//! `Serialize` and `Deserialize` do not agree on them. The first kind is read by the types with which 0.1.5 or a
-//! later release first started in the directory. The others are read only by an unchanged type, or by a migration.
+//! A value from release 0.1.4 or earlier has no names. It is read by the types with which 0.1.5 or a later release
+//! first started in the directory. Release 0.1.5 stored a value without names if they did not fit, or if `Serialize`
+//! and `Deserialize` disagreed on them. Such a value is read only by an unchanged `Deserialize`, or by a migration.
 //!
 //! # Comparison of replicas
 //!

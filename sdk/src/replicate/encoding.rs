@@ -7,9 +7,9 @@
 //! |---|---|
 //! | `writer`, `reader` | the body with names |
 //! | `schema` | the description of a type, and whether one type reads another |
-//! | `trace` | gets that description from a type's `Deserialize` |
+//! | `trace` | gets that description, and sample values, from a type's `Deserialize` |
 //! | `positional` | gives names to the postcard that earlier releases have stored |
-//! | `check` | whether a schema reads a value with names |
+//! | `check` | whether a schema reads a value with names, and a hash of that value |
 
 mod check;
 pub(crate) mod positional;
@@ -20,6 +20,7 @@ mod tests;
 mod trace;
 mod writer;
 
+use std::any::type_name;
 use std::fmt::{self, Display};
 use std::io;
 
@@ -27,6 +28,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::digest::hash;
 use reader::Reader;
 pub(crate) use reader::Unknown;
 pub(crate) use schema::Schema;
@@ -34,7 +36,8 @@ use writer::Writer;
 
 const NAMED: u8 = 1;
 const POSITIONAL: u8 = 2;
-const UNSUPPORTED: &str = "`flatten`, `tag`, `untagged` and values of any type are not supported";
+const UNSUPPORTED: &str =
+    "`flatten`, `tag`, `untagged` and types that call `deserialize_any` are not supported";
 
 /// A state or a command that an earlier version of your program has encoded.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +50,7 @@ pub struct Stored<'a> {
 #[derive(Clone, Copy, Debug)]
 enum Form {
     Named,
-    /// Postcard, with the fingerprint of its type. It serves values that cannot be read with names.
+    /// Postcard, with the fingerprint of its type. Only release 0.1.5 writes this.
     Positional(u64),
     /// Postcard from an earlier release, which has no header.
     Unnamed,
@@ -92,23 +95,28 @@ impl<'a> Stored<'a> {
                 let mut reader = Reader::new(self.body, unknown);
                 T::deserialize(&mut reader).and_then(|value| reader.finish().map(|()| value))
             }
-            Form::Positional(written) if written != trace::fingerprint::<T>() => {
+            Form::Positional(written) if written != trace::of::<T>().schema.fingerprint() => {
                 Err(changed_type())
             }
-            Form::Positional(_) => synod_codec::decode(self.body)
-                .map_err(|_| Mismatch::new(format!("the value is invalid; {UNSUPPORTED}"))),
-            Form::Unnamed => synod_codec::decode(self.body).map_err(Mismatch::new),
+            Form::Positional(_) | Form::Unnamed => {
+                synod_codec::decode(self.body).map_err(Mismatch::new)
+            }
         };
-        read.map_err(|error| error.within(std::any::type_name::<T>))
+        read.map_err(|error| error.within(type_name::<T>))
     }
 
     /// Checks that a program with this schema reads the value.
     pub(crate) fn check(&self, schema: &Schema) -> Result<(), Mismatch> {
         match self.form {
-            Form::Named => check::check(schema, self.body),
+            Form::Named => self.hash(schema).map(drop),
             Form::Positional(written) if written == schema.fingerprint() => Ok(()),
             Form::Positional(_) | Form::Unnamed => Err(changed_type()),
         }
+    }
+
+    /// The hash of a value with names. The order within a set or a map does not count.
+    pub(crate) fn hash(&self, schema: &Schema) -> Result<u64, Mismatch> {
+        check::value(schema, 0, &mut Reader::new(self.body, Unknown::Refuse))
     }
 }
 
@@ -116,56 +124,68 @@ fn changed_type() -> Mismatch {
     Mismatch::new("the type has changed, and its value was encoded without names")
 }
 
-/// Encodes a state or a request, with names if its own type reads them and they fit `max_bytes`.
+/// Encodes a value with names, if it comes back as it is and fits `max_bytes`.
 pub(crate) fn encode<T: Serialize + DeserializeOwned>(
     value: &T,
     version: u32,
     max_bytes: usize,
 ) -> Result<Bytes, Mismatch> {
-    encode_named(Writer::new(NAMED, version), value, max_bytes).or_else(|error| {
-        let is_readable = |bytes: &Bytes| {
-            Stored::parse(bytes).and_then(|stored| stored.read::<T>(Unknown::Refuse)).is_ok()
-        };
-        encode_positional(value, version, max_bytes).filter(is_readable).ok_or(error)
-    })
-}
-
-/// Like [`encode`], for a result of the type `schema`. Only the client needs to read it.
-pub(crate) fn encode_result<T: Serialize + DeserializeOwned>(
-    value: &T,
-    schema: &Schema,
-    max_bytes: usize,
-) -> Option<Bytes> {
-    let mut writer = Writer::new(NAMED, 0);
-    writer.aliases = schema.aliases();
-    encode_named(writer, value, max_bytes).ok().or_else(|| encode_positional(value, 0, max_bytes))
-}
-
-fn encode_named<T: Serialize + DeserializeOwned>(
-    mut writer: Writer<'_>,
-    value: &T,
-    max_bytes: usize,
-) -> Result<Bytes, Mismatch> {
+    let mut writer = Writer::new(&trace::of::<T>().schema, version);
     value.serialize(&mut writer)?;
-    let bytes = writer.finish();
-    if bytes.len() > max_bytes {
+    if writer.out.len() > max_bytes {
         return Err(Mismatch::new(format!("it exceeds the limit of {} MiB", max_bytes >> 20)));
     }
-
-    // Earlier releases accepted types whose `Serialize` and `Deserialize` agree only in their order.
-    Stored::parse(&bytes)?.read::<T>(Unknown::Refuse)?;
-    Ok(exact(bytes))
+    read_back(value, &mut writer)?;
+    Ok(exact(writer.out))
 }
 
-fn encode_positional<T: Serialize + DeserializeOwned>(
+/// Checks that the bytes of `writer` are read as `value`. `T` has no `PartialEq`, so the value that is
+/// read is written again.
+fn read_back<T: Serialize + DeserializeOwned>(
     value: &T,
-    version: u32,
-    max_bytes: usize,
-) -> Option<Bytes> {
-    let mut bytes = Writer::new(POSITIONAL, version).finish();
-    bytes.extend(trace::fingerprint::<T>().to_le_bytes());
-    bytes.extend(synod_codec::try_encode(value).filter(|body| body.len() <= max_bytes)?);
-    Some(exact(bytes))
+    writer: &mut Writer<'_>,
+) -> Result<(), Mismatch> {
+    if let Some(lost) = writer.lost_field.take() {
+        return Err(lost);
+    }
+    let stored = Stored::parse(&writer.out)?;
+    let copy: T = stored.read(Unknown::Refuse)?;
+    let end = writer.out.len();
+    let start = end - stored.body.len();
+
+    // The copy follows in the same buffer, which saves each write some allocations.
+    let variant_sum = writer.variant_sum;
+    writer.append(&copy)?;
+    let (first, second) = writer.out[start..].split_at(end - start);
+
+    // Equal hash tables are written in different orders, which the slower digest ignores.
+    if (first == second && variant_sum == writer.variant_sum) || hash(value) == hash(&copy) {
+        writer.out.truncate(end);
+        return Ok(());
+    }
+
+    // A third pass stops in the field that has the first difference.
+    let equal_bytes = first.iter().zip(second).take_while(|(left, right)| left == right).count();
+    writer.out.truncate(end);
+    writer.stop_at = end + equal_bytes;
+    let place = writer.append(&copy).err().and_then(|stop| stop.0.place);
+    Err(Mismatch::at(place, "the value changes when it is read back").within(type_name::<T>))
+}
+
+/// Refuses a type that has values which [`encode`] refuses, as far as that shows without real values.
+pub(crate) fn check_type<T: Serialize + DeserializeOwned>() -> Result<(), Mismatch> {
+    let traced = trace::of::<T>();
+    if let Some(unsupported) = &traced.unsupported {
+        return Err(unsupported.clone());
+    }
+    trace::try_samples(|value: T| {
+        // `Serialize` may reject a made-up value that the program never has.
+        let mut writer = Writer::new(&traced.schema, 0);
+        match value.serialize(&mut writer) {
+            Ok(()) => read_back(&value, &mut writer),
+            Err(_) => Ok(()),
+        }
+    })
 }
 
 /// Encodes a value with postcard, as the SDK does with its own types.
@@ -189,7 +209,11 @@ fn exact(bytes: Vec<u8>) -> Bytes {
 
 /// The reason why a type cannot read a value.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Mismatch {
+pub(crate) struct Mismatch(Box<Details>);
+
+/// These are boxed, so that each step of the reader and the writer returns a small result.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Details {
     what: String,
     /// The innermost type, with its field or variant.
     place: Option<String>,
@@ -197,20 +221,24 @@ pub(crate) struct Mismatch {
 
 impl Mismatch {
     pub(crate) fn new(what: impl Display) -> Self {
-        Self { what: what.to_string(), place: None }
+        Self::at(None, what)
+    }
+
+    fn at(place: Option<String>, what: impl Display) -> Self {
+        Self(Box::new(Details { what: what.to_string(), place }))
     }
 
     pub(crate) fn within<P: Display>(mut self, place: impl FnOnce() -> P) -> Self {
-        self.place.get_or_insert_with(|| place().to_string());
+        self.0.place.get_or_insert_with(|| place().to_string());
         self
     }
 }
 
 impl Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.place {
-            Some(place) => write!(f, "`{place}`: {}", self.what),
-            None => f.write_str(&self.what),
+        match &self.0.place {
+            Some(place) => write!(f, "`{place}`: {}", self.0.what),
+            None => f.write_str(&self.0.what),
         }
     }
 }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::Service;
 use super::description::{Description, Versioned};
 use super::encoding::{self, Mismatch, Stored, Unknown, positional};
+use crate::peers::invalid;
 
 /// Maximum size of one response or answer.
 pub(crate) const MAX_RESULT_BYTES: usize = 8 << 20;
@@ -88,9 +89,7 @@ impl Types<'_> {
         T: Serialize + DeserializeOwned,
     {
         match command {
-            Encoded::Named(_) => {
-                encoding::encode_result(response, &self.own.response, MAX_RESULT_BYTES)
-            }
+            Encoded::Named(_) => self.answer(response),
             // The sizes of these responses decide which sessions are dropped, so a replay encodes them as before.
             Encoded::Unnamed(_)
                 if self.own.response.fingerprint() == self.first.response.fingerprint() =>
@@ -102,9 +101,29 @@ impl Types<'_> {
         }
     }
 
+    /// Encodes a result with names. The client learns only that it is absent, so the reason is logged.
     pub(crate) fn answer<T: Serialize + DeserializeOwned>(self, answer: &T) -> Option<Bytes> {
-        encoding::encode_result(answer, &self.own.answer, MAX_RESULT_BYTES)
+        encoding::encode(answer, 0, MAX_RESULT_BYTES)
+            .inspect_err(|error| tracing::warn!("a result cannot be sent: {error}"))
+            .ok()
     }
+}
+
+/// Refuses a service whose requests or results would not come back as they went in.
+pub(crate) fn check_messages<M: Messages>() -> io::Result<()> {
+    check_type::<M::Command>("command")?;
+    check_type::<M::Response>("response")?;
+    check_type::<M::Query>("query")?;
+    check_type::<M::Answer>("answer")
+}
+
+pub(crate) fn check_type<T: Serialize + DeserializeOwned>(what: &str) -> io::Result<()> {
+    encoding::check_type::<T>().map_err(|error| {
+        invalid(format!(
+            "the type of the {what} cannot be stored ({error}); \
+             make its `Deserialize` read exactly what its `Serialize` writes"
+        ))
+    })
 }
 
 pub(super) fn read_query<T: DeserializeOwned>(query: &[u8]) -> Result<T, Mismatch> {

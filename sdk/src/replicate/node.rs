@@ -14,6 +14,7 @@ use tokio::task::coop::unconstrained;
 use super::description::Description;
 use super::disk::{self, Disk};
 use super::machine::Program;
+use super::messages::{check_messages, check_type};
 use super::replica::Replica;
 use super::start::{Source, found, start};
 use super::{
@@ -61,15 +62,18 @@ impl Node {
     ///
     /// # Errors
     /// If the settings are invalid, the address or the directory cannot be used, or the types of `S`
-    /// [cannot read its data](super#changing-types). [`NotFound`](io::ErrorKind::NotFound) if the node
-    /// has no peer, and its group was not founded.
+    /// [cannot be stored](super#types-that-can-be-stored) or [cannot read its data](super#changing-types).
+    /// [`NotFound`](io::ErrorKind::NotFound) if the node has no peer, and its group was not founded.
     pub fn start<S: Service>(config: &Config) -> io::Result<Self> {
+        check_type::<S>("state")?;
+        check_messages::<S>()?;
         let program = Program::new::<S>(Description::in_memory::<S>(), program_file());
         start(config, Source::Memory(Box::new(S::default())), program)
     }
 
     /// Like [`start`](Self::start), for a state on disk. Its folder is `state` in the node's directory.
     pub fn start_on_disk<S: DiskService>(config: &Config) -> io::Result<Self> {
+        check_messages::<S>()?;
         start(
             config,
             Source::Disk(disk::open::<S>),

@@ -16,9 +16,9 @@ use super::messages::{Encoded, Types, no_migration, read_query, read_version};
 /// large state should use persistent collections, such as those of the crate `imbl`. Commands also
 /// wait during a query. A [`DiskService`](super::DiskService) has neither limit.
 ///
-/// `serde_json::Value` and serde's `flatten`, `tag` and `untagged` do not work. A snapshot that cannot
-/// be decoded is discarded, so the log grows until writes are refused. The types
-/// [may change](super#changing-types) between releases of your program.
+/// Not [every type](super#types-that-can-be-stored) can be stored. A snapshot that would change the state is
+/// discarded and reported as a [problem](super::Status::problem), and the log grows until writes are refused.
+/// The types [may change](super#changing-types) between releases of your program.
 pub trait Service: Clone + Default + Serialize + DeserializeOwned + Send + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned;

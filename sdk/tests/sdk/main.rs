@@ -14,3 +14,4 @@ mod sim;
 mod slips;
 mod strangers;
 mod upgrade;
+mod values;

@@ -218,9 +218,15 @@ async fn invalid_requests_leave_the_node_running() {
     assert_eq!(ledger.write(Push(1)).await.unwrap(), "0");
 }
 
-/// A state that can be decoded only while it is empty.
+/// A state that can be decoded only while its numbers are small.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Documents(Vec<serde_json::Value>);
+struct Documents(#[serde(deserialize_with = "small_numbers")] Vec<u64>);
+
+fn small_numbers<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<u64>, D::Error> {
+    let numbers = Vec::<u64>::deserialize(from)?;
+    let are_small = numbers.iter().all(|number| *number < 3);
+    are_small.then_some(numbers).ok_or_else(|| serde::de::Error::custom("a number is too large"))
+}
 
 impl Service for Documents {
     type Command = u64;
@@ -229,7 +235,7 @@ impl Service for Documents {
     type Answer = usize;
 
     fn apply(&mut self, number: u64) {
-        self.0.push(number.into());
+        self.0.push(number);
     }
 
     fn read(&self, (): ()) -> usize {

@@ -1,6 +1,5 @@
 //! An operator's slips, and types that fail in ways which their schemas do not show.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -103,7 +102,7 @@ async fn a_restored_node_serves_beside_an_old_one_but_not_beside_another_restore
 }
 
 /// A text that is one of the first `COUNT` currencies.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 struct Currency<const COUNT: usize>(String);
 
@@ -118,11 +117,12 @@ impl<const COUNT: usize> TryFrom<String> for Currency<COUNT> {
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Wallet<const COUNT: usize>(Vec<Note>);
 
-/// A snapshot cannot hold this.
+/// A snapshot cannot hold this, and a start cannot see that: no made-up text is a currency.
 #[derive(Clone, Serialize, Deserialize)]
 struct Note {
-    #[serde(flatten)]
-    amounts: BTreeMap<String, u64>,
+    currency: Currency<2>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    remarks: Vec<String>,
 }
 
 impl<const COUNT: usize> Service for Wallet<COUNT> {
@@ -132,7 +132,7 @@ impl<const COUNT: usize> Service for Wallet<COUNT> {
     type Answer = usize;
 
     fn apply(&mut self, Currency(code): Currency<COUNT>) {
-        self.0.push(Note { amounts: [(code, 1)].into() });
+        self.0.push(Note { currency: Currency(code), remarks: Vec::new() });
     }
 
     fn read(&self, (): ()) -> usize {
@@ -164,6 +164,6 @@ async fn a_value_that_a_member_rejects_in_code_is_refused() {
 async fn a_failed_snapshot_is_an_error_and_a_problem() {
     let group = Group::of(Node::start::<Wallet<1>>, 1, |_, _| ());
     group.at::<Wallet<1>>(1).write(Currency("EUR".into())).await.unwrap();
-    assert!(group.nodes[&1].snapshot().await.unwrap_err().to_string().contains("`flatten`"));
+    assert!(group.nodes[&1].snapshot().await.unwrap_err().to_string().contains("`remarks`"));
     problem(&group.nodes[&1], "cannot take a snapshot").await;
 }

@@ -1,22 +1,27 @@
 //! Checks that a type reads a value with names, by the type's schema alone.
+//!
+//! Each function returns a hash of the value that it has passed.
+
+use synod_codec::{hash, hash_chained};
 
 use super::Mismatch;
-use super::reader::{Reader, Unknown, unknown};
-use super::schema::{Part, Schema, Shape, ShapeId};
+use super::reader::{Reader, unknown};
+use super::schema::{Note, Part, Schema, Shape, ShapeId, part_named};
 use super::writer::{tag, zigzag};
 
-type Checked = Result<(), Mismatch>;
+type Checked = Result<u64, Mismatch>;
 
-pub(super) fn check(schema: &Schema, body: &[u8]) -> Checked {
-    value(schema, 0, &mut Reader::new(body, Unknown::Refuse))
+pub(super) fn value(schema: &Schema, id: ShapeId, input: &mut Reader<'_>) -> Checked {
+    input.nested(|input| shape(schema, id, input))
 }
 
-fn value(schema: &Schema, id: ShapeId, input: &mut Reader<'_>) -> Checked {
-    input.nested(|input| shape(schema, schema.shape(id), input))
+fn chain(before: u64, next: u64) -> u64 {
+    hash_chained(before, &next.to_le_bytes())
 }
 
-fn shape(schema: &Schema, shape: &Shape, input: &mut Reader<'_>) -> Checked {
-    match shape {
+fn shape(schema: &Schema, id: ShapeId, input: &mut Reader<'_>) -> Checked {
+    let start = input.rest();
+    match schema.shape(id) {
         // Tracing has not reached this part, so only the member itself can judge it.
         Shape::Opaque => input.skip()?,
         Shape::Newtype(_) => return Err(Mismatch::new("the type cannot be traced")),
@@ -45,62 +50,70 @@ fn shape(schema: &Schema, shape: &Shape, input: &mut Reader<'_>) -> Checked {
         }
         Shape::Option(inner) => {
             if input.expect(&[tag::NONE, tag::SOME], "an option")? == 1 {
-                value(schema, *inner, input)?;
+                return Ok(chain(1, value(schema, *inner, input)?));
             }
         }
         Shape::List(item) => {
+            let combine = if schema.has(id, Note::Set) { u64::wrapping_add } else { chain };
+            let mut items = 0;
             input.begin_list()?;
             while input.has_item()? {
-                value(schema, *item, input)?;
+                items = combine(items, value(schema, *item, input)?);
             }
+            return Ok(chain(2, items));
         }
         Shape::Map(key, item) => {
+            let mut sum = 0u64;
             input.expect(&[tag::MAP], "a map")?;
             while input.has_item()? {
-                value(schema, *key, input)?;
-                value(schema, *item, input)?;
+                let entry = chain(value(schema, *key, input)?, value(schema, *item, input)?);
+                sum = sum.wrapping_add(entry);
             }
+            return Ok(chain(3, sum));
         }
-        Shape::Tuple(items) => tuple(schema, items, input)?,
+        Shape::Tuple(items) => return tuple(schema, items, input),
         Shape::Struct(name, known) => {
-            fields(schema, known, input).map_err(|error| error.within(|| name))?;
+            return fields(schema, known, input).map_err(|error| error.within(|| name));
         }
         Shape::Enum(name, variants) => {
             let variant = input.variant().map_err(|error| error.within(|| name))?;
-            let Some(known) = variants.iter().find(|known| known.is_named(variant)) else {
+            let Some(known) = part_named(variants, variant) else {
                 return Err(unknown("variant", variant).within(|| name));
             };
-            value(schema, known.shape, input)
+            let contents = value(schema, known.shape, input)
                 .map_err(|error| error.within(|| format!("{name}::{variant}")))?;
+            return Ok(hash_chained(contents, variant.as_bytes()));
         }
     }
-    Ok(())
+    Ok(hash(&start[..start.len() - input.rest().len()]))
 }
 
 fn tuple(schema: &Schema, items: &[ShapeId], input: &mut Reader<'_>) -> Checked {
     let other_length = || Err(Mismatch::new("the tuple has another length"));
+    let mut hashed = 0;
     input.begin_list()?;
     for item in items {
         if !input.has_item()? {
             return other_length();
         }
-        value(schema, *item, input)?;
+        hashed = chain(hashed, value(schema, *item, input)?);
     }
-    if input.has_item()? { other_length() } else { Ok(()) }
+    if input.has_item()? { other_length() } else { Ok(hashed) }
 }
 
 fn fields(schema: &Schema, fields: &[Part], input: &mut Reader<'_>) -> Checked {
     input.expect(&[tag::STRUCT], "a struct")?;
+    let mut hashed = 0;
     let mut missing = Vec::from_iter(fields.iter().filter(|field| field.is_required));
     while let Some(name) = input.name()? {
-        let Some(field) = fields.iter().find(|field| field.is_named(name)) else {
+        let Some(field) = part_named(fields, name) else {
             return Err(unknown("field", name));
         };
-        value(schema, field.shape, input)?;
-        missing.retain(|field| !field.is_named(name));
+        hashed = hash_chained(chain(hashed, value(schema, field.shape, input)?), name.as_bytes());
+        missing.retain(|other| !std::ptr::eq(*other, field));
     }
     match missing.first() {
         Some(field) => Err(Mismatch::new(format!("the field `{}` is missing", field.name()))),
-        None => Ok(()),
+        None => Ok(hashed),
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::reader::{Reader, Unknown, unknown};
 use super::schema::{Schema, Shape, ShapeId};
 use super::writer::{Writer, tag, zigzag};
-use super::{Mismatch, NAMED, exact};
+use super::{Mismatch, exact};
 
 /// Maximum number of items in a list, beyond the bytes that follow. Only empty items take no byte.
 const MAX_EMPTY_ITEMS: usize = 1 << 16;
@@ -21,10 +21,10 @@ fn opaque() -> Mismatch {
 
 /// Gives names to a value that postcard has encoded. The result has version 0.
 pub(crate) fn add_names(schema: &Schema, bytes: &[u8]) -> Result<Bytes, Mismatch> {
-    let mut naming = Naming { schema, writer: Writer::new(NAMED, 0) };
+    let mut naming = Naming { schema, writer: Writer::new(schema, 0) };
     let mut input = Reader::new(bytes, Unknown::Refuse);
     naming.value(0, &mut input)?;
-    input.finish().map(|()| exact(naming.writer.finish()))
+    input.finish().map(|()| exact(naming.writer.out))
 }
 
 struct Naming<'a> {
@@ -64,14 +64,14 @@ impl Naming<'_> {
                 false => writer.put(tag::NONE, &[]),
             },
             Shape::List(item) => {
-                writer.begin_list();
+                let start = writer.begin_list();
                 count(input)?.try_for_each(|_| self.value(*item, input))?;
-                self.writer.end_list()
+                self.writer.end_list(start)
             }
             Shape::Tuple(items) => {
-                writer.begin_list();
+                let start = writer.begin_list();
                 items.iter().try_for_each(|item| self.value(*item, input))?;
-                self.writer.end_list()
+                self.writer.end_list(start)
             }
             Shape::Map(key, value) => {
                 writer.put(tag::MAP, &[])?;
@@ -84,7 +84,7 @@ impl Naming<'_> {
             Shape::Struct(_, fields) => {
                 writer.put(tag::STRUCT, &[])?;
                 for field in fields {
-                    self.writer.name(field.name());
+                    self.writer.name(field.name(), None);
                     self.value(field.shape, input)?;
                 }
                 self.writer.put(tag::END, &[])
@@ -93,7 +93,7 @@ impl Naming<'_> {
                 let position = input.length()?;
                 let absent = || unknown("variant", &position.to_string()).within(|| name);
                 let variant = variants.get(position).ok_or_else(absent)?;
-                writer.variant(variant.name());
+                writer.variant(variant.name(), None);
                 self.value(variant.shape, input)
             }
         }

@@ -59,10 +59,12 @@ impl<'de> Reader<'de> {
         if self.rest.is_empty() { Ok(()) } else { Err(Mismatch::new("bytes follow the value")) }
     }
 
+    #[inline]
     fn take(&mut self, length: usize) -> Read<&'de [u8]> {
         self.rest.split_off(..length).ok_or_else(|| Mismatch::new("the value ends early"))
     }
 
+    #[inline]
     pub(super) fn byte(&mut self) -> Read<u8> {
         Ok(self.take(1)?[0])
     }
@@ -71,6 +73,7 @@ impl<'de> Reader<'de> {
         Ok(self.take(N)?.try_into().expect("this many bytes were taken"))
     }
 
+    #[inline]
     pub(super) fn varint(&mut self) -> Read<u128> {
         let mut number = 0;
         for shift in (0..128).step_by(7) {
@@ -92,11 +95,13 @@ impl<'de> Reader<'de> {
         self.length().and_then(|length| self.take(length))
     }
 
+    #[inline]
     fn tag(&mut self) -> Read<u8> {
         if self.packed.is_some() { Ok(tag::BYTE) } else { self.byte() }
     }
 
     /// Reads a tag, and returns its position among the permitted ones.
+    #[inline]
     pub(super) fn expect(&mut self, tags: &[u8], expected: &str) -> Read<usize> {
         let found = self.tag()?;
         tags.iter().position(|tag| *tag == found).ok_or_else(|| other_type(expected))
@@ -147,6 +152,7 @@ impl<'de> Reader<'de> {
     }
 
     /// Whether the current list or map has another item. If not, it has ended.
+    #[inline]
     pub(super) fn has_item(&mut self) -> Read<bool> {
         if let Some(left) = self.packed {
             self.packed = left.checked_sub(1);
@@ -342,6 +348,10 @@ impl<'de> de::SeqAccess<'de> for Items<'_, 'de> {
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
         self.has_ended = self.has_ended || !self.reader.has_item()?;
         if self.has_ended { Ok(None) } else { seed.deserialize(&mut *self.reader).map(Some) }
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        self.reader.packed.map(|left| left.min(self.reader.rest.len()))
     }
 }
 

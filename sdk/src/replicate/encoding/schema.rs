@@ -10,14 +10,38 @@ use super::{Mismatch, postcard};
 
 /// A position among the shapes of a schema.
 pub(super) type ShapeId = usize;
+/// An id whose shape is opaque in every schema.
+pub(super) const NO_SHAPE: ShapeId = usize::MAX;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Schema {
     fingerprint: u64,
     /// The first is that of the type itself.
     shapes: Vec<Shape>,
-    /// Each part that has aliases: the name of its type, and its names with [`ALIAS`] between them.
-    aliases: Vec<(String, String)>,
+    /// Each [`Note`] follows the id of its shape. Both are texts, because release 0.1.5 must decode this
+    /// field. That release has stored aliases here, which match no id.
+    notes: Vec<(String, String)>,
+}
+
+/// A fact about a shape that is no part of the fingerprint, by which stored values name their type.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Note {
+    /// A list that drops duplicates, and has an order of its own.
+    Set,
+    /// Any other list, or bytes.
+    Sequence,
+    /// A struct whose fields are known exactly, because its `Deserialize` numbers them as a derived one does.
+    Derived,
+}
+
+impl Note {
+    fn text(self) -> &'static str {
+        match self {
+            Self::Set => "set",
+            Self::Sequence => "sequence",
+            Self::Derived => "derived",
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -68,35 +92,43 @@ impl Part {
     }
 }
 
+/// The part that a written name selects. The writer's own name comes first, and wins over its aliases.
+pub(super) fn part_named<'a>(parts: &'a [Part], written: &str) -> Option<&'a Part> {
+    written.split(ALIAS).find_map(|name| parts.iter().find(|part| part.is_named(name)))
+}
+
 impl Schema {
     pub(crate) fn of<T: DeserializeOwned>() -> Self {
-        let shapes = super::trace::shapes::<T>();
-        let mut aliases = Vec::new();
-        for shape in &shapes {
-            let (Shape::Struct(owner, parts) | Shape::Enum(owner, parts)) = shape else { continue };
-            let renamed = parts.iter().filter(|part| part.names.len() > 1);
-            aliases.extend(renamed.map(|part| (owner.clone(), part.names.join(ALIAS))));
-        }
-        Self { fingerprint: synod_codec::hash(&postcard(&shapes)), shapes, aliases }
+        super::trace::of::<T>().schema.clone()
     }
 
-    pub(crate) fn aliases(&self) -> &[(String, String)] {
-        &self.aliases
+    pub(super) fn new(shapes: Vec<Shape>, notes: &[(ShapeId, Note)]) -> Self {
+        let notes = notes.iter().map(|(id, note)| (id.to_string(), note.text().into())).collect();
+        Self { fingerprint: synod_codec::hash(&postcard(&shapes)), shapes, notes }
     }
 
     pub(crate) fn fingerprint(&self) -> u64 {
         self.fingerprint
     }
 
-    /// The shape that is encoded for `id`. A newtype is encoded as its contents.
-    pub(super) fn shape(&self, mut id: ShapeId) -> &Shape {
+    /// The id of the shape that is encoded for `id`. A newtype is encoded as its contents.
+    fn resolve(&self, mut id: ShapeId) -> ShapeId {
         for _ in 0..self.shapes.len() {
             match self.shapes.get(id) {
                 Some(Shape::Newtype(inner)) => id = *inner,
-                other => return other.unwrap_or(&Shape::Opaque),
+                _ => return id,
             }
         }
-        &Shape::Opaque
+        NO_SHAPE
+    }
+
+    pub(super) fn shape(&self, id: ShapeId) -> &Shape {
+        self.shapes.get(self.resolve(id)).unwrap_or(&Shape::Opaque)
+    }
+
+    pub(super) fn has(&self, id: ShapeId, note: Note) -> bool {
+        let id = Ok(self.resolve(id));
+        self.notes.iter().any(|(of, text)| text == note.text() && of.parse() == id)
     }
 
     /// Checks that this type reads every value of `old`, as far as both are known.
@@ -117,6 +149,14 @@ impl Comparison<'_> {
         if !self.seen.insert((new, old)) {
             return Ok(());
         }
+
+        // A set drops the duplicates of a list. A list would keep the order of a hash set, which differs by node.
+        for (was, is) in [(Note::Sequence, Note::Set), (Note::Set, Note::Sequence)] {
+            if self.old.has(old, was) && self.new.has(new, is) {
+                return Err(Mismatch::new(format!("a {} has become a {}", was.text(), is.text())));
+            }
+        }
+
         let is_byte =
             |schema: &Schema, id| *schema.shape(id) == Shape::Integer { bits: 8, is_signed: false };
         match (self.new.shape(new), self.old.shape(old)) {

@@ -144,8 +144,12 @@ fn the_check_by_schema_accepts_all_damaged_values_that_the_type_reads() {
 #[test]
 fn the_stored_format_is_fixed() {
     let value = Tree::Wide { signed: -2, unsigned: 300, nested: Some(None) };
-    let expected = b"\x01\x07\x10\x01\x04Wide\x0f\x01\x06signed\x06\x03\x01\x08unsigned\x05\xac\x02\x01\x06nested\x0c\x0b\x00";
+    let expected = b"\x01\x07\x10\x01\x04Wide\x0f\x01\x0asigned\0a\0z\x06\x03\x01\x08unsigned\x05\xac\x02\x01\x06nested\x0c\x0b\x00";
     assert_eq!(encode(&value, 7, usize::MAX).unwrap(), expected[..]);
+
+    // Release 0.1.5 stored no aliases.
+    let released = b"\x01\x07\x10\x01\x04Wide\x0f\x01\x06signed\x06\x03\x01\x08unsigned\x05\xac\x02\x01\x06nested\x0c\x0b\x00";
+    assert_eq!(read(released), Ok(value));
     assert_eq!(Schema::of::<Tree>().fingerprint(), 17_167_481_957_187_973_906);
     assert_eq!(bytes(&vec![9u8; 100]).len(), 104);
 }
@@ -212,8 +216,7 @@ fn a_client_skips_the_new_fields_of_a_result() {
 #[test]
 fn a_client_reads_a_renamed_field_of_a_result_by_its_earlier_name() {
     let renamed = grown::Renamed { cents: 3_000, limit: 0, payments: 30, note: None };
-    let named =
-        encode_result(&grown::Order::Pay(renamed), &Schema::of::<grown::Order>(), 100).unwrap();
+    let named = bytes(&grown::Order::Pay(renamed));
     let stored = Stored::parse(&named).unwrap();
     let expected = old::Order::Pay(ACCOUNT);
     assert_eq!(stored.read(Unknown::Skip), Ok(expected));
@@ -272,25 +275,60 @@ fn a_conversion_that_panics_at_a_made_up_value_is_traced() {
     assert_eq!(Schema::of::<(Code, u8)>().reads(&Schema::of::<(String, u8)>()), Ok(()));
 }
 
+#[derive(PartialEq, Debug, Serialize, Deserialize)]
+struct Chain(Option<Box<Chain>>);
+
+fn deep() -> Chain {
+    (0..200).fold(Chain(None), |chain, _| Chain(Some(chain.into())))
+}
+
 #[test]
-fn a_value_that_names_do_not_suit_is_read_only_by_its_own_type() {
-    #[derive(PartialEq, Debug, Serialize, Deserialize)]
-    #[serde(rename_all(serialize = "UPPERCASE"))]
-    struct Loud {
-        balance: u64,
-        payments: u32,
+fn a_value_that_is_too_large_or_too_deep_with_names_is_refused() {
+    assert!(encode(&vec![7u32; 100], 0, 200).unwrap_err().to_string().contains("limit"));
+    assert!(encode(&deep(), 0, usize::MAX).unwrap_err().to_string().contains("too deeply"));
+}
+
+#[test]
+fn a_value_that_was_stored_without_names_is_read_only_by_its_own_type() {
+    fn stored<T: Value>(value: &T) -> Vec<u8> {
+        let fingerprint = Schema::of::<T>().fingerprint().to_le_bytes();
+        [&[POSITIONAL, 0][..], &fingerprint, &postcard(value)].concat()
     }
-    let loud = Loud { balance: 3_000, payments: 30 };
-    assert!(read::<old::Account>(&bytes(&loud)).unwrap_err().contains("without names"));
-    assert_eq!(read(&bytes(&loud)), Ok(loud));
+    assert_eq!(read(&stored(&deep())), Ok(deep()));
+    assert_eq!(read(&stored(&ACCOUNT)), Ok(ACCOUNT));
+    assert!(read::<narrow::Account>(&stored(&ACCOUNT)).unwrap_err().contains("without names"));
+}
 
-    // Earlier releases accepted these within the limit.
-    assert_eq!(read(&encode(&vec![7u32; 100], 0, 101).unwrap()), Ok(vec![7u32; 100]));
-    assert!(encode(&vec![7u32; 100], 0, 100).is_err());
+types! {
+    apart { pub(super) enum Status { Approved, Confirmed } }
+    merged { pub(super) enum Status { #[serde(alias = "Approved")] Confirmed } }
+    twice { pub(super) enum Status { Open, #[serde(rename(serialize = "Open"))] Closed } }
+}
 
-    #[derive(PartialEq, Debug, Serialize, Deserialize)]
-    struct Chain(Option<Box<Chain>>);
-    let deep = (0..200).fold(Chain(None), |chain, _| Chain(Some(chain.into())));
-    assert_eq!(bytes(&deep)[0], POSITIONAL);
-    assert_eq!(read(&bytes(&deep)), Ok(deep));
+#[test]
+fn a_name_wins_over_its_aliases() {
+    assert_eq!(read(&bytes(&merged::Status::Confirmed)), Ok(apart::Status::Confirmed));
+}
+
+#[test]
+fn a_variant_that_is_written_with_the_name_of_another_is_refused() {
+    assert!(encode(&twice::Status::Closed, 0, 100).is_err());
+    assert!(check_type::<twice::Status>().is_err());
+}
+
+#[test]
+fn a_start_accepts_the_types_that_come_back() {
+    assert_eq!(check_type::<(Tree, Chain, grown::Order, shrunk::Order)>(), Ok(()));
+    assert_eq!(check_type::<BTreeMap<String, BTreeSet<Option<Email>>>>(), Ok(()));
+}
+
+#[test]
+fn a_set_and_a_list_do_not_read_each_other() {
+    use std::collections::{HashSet, VecDeque};
+
+    assert!(reads::<BTreeSet<u8>, Bytes>().is_err());
+    assert!(reads::<HashSet<u32>, Vec<u32>>().is_err());
+    assert!(reads::<Vec<u32>, HashSet<u32>>().is_err());
+    assert_eq!(reads::<BTreeSet<u32>, HashSet<u32>>(), Ok(()));
+    assert_eq!(reads::<VecDeque<u32>, Vec<u32>>(), Ok(()));
 }

@@ -6,41 +6,78 @@
 mod filler;
 mod probe;
 
+use std::any::type_name;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
+use std::marker::PhantomData;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Mutex, Once};
 
 use serde::de::DeserializeOwned;
+use synod_engine::Random;
 use synod_io::sync::lock;
 
-use super::schema::{Part, Schema, Shape, ShapeId};
+use super::Mismatch;
+use super::schema::{Note, Part, Schema, Shape, ShapeId};
+use filler::Filler;
 use probe::{Names, Notes, Probe, Request};
 
 /// Maximum number of shapes of a type. Further parts are opaque.
 const MAX_SHAPES: usize = 20_000;
+/// Number of made-up values with which a type is tried.
+const SAMPLES: usize = 500;
+/// Number of random choices in one such value, which bounds its size.
+const CHOICES: usize = 100;
 
-pub(super) fn shapes<T: DeserializeOwned>() -> Vec<Shape> {
+pub(super) struct Traced {
+    pub(super) schema: Schema,
+    /// The first part of the type that cannot be read.
+    pub(super) unsupported: Option<Mismatch>,
+}
+
+/// Traces a type, once in a process.
+pub(super) fn of<T: DeserializeOwned>() -> &'static Traced {
+    static KNOWN: Mutex<BTreeMap<usize, &Traced>> = Mutex::new(BTreeMap::new());
+
+    // `T` may have no `TypeId`. Two types share this address only if their code is the same.
+    let trace: fn() -> Traced = || trace(type_name::<T>(), |probe| drop(T::deserialize(probe)));
+    lock(&KNOWN).entry(trace as usize).or_insert_with(|| Box::leak(Box::new(trace())))
+}
+
+fn trace(name: &'static str, run: fn(Probe<'_>)) -> Traced {
     let mut tracer = Tracer {
-        run: |probe| drop(T::deserialize(probe)),
+        name,
+        run,
         shapes: Vec::new(),
+        notes: Vec::new(),
+        unsupported: None,
         known: Vec::new(),
         waiting: VecDeque::new(),
     };
     tracer.visit(Vec::new());
     while let Some((id, path, request)) = tracer.waiting.pop_front() {
-        tracer.shapes[id] = tracer.expand(&path, request);
+        tracer.shapes[id] = tracer.expand(id, &path, request);
     }
-    tracer.shapes
+    Traced { schema: Schema::new(tracer.shapes, &tracer.notes), unsupported: tracer.unsupported }
 }
 
-/// The fingerprint of a type's schema, which is traced once.
-pub(super) fn fingerprint<T: DeserializeOwned>() -> u64 {
-    static KNOWN: Mutex<BTreeMap<usize, u64>> = Mutex::new(BTreeMap::new());
-
-    // `T` may have no `TypeId`. Two types share this address only if their code is the same.
-    let of: fn() -> Schema = Schema::of::<T>;
-    *lock(&KNOWN).entry(of as usize).or_insert_with(|| of().fingerprint())
+/// Gives made-up values of `T` to `check`, and returns its first error. The values are the same in every run.
+pub(super) fn try_samples<T: DeserializeOwned>(
+    check: impl Fn(T) -> Result<(), Mismatch>,
+) -> Result<(), Mismatch> {
+    let mut rng = Random::new(0);
+    for sample in 0..SAMPLES {
+        let choices = RefCell::new((0..CHOICES).map(|_| rng.bits()));
+        let filler = Filler::new(sample % filler::ATTEMPTS).choosing(&choices);
+        let mut checked = Ok(());
+        quietly(|| {
+            if let Ok(value) = filler.fill(PhantomData) {
+                checked = check(value);
+            }
+        });
+        checked?;
+    }
+    Ok(())
 }
 
 /// Runs `work`, and hides its panic from the program's hook, which might exit. A hand-written `Deserialize` may
@@ -66,8 +103,12 @@ fn quietly(work: impl FnOnce()) {
 }
 
 struct Tracer {
+    /// The name of the whole type.
+    name: &'static str,
     run: fn(Probe<'_>),
     shapes: Vec<Shape>,
+    notes: Vec<(ShapeId, Note)>,
+    unsupported: Option<Mismatch>,
     /// The shapes by their visitors. A recursive type reaches one again.
     known: Vec<([&'static str; 2], Request, ShapeId)>,
     /// The shapes whose parts are not traced yet, with their paths.
@@ -79,7 +120,7 @@ impl Tracer {
     fn follow(&self, path: &[usize], supplied: Option<&[&'static str]>) -> Notes {
         let mut found = Notes::default();
         for attempt in 0..filler::ATTEMPTS {
-            let notes = RefCell::default();
+            let notes = RefCell::new(Notes { holder: self.name, ..Notes::default() });
             let probe = Probe { path, supplied, attempt, notes: &notes, variant: None };
 
             quietly(|| (self.run)(probe));
@@ -93,7 +134,8 @@ impl Tracer {
 
     /// The shape at the end of a path, and the identity of the field or variant that leads there.
     fn visit(&mut self, path: Vec<usize>) -> (ShapeId, Option<u64>) {
-        let Notes { request, visitor, part, .. } = self.follow(&path, None);
+        let Notes { request, visitor, part, unsupported, .. } = self.follow(&path, None);
+        self.unsupported = self.unsupported.take().or(unsupported);
         let request = request.filter(|_| self.shapes.len() < MAX_SHAPES);
         let request = request.unwrap_or(Request::Leaf(Shape::Opaque));
         let id = self.shapes.len();
@@ -104,12 +146,18 @@ impl Tracer {
                 None => self.known.push((visitor, request.clone(), id)),
             }
         }
+        if let (Request::List | Request::Leaf(Shape::Bytes), Some([_, value])) = (&request, visitor)
+        {
+            // Serde reads a set as a list, so only the name of the collection shows it.
+            let is_set = value.split_once('<').is_some_and(|(name, _)| name.ends_with("Set"));
+            self.notes.push((id, if is_set { Note::Set } else { Note::Sequence }));
+        }
         self.shapes.push(Shape::Opaque);
         self.waiting.push_back((id, path, request));
         (id, part)
     }
 
-    fn expand(&mut self, path: &[usize], request: Request) -> Shape {
+    fn expand(&mut self, id: ShapeId, path: &[usize], request: Request) -> Shape {
         let mut child = |position| self.visit([path, &[position]].concat()).0;
         match request {
             Request::Leaf(shape) => shape,
@@ -124,6 +172,9 @@ impl Tracer {
                 let required = self.required(path, names.len());
                 for field in &mut fields {
                     field.is_required = required.iter().any(|name| field.is_named(name));
+                }
+                if self.follow(&[path, &[0]].concat(), None).part.is_some() {
+                    self.notes.push((id, Note::Derived));
                 }
                 Shape::Struct(name.into(), fields)
             }

@@ -1,11 +1,15 @@
 //! Writes a value with names. Each value begins with a [`tag`].
 //!
 //! A name is a varint: 0 ends a struct, 1 precedes a new name, and `2 + n` repeats the `n`th name of the value.
-//! In a result, a name includes its aliases. A client would otherwise take a renamed field for a new one.
+//! A name is followed by its aliases, so that an older program reads a renamed field or variant. The writer
+//! finds them by following the schema along with the value, because two types may have the same name.
+
+use std::ptr;
 
 use serde::ser::{self, Serialize};
 
-use super::Mismatch;
+use super::schema::{NO_SHAPE, Note, Part, Schema, Shape, ShapeId};
+use super::{Mismatch, NAMED};
 
 pub(super) mod tag {
     //! The first byte of a value.
@@ -35,22 +39,27 @@ pub(super) mod tag {
 }
 
 /// Separates the aliases within a name.
-pub(super) const ALIAS: &str = "\0";
+pub(super) const ALIAS: char = '\0';
 
 type Written = Result<(), Mismatch>;
 
 pub(super) struct Writer<'a> {
     pub(super) out: Vec<u8>,
-    names: Vec<&'a str>,
-    /// The offsets of the tags of the unfinished lists.
-    lists: Vec<usize>,
-    /// The names of the unfinished structs.
-    structs: Vec<&'a str>,
-    /// See [`Schema::aliases`](super::Schema::aliases).
-    pub(super) aliases: &'a [(String, String)],
+    /// The names that were written, each with the part whose aliases it had.
+    names: Vec<(&'a str, Option<&'a Part>)>,
+    schema: &'a Schema,
+    /// The shape of the next value.
+    next: ShapeId,
+    /// The sum of the positions of all variants. It tells apart variants that are written with one name.
+    pub(super) variant_sum: u32,
+    /// The first field that the type reads, and whose value was not offered.
+    pub(super) lost_field: Option<Mismatch>,
+    /// The writer fails in the first field that ends after this offset.
+    pub(super) stop_at: usize,
 }
 
-pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u128) {
+#[inline]
+fn put_varint(out: &mut Vec<u8>, mut number: u128) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;
@@ -58,33 +67,46 @@ pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u128) {
     out.push(number as u8);
 }
 
-pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_varint(out, bytes.len() as u128);
-    out.extend_from_slice(bytes);
-}
-
 pub(super) fn zigzag(number: i128) -> u128 {
     (number << 1 ^ number >> 127) as u128
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(form: u8, version: u32) -> Self {
-        let mut out = Vec::with_capacity(128);
-        out.push(form);
+    pub(super) fn new(schema: &'a Schema, version: u32) -> Self {
+        let mut out = Vec::with_capacity(256);
+        out.push(NAMED);
         put_varint(&mut out, version.into());
-        Self { out, names: Vec::new(), lists: Vec::new(), structs: Vec::new(), aliases: &[] }
+        Self {
+            out,
+            names: Vec::new(),
+            schema,
+            next: 0,
+            variant_sum: 0,
+            lost_field: None,
+            stop_at: usize::MAX,
+        }
     }
 
-    pub(super) fn finish(self) -> Vec<u8> {
-        self.out
+    /// Appends the body of another value, as if it were the first.
+    pub(super) fn append(&mut self, value: &impl Serialize) -> Written {
+        self.names.clear();
+        self.variant_sum = 0;
+        self.value(0, value)
     }
 
+    fn value<T: Serialize + ?Sized>(&mut self, shape: ShapeId, value: &T) -> Written {
+        self.next = shape;
+        value.serialize(self)
+    }
+
+    #[inline]
     pub(super) fn put(&mut self, tag: u8, bytes: &[u8]) -> Written {
         self.out.push(tag);
         self.out.extend_from_slice(bytes);
         Ok(())
     }
 
+    #[inline]
     pub(super) fn number(&mut self, tag: u8, number: u128) -> Written {
         self.out.push(tag);
         put_varint(&mut self.out, number);
@@ -93,47 +115,57 @@ impl<'a> Writer<'a> {
 
     pub(super) fn sized(&mut self, tag: u8, bytes: &[u8]) -> Written {
         self.out.push(tag);
-        put_bytes(&mut self.out, bytes);
+        put_varint(&mut self.out, bytes.len() as u128);
+        self.out.extend_from_slice(bytes);
         Ok(())
     }
 
-    pub(super) fn name(&mut self, name: &'a str) {
+    pub(super) fn name(&mut self, name: &'a str, part: Option<&'a Part>) {
+        let part = part.filter(|part| part.names.len() > 1);
+
         // A name that exists at two addresses is merely written twice.
-        match self.names.iter().position(|known| std::ptr::eq(*known, name)) {
-            Some(position) => put_varint(&mut self.out, 2 + position as u128),
-            None => {
-                self.names.push(name);
-                self.out.push(1);
-                put_bytes(&mut self.out, name.as_bytes());
-            }
+        let is_it = |(known, of): &(&str, Option<&Part>)| {
+            ptr::eq(*known, name) && of.map(ptr::from_ref) == part.map(ptr::from_ref)
+        };
+        if let Some(position) = self.names.iter().position(is_it) {
+            return put_varint(&mut self.out, 2 + position as u128);
+        }
+
+        self.names.push((name, part));
+        self.out.push(1);
+
+        // The own name comes first. A reader may still have an alias as a part of its own.
+        let names = part.map_or(&[][..], |part| &part.names);
+        let aliases = names.iter().filter(|alias| *alias != name);
+        let aliases_length: usize = aliases.clone().map(|alias| 1 + alias.len()).sum();
+        put_varint(&mut self.out, (name.len() + aliases_length) as u128);
+        self.out.extend_from_slice(name.as_bytes());
+        for alias in aliases {
+            self.out.push(ALIAS as u8);
+            self.out.extend_from_slice(alias.as_bytes());
         }
     }
 
-    fn with_aliases(&self, owner: &str, name: &'a str) -> &'a str {
-        let is_it = |(of, names): &&(String, String)| {
-            of == owner && names.split(ALIAS).any(|one| one == name)
-        };
-        self.aliases.iter().find(is_it).map_or(name, |(_, names)| names)
-    }
-
-    fn variant_of(&mut self, owner: &str, name: &'a str) -> &mut Self {
-        self.variant(self.with_aliases(owner, name))
-    }
-
-    pub(super) fn variant(&mut self, name: &'a str) -> &mut Self {
+    pub(super) fn variant(&mut self, name: &'a str, part: Option<&'a Part>) {
         self.out.push(tag::VARIANT);
-        self.name(name);
+        self.name(name, part);
+    }
+
+    fn enter_variant(&mut self, position: u32, name: &'a str) -> &mut Self {
+        let part = find(self.schema.shape(self.next), position as usize, name);
+        self.variant(name, part);
+        self.variant_sum = self.variant_sum.wrapping_add(position);
+        self.next = part.map_or(NO_SHAPE, |part| part.shape);
         self
     }
 
-    pub(super) fn begin_list(&mut self) -> &mut Self {
-        self.lists.push(self.out.len());
+    /// Returns the offset for [`end_list`](Self::end_list).
+    pub(super) fn begin_list(&mut self) -> usize {
         self.out.push(tag::LIST);
-        self
+        self.out.len() - 1
     }
 
-    pub(super) fn end_list(&mut self) -> Written {
-        let start = self.lists.pop().expect("a list ends after it has begun");
+    pub(super) fn end_list(&mut self, start: usize) -> Written {
         let (pairs, odd) = self.out[start + 1..].as_chunks::<2>();
         if !odd.is_empty() || pairs.iter().any(|[tag, _]| *tag != tag::BYTE) {
             return self.put(tag::END, &[]);
@@ -143,6 +175,86 @@ impl<'a> Writer<'a> {
         let bytes = Vec::from_iter(pairs.iter().map(|[_, byte]| *byte));
         self.out.truncate(start);
         self.sized(tag::BYTES, &bytes)
+    }
+
+    #[inline]
+    fn begin(&mut self, tag: u8) -> Result<Parts<'_, 'a>, Mismatch> {
+        let start = self.out.len();
+        self.out.push(tag);
+        let id = self.next;
+        Ok(Parts { shape: self.schema.shape(id), id, start, count: 0, missed: None, writer: self })
+    }
+}
+
+/// The field or variant of this name, which is usually at `position`.
+fn find<'a>(shape: &'a Shape, position: usize, name: &str) -> Option<&'a Part> {
+    let (Shape::Struct(_, parts) | Shape::Enum(_, parts)) = shape else { return None };
+    let is_it = |part: &&Part| part.names.iter().any(|own| own == name);
+    parts.get(position).filter(is_it).or_else(|| parts.iter().find(is_it))
+}
+
+/// An unfinished list, map or struct.
+pub(super) struct Parts<'w, 'a> {
+    writer: &'w mut Writer<'a>,
+    id: ShapeId,
+    shape: &'a Shape,
+    /// The offset of the tag.
+    start: usize,
+    /// The number of items so far. Of a struct, it counts the fields of the schema, also omitted ones.
+    count: usize,
+    /// The position of the first field that did not come in its turn.
+    missed: Option<usize>,
+}
+
+impl<'a> Parts<'_, 'a> {
+    fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
+        let shape = match self.shape {
+            Shape::List(item) => *item,
+            Shape::Tuple(items) => items.get(self.count).copied().unwrap_or(NO_SHAPE),
+            Shape::Map(key, value) => *[key, value][self.count % 2],
+            _ => NO_SHAPE,
+        };
+        self.count += 1;
+        self.writer.value(shape, value)
+    }
+
+    #[inline]
+    fn count_field(&mut self, name: &str) -> Option<&'a Part> {
+        let Shape::Struct(_, fields) = self.shape else { return None };
+        let field = find(self.shape, self.count, name)?;
+        if !ptr::eq(field, fields.as_ptr().wrapping_add(self.count)) {
+            self.missed.get_or_insert(self.count);
+        }
+        self.count += 1;
+        Some(field)
+    }
+
+    fn field<T: Serialize + ?Sized>(&mut self, name: &'a str, value: &T) -> Written {
+        let field = self.count_field(name);
+        self.writer.name(name, field);
+        self.writer.value(field.map_or(NO_SHAPE, |field| field.shape), value)?;
+        match self.shape {
+            Shape::Struct(owner, _) if self.writer.out.len() > self.writer.stop_at => {
+                Err(Mismatch::new("the writer stops here").within(|| format!("{owner}.{name}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn end_struct(self) -> Written {
+        // A field with `skip_serializing` is read as its default, and no comparison of what is written
+        // shows that. Hand-written types may omit a default without calling `skip_field`.
+        if let Shape::Struct(owner, fields) = self.shape
+            && self.count < fields.len()
+            && self.writer.schema.has(self.id, Note::Derived)
+        {
+            let name = fields[self.missed.unwrap_or(self.count)].name();
+            let lost = Mismatch::new(format!(
+                "the field `{name}` is read, but never written by that name"
+            ));
+            self.writer.lost_field.get_or_insert(lost.within(|| owner));
+        }
+        self.writer.put(tag::END, &[])
     }
 }
 
@@ -154,16 +266,16 @@ macro_rules! numbers {
     )*};
 }
 
-impl ser::Serializer for &mut Writer<'_> {
+impl<'w, 'a> ser::Serializer for &'w mut Writer<'a> {
     type Ok = ();
     type Error = Mismatch;
-    type SerializeSeq = Self;
-    type SerializeTuple = Self;
-    type SerializeTupleStruct = Self;
-    type SerializeTupleVariant = Self;
-    type SerializeMap = Self;
-    type SerializeStruct = Self;
-    type SerializeStructVariant = Self;
+    type SerializeSeq = Parts<'w, 'a>;
+    type SerializeTuple = Parts<'w, 'a>;
+    type SerializeTupleStruct = Parts<'w, 'a>;
+    type SerializeTupleVariant = Parts<'w, 'a>;
+    type SerializeMap = Parts<'w, 'a>;
+    type SerializeStruct = Parts<'w, 'a>;
+    type SerializeStructVariant = Parts<'w, 'a>;
 
     numbers!(UNSIGNED, std::convert::identity, serialize_u16: u16, serialize_u32: u32, serialize_u64: u64, serialize_u128: u128);
     numbers!(SIGNED, zigzag, serialize_i8: i8, serialize_i16: i16, serialize_i32: i32, serialize_i64: i64, serialize_i128: i128);
@@ -176,6 +288,7 @@ impl ser::Serializer for &mut Writer<'_> {
         self.put(if value { tag::TRUE } else { tag::FALSE }, &[])
     }
 
+    #[inline]
     fn serialize_u8(self, value: u8) -> Written {
         self.put(tag::BYTE, &[value])
     }
@@ -205,7 +318,11 @@ impl ser::Serializer for &mut Writer<'_> {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Written {
-        self.put(tag::SOME, &[]).and_then(|()| value.serialize(self))
+        self.out.push(tag::SOME);
+        match self.schema.shape(self.next) {
+            Shape::Option(inner) => self.value(*inner, value),
+            _ => self.value(NO_SHAPE, value),
+        }
     }
 
     fn serialize_unit(self) -> Written {
@@ -216,8 +333,8 @@ impl ser::Serializer for &mut Writer<'_> {
         self.serialize_unit()
     }
 
-    fn serialize_unit_variant(self, owner: &str, _: u32, name: &'static str) -> Written {
-        self.variant_of(owner, name).serialize_unit()
+    fn serialize_unit_variant(self, _: &str, position: u32, name: &'static str) -> Written {
+        self.enter_variant(position, name).serialize_unit()
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Written {
@@ -226,68 +343,67 @@ impl ser::Serializer for &mut Writer<'_> {
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         self,
-        owner: &str,
-        _: u32,
+        _: &str,
+        position: u32,
         name: &'static str,
         value: &T,
     ) -> Written {
-        value.serialize(self.variant_of(owner, name))
+        value.serialize(self.enter_variant(position, name))
     }
 
-    fn serialize_seq(self, _: Option<usize>) -> Result<Self, Mismatch> {
-        Ok(self.begin_list())
+    fn serialize_seq(self, _: Option<usize>) -> Result<Parts<'w, 'a>, Mismatch> {
+        self.begin(tag::LIST)
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Self, Mismatch> {
-        Ok(self.begin_list())
+    fn serialize_tuple(self, _: usize) -> Result<Parts<'w, 'a>, Mismatch> {
+        self.begin(tag::LIST)
     }
 
-    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<Self, Mismatch> {
-        Ok(self.begin_list())
+    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<Parts<'w, 'a>, Mismatch> {
+        self.begin(tag::LIST)
     }
 
     fn serialize_tuple_variant(
         self,
-        owner: &str,
-        _: u32,
+        _: &str,
+        position: u32,
         name: &'static str,
         _: usize,
-    ) -> Result<Self, Mismatch> {
-        Ok(self.variant_of(owner, name).begin_list())
+    ) -> Result<Parts<'w, 'a>, Mismatch> {
+        self.enter_variant(position, name).begin(tag::LIST)
     }
 
-    fn serialize_map(self, _: Option<usize>) -> Result<Self, Mismatch> {
-        self.put(tag::MAP, &[]).map(|()| self)
+    fn serialize_map(self, _: Option<usize>) -> Result<Parts<'w, 'a>, Mismatch> {
+        self.begin(tag::MAP)
     }
 
-    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Self, Mismatch> {
-        self.structs.push(name);
-        self.put(tag::STRUCT, &[]).map(|()| self)
+    fn serialize_struct(self, _: &str, _: usize) -> Result<Parts<'w, 'a>, Mismatch> {
+        self.begin(tag::STRUCT)
     }
 
     fn serialize_struct_variant(
         self,
-        owner: &str,
-        _: u32,
+        _: &str,
+        position: u32,
         name: &'static str,
-        length: usize,
-    ) -> Result<Self, Mismatch> {
-        self.variant_of(owner, name).serialize_struct(name, length)
+        _: usize,
+    ) -> Result<Parts<'w, 'a>, Mismatch> {
+        self.enter_variant(position, name).begin(tag::STRUCT)
     }
 }
 
 macro_rules! lists {
     ($($trait:ident: $method:ident),*) => {$(
-        impl ser::$trait for &mut Writer<'_> {
+        impl ser::$trait for Parts<'_, '_> {
             type Ok = ();
             type Error = Mismatch;
 
             fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
-                value.serialize(&mut **self)
+                self.item(value)
             }
 
             fn end(self) -> Written {
-                self.end_list()
+                self.writer.end_list(self.start)
             }
         }
     )*};
@@ -297,38 +413,40 @@ lists!(SerializeTupleStruct: serialize_field, SerializeTupleVariant: serialize_f
 
 macro_rules! structs {
     ($($trait:ident),*) => {$(
-        impl ser::$trait for &mut Writer<'_> {
+        impl ser::$trait for Parts<'_, '_> {
             type Ok = ();
             type Error = Mismatch;
 
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Written {
-                let owner = self.structs.last().expect("a field is within a struct");
-                self.name(self.with_aliases(owner, name));
-                value.serialize(&mut **self)
+                self.field(name, value)
+            }
+
+            fn skip_field(&mut self, name: &'static str) -> Written {
+                self.count_field(name);
+                Ok(())
             }
 
             fn end(self) -> Written {
-                self.structs.pop();
-                self.put(tag::END, &[])
+                self.end_struct()
             }
         }
     )*};
 }
 structs!(SerializeStruct, SerializeStructVariant);
 
-impl ser::SerializeMap for &mut Writer<'_> {
+impl ser::SerializeMap for Parts<'_, '_> {
     type Ok = ();
     type Error = Mismatch;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Written {
-        key.serialize(&mut **self)
+        self.item(key)
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
-        value.serialize(&mut **self)
+        self.item(value)
     }
 
     fn end(self) -> Written {
-        self.put(tag::END, &[])
+        self.writer.put(tag::END, &[])
     }
 }

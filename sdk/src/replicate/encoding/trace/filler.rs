@@ -1,6 +1,7 @@
-//! A deserializer that makes up a small value, for the parts of a type that a probe must pass.
+//! A deserializer that makes up a small value, for the parts of a type that a probe must pass, or a random sample.
 
 use std::any::type_name;
+use std::cell::RefCell;
 use std::fmt::{self, Display};
 
 use serde::de::value::{BorrowedStrDeserializer, U32Deserializer};
@@ -50,16 +51,32 @@ impl de::Error for Stop {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Filler {
+pub(super) struct Filler<'a> {
+    /// Random numbers for a sample. Without them, or after the last, each value is the plainest.
+    choices: Option<&'a RefCell<dyn Iterator<Item = u64> + 'a>>,
     attempt: usize,
     depth: usize,
-    /// The number of further items of a tuple, or the number of an enum's variants.
+    /// The number of further items of a collection, or the number of an enum's variants.
     count: usize,
 }
 
-impl Filler {
+impl<'a> Filler<'a> {
     pub(super) fn new(attempt: usize) -> Self {
-        Self { attempt, depth: 0, count: 0 }
+        Self { choices: None, attempt, depth: 0, count: 0 }
+    }
+
+    pub(super) fn choosing(self, choices: &'a RefCell<impl Iterator<Item = u64> + 'a>) -> Self {
+        Self { choices: Some(choices), ..self }
+    }
+
+    fn choose(self, bound: usize) -> usize {
+        let choice = self.choices.and_then(|choices| choices.borrow_mut().next());
+        choice.unwrap_or(0) as usize % bound
+    }
+
+    /// Mostly 1, which few types reject. Attributes omit 0, and a third value shows swapped fields.
+    fn number(self) -> u8 {
+        [1, 1, 0, 2][self.choose(4)]
     }
 
     pub(super) fn fill<'de, S: DeserializeSeed<'de>>(self, seed: S) -> Filled<S::Value> {
@@ -76,7 +93,7 @@ impl Filler {
     }
 
     /// The fields of a struct that has only these.
-    pub(super) fn fields<'a>(self, names: &'a [&'static str]) -> Fields<'a> {
+    pub(super) fn fields(self, names: &'a [&'static str]) -> Fields<'a> {
         Fields { filler: self, names }
     }
 
@@ -96,31 +113,30 @@ macro_rules! values {
     )*};
 }
 
-impl<'de> de::Deserializer<'de> for Filler {
+impl<'de> de::Deserializer<'de> for Filler<'_> {
     type Error = Stop;
 
     values! { filler:
         deserialize_unit: visit_unit();
-        deserialize_option: visit_none();
-        deserialize_bool: visit_bool(false);
-        deserialize_u8: visit_u8(1);
-        deserialize_u16: visit_u16(1);
-        deserialize_u32: visit_u32(1);
-        deserialize_u64: visit_u64(1);
-        deserialize_u128: visit_u128(1);
-        deserialize_i8: visit_i8(1);
-        deserialize_i16: visit_i16(1);
-        deserialize_i32: visit_i32(1);
-        deserialize_i64: visit_i64(1);
-        deserialize_i128: visit_i128(1);
-        deserialize_f32: visit_f32(1.0);
-        deserialize_f64: visit_f64(1.0);
+        deserialize_bool: visit_bool(filler.choose(2) == 1);
+        deserialize_u8: visit_u8(filler.number());
+        deserialize_u16: visit_u16(filler.number().into());
+        deserialize_u32: visit_u32(filler.number().into());
+        deserialize_u64: visit_u64(filler.number().into());
+        deserialize_u128: visit_u128(filler.number().into());
+        deserialize_i8: visit_i8(filler.number().cast_signed());
+        deserialize_i16: visit_i16(filler.number().into());
+        deserialize_i32: visit_i32(filler.number().into());
+        deserialize_i64: visit_i64(filler.number().into());
+        deserialize_i128: visit_i128(filler.number().into());
+        deserialize_f32: visit_f32(filler.number().into());
+        deserialize_f64: visit_f64(filler.number().into());
         deserialize_char: visit_char('1');
         deserialize_str: visit_borrowed_str(TEXTS[filler.attempt]);
         // A UUID has 16 bytes, and many hashes have 32.
         deserialize_bytes: visit_borrowed_bytes(&[0; 32][..16 << (filler.attempt % 2)]);
-        deserialize_seq: visit_seq(filler.with(0)?);
-        deserialize_map: visit_map(filler.fields(&[]));
+        deserialize_seq: visit_seq(filler.with(filler.choose(2))?);
+        deserialize_map: visit_map(Self { count: filler.choose(2), ..filler });
     }
     like! {
         deserialize_any() => deserialize_unit;
@@ -133,6 +149,10 @@ impl<'de> de::Deserializer<'de> for Filler {
 
     fn is_human_readable(&self) -> bool {
         false
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Filled<V::Value> {
+        if self.choose(2) == 0 { visitor.visit_none() } else { visitor.visit_some(self.with(0)?) }
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Filled<V::Value> {
@@ -171,7 +191,7 @@ impl<'de> de::Deserializer<'de> for Filler {
     }
 }
 
-impl<'de> de::SeqAccess<'de> for Filler {
+impl<'de> de::SeqAccess<'de> for Filler<'_> {
     type Error = Stop;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Filled<Option<S::Value>> {
@@ -181,17 +201,30 @@ impl<'de> de::SeqAccess<'de> for Filler {
     }
 }
 
-impl<'de> de::EnumAccess<'de> for Filler {
+impl<'de> de::MapAccess<'de> for Filler<'_> {
+    type Error = Stop;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Filled<Option<S::Value>> {
+        de::SeqAccess::next_element_seed(self, seed)
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Filled<S::Value> {
+        seed.deserialize(self.with(0)?)
+    }
+}
+
+impl<'de> de::EnumAccess<'de> for Filler<'_> {
     type Error = Stop;
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Filled<(S::Value, Self)> {
-        let position = self.attempt.checked_rem(self.count).ok_or(Stop::Failed)?;
+        let choice = self.attempt + self.choose(1 << 16);
+        let position = choice.checked_rem(self.count).ok_or(Stop::Failed)?;
         Ok((seed.deserialize(U32Deserializer::new(position as u32))?, self))
     }
 }
 
-impl<'de> de::VariantAccess<'de> for Filler {
+impl<'de> de::VariantAccess<'de> for Filler<'_> {
     type Error = Stop;
 
     fn unit_variant(self) -> Filled<()> {
@@ -212,7 +245,7 @@ impl<'de> de::VariantAccess<'de> for Filler {
 }
 
 pub(super) struct Fields<'a> {
-    filler: Filler,
+    filler: Filler<'a>,
     names: &'a [&'static str],
 }
 

@@ -3,12 +3,15 @@
 use std::any::type_name;
 use std::cell::RefCell;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::marker::PhantomData;
+use std::mem::discriminant;
 
-use serde::de::value::BorrowedStrDeserializer;
-use serde::de::{self, DeserializeSeed, Visitor};
+use serde::de::value::{BorrowedStrDeserializer, U64Deserializer};
+use serde::de::{self, Deserialize, DeserializeSeed, Visitor};
 
 use super::filler::{Filled, Filler, Stop};
 use crate::replicate::encoding::schema::Shape;
+use crate::replicate::encoding::{Mismatch, UNSUPPORTED};
 
 pub(super) type Names = &'static [&'static str];
 
@@ -35,6 +38,12 @@ pub(super) struct Notes {
     pub(super) part: Option<u64>,
     /// The first field that the struct at the end has missed.
     pub(super) missing: Option<&'static str>,
+    /// The name of the last type on the path.
+    pub(super) holder: &'static str,
+    /// The last field or variant on the path: the name of its type, a separator, and its own name.
+    pub(super) place: Option<[&'static str; 3]>,
+    /// The reason why the value at the end cannot be read.
+    pub(super) unsupported: Option<Mismatch>,
 }
 
 #[derive(Clone, Copy)]
@@ -64,15 +73,26 @@ impl<'a, 'de> Probe<'a> {
         Err(Stop::Failed)
     }
 
-    fn identify<S: DeserializeSeed<'de>>(self, seed: S, name: &'de str) -> Filled<S::Value> {
-        let value = seed.deserialize(BorrowedStrDeserializer::new(name))?;
+    fn enter<S: DeserializeSeed<'de>>(self, seed: S) -> Filled<S::Value> {
+        self.notes.borrow_mut().holder = type_name::<S::Value>();
+        seed.deserialize(self)
+    }
 
-        // Serde derives an enum of this name, with one variant for a part and all its aliases.
+    /// Reads the name of a field or a variant, and notes its identity if it has one.
+    fn identify<K: Deserialize<'de>>(self, name: &'de str) -> Filled<K> {
+        let key = K::deserialize(BorrowedStrDeserializer::new(name))?;
+
+        // A derived key is an enum with one variant for a part and all its aliases. It differs from a text
+        // or a number in that the first two positions select different variants.
+        let at = |position| {
+            K::deserialize(U64Deserializer::<Stop>::new(position))
+                .ok()
+                .map(|key| discriminant(&key))
+        };
+        let is_enum = at(0).is_some() && at(0) != at(1);
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
-        let is_derived = type_name::<S::Value>().ends_with("__Field");
-        self.notes.borrow_mut().part =
-            is_derived.then(|| hasher.hash_one(std::mem::discriminant(&value)));
-        Ok(value)
+        self.notes.borrow_mut().part = is_enum.then(|| hasher.hash_one(discriminant(&key)));
+        Ok(key)
     }
 }
 
@@ -88,8 +108,6 @@ impl<'de> de::Deserializer<'de> for Probe<'_> {
     type Error = Stop;
 
     leaves! {
-        deserialize_any(): Shape::Opaque;
-        deserialize_identifier(): Shape::Opaque;
         deserialize_ignored_any(): Shape::Opaque;
         deserialize_unit(): Shape::Unit;
         deserialize_unit_struct(&str): Shape::Unit;
@@ -115,6 +133,19 @@ impl<'de> de::Deserializer<'de> for Probe<'_> {
 
     fn is_human_readable(&self) -> bool {
         false
+    }
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Filled<V::Value> {
+        let Notes { holder, place, .. } = *self.notes.borrow();
+        let what = format!("`{holder}` cannot be read: {UNSUPPORTED}");
+        let place = place.map(|place| place.concat());
+        self.notes.borrow_mut().unsupported = Some(Mismatch::at(place, what));
+        self.deserialize_ignored_any(visitor)
+    }
+
+    // A struct with `flatten` asks for a map with such keys.
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Filled<V::Value> {
+        self.deserialize_any(visitor)
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Filled<V::Value> {
@@ -166,7 +197,7 @@ impl<'de> de::Deserializer<'de> for Probe<'_> {
             }
             return Err(Stop::Failed);
         }
-        visitor.visit_map(self.step::<V>(request)?.among(fields)?)
+        visitor.visit_map(self.step::<V>(request)?.among([name, "."], fields)?)
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -175,7 +206,9 @@ impl<'de> de::Deserializer<'de> for Probe<'_> {
         variants: Names,
         visitor: V,
     ) -> Filled<V::Value> {
-        visitor.visit_enum(self.step::<V>(Request::Enum(name, variants))?.among(variants)?)
+        visitor.visit_enum(
+            self.step::<V>(Request::Enum(name, variants))?.among([name, "::"], variants)?,
+        )
     }
 }
 
@@ -189,8 +222,11 @@ struct Step<'a> {
 }
 
 impl<'de> Step<'_> {
-    fn among(self, names: Names) -> Filled<Self> {
+    fn among(self, owner: [&'static str; 2], names: Names) -> Filled<Self> {
         let name = *names.get(self.position).ok_or(Stop::Failed)?;
+        let mut notes = self.inner.notes.borrow_mut();
+        notes.place = Some([owner[0], owner[1], name]);
+        notes.part = None;
         Ok(Self { name: Some(name), position: 0, ..self })
     }
 
@@ -202,7 +238,7 @@ impl<'de> Step<'_> {
         }
 
         // A type that swallows the error must not lead the run on to other parts.
-        seed.deserialize(self.inner).and(Err(Stop::Failed))
+        self.inner.enter(seed).and(Err(Stop::Failed))
     }
 }
 
@@ -219,8 +255,17 @@ impl<'de> de::MapAccess<'de> for Step<'_> {
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Filled<Option<S::Value>> {
         match self.name {
-            Some(name) => self.inner.identify(seed, name).map(Some),
+            Some(name) => seed.deserialize(BorrowedStrDeserializer::new(name)).map(Some),
             None => self.next(seed).map(Some),
+        }
+    }
+
+    fn next_key<K: Deserialize<'de>>(&mut self) -> Filled<Option<K>> {
+        match self.name {
+            Some(name) => self.inner.identify(name).map(Some),
+            // The holder stays the struct with `flatten`, whose key has no name that the user knows.
+            None if self.position == 0 => K::deserialize(self.inner).and(Err(Stop::Failed)),
+            None => self.next_key_seed(PhantomData),
         }
     }
 
@@ -237,7 +282,7 @@ impl<'de> de::MapAccess<'de> for Step<'_> {
         if self.position == 0 {
             self.next_key_seed(key)?;
         }
-        value.deserialize(self.inner).and(Err(Stop::Failed))
+        self.inner.enter(value).and(Err(Stop::Failed))
     }
 }
 
@@ -246,8 +291,13 @@ impl<'de, 'a> de::EnumAccess<'de> for Step<'a> {
     type Variant = Probe<'a>;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Filled<(S::Value, Probe<'a>)> {
-        let value = self.inner.identify(seed, self.name.unwrap_or_default())?;
-        Ok((value, Probe { variant: self.name, ..self.inner }))
+        let key = seed.deserialize(BorrowedStrDeserializer::new(self.name.unwrap_or_default()))?;
+        Ok((key, Probe { variant: self.name, ..self.inner }))
+    }
+
+    fn variant<K: Deserialize<'de>>(self) -> Filled<(K, Probe<'a>)> {
+        let key = self.inner.identify(self.name.unwrap_or_default())?;
+        Ok((key, Probe { variant: self.name, ..self.inner }))
     }
 }
 
@@ -255,11 +305,11 @@ impl<'de> de::VariantAccess<'de> for Probe<'_> {
     type Error = Stop;
 
     fn unit_variant(self) -> Filled<()> {
-        de::Deserialize::deserialize(self)
+        Deserialize::deserialize(self)
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Filled<S::Value> {
-        seed.deserialize(Self { variant: None, ..self })
+        Self { variant: None, ..self }.enter(seed)
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Filled<V::Value> {
