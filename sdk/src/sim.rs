@@ -45,7 +45,7 @@ use synod_sim::{Plan, Sim, Verdict};
 use crate::replicate::Service;
 use crate::replicate::encoding::{Stored, Unknown, encode};
 use crate::replicate::machine::Machine;
-use crate::replicate::messages::{Encoded, MAX_REQUEST_BYTES};
+use crate::replicate::messages::{Encoded, MAX_REQUEST_BYTES, check_messages, check_type};
 use crate::replicate::service::AnyService;
 
 /// A run that found a bug.
@@ -69,11 +69,13 @@ pub struct Run<S: Service> {
 ///
 /// # Errors
 /// If the service panics, or a response or a final state differs from that of a single copy which
-/// applies each command once. Usual causes are nondeterminism, and state that is not serialized.
+/// applies each command once. Also if a node would refuse the types.
+/// Usual causes are nondeterminism, and state that is not serialized.
 pub fn service<S: Service + PartialEq>(
     seed: u64,
     commands: impl IntoIterator<Item = S::Command>,
 ) -> Result<Run<S>, Failure> {
+    check_type::<S>("state").and(check_messages::<S>()).map_err(|why| Failure::new(seed, why))?;
     let encode = |command| encode(&command, S::command_version(), MAX_REQUEST_BYTES);
     let commands: Vec<_> = commands
         .into_iter()
@@ -89,11 +91,19 @@ pub fn service<S: Service + PartialEq>(
     for completed in outcome.completed.values() {
         let command = Encoded::Named(commands[completed.position].clone());
         let response = run.state.apply_encoded(types, &command).map_err(malformed)?;
-        let Some(response) = response.filter(|own| Some(own) == completed.response.as_ref()) else {
-            let position = completed.position;
-            let reason = format!("the response to command {position} differs from a single copy's");
-            return Err(Failure::new(seed, reason));
+        let position = completed.position;
+        let failed =
+            |flaw| Failure::new(seed, format!("the response to command {position} {flaw}"));
+        let response = response.ok_or_else(|| failed("exceeds 8 MiB, or cannot be encoded"))?;
+
+        // Equal hash tables have different encodings, and a response need not have `PartialEq`.
+        let hash = |bytes: &[u8]| Stored::parse(bytes).ok()?.hash(&types.own.response).ok();
+        let is_equal = |other: &[u8]| {
+            response == other || hash(other).is_some_and(|other| hash(&response) == Some(other))
         };
+        if !completed.response.as_deref().is_some_and(is_equal) {
+            return Err(failed("differs from a single copy's"));
+        }
         let response = Stored::parse(&response).and_then(|stored| stored.read(Unknown::Refuse));
         run.history
             .push((types.command::<S>(&command).map_err(malformed)?, response.map_err(malformed)?));

@@ -1,5 +1,6 @@
 //! The simulator passes correct code, and finds injected bugs.
 
+use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::fmt;
 use std::hash::Hasher;
@@ -53,6 +54,32 @@ fn incomplete_snapshots_and_nondeterminism_are_found() {
     let failure = |command| sim::service::<Forgetful>(7, [command]).err().unwrap().to_string();
     assert_eq!(failure(1), "seed 7: the state differs after a snapshot");
     assert_eq!(failure(0), "seed 7: the response to command 0 differs from a single copy's");
+}
+
+/// Responds with hash tables. To `true`, it also lists the keys in their random order.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Tables;
+
+impl Service for Tables {
+    type Command = bool;
+    type Response = (HashMap<u8, HashSet<u8>>, Vec<u8>);
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, lists_keys: bool) -> Self::Response {
+        let table: HashMap<_, _> = (0..20).map(|key| (key, (0..key).collect())).collect();
+        let keys = table.keys().copied().filter(|_| lists_keys).collect();
+        (table, keys)
+    }
+
+    fn read(&self, (): ()) {}
+}
+
+#[test]
+fn the_order_of_a_response_counts_in_a_list_and_not_in_a_hash_table() {
+    assert_eq!(sim::service::<Tables>(7, [false; 5]).err(), None);
+    let failure = sim::service::<Tables>(7, [true]).err().unwrap().to_string();
+    assert_eq!(failure, "seed 7: the response to command 0 differs from a single copy's");
 }
 
 /// Spreads the highest number, and panics at 13.
