@@ -28,6 +28,9 @@ fn a_crash_in_the_middle_of_a_pipe_fails_the_task() {
         // The first stage ends as Python does when its reader has crashed.
         "sh -c 'cat >/dev/null; yes; echo Broken pipe >&2; exit 1' | sh -c 'exit 1' | head -n 9",
         "cat | xargs grep x | sort",
+        "for round in 1; do ./crash | cat; done 2>&1",
+        "case a in a|b) echo \"$(./crash | cat)\";; esac",
+        "./crash | grep a || true",
     ] {
         let ran = map(command, &[]);
         assert!(ran.code == Some(3) && ran.err.contains("in the pipe"), "{command}: {ran:?}");

@@ -5,6 +5,7 @@ mod bisect;
 mod folder;
 mod pipeline;
 mod records;
+mod shell;
 mod stderr;
 pub(super) mod streaming;
 
@@ -61,8 +62,9 @@ fn run<T>(
     context.progress.note_event();
     let (stdin, output, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let (taken, fed, mut errors, status) = thread::scope(|scope| {
-        let logger = scope
-            .spawn(move || stderr.map(|pipe| stderr::read(pipe, &context.log, context.progress)));
+        let logger = scope.spawn(move || {
+            stderr.map(|pipe| stderr::read(pipe, &context.log, context.progress, &stages))
+        });
         let feeder = scope.spawn(move || match stdin {
             Some(mut stdin) => feed(&mut stdin),
             None => Ok(Fed::All),
@@ -88,7 +90,7 @@ fn run<T>(
     let streaming = context.plan.spec.streaming.as_ref();
     let bad_end = match status.success() {
         _ if streaming.is_some_and(|streaming| streaming.ignores_exit_code) => None,
-        true => errors.stages.failed_stage(command, &stages).map(|(stage, code)| {
+        true => errors.reports.failure.clone().map(|(stage, code)| {
             let what = format!(
                 "`{stage}` ended with exit code {code} in the pipe `{command}` (if that is no \
                  failure, write `({stage} || true)`)"
@@ -135,11 +137,16 @@ fn start(
     command: &str,
     folder: &WorkFolder,
     stdout: Stdio,
-) -> Try<(Child, Vec<String>)> {
+) -> Try<(Child, Vec<pipeline::Stage>)> {
     let plan = context.plan;
     let mut arguments =
         crate::command::arguments(&plan.spec, command, &folder.files, &folder.seen_as);
-    let stages = pipeline::watch(&mut arguments);
+    let Some(stages) = pipeline::watch(&mut arguments) else {
+        return Err(Failure::Fatal(format!(
+            "cannot find the stages of the pipes in `{command}`, and so would miss their failures; \
+             correct its syntax, or put it into a script"
+        )));
+    };
     let Some((name, arguments)) = arguments.split_first() else {
         return Err(Failure::Fatal("a command is empty".into()));
     };

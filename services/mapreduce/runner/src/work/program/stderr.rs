@@ -8,7 +8,7 @@ use std::path::Path;
 
 use synod_mapreduce_core::Counters;
 
-use super::pipeline::Reports;
+use super::pipeline::{Reports, Stage};
 use crate::hadoop::counters::unsigned;
 use crate::work::Progress;
 
@@ -24,7 +24,7 @@ pub(super) struct Summary {
     pub(super) counters: Counters,
     /// The last lines, for an error message.
     pub(super) last: String,
-    pub(super) stages: Reports,
+    pub(super) reports: Reports,
 }
 
 impl Summary {
@@ -40,12 +40,17 @@ impl Summary {
 }
 
 /// Reads until the program closes its standard error. Errors in writing `log` are ignored.
-pub(super) fn read(stderr: impl Read, log: &Path, progress: &Progress) -> Summary {
+pub(super) fn read(
+    stderr: impl Read,
+    log: &Path,
+    progress: &Progress,
+    stages: &[Stage],
+) -> Summary {
     let mut stderr = BufReader::new(stderr);
     let mut file: Option<File> = None;
     let mut written = 0;
     let mut counters = BTreeMap::new();
-    let mut stages = Reports::default();
+    let mut reports = Reports::default();
     let mut status = Vec::new();
     let mut last = VecDeque::new();
     let mut line = Vec::new();
@@ -57,7 +62,7 @@ pub(super) fn read(stderr: impl Read, log: &Path, progress: &Progress) -> Summar
         }
         // As in Hadoop, every line restarts the task's timeout.
         progress.note_event();
-        stages.observe(&mut line);
+        reports.observe(&mut line, stages);
         if line.is_empty() {
             continue;
         }
@@ -92,7 +97,7 @@ pub(super) fn read(stderr: impl Read, log: &Path, progress: &Progress) -> Summar
             last.pop_front();
         }
     }
-    Summary { counters: unsigned(counters), last: last.into_iter().collect(), stages }
+    Summary { counters: unsigned(counters), last: last.into_iter().collect(), reports }
 }
 
 /// Adds `GROUP,NAME,AMOUNT`. Returns `None` if the report has another form.
