@@ -1,13 +1,22 @@
 //! The facts by which a server accepts or refuses a command before the log. No result of applying a
 //! command depends on them, so old logs replay to the same state.
 
-use crate::chunks::Rules;
-
+use crate::chunks::{RequestId, Rules};
 use crate::inode::Op;
 use crate::objects::{Body, ObjectOp};
 use crate::{Change, Command, Namespace, Path, Response};
 
 impl Command {
+    /// The id by which a repeat of this command is recognized.
+    #[must_use]
+    pub fn request_id(&self) -> Option<RequestId> {
+        match self {
+            Self::Change(id, ..) | Self::Inode(id, ..) | Self::Disk(id, _) => Some(*id),
+            Self::Lease(request) => Some(request.id),
+            Self::Commit(_) | Self::Duty(..) | Self::Adopt(..) => None,
+        }
+    }
+
     /// Whether the command is accepted on a disk that refuses other writes.
     pub(crate) fn uses_disk_reserve(&self) -> bool {
         match self {
@@ -58,13 +67,13 @@ impl<R: Rules> Namespace<R> {
     /// The response to a command that has been applied before.
     #[must_use]
     pub fn earlier_response(&self, command: &Command) -> Option<Response> {
-        match command {
-            Command::Change(id, ..) | Command::Inode(id, ..) | Command::Disk(id, _) => {
-                self.sessions.recall(*id)
-            }
-            Command::Lease(request) => self.sessions.recall(request.id),
-            Command::Commit(_) | Command::Duty(..) | Command::Adopt(..) => None,
-        }
+        self.sessions.recall(command.request_id()?)
+    }
+
+    /// The number of sessions that have written since the table last forgot some.
+    #[must_use]
+    pub fn young_sessions(&self) -> usize {
+        self.sessions.young.len()
     }
 
     /// Whether enough chunk servers have room for a write.

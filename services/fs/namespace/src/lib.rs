@@ -91,5 +91,6 @@ pub use query::{
     Answer, Deleted, Health, Heartbeat, Holdings, PAGE, Query, ServerHealth, Status, Usage,
 };
 pub use reports::Reports;
+pub use sessions::SESSION_GENERATION;
 pub use state::{Namespace, Policy};
 pub use survey::{Affected, Drain, Survey};

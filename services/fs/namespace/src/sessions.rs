@@ -8,7 +8,7 @@ use imbl::OrdMap;
 use crate::{Error, Response};
 
 /// A session is remembered until at least this many others have been active after it.
-const GENERATION: usize = 65_536;
+pub const SESSION_GENERATION: usize = 65_536;
 
 /// Two generations: when the young one is full, the old one is dropped.
 #[derive(Clone, Default)]
@@ -30,7 +30,7 @@ impl Sessions {
     }
 
     pub(crate) fn remember(&mut self, id: RequestId, response: Response) {
-        if self.young.len() >= GENERATION {
+        if self.young.len() >= SESSION_GENERATION {
             self.old = core::mem::take(&mut self.young);
         }
         self.young.insert(id.session, (id.number, response));

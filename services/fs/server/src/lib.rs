@@ -59,6 +59,7 @@ mod stalls;
 mod startup;
 mod storage;
 mod store;
+mod turnover;
 mod unaccounted;
 mod webhdfs;
 mod yielding;

@@ -36,6 +36,7 @@ use crate::salvage::Salvage;
 use crate::scan::{Estimate, Scan};
 use crate::space::HEADER_BYTES;
 use crate::stalls::Stalls;
+use crate::turnover::Turnover;
 use crate::unaccounted::Unaccounted;
 
 /// The longest name of a host, with a port.
@@ -62,6 +63,7 @@ pub(crate) struct Master {
     window: Semaphore,
     pub(crate) uploads: Uploads,
     pub(crate) activity: Mutex<Activity>,
+    pub(crate) turnover: Mutex<Turnover>,
     pub(crate) has_seen_all_flags: AtomicBool,
     pub(crate) has_skipped_handles: AtomicBool,
     pub(crate) unaccounted: Unaccounted,
@@ -86,6 +88,7 @@ impl Master {
             window: Semaphore::new(WINDOW_BYTES),
             uploads: Uploads::default(),
             activity: Mutex::new(Activity::new(Instant::now())),
+            turnover: Mutex::default(),
             has_seen_all_flags: AtomicBool::default(),
             has_skipped_handles: AtomicBool::default(),
             unaccounted: Unaccounted::default(),
@@ -109,6 +112,7 @@ impl Master {
         if matches!(command, Command::Duty(..) | Command::Disk(_, DiskCommand::SkipHandles(_))) {
             return Ok(Err(Error::Malformed));
         }
+        lock(&self.turnover).admit(&command, Instant::now())?;
         self.require_flags().await?;
         if self.makes_long_path(&command).await {
             return Ok(Err(Error::BadPath));

@@ -108,6 +108,7 @@ impl FileServer {
         background.spawn(master.clone().raise_flags());
         background.spawn(node.clone().send_rosters(master.clone()));
         background.spawn(master.clone().watch_drains());
+        background.spawn(node.clone().watch_turnover(master.clone()));
         background.spawn(node.clone().pack_small_files(master.clone()));
         background.spawn(node.clone().find_losses(master.clone()));
         Self { node, master, background }
