@@ -190,8 +190,8 @@ pub(crate) struct GuestArgs {
     /// Keep the stored log short with snapshots; needs wasm-opt. This slows the guest
     #[arg(long)]
     pub(crate) snapshots: bool,
-    /// Size at which the stored log stops [default: no limit]. The guest runs on, but gets no new
-    /// backup
+    /// Size at which the stored log stops [default: the guest waits on a full disk]. The guest runs
+    /// on, but gets no new backup
     #[arg(long, value_parser = value_parser!(u64).range(1..=MAX_LOG_MIB), conflicts_with = "snapshots")]
     pub(crate) log_mib: Option<u64>,
     /// Run the guest without a backup

@@ -98,6 +98,7 @@ fn state(home: &Home, answer: &Answer) -> String {
     let obstacle = obstacle(report);
     let state = match (report.primary(), report.backup()) {
         _ if has(|replica| replica.status.is_claiming) => "waits for the arbiter",
+        _ if report.waits_for_room() => "waits for disk space",
         (Some(_), Some(_)) => obstacle.as_deref().unwrap_or("protected"),
         (Some(_), None) if has(|replica| replica.status.standing == Standing::Joining) => {
             "backup catches up"
@@ -141,7 +142,7 @@ fn obstacle(report: &Report) -> Option<String> {
     fault.or(stopped.map(|(role, _)| format!("log of the {role} has stopped")))
 }
 
-/// The troubles of replicas with the arbiter or their clocks, as sentences.
+/// The troubles of replicas with the arbiter, their clocks or their disks, as sentences.
 pub(crate) fn remarks(report: &Report) -> impl Iterator<Item = String> {
     report.remarks.iter().map(|(id, remark)| {
         let is = |replica: Option<&Replica>| replica.is_some_and(|replica| replica.id == *id);

@@ -68,8 +68,8 @@ pub struct Report {
     pub run: u64,
     /// From the relay of a restart: the reason why it waits for more machines.
     pub restart_waits_because: Option<String>,
-    /// The troubles of replicas with the arbiter or their clocks: an id, and the predicate of a
-    /// sentence.
+    /// The troubles of replicas with the arbiter, their clocks or their disks: an id, and the
+    /// predicate of a sentence.
     pub remarks: Vec<(u64, String)>,
     /// Whether this run continues the guest from a stored log.
     pub is_restart: bool,
@@ -94,7 +94,17 @@ pub struct Replica {
     pub status: Status,
 }
 
+/// The remark on a primary whose guest waits for free space.
+pub(crate) const NO_ROOM: &str = "has no room for its log, so the guest waits: free space on its disk, \
+    or stop the guest and start it with --log-mib to let it outlive its log";
+
 impl Report {
+    /// Whether the guest waits until the disk of the primary's log has free space.
+    #[must_use]
+    pub fn waits_for_room(&self) -> bool {
+        self.remarks.iter().any(|(_, remark)| remark == NO_ROOM)
+    }
+
     /// Whether the member that reports is the relay.
     #[must_use]
     pub fn is_from_relay(&self) -> bool {

@@ -8,6 +8,7 @@
 //! and entries are read by number while it is written.
 //!
 //! A log that is too large or cannot be written *stops*: a record marks its end, and it takes no more entries.
+//! The primary's guest waits before that happens for lack of room, unless the user has set a limit.
 
 mod reader;
 
@@ -160,11 +161,24 @@ impl Log {
         free_bytes.is_none_or(|free| free.saturating_sub(size_bytes) >= self.reserve_bytes)
     }
 
-    /// The disk space that the log leaves free when its entries have this size.
-    fn reserve_at(&self, entry_bytes: u64) -> u64 {
+    /// The disk space that the log leaves free.
+    fn current_reserve(&self) -> u64 {
         // A log with a snapshot is cut instead, and an explicit limit is the user's choice.
-        let is_large = self.grows_without_limit && entry_bytes > LARGE_BYTES;
+        let is_large = self.grows_without_limit && self.entry_bytes() > LARGE_BYTES;
         if is_large { self.disk_bytes / 10 } else { self.reserve_bytes }
+    }
+
+    /// Whether the next append gets a mark, and checks the free space.
+    pub(crate) fn needs_mark(&self) -> bool {
+        self.marks.last().is_none_or(|(_, mark)| self.size_bytes - mark >= STRETCH_BYTES)
+    }
+
+    /// Whether a live guest must wait for free space, so that the log stays complete.
+    pub(crate) fn lacks_room(&self) -> bool {
+        // With a limit, the user has chosen a guest that outlives its log.
+        self.limit_bytes.is_none()
+            && self.stop.is_none()
+            && self.free_bytes().is_some_and(|free| free < self.current_reserve())
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -183,8 +197,10 @@ impl Log {
         if let Some(limit_bytes) = self.limit_bytes.filter(|limit| entry_bytes > *limit) {
             return Err(self.stop(LogStop::Limit(limit_bytes >> 20), None));
         }
-        let needs_mark = self.marks.last().is_none_or(|(_, mark)| at - mark >= STRETCH_BYTES);
-        if needs_mark && self.free_bytes().is_some_and(|free| free < self.reserve_at(entry_bytes)) {
+
+        // Half of the reserve lets a backup on the same disk store all that a waiting primary has.
+        let needs_mark = self.needs_mark();
+        if needs_mark && self.free_bytes().is_some_and(|free| free < self.current_reserve() / 2) {
             return Err(self.stop(LogStop::DiskFull, None));
         }
         self.append_bytes(&bytes)?;
@@ -320,7 +336,9 @@ pub(crate) mod tests {
         log.size_bytes += LARGE_BYTES;
         log.disk_bytes = 0;
         log.append(&entries(0..1, 600_000)).unwrap();
+        assert!(!log.lacks_room());
         log.disk_bytes = u64::MAX;
+        assert!(log.lacks_room());
         log.append(&entries(1..2, 100)).unwrap_err();
         assert_eq!(log.stop_reason(), Some(LogStop::DiskFull));
     }

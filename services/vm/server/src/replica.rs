@@ -269,6 +269,7 @@ impl Replica {
     /// The periodic work that does not concern the engine.
     fn round(&mut self) {
         self.check_interface();
+        self.check_room();
         self.print_news();
         self.heartbeats.retain(|peer| self.mesh.has_channel(peer));
         self.log_readers.retain(|peer, _| self.mesh.has_channel(*peer));

@@ -128,3 +128,50 @@ fn a_guest_outlives_a_log_that_cannot_be_written_and_still_fails_over() {
     assert!(stderr.contains("stops its stored log"), "{stderr}");
     sandbox.expect("replay --json guest", 0, "what the guest did later is missing");
 }
+
+/// A small file system in memory, which is unmounted when it is dropped.
+struct SmallDisk(PathBuf);
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        Command::new("umount").arg("--lazy").arg(&self.0).status().ok();
+    }
+}
+
+#[test]
+#[ignore = "long: needs root"]
+fn a_guest_waits_on_a_full_disk_and_loses_nothing() {
+    let sandbox = Sandbox::new();
+    let disk = SmallDisk(sandbox.path("state"));
+    fs::create_dir(&disk.0).unwrap();
+    let mut mount = Command::new("mount");
+    mount.args(["-t", "tmpfs", "-o", "size=40m", "tmpfs"]).arg(&disk.0);
+    if !mount.status().unwrap().success() {
+        return synod_skip::skipped("mounting a small disk needs root");
+    }
+    // The reserve is a tenth of this disk.
+    let filler = disk.0.join("filler");
+    let fill = || fs::write(&filler, vec![1; 37 << 20]).unwrap();
+
+    sandbox.expect("run -d --tcplisten 127.0.0.1:0 COUNTER", 0, "");
+    let mut client = Client::new(&sandbox.wait_until("protected"));
+    client.ask();
+    fill();
+    sandbox.wait_until("waits for disk space");
+    sandbox.expect("ps", 0, "free space on its disk");
+    client.send();
+    std::thread::sleep(std::time::Duration::from_millis(500));
+    assert!(!client.has_answer(), "an answer has left without its log");
+    fs::remove_file(&filler).unwrap();
+    client.receive();
+    sandbox.wait_until("protected");
+
+    // The advice works on a disk that stays full.
+    fill();
+    sandbox.wait_until("waits for disk space");
+    sandbox.expect("stop counter", 0, "");
+    sandbox.expect("start -d --log-mib 100 counter", 0, "");
+    client.reconnect(&sandbox.wait_until("protected"));
+    client.ask();
+    sandbox.expect("kill counter", 0, "");
+}

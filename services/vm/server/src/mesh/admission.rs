@@ -93,9 +93,10 @@ impl Mesh {
         let relay = relays.into_iter().max_by_key(|relay| relay.id);
         let listeners = relay.and_then(|relay| self.contact(NodeId(relay.id))?.listeners.clone());
         let remarks = replicas.iter().flat_map(|replica| {
-            let remarks =
-                self.condition_of(NodeId(replica.id)).into_iter().flat_map(Condition::remarks);
-            remarks.map(|remark| (replica.id, remark.clone()))
+            let condition = self.condition_of(NodeId(replica.id));
+            let no_room = condition.filter(|own| own.is_full).map(|_| control::NO_ROOM.to_owned());
+            let remarks = condition.into_iter().flat_map(Condition::remarks).cloned();
+            remarks.chain(no_room).map(|remark| (replica.id, remark))
         });
         let of_relay = relay.and_then(|relay| self.condition_of(NodeId(relay.id)));
         Report {

@@ -19,7 +19,7 @@ pub(crate) struct Condition {
     pub(crate) arbiter: Option<String>,
     /// The difference from another host's clock, in the same form.
     pub(super) clock: Option<String>,
-    /// Whether the sender is a relay that takes no more clients.
+    /// Whether the sender is a relay that takes no more clients, or a primary without room for its log.
     pub(crate) is_full: bool,
 }
 

@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Context, Replica, TaskEvent};
 use crate::arbiter::{Fault, Members};
+use crate::control::NO_ROOM;
 use crate::wire::LinkMessage;
 
 /// Pause between rehearsals. Each costs the arbiter two writes.
@@ -88,6 +89,19 @@ impl Replica {
         if fault != self.driver.engine().view().health.interface {
             self.update_health(|health| health.interface = fault);
             self.warn(&fault.map_or("is healthy again".into(), |fault| fault.to_string()));
+        }
+    }
+
+    /// Checks the free space for the stored log, and reports a change to the user.
+    pub(super) fn check_room(&mut self) {
+        let Some(recorder) = &mut self.recorder else { return };
+        recorder.check_room();
+
+        let waits = recorder.waits_for_room;
+        let mut has_waited = false;
+        self.mesh.update_condition(|own| has_waited = std::mem::replace(&mut own.is_full, waits));
+        if waits != has_waited {
+            self.warn(if waits { NO_ROOM } else { "has room for its log again" });
         }
     }
 

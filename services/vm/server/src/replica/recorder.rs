@@ -29,6 +29,8 @@ pub(super) struct Recorder {
     must_sync: bool,
     role: Option<Role>,
     is_role_stored: bool,
+    /// Whether the guest waits for free space. Its progress stays in the channel meanwhile.
+    pub(super) waits_for_room: bool,
     /// Sentences for the user, to follow the replica's name.
     pub(super) warnings: Vec<String>,
 }
@@ -49,6 +51,7 @@ impl Recorder {
             must_sync: false,
             role: None,
             is_role_stored: true,
+            waits_for_room: false,
             warnings: Vec::new(),
         }
     }
@@ -75,6 +78,19 @@ impl Recorder {
         self.storage.request_cut();
     }
 
+    /// Makes the guest wait while the log lacks room, and go on when it has some again.
+    pub(super) fn check_room(&mut self) {
+        // A backup does not wait, because its primary has the log, and would replace it.
+        let is_primary = self.role.is_some_and(|role| role.is_primary);
+        let lacks_room = is_primary && self.storage.log.lacks_room();
+        if lacks_room {
+            self.storage.request_cut();
+        } else if self.waits_for_room {
+            self.context.channel.progressed.notify_one();
+        }
+        self.waits_for_room = lacks_room;
+    }
+
     /// Returns the guest's next progress once it is stored. The caller must call again soon if it
     /// gets some, and otherwise when the channel reports progress.
     pub(super) fn fetch(&mut self) -> Option<Progress> {
@@ -85,7 +101,11 @@ impl Recorder {
         if self.held.is_none() {
             // The draft is checked first, so that all entries before its snapshot are appended.
             let draft = self.draft.as_mut().and_then(|draft| draft.try_recv().ok());
-            if draft.is_some() || !self.storage.is_full() {
+            self.append_role();
+            if self.storage.log.needs_mark() {
+                self.check_room();
+            }
+            if draft.is_some() || !(self.storage.is_full() || self.waits_for_room) {
                 self.append();
             }
             if let Some(draft) = draft {
@@ -104,12 +124,15 @@ impl Recorder {
         self.held.take()
     }
 
-    fn append(&mut self) {
+    fn append_role(&mut self) {
         if let Some(role) = self.role.filter(|_| !self.is_role_stored) {
             (self.is_role_stored, self.must_sync) = (true, true);
             let appended = self.storage.append_role(role);
             self.check(appended);
         }
+    }
+
+    fn append(&mut self) {
         self.held = self.context.channel.take();
         if let Some(progress) = &self.held {
             self.must_sync |= progress.has_synced && !self.storage.is_stopped();
