@@ -71,6 +71,25 @@ impl Clients {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
+async fn a_read_fails_instead_of_mixing_old_and_new_bytes() {
+    const LENGTH: usize = 8 << 20;
+    let local = LocalCluster::start(env!("CARGO_BIN_EXE_synod"), &["fs", "--nodes", "1"]).unwrap();
+    let client = fs::Client::new(&local.cluster().with_timeout(Duration::from_secs(120)));
+    let path = "/file".parse().unwrap();
+    let file = client.create(&path, fs::Layout::default()).await.unwrap();
+    file.write(0, vec![1; LENGTH]).await.unwrap();
+
+    let mut reader = client.open(&path).await.unwrap().reader(0..u64::MAX);
+    reader.next().await.unwrap();
+    file.write(0, vec![2; LENGTH]).await.unwrap();
+    while let Ok(piece) = reader.next().await {
+        assert!(piece.is_some(), "the read has ended without an error");
+    }
+    assert_eq!(reader.next().await, Err(fs::Error::Overwritten));
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
 async fn clients_of_two_clusters_with_different_authorities_share_a_process() {
     let arguments = ["store,fs,jobs,cache", "--secure", "--nodes", "1"];
     let start = || LocalCluster::start(env!("CARGO_BIN_EXE_synod"), &arguments).unwrap();

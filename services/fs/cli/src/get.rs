@@ -220,7 +220,7 @@ async fn download(
     let Item { local, path, .. } = item;
     let open = async {
         let file = client.file(path, &client.stat(path).await?)?.pinned(u64::MAX).await;
-        detector.check(&file, 0..u64::MAX).await.map(|()| file.reader(0..u64::MAX).unmixed())
+        detector.check(&file, 0..u64::MAX).await.map(|()| file.unmixed().reader(0..u64::MAX))
     };
     let mut reader = match open.await {
         Ok(reader) => reader,

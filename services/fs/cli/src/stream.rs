@@ -137,7 +137,7 @@ pub(crate) async fn truncate(client: &Client, path: &Path, size: u64, json: bool
 pub(crate) async fn cat(client: &Client, path: &Path, range: Range<u64>, json: bool) -> Result<()> {
     let mut offset = range.start;
     let file = open_regular(client, path).await?.pinned(range.end - range.start).await;
-    let mut reader = file.reader(range).unmixed();
+    let mut reader = file.unmixed().reader(range);
     while let Some(piece) = reader.next().await.about(path)? {
         let length = piece.len() as u64;
         let output = match json {
@@ -158,7 +158,7 @@ pub(crate) async fn cat(client: &Client, path: &Path, range: Range<u64>, json: b
 
 pub(crate) async fn cat_records(client: &Client, path: &Path, json: bool) -> Result<()> {
     let file = open_regular(client, path).await?.pinned(u64::MAX).await;
-    let (mut records, mut lines) = (file.records().unmixed(), Vec::new());
+    let (mut records, mut lines) = (file.unmixed().records(), Vec::new());
     loop {
         let next = records.next().await.about(path);
         let Ok(Some(record)) = next else { return print(lines.into()).await.and(next.map(drop)) };

@@ -37,6 +37,8 @@ pub struct File {
     pub(crate) pin: Option<Pin>,
     /// Whether the file is known to be part of a snapshot.
     pub(crate) is_read_only: bool,
+    /// See [`unmixed`](Self::unmixed).
+    pub(crate) is_unmixed: bool,
 }
 
 impl File {
@@ -62,7 +64,17 @@ impl File {
             fence: None,
             pin: None,
             is_read_only: false,
+            is_unmixed: false,
         }
+    }
+
+    /// Makes each read fail with [`Error::Overwritten`], instead of returning its last piece, if a
+    /// piece no longer matches the file. Appends do no harm.
+    ///
+    /// The check costs a query, unless the range is a single piece or the file is read-only.
+    #[must_use]
+    pub fn unmixed(self) -> Self {
+        Self { is_unmixed: true, ..self }
     }
 
     /// The file's length in bytes when it was opened.

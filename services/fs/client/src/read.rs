@@ -28,8 +28,6 @@ pub struct Reader {
     /// The offset from which nothing is requested yet.
     pause_at: u64,
     ahead: VecDeque<JoinHandle<Result<Piece, Error>>>,
-    /// Whether the pieces are checked before the last one is returned.
-    is_checked: bool,
     receipts: Vec<Receipt>,
     failure: Option<Error>,
 }
@@ -57,20 +55,9 @@ impl Reader {
             page: BTreeMap::new(),
             pause_at: u64::MAX,
             ahead: VecDeque::new(),
-            is_checked: false,
             receipts: Vec::new(),
             failure: None,
         }
-    }
-
-    /// Makes the reader fail with [`Error::Overwritten`], instead of returning its last piece, if a
-    /// piece no longer matches the file. Appends do no harm. Call this before the first read.
-    ///
-    /// The check costs a query, unless the range is a single piece or the file is read-only.
-    #[must_use]
-    pub fn unmixed(mut self) -> Self {
-        self.is_checked = !self.file.is_read_only;
-        self
     }
 
     /// Requests no bytes from `offset` on. [`next`](Self::next) returns `None` there, until a later
@@ -128,7 +115,7 @@ impl Reader {
             // A replica serves one piece from one state, so a single piece cannot be mixed.
             let is_single =
                 self.range.is_empty() && self.ahead.is_empty() && self.receipts.is_empty();
-            let is_checked = self.is_checked && !is_single;
+            let is_checked = self.file.is_unmixed && !self.file.is_read_only && !is_single;
 
             // A chunk that the file lacks is a hole, which reads as zeros.
             let chunk = self.page.get(&index).cloned().unwrap_or_default();
@@ -203,12 +190,6 @@ pub struct Records {
 impl Records {
     pub(crate) fn new(reader: Reader) -> Self {
         Self { reader, buffer: BytesMut::new() }
-    }
-
-    /// Like [`Reader::unmixed`].
-    #[must_use]
-    pub fn unmixed(self) -> Self {
-        Self { reader: self.reader.unmixed(), buffer: self.buffer }
     }
 
     /// The next record; `None` at the end.

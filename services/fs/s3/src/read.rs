@@ -255,7 +255,7 @@ impl Gateway {
             Some((permit, Some(buffers.try_reserve(bytes as usize)?)))
         };
         let share = (length > SMALL_SPAN_BYTES).then(take_share).flatten();
-        let mut reader = file.reader_of(opened.chunks, range.clone()).unmixed();
+        let mut reader = file.unmixed().reader_of(opened.chunks, range.clone());
         reader.pause_at(range.start);
         let download = Download { reader, rest: range, buffers, share };
         let pieces = stream::try_unfold(download, async |mut download| {

@@ -52,7 +52,7 @@ impl Contents {
 /// Changes the file between its two pieces. Returns the length of the second.
 async fn read_around(change: fn(&mut Vec<u8>)) -> Result<Option<usize>, Error> {
     let (file, contents) = start(Contents::new(), Contents::answer, LENGTH as u64).await;
-    let mut reader = file.reader(0..u64::MAX).unmixed();
+    let mut reader = file.unmixed().reader(0..u64::MAX);
     reader.pause_at(CHUNK as u64);
     assert_eq!(reader.next().await.unwrap().unwrap().len(), CHUNK);
     assert_eq!(reader.next().await, Ok(None));
@@ -75,7 +75,7 @@ async fn a_read_that_cannot_be_mixed_costs_no_further_query() {
     for (end, is_read_only, listings) in [(100, false, 1), (LENGTH, true, 1), (LENGTH, false, 2)] {
         let (mut file, contents) = start(Contents::new(), Contents::answer, LENGTH as u64).await;
         file.is_read_only = is_read_only;
-        let mut reader = file.reader(0..end as u64).unmixed();
+        let mut reader = file.unmixed().reader(0..end as u64);
         while reader.next().await.unwrap().is_some() {}
         assert_eq!(lock(&contents).listings, listings);
     }

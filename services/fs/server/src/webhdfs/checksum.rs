@@ -80,7 +80,7 @@ impl Call {
         }
         let _permit = begin_transfer().await?;
         let mut checksum = Checksum::new(file.layout().chunk_bytes);
-        let mut reader = file.pinned(u64::MAX).await.reader(0..u64::MAX).unmixed();
+        let mut reader = file.pinned(u64::MAX).await.unmixed().reader(0..u64::MAX);
         while let Some(piece) = reader.next().await? {
             checksum.update(&piece);
         }

@@ -74,7 +74,7 @@ impl Call {
             return self.redirect(chunks.first().map_or(&[], |(_, chunk)| &chunk.holders)).await;
         }
         let file = file.pinned(end - start).await;
-        let (permit, mut reader) = (begin_transfer().await?, file.reader(start..end).unmixed());
+        let (permit, mut reader) = (begin_transfer().await?, file.unmixed().reader(start..end));
         let memory = (permit, self.buffers.reserve(AHEAD_BYTES.min(end - start) as usize).await);
         // Until the first byte is sent, a failure can still be an exception. Later it cuts the body short.
         let first = reader.next().await?;

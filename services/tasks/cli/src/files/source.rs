@@ -119,7 +119,7 @@ async fn copy_remote(client: &Client, path: synod_fs_client::Path, to: PathBuf) 
             }
             continue;
         }
-        let file = client.open(&path).await.map_err(remote_failure)?;
+        let file = client.open(&path).await.map_err(remote_failure)?.unmixed();
         let mut reader = file.reader(0..file.length());
         let mut copy = File::create_new(&to).map_err(local_failure)?;
         while let Some(piece) = reader.next().await.map_err(remote_failure)? {
