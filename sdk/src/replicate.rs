@@ -22,7 +22,7 @@
 //! Values are stored and sent with the names of their fields and variants. These changes need nothing more:
 //!
 //! - another order of fields or variants, or another name for a type;
-//! - a new field that is an `Option` or has `#[serde(default)]`;
+//! - a new field that is an `Option` or has `#[serde(default)]`, if the state's `Default` gives it the same value;
 //! - a new variant, or a wider integer;
 //! - a new name for a field or a variant, with the old one as its `#[serde(alias)]`.
 //!
@@ -30,6 +30,9 @@
 //! [`Service::command_version`], and write the migration. Otherwise [`Node::start`] refuses the directory, and names
 //! the type. It cannot see a change that keeps names and types, such as another unit, or two swapped numbers
 //! in a tuple.
+//!
+//! Within one version of the state, its `Default` must stay, and an old command must keep its effect. A new
+//! [`Service::state_version`] frees you from both rules.
 //!
 //! No node ignores a field or a variant that it lacks. A command that has one is [refused](crate::ErrorKind::Refused)
 //! until every member reads it, and so is a command of a later version. A node that gets such a snapshot stops
@@ -60,6 +63,7 @@ mod backup;
 mod client;
 mod config;
 mod connections;
+mod defaults;
 mod description;
 mod digest;
 mod directory;
@@ -75,10 +79,13 @@ mod replica;
 mod server;
 pub(crate) mod service;
 pub(crate) mod sessions;
+mod shutdown;
 mod snapshot;
+mod standby;
 mod start;
 mod status;
 mod survey;
+mod upgrade;
 mod wire;
 
 pub use client::Client;

@@ -45,6 +45,7 @@ pub(super) async fn write(replica: &Replica, path: &Path) -> io::Result<()> {
         frozen.map_err(|refusal| io::Error::other(format!("cannot take a backup: {refusal}")))?;
     let frozen =
         frozen.ok_or_else(|| io::Error::other("cannot take a backup: the node is no member"))?;
+    replica.check_no_upgrade("backup").await?;
     let header = postcard(&Header { record: lock(&replica.record).clone(), index: frozen.index });
 
     let target = path.to_owned();

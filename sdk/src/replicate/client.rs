@@ -57,6 +57,9 @@ impl<S: Messages> Client<S> {
     /// A client of the group `name`, which connects on first use. It tries another node if one is
     /// silent for a quarter of the cluster's timeout, but waits for a slow query. It does not discover
     /// members, so at least one of the cluster's addresses must remain that of a running member.
+    ///
+    /// The client stays with the group that serves it first. After a recovery, a restore or a new
+    /// founding, its calls are refused, and you need a new client.
     #[must_use]
     pub fn new(name: &str, cluster: &Cluster) -> Self {
         Self::with(name, cluster, None)

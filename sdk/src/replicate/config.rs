@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use synod_consensus::StateMachine;
@@ -35,7 +36,8 @@ pub struct Config {
     pub joins: bool,
     /// The authority, and this node's certificate with the common name `node`. Clients then need a
     /// certificate of that authority, and only `root` and `node` may change the members. Without
-    /// TLS, the node serves only its own user and root, on its own machine.
+    /// TLS, the node serves only its own user and root, on its own machine. A directory that has run
+    /// with TLS does not start without it.
     pub tls: Option<Tls>,
     /// Whether everyone who reaches the port may do everything. Without TLS, an address beyond loopback
     /// needs this, or the variable `SYNOD_INSECURE=true`.
@@ -101,6 +103,11 @@ impl Config {
         if empty.is_some_and(Machine::has_disk_state) {
             bounds.snapshot_every_bytes = 32 << 20;
             bounds.keep_log_bytes = 32 << 20;
+        }
+
+        // A standby cannot cut its log, which must also take the whole migrated state.
+        if empty.is_some_and(|empty| empty.program.starts_on_standby.load(Relaxed)) {
+            bounds.max_log_bytes = usize::MAX / 4;
         }
         bounds
     }

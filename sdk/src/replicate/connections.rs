@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use synod_engine::FoundingId;
 use synod_io::sync::lock;
 use synod_net::{Error, Failover, Outcome, Retry};
 use synod_tls::Connector;
@@ -14,13 +15,19 @@ use tokio::time::{Instant, timeout_at};
 
 use super::messages::MAX_RESULT_BYTES;
 use super::replica::Replica;
-use super::wire::{Connection, Declined, Group, Hello, Reply, Request, Welcome, framed, receive};
+use super::standby::Stage;
+use super::wire::{
+    Connection, Declined, Facts, Group, Hello, REVISION, Reply, Request, Welcome, framed, receive,
+    receive_with_revision,
+};
 use crate::{Cluster, NodeId};
 
 /// Pause after all nodes have been tried, for example during an election.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Timeout for a connection and its hello.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const OTHER_GROUP: &str = "the node belongs to another group than the one that has served this \
+    client, and may lack its writes; after an intended recovery, restore or founding, create a new client";
 
 /// Opens connections to the nodes of one group.
 #[derive(Clone)]
@@ -34,6 +41,8 @@ pub(super) struct Link {
     connection: Connection,
     pub(super) welcome: Welcome,
     pub(super) group: Group,
+    /// As they were at the hello. Absent for a node of release 0.1.5.
+    pub(super) facts: Option<Facts>,
 }
 
 impl Dialler {
@@ -46,8 +55,19 @@ impl Dialler {
         let greeting = within(CONNECT_TIMEOUT, deadline, async {
             let mut connection = Connection::new(self.connector.connect(address).await?);
             connection.send(&framed(&Hello::new(&self.name))).await?;
-            let answer: Result<_, Declined> = receive(&mut connection, MAX_RESULT_BYTES).await?;
-            Ok(answer.map(|(welcome, group)| Link { connection, welcome, group }))
+            let (answer, revision): (Result<_, Declined>, _) =
+                receive_with_revision(&mut connection, MAX_RESULT_BYTES).await?;
+
+            let mut facts = None;
+            if revision >= REVISION {
+                connection.send(&framed(&Request::Inspect)).await?;
+                let reply: Result<_, Declined> = receive(&mut connection, MAX_RESULT_BYTES).await?;
+                let Ok(Reply::Facts(sent)) = reply else {
+                    return Err(io::Error::other("the node does not describe itself"));
+                };
+                facts = Some(sent);
+            }
+            Ok(answer.map(|(welcome, group)| Link { connection, welcome, group, facts }))
         });
         let link = greeting.await.map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => Error::new(Outcome::Denied, address, error),
@@ -70,9 +90,36 @@ impl Dialler {
         }
         opening.join_all().await.into_iter().flatten().collect()
     }
+
+    /// Like [`open_others`](Self::open_others), before the node has a runtime. The links take no requests.
+    pub(super) fn open_others_blocking(
+        &self,
+        nodes: &BTreeMap<NodeId, String>,
+        own: NodeId,
+    ) -> io::Result<Vec<Link>> {
+        let runtime = synod_io::task::runtime()?;
+        let links = synod_io::task::block_on(&runtime, self.open_others(nodes, own));
+        runtime.shutdown_background();
+        Ok(links)
+    }
 }
 
 impl Link {
+    pub(super) fn stage(&self) -> Stage {
+        self.facts.map_or(Stage::Serving, |facts| facts.stage)
+    }
+
+    pub(super) fn state_version(&self) -> Option<u32> {
+        self.facts.map(|facts| facts.state_version)
+    }
+
+    fn origin(&self) -> Origin {
+        Origin {
+            cluster: self.group.cluster,
+            founding: self.facts.and_then(|facts| facts.founding),
+        }
+    }
+
     pub(super) fn if_idle(mut self) -> Option<Self> {
         self.connection.is_idle().then_some(self)
     }
@@ -97,7 +144,25 @@ impl Link {
     }
 }
 
+/// Distinguishes the groups of one name.
+#[derive(Clone, Copy)]
+struct Origin {
+    /// Changes with a recovery or a restore.
+    cluster: u64,
+    /// Changes when emptied nodes found a group again. Unknown while a member runs release 0.1.5.
+    founding: Option<FoundingId>,
+}
+
+impl Origin {
+    fn differs_from(self, other: Self) -> bool {
+        let foundings = self.founding.zip(other.founding);
+        self.cluster != other.cluster || foundings.is_some_and(|(own, other)| own != other)
+    }
+}
+
 pub(super) struct Connections {
+    /// The group that has served this client first. Any other may lack its acknowledged writes.
+    origin: Mutex<Option<Origin>>,
     dialler: Dialler,
     nodes: Failover,
     /// The node in this process, which needs no connection.
@@ -117,6 +182,10 @@ pub(super) struct Delivered {
 impl Connections {
     pub(super) fn new(name: &str, cluster: &Cluster, own: Option<Arc<Replica>>) -> Self {
         Self {
+            origin: Mutex::new(
+                own.as_ref()
+                    .map(|own| Origin { cluster: own.cluster.0, founding: own.founding.id() }),
+            ),
             dialler: Dialler { name: name.into(), connector: cluster.connector.clone() },
             nodes: Failover::new(cluster.addresses.clone()),
             own,
@@ -135,6 +204,7 @@ impl Connections {
         let is_repeated = &AtomicBool::new(false);
 
         // Any member serves a read, so it stays in the process after writes have found another leader.
+        // A node on standby redirects it.
         let is_read = matches!(request, Request::Read { .. });
         let own = self.own.as_ref().filter(|_| is_read);
         let own = own.map(|own| Failover::new(vec![own.welcome.contact.address.clone()]));
@@ -182,11 +252,44 @@ impl Connections {
             Some(link) => link,
             None => self.open(address, deadline).await?,
         };
-        let reply = link.call(&framed(request), self.reply_timeout, deadline).await;
+        self.check_origin(address, &link)?;
+
+        let mut reply = link.call(&framed(request), self.reply_timeout, deadline).await;
+        if matches!(reply, Ok(Ok(_))) && !self.keep_origin(link.origin()) {
+            // Two first calls have run at once, and reached different groups.
+            reply = Err(io::Error::other(OTHER_GROUP));
+        }
         if reply.is_ok() {
             lock(&self.idle).push((address.into(), link));
         }
         Ok(reply)
+    }
+
+    fn check_origin(&self, address: &str, link: &Link) -> Result<(), Error> {
+        // The connection is not kept, because it would not show which group the node enters.
+        if link.facts.is_some_and(|facts| facts.is_pending) {
+            let reason = "the node waits for the founding of its group";
+            return Err(Error::new(Outcome::Unavailable, address, reason));
+        }
+        if !lock(&self.origin).is_some_and(|origin| origin.differs_from(link.origin())) {
+            return Ok(());
+        }
+
+        // A survivor of a lost group has no leader, and must not end a call that waits for an election.
+        let outcome =
+            if link.group.leader.is_some() { Outcome::Refused } else { Outcome::Unavailable };
+        Err(Error::new(outcome, address, OTHER_GROUP))
+    }
+
+    /// Binds the client to a group that has served it. Returns `false` if it is bound to another.
+    fn keep_origin(&self, served: Origin) -> bool {
+        let mut origin = lock(&self.origin);
+        let origin = origin.get_or_insert(served);
+        let is_same = !origin.differs_from(served);
+        if is_same {
+            origin.founding = origin.founding.or(served.founding);
+        }
+        is_same
     }
 
     /// Takes an open connection to `address`. Failing that, it closes another one, which keeps the

@@ -63,6 +63,11 @@ impl Description {
         Self { state: Some(Versioned::of::<S>(S::state_version())), ..Self::on_disk::<S>() }
     }
 
+    /// Zero for a state on disk.
+    pub(crate) fn state_version(&self) -> u32 {
+        self.state.as_ref().map_or(0, |state| state.version)
+    }
+
     /// Checks that this program reads the states and the commands of `old`.
     pub(crate) fn reads(&self, old: &Self) -> Result<(), String> {
         match (&self.state, &old.state) {

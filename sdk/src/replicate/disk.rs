@@ -179,12 +179,8 @@ impl Disk {
         let sessions =
             rows.into_iter().map(|(id, row)| Ok((Index(id), decode(&row).map_err(changed)?)));
         let sessions = Sessions::of(sessions.collect::<io::Result<Vec<_>>>()?);
-        Ok(Machine {
-            state: State::Disk(self.clone()),
-            sessions,
-            programs,
-            program: self.program.clone(),
-        })
+        let empty = Machine::new(State::Disk(self.clone()), self.program.clone());
+        Ok(Machine { sessions, programs, ..empty })
     }
 
     /// Lets the next node of this process open the service.

@@ -19,6 +19,7 @@ pub trait DiskService: Messages + Sized + Send {
     type View: Send + 'static;
 
     /// Opens the state in `dir`, which is empty at first. All its files belong there.
+    /// Each node opens its state at another index, so a migration here may change only the format.
     fn open(dir: &Path) -> io::Result<Self>;
 
     /// The last committed index, and all rows. Without a commit, it is the default.

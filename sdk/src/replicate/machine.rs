@@ -18,6 +18,7 @@ use super::messages::{Encoded, Types};
 use super::service::AnyService;
 use super::sessions::{Applied, Eviction, Session, Sessions};
 use super::snapshot::{self, Frozen};
+use super::standby::{Incoming, Stage, Standby, Step};
 
 /// A command in the log.
 #[derive(Clone, Serialize, Deserialize)]
@@ -30,16 +31,8 @@ pub(crate) enum Entry {
     WriteNamed { session: Index, number: u64, command: Bytes },
     /// Replaces the table of programs. Only the leader proposes this.
     Programs(Box<Programs>),
-}
-
-impl Entry {
-    pub(super) fn command(&self) -> Option<Encoded> {
-        match self {
-            Self::Write { command, .. } => Some(Encoded::Unnamed(command.clone())),
-            Self::WriteNamed { command, .. } => Some(Encoded::Named(command.clone())),
-            Self::Open | Self::Programs(_) => None,
-        }
-    }
+    /// Changes the version of the state. Release 0.1.5 stops here, as every earlier program must.
+    Upgrade(Step),
 }
 
 /// The facts about this node's program, which the machine shares with the server.
@@ -51,15 +44,23 @@ pub(crate) struct Program {
     pub(super) recorded: Description,
     /// The types that the leader has sent before it added this node.
     pub(super) inherited: OnceLock<Description>,
+    /// The version of the state with which release 0.1.5 has last run in the directory, or else 0.
+    pub(super) unmarked_version: u32,
     pub(super) check_command: fn(Types<'_>, &Encoded) -> Result<(), Mismatch>,
     /// The table as this node has applied it.
     pub(super) programs: Mutex<Option<Arc<Programs>>>,
+    /// Whether this is the program's first start in a directory with an earlier version of the state.
+    pub(super) starts_on_standby: AtomicBool,
+    /// The stage after the last entry that this node has applied.
+    stage: Mutex<Stage>,
     /// The reason why the machine has stopped.
     pub(super) failure: Mutex<Option<String>>,
     /// The reason why the last snapshot has failed.
     pub(super) snapshot_failure: Mutex<Option<String>>,
     pub(super) running_queries: AtomicUsize,
-    /// Whether the data may have names from now on, and the newest snapshot has none.
+    /// Has a further reference while a snapshot of a state in memory is written.
+    pub(super) frozen_copies: Arc<()>,
+    /// Whether the newest snapshot is from before the first table or an upgrade.
     pub(super) needs_snapshot: AtomicBool,
 }
 
@@ -70,13 +71,21 @@ impl Program {
             recorded: own.clone(),
             inherited: OnceLock::new(),
             own,
+            unmarked_version: 0,
+            starts_on_standby: AtomicBool::new(false),
+            stage: Mutex::new(Stage::Serving),
             check_command: |types, command| types.command::<M>(command).map(drop),
             programs: Mutex::default(),
             failure: Mutex::default(),
             snapshot_failure: Mutex::default(),
             running_queries: AtomicUsize::new(0),
+            frozen_copies: Arc::default(),
             needs_snapshot: AtomicBool::new(false),
         }
+    }
+
+    pub(super) fn stage(&self) -> Stage {
+        *lock(&self.stage)
     }
 
     /// The types of values without names, until the group has a table.
@@ -114,6 +123,7 @@ pub(crate) enum Unanswered {
     Refused(String),
     /// This node's disk has failed, and another node may answer.
     Unavailable(String),
+    Standby,
 }
 
 impl From<Mismatch> for Unanswered {
@@ -138,11 +148,15 @@ pub(crate) struct Machine {
     pub(super) sessions: Sessions,
     pub(super) programs: Option<Arc<Programs>>,
     pub(super) program: Arc<Program>,
+    /// While this is present, `state` serves only to load another one.
+    pub(super) standby: Option<Standby>,
+    pub(super) incoming: Option<Incoming>,
 }
 
 impl Machine {
     pub(super) fn new(state: State, program: Arc<Program>) -> Self {
-        Self { state, sessions: Sessions::default(), programs: None, program }
+        let sessions = Sessions::default();
+        Self { state, sessions, programs: None, program, standby: None, incoming: None }
     }
 
     /// An empty machine in a group whose members all run this program.
@@ -160,26 +174,39 @@ impl Machine {
     }
 
     /// Checks that an entry could be applied after those that were checked before.
-    pub(super) fn check(&mut self, entry: &[u8]) -> Result<(), Mismatch> {
-        let entry: Entry = decode(entry).map_err(Mismatch::new)?;
-        let command = entry.command();
-        if let Entry::Programs(programs) = entry {
-            self.programs = Some(programs.into());
-        }
-        command.map_or(Ok(()), |command| (self.program.check_command)(self.types(), &command))
+    pub(super) fn check(&mut self, index: Index, entry: &[u8]) -> Result<(), Mismatch> {
+        let command = match decode(entry).map_err(Mismatch::new)? {
+            Entry::Open => {
+                self.incoming = None;
+                return Ok(());
+            }
+            Entry::Programs(programs) => return self.set_programs(*programs),
+            Entry::Upgrade(step) => return self.upgrade(index, step).map(drop),
+            Entry::Write { command, .. } => Encoded::Unnamed(command),
+            Entry::WriteNamed { command, .. } => Encoded::Named(command),
+        };
+
+        // A skipped command counts too, because its clients still send such commands.
+        self.skips_command()?;
+        (self.program.check_command)(self.types(), &command)
     }
 
     fn try_apply(&mut self, index: Index, entry: &[u8]) -> Result<Applied, Mismatch> {
         let (id, number, command) = match decode(entry).map_err(Mismatch::new)? {
             Entry::Open => {
+                self.incoming = None;
                 let result = Applied::Done { index, response: None };
                 self.remember(index, Session { number: 0, index, result });
                 return Ok(Applied::Opened(index));
             }
             Entry::Programs(programs) => {
-                self.set_programs(*programs);
+                self.set_programs(*programs)?;
+                if let (State::Disk(disk), Some(programs)) = (&self.state, &self.programs) {
+                    disk.set_programs(programs);
+                }
                 return Ok(Applied::Forgotten);
             }
+            Entry::Upgrade(step) => return self.upgrade(index, step),
             Entry::Write { session, number, command } => {
                 (session, number, Encoded::Unnamed(command))
             }
@@ -187,6 +214,11 @@ impl Machine {
                 (session, number, Encoded::Named(command))
             }
         };
+
+        // No client gets this result, because a node on standby proposes no command.
+        if self.skips_command()? {
+            return Ok(Applied::Forgotten);
+        }
         match self.sessions.get(id) {
             Some(last) if number == last.number => return Ok(last.result.clone()),
             Some(last) if number > last.number => {}
@@ -216,18 +248,19 @@ impl Machine {
         }
     }
 
-    fn set_programs(&mut self, mut programs: Programs) {
+    fn set_programs(&mut self, mut programs: Programs) -> Result<(), Mismatch> {
         // A leader that has not applied the first table yet may propose another first one.
         if let Some(earlier) = &self.programs {
             programs.first = earlier.first.clone();
-        } else if self.sessions.last_index().is_some() {
-            self.program.needs_snapshot.store(true, Relaxed);
-        }
-        if let State::Disk(disk) = &self.state {
-            disk.set_programs(&programs);
+        } else {
+            self.start_from(programs.first.state_version())?;
+            if self.sessions.last_index().is_some() {
+                self.program.needs_snapshot.store(true, Relaxed);
+            }
         }
         self.programs = Some(programs.into());
         self.installed();
+        Ok(())
     }
 }
 
@@ -243,6 +276,8 @@ impl Clone for Machine {
             sessions: sessions.clone(),
             programs: programs.clone(),
             program: program.clone(),
+            standby: self.standby.clone(),
+            incoming: self.incoming.clone(),
         }
     }
 }
@@ -280,6 +315,7 @@ impl StateMachine for Machine {
     fn read(&self, query: &Option<Bytes>) -> Answer {
         match (query, &self.state) {
             (None, _) => Answer::Ready(Ok(None)),
+            (Some(_), _) if self.standby.is_some() => Answer::Ready(Err(Unanswered::Standby)),
             (Some(query), State::Memory(service)) => {
                 let read = || Ok(service.read_encoded(self.types(), query)?);
                 Answer::Ready(self.program.run_query(read))
@@ -290,7 +326,10 @@ impl StateMachine for Machine {
 
     fn freeze(&self) -> Frozen {
         match &self.state {
-            State::Memory(_) => Frozen::Memory(self.clone()),
+            State::Memory(_) => Frozen::Memory {
+                machine: self.clone(),
+                _counted: self.program.frozen_copies.clone(),
+            },
             State::Disk(disk) => Frozen::Disk(Mutex::new(Some(disk.view())), self.program.clone()),
         }
     }
@@ -304,6 +343,8 @@ impl StateMachine for Machine {
     }
 
     fn installed(&mut self) {
+        // The stage comes first, because the server admits commands once it sees a table.
+        *lock(&self.program.stage) = self.stage();
         lock(&self.program.programs).clone_from(&self.programs);
     }
 
@@ -322,11 +363,18 @@ impl StateMachine for Machine {
     }
 
     fn digest_version(&self) -> Option<u64> {
-        super::digest::program().filter(|_| !self.has_disk_state())
+        super::digest::program().filter(|_| !self.has_disk_state()).map(|_| self.program.build)
+    }
+
+    fn freeze_for_digest(&self, _: Index) -> Option<Frozen> {
+        self.standby.is_none().then(|| self.freeze())
     }
 
     fn digest_chunks(frozen: &Frozen) -> impl Iterator<Item = Option<Bytes>> {
-        let Frozen::Memory(Self { state: State::Memory(service), sessions, .. }) = frozen else {
+        let Frozen::Memory {
+            machine: Self { state: State::Memory(service), sessions, .. }, ..
+        } = frozen
+        else {
             unreachable!("a state on disk has no digest");
         };
 

@@ -18,12 +18,9 @@ use super::messages::{check_messages, check_type};
 use super::replica::Replica;
 use super::start::{Source, found, start};
 use super::{
-    Client, Config, DiskService, Messages, Role, Service, Status, Watch, backup, recovery,
+    Client, Config, DiskService, Messages, Role, Service, Status, Watch, backup, recovery, shutdown,
 };
 use crate::Cluster;
-
-/// Interval at which a snapshot is asked for again, because an earlier one may have been under way.
-const SNAPSHOT_POLL: Duration = Duration::from_millis(100);
 
 /// One replica, which serves peers and clients at one port, on its own threads. Dropping it stops
 /// it as a crash would.
@@ -136,27 +133,12 @@ impl Node {
     /// those entries may then need the whole state.
     ///
     /// # Errors
-    /// If the state cannot be encoded, the disk is nearly full, or the node has stopped.
+    /// If the state cannot be encoded, the disk is nearly full, or the node has stopped or is on
+    /// [standby](Status::is_standby).
     pub async fn snapshot(&self) -> io::Result<()> {
-        let Replica { handle, freezer, program, .. } = &*self.replica;
-        let last_write = handle.look(|machine| machine.sessions.last_index()).await.flatten();
-        let goal = handle.status().log.applied.max(last_write.unwrap_or_default());
-        *lock(&program.snapshot_failure) = None;
-        loop {
-            freezer.compact_log();
-            tokio::select! {
-                error = self.failed() => return Err(error),
-                () = tokio::time::sleep(SNAPSHOT_POLL) => {}
-            }
-            let status = handle.status();
-            match lock(&program.snapshot_failure).clone() {
-                _ if status.log.snapshot >= goal => return Ok(()),
-                Some(why) => return Err(io::Error::other(why)),
-                None if status.disk == synod_runtime::Disk::Low => {
-                    return Err(io::ErrorKind::StorageFull.into());
-                }
-                None => {}
-            }
+        tokio::select! {
+            error = self.failed() => Err(error),
+            taken = self.replica.snapshot() => taken,
         }
     }
 
@@ -164,7 +146,7 @@ impl Node {
     /// meanwhile. An existing file is replaced only by a whole backup.
     ///
     /// # Errors
-    /// If the node reaches no majority, or the file cannot be written.
+    /// If the node reaches no majority or is on [standby](Status::is_standby), or the file cannot be written.
     pub async fn backup(&self, file: impl AsRef<Path>) -> io::Result<()> {
         tokio::select! {
             error = self.failed() => Err(error),
@@ -203,11 +185,20 @@ impl Node {
         stopped.err().unwrap_or_else(|| io::Error::other("the node was shut down"))
     }
 
-    /// Finishes the writes to the disk, and stops the node.
+    /// Takes a snapshot, from which a [later version](Service::state_version) can start, and stops the node.
+    /// While the voters have different types for one version of the state, it takes none, so that you can go back.
     ///
     /// # Errors
-    /// If the node had failed before.
+    /// If the node had failed before. A failed snapshot is only logged, because the log has all data.
     pub async fn shutdown(self) -> io::Result<()> {
+        // The caller's runtime may have neither timers nor sockets.
+        let left = self.node.runtime().spawn(shutdown::leave_snapshot(self.replica.clone()));
+        tokio::select! {
+            _ = self.node.stopped() => {}
+            left = left => if let Ok(Err(error)) = left {
+                tracing::warn!(%error, "the node stops without a snapshot");
+            },
+        }
         into_result(self.node.shutdown().await, &self.replica)
     }
 }

@@ -1,9 +1,11 @@
 //! Executes requests on this node, for clients at its port and in its process.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{BadChange, Change, Index, MemberRole, Outcome, Refusal, Role};
@@ -17,15 +19,18 @@ use super::connections::Dialler;
 use super::description::{Description, Programs};
 use super::directory::Record;
 use super::encoding::{positional, postcard};
-use super::machine::{Answer, Entry, Machine, Program, Unanswered};
+use super::machine::{Answer, Entry, Machine, Program, State, Unanswered};
 use super::messages::{Encoded, MAX_RESULT_BYTES};
 use super::readers::{self, Readers};
 use super::sessions::Applied;
-use super::survey;
-use super::wire::{Declined, Group, Reply, Request, Welcome};
+use super::standby::Stage;
+use super::wire::{Declined, Facts, Group, Reply, Request, Welcome};
+use super::{defaults, survey, upgrade};
 
 /// Maximum number of views of a disk for queries. Each may take a thread and a file.
 pub(super) const MAX_VIEWS: usize = 64;
+/// Interval at which a snapshot is asked for again, because an earlier one may have been under way.
+const SNAPSHOT_POLL: Duration = Duration::from_millis(100);
 
 pub(super) struct Replica {
     pub(super) name: String,
@@ -50,6 +55,10 @@ pub(super) struct Replica {
     pub(super) views: Arc<Semaphore>,
     /// Whether the node has been up to date at any time since its start.
     pub(super) has_caught_up: AtomicBool,
+    /// The reason why the node is not healthy, for as long as it is on standby.
+    pub(super) standby_problem: Mutex<Option<String>>,
+    /// Whether the node shuts down, and admits no further command.
+    pub(super) is_closing: AtomicBool,
     pub(super) has_stopped: AtomicBool,
 }
 
@@ -90,12 +99,56 @@ impl Replica {
         lock(&self.program.programs).clone()
     }
 
-    pub(super) async fn execute(&self, request: Request) -> Result<Reply, Declined> {
-        if let Some(time) = self.serves_from.filter(|time| Instant::now() < *time) {
-            tokio::time::sleep_until(time).await;
+    /// Takes a snapshot of all that this node has applied. Never completes on a stopped node.
+    pub(super) async fn snapshot(&self) -> io::Result<()> {
+        let Self { handle, freezer, program, .. } = self;
+        let last_write = handle.look(|machine| machine.sessions.last_index()).await.flatten();
+        let goal = handle.status().log.applied.max(last_write.unwrap_or_default());
+        *lock(&program.snapshot_failure) = None;
+        loop {
+            self.check_no_upgrade("snapshot").await?;
+            freezer.compact_log();
+            tokio::time::sleep(SNAPSHOT_POLL).await;
+            let status = handle.status();
+            match lock(&program.snapshot_failure).clone() {
+                _ if status.log.snapshot >= goal => return Ok(()),
+                Some(why) => return Err(io::Error::other(why)),
+                None if status.disk == synod_runtime::Disk::Low => {
+                    return Err(io::ErrorKind::StorageFull.into());
+                }
+                None => {}
+            }
         }
-        self.check_split()?;
+    }
+
+    /// Fails while the state cannot be copied. `what` names the copy.
+    pub(super) async fn check_no_upgrade(&self, what: &str) -> io::Result<()> {
+        let waits = |machine: &Machine| machine.standby.is_some() || machine.incoming.is_some();
+        if self.handle.look(waits).await == Some(true) {
+            let why = format!("cannot take a {what}: the node waits for the upgrade of the state");
+            return Err(io::Error::other(why));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn execute(&self, request: Request) -> Result<Reply, Declined> {
+        // An inspection is part of each hello, which must not wait.
+        if !matches!(request, Request::Inspect) {
+            if let Some(time) = self.serves_from.filter(|time| Instant::now() < *time) {
+                tokio::time::sleep_until(time).await;
+            }
+            self.check_split()?;
+        }
         match request {
+            Request::Inspect => Ok(Reply::Facts(Facts {
+                is_pending: self.founding.is_pending(),
+                founding: self.founding.id(),
+                state_version: self.program.own.state_version(),
+                stage: self.program.stage(),
+            })),
+            Request::CompareDefault(other) => {
+                self.compare_default(other).await.map(|()| Reply::Changed)
+            }
             Request::Propose(entry) => self.propose(entry).await.map(Reply::Applied),
             Request::Unused => Err(Declined::Refused("the request is unknown".into())),
             Request::Read { query, is_local, .. } => {
@@ -114,6 +167,22 @@ impl Replica {
                 read.map(|()| Reply::Changed).map_err(|error| Declined::Refused(error.to_string()))
             }
         }
+    }
+
+    async fn compare_default(&self, other: Bytes) -> Result<(), Declined> {
+        let own = lock(&self.record).sample.clone();
+        let compared = self.handle.look(move |machine| match (&machine.state, own) {
+            (State::Memory(service), Some(own)) => {
+                defaults::compare(&**service, machine.types(), &own, &other)
+            }
+            _ => Ok(()),
+        });
+        let busy = || Declined::Unavailable("the node is busy".into());
+        compared.await.ok_or_else(busy)?.map_err(Declined::Refused)
+    }
+
+    fn on_standby(&self) -> Declined {
+        Declined::Unavailable(upgrade::waiting(self.program.own.state_version()))
     }
 
     /// Without the group's first types, a newcomer would read the oldest entries by its own.
@@ -159,9 +228,17 @@ impl Replica {
             Entry::WriteNamed { command, .. } => {
                 self.admit(&Encoded::Named(command.clone())).await?;
             }
-            Entry::Write { .. } | Entry::Programs(_) => {
+            Entry::Write { .. } | Entry::Programs(_) | Entry::Upgrade(_) => {
                 return Err(Declined::Refused("clients do not propose this entry".into()));
             }
+        }
+
+        // These checks come last, so that no wait lies between them and the log.
+        if self.program.stage() != Stage::Serving {
+            return Err(self.on_standby());
+        }
+        if self.is_closing.load(Relaxed) {
+            return Err(Declined::Unavailable("the node shuts down".into()));
         }
         let applied = self.result(self.handle.write(postcard(&entry)).await)?;
 
@@ -214,6 +291,13 @@ impl Replica {
         answered.map_err(|unanswered| match unanswered {
             Unanswered::Refused(why) => Declined::Refused(why),
             Unanswered::Unavailable(why) => Declined::Unavailable(why),
+            // The client of this process knows no other address.
+            Unanswered::Standby => match self.group().leader {
+                Some(leader) if leader != self.welcome.node => {
+                    Declined::NotLeader(self.handle.client_address(leader))
+                }
+                _ => self.on_standby(),
+            },
         })
     }
 

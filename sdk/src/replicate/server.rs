@@ -13,7 +13,9 @@ use tokio::time::timeout;
 
 use super::messages::MAX_REQUEST_BYTES;
 use super::replica::Replica;
-use super::wire::{Connection, Declined, Hello, Reply, Request, framed, receive};
+use super::wire::{
+    Connection, Declined, Hello, REVISION, Reply, Request, framed, framed_in, receive,
+};
 
 /// Maximum number of client connections. Further ones are closed, and their clients retry.
 const MAX_CONNECTIONS: usize = 4_096;
@@ -61,13 +63,19 @@ async fn serve(replica: &Replica, arrival: Arrival) -> io::Result<()> {
     if let Err(why) = admitted.and_then(|()| hello.check(&replica.name)) {
         return connection.send(&framed(&Err::<(), _>(Declined::Refused(why)))).await;
     }
-    connection.send(&framed(&Ok::<_, Declined>((&replica.welcome, replica.group())))).await?;
+    let welcome = Ok::<_, Declined>((&replica.welcome, replica.group()));
+    connection.send(&framed_in(REVISION, &welcome)).await?;
 
     loop {
         let request =
             timeout(CLIENT_TIMEOUT, receive(&mut connection, MAX_REQUEST_BYTES)).await??;
         let reply = match request {
-            Request::Change(_) | Request::Transfer(_) | Request::Inherit(_) if !may_operate => {
+            Request::Change(_)
+            | Request::Transfer(_)
+            | Request::Inherit(_)
+            | Request::CompareDefault(_)
+                if !may_operate =>
+            {
                 Err(Declined::Refused(
                     "only root and nodes may change the members or the leader".into(),
                 ))

@@ -36,13 +36,19 @@ pub trait Service: Clone + Default + Serialize + DeserializeOwned + Send + 'stat
     /// Answers a query. If it panics, the query is refused.
     fn read(&self, query: Self::Query) -> Self::Answer;
 
-    /// The version of this type. Raise it for a change that needs [`migrate_state`](Self::migrate_state).
+    /// The version of this type. Raise it for a change that needs [`migrate_state`](Self::migrate_state), for
+    /// another `Default`, or for another effect of a command.
+    ///
+    /// A new version takes effect at one index of the log, when no running voter has the earlier one. Until then,
+    /// an upgraded node is on [standby](super::Status::is_standby). Stop the last earlier node with
+    /// [`shutdown`](super::Node::shutdown), because the migration starts from its snapshot.
     #[must_use]
     fn state_version() -> u32 {
         0
     }
 
-    /// Converts a state of an earlier version.
+    /// Converts a state of an earlier version, which has all commands of that version. The result of one call
+    /// becomes the state of all replicas. Further calls only check the data at a start.
     ///
     /// # Errors
     /// By default, always. The node then does not start.

@@ -16,17 +16,22 @@ use synod_io::sync::lock;
 
 use super::description::Programs;
 use super::disk::AnyView;
-use super::encoding::{Mismatch, postcard};
+use super::encoding::{Mismatch, Stored, postcard};
 use super::machine::{Machine, Program, State};
 use super::messages::Encoded;
 use super::sessions::{Applied, Session, Sessions};
+use super::standby::Standby;
 
 const CHUNK_BYTES: usize = 256 << 10;
 const MORE: u8 = 0x7e;
 const END: u8 = 0x7f;
 
 pub(crate) enum Frozen {
-    Memory(Machine),
+    /// Holds a reference to [`Program::frozen_copies`].
+    Memory {
+        machine: Machine,
+        _counted: Arc<()>,
+    },
     Disk(Mutex<Option<io::Result<Box<dyn AnyView>>>>, Arc<Program>),
 }
 
@@ -58,7 +63,13 @@ fn attempt<T, E: Display>(program: &Program, step: impl FnOnce() -> Result<T, E>
 
 pub(super) fn chunks(frozen: &Frozen) -> Box<dyn Iterator<Item = Bytes> + '_> {
     match frozen {
-        Frozen::Memory(machine) => {
+        // The log must keep the skipped commands for an earlier program, and all parts of an upgrade.
+        Frozen::Memory { machine, .. }
+            if machine.standby.is_some() || machine.incoming.is_some() =>
+        {
+            resume_unwind(Box::new(()))
+        }
+        Frozen::Memory { machine, .. } => {
             let mut rest =
                 attempt(&machine.program, || encode(machine).map_err(|error| unreadable(&error)));
             *lock(&machine.program.snapshot_failure) = None;
@@ -96,6 +107,17 @@ fn encode(machine: &Machine) -> Result<Bytes, Mismatch> {
     }))
 }
 
+/// The snapshot of a machine on standby, after the migration of its state.
+pub(super) fn migrated(mut machine: Machine) -> Result<Bytes, Mismatch> {
+    let (State::Memory(service), Some(Standby { saved: Some(saved) })) =
+        (&machine.state, &machine.standby)
+    else {
+        unreachable!("only a complete state is migrated");
+    };
+    machine.state = State::Memory(service.load(machine.types(), saved)?);
+    encode(&machine)
+}
+
 /// A machine like `old` with the state of a snapshot. A state on disk is replaced in place.
 pub(super) fn restore(
     old: &Machine,
@@ -127,9 +149,18 @@ pub(super) fn restore(
         };
     drop(bytes);
 
-    let service = service.load(old.types(), &saved);
-    let service = service.map_err(|error| format!("it is of another version ({error})"))?;
-    Ok(Machine { state: State::Memory(service), sessions, programs, program: old.program.clone() })
+    let unreadable = |error| format!("it is of another version ({error})");
+    let version = match &saved {
+        Encoded::Named(bytes) => Stored::parse(bytes).map_err(unreadable)?.version(),
+        Encoded::Unnamed(_) => 0,
+    };
+    let (service, standby) = if old.program.stands_by_for(version).map_err(unreadable)? {
+        (service.boxed_clone(), Some(Standby { saved: Some(saved) }))
+    } else {
+        (service.load(old.types(), &saved).map_err(unreadable)?, None)
+    };
+    let empty = Machine::new(State::Memory(service), old.program.clone());
+    Ok(Machine { sessions, programs, standby, ..empty })
 }
 
 /// The service's own stream. A damaged snapshot ends early, which must not look like the stream's end.

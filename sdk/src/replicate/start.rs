@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,7 +28,7 @@ use super::replica::{MAX_VIEWS, Replica};
 use super::service::AnyService;
 use super::snapshot::unreadable;
 use super::wire::{Welcome, cluster_id};
-use super::{Config, Node, server, status, survey};
+use super::{Config, Node, server, status, survey, upgrade};
 use crate::peers::{self, invalid};
 
 /// Interval between reads of the certificates and the revocation list.
@@ -109,6 +110,7 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
         dialler,
         handle: node.group(GROUP).expect("the node was started with this group"),
         freezer: node.freezer(GROUP).expect("the node was started with this group"),
+        standby_problem: Some(upgrade::waiting(program.own.state_version())).into(),
         program,
         dir: config.dir.clone(),
         record: record.into(),
@@ -119,6 +121,7 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
         rival: None.into(),
         readers: Readers::default(),
         has_caught_up: false.into(),
+        is_closing: false.into(),
         has_stopped: false.into(),
     });
     serve(&node, &settings, &replica, tls);
@@ -137,6 +140,7 @@ fn open(
     let listen = config
         .listen
         .map_or_else(|| Resolver::default().find(address).map(|found| found[0]), Ok)?;
+    directory::check_tls(config)?;
     if config.tls.is_none() {
         let safe_way = "set `Config::tls`, or else `Config::insecure`";
         dialler.connector.plain_access().check_listen(listen, safe_way).map_err(invalid)?;
@@ -156,9 +160,14 @@ fn open(
     settings.check().map_err(io::Error::other)?;
     check_founding(config, &settings)?;
 
-    let own = Record::new(&config.name, &program, sample);
+    let service = match &source {
+        Source::Memory(service) => Some(&**service),
+        Source::Disk(_) => None,
+    };
+    let own = Record::new(&config.name, &program, sample, service.and_then(AnyService::digest));
     let record = stored.as_ref().map_or(own.clone(), |stored| stored.followed_by(own));
     program.recorded.clone_from(&record.first);
+    program.unmarked_version = record.unmarked_version();
 
     let lock = Lock::take(&config.dir).map_err(io::Error::other)?;
     let state_dir = config.dir.join(STATE_DIR);
@@ -166,10 +175,6 @@ fn open(
 
     // This comes before `open`, which may migrate a state on disk.
     if let Some(stored) = &stored {
-        let service = match &source {
-            Source::Memory(service) => Some(&**service),
-            Source::Disk(_) => None,
-        };
         directory::check_types(config, stored, &program, service)?;
     }
     let mut empty = match source {
@@ -186,7 +191,11 @@ fn open(
         }
     };
     match (&identity, &empty.state) {
-        (Some(_), _) => directory::check_data(config, &lock, stored.as_ref(), &empty)?,
+        (Some(_), _) => {
+            let is_standby =
+                directory::check_data(config, dialler, &lock, stored.as_ref(), &empty)?;
+            empty.program.starts_on_standby.store(is_standby, Relaxed);
+        }
         // The entries of a new log would be taken for those that the state has.
         (None, State::Disk(disk)) if disk.applied().0 > 0 => {
             return Err(refused("has a state without its log; empty the whole directory"));
@@ -196,6 +205,7 @@ fn open(
     if stored.as_ref() != Some(&record) {
         record.write(&config.dir)?;
     }
+    directory::record_tls(config)?;
     synod_consensus::StateMachine::installed(&mut empty);
     Ok((settings, empty, record))
 }
@@ -228,10 +238,7 @@ pub(super) fn found(config: &Config) -> io::Result<()> {
 /// The id for a new directory. After a recovery or a restore, only the running members know it.
 fn discover(config: &Config, dialler: &Dialler) -> io::Result<ClusterId> {
     let of_name = cluster_id(&config.name);
-    let runtime = synod_io::task::runtime()?;
-    let links =
-        synod_io::task::block_on(&runtime, dialler.open_others(&config.addresses(), config.id));
-    runtime.shutdown_background();
+    let links = dialler.open_others_blocking(&config.addresses(), config.id)?;
 
     // A survivor of the lost group may still run, but it has no leader.
     let groups = links.into_iter().map(|link| link.group);

@@ -15,7 +15,10 @@ use super::connections::Link;
 use super::description::{Description, Programs};
 use super::encoding::postcard;
 use super::machine::Entry;
+use super::messages::MAX_REQUEST_BYTES;
 use super::replica::Replica;
+use super::standby::Stage;
+use super::upgrade;
 use super::wire::{Declined, Group, Reply, Request, cluster_id, framed};
 
 /// Interval between two surveys.
@@ -44,9 +47,22 @@ pub(super) fn run(replica: Arc<Replica>) -> impl Future<Output = ()> {
         let Running(replica) = &running;
         let mut changes = replica.handle.leader_changes();
         let mut links = BTreeMap::new();
+        let mut can_migrate = true;
         loop {
             if replica.handle.status().log.role == Role::Leader {
                 survey(replica, &mut links).await;
+            }
+
+            if can_migrate
+                && replica.program.stage() != Stage::Serving
+                && let Err(why) = upgrade::advance(replica).await
+            {
+                let why = format!(
+                    "`migrate_state` has failed ({why}); correct it, or start the earlier program"
+                );
+                tracing::error!("{why}");
+                *lock(&replica.standby_problem) = Some(why);
+                can_migrate = false;
             }
 
             // Data without names depends on the first types, which tracing may know only in part.
@@ -154,7 +170,12 @@ fn table(
     found: &BTreeMap<NodeId, Found>,
     is_new: bool,
 ) -> Programs {
-    let first = replica.program.types(old).first;
+    // The first types of a new group name the version whose `Default` it starts from. An earlier program
+    // may have run in the directory before the founding.
+    let first = match old {
+        None if is_new => &replica.program.own,
+        _ => replica.program.types(old).first,
+    };
     let mut new = Programs { first: first.clone(), commands: Vec::new(), builds: BTreeMap::new() };
     for (node, found) in found {
         let command = match (found, old) {
@@ -203,15 +224,31 @@ pub(super) async fn prepare_newcomer(
         ));
     }
 
+    if newcomer.state_version() != types.own.state_version() {
+        return refused("has another `state_version`; start it with the leader's program");
+    }
+
     let mut link = link.ok_or_else(silent)?;
     if link.group.leader == Some(node) && node != replica.welcome.node {
         return refused("leads a group of its own; start it with `joins` and an empty directory");
     }
 
-    let request = framed(&Request::Inherit(Box::new(types.first.clone())));
-    match link.call(&request, TIMEOUT, Instant::now() + TIMEOUT).await {
-        Ok(Ok(_)) => Ok(()),
-        Ok(Err(Declined::Refused(why))) => refused(&format!("cannot join: {why}")),
-        Ok(Err(_)) | Err(_) => Err(silent()),
+    // The newcomer may apply the whole log to its own `Default`.
+    let sample = lock(&replica.record).sample.clone();
+    let sample = sample.filter(|sample| link.facts.is_some() && sample.len() <= MAX_REQUEST_BYTES);
+    let inherit = Request::Inherit(Box::new(types.first.clone()));
+    for request in sample.map(Request::CompareDefault).into_iter().chain([inherit]) {
+        match link.call(&framed(&request), TIMEOUT, Instant::now() + TIMEOUT).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(Declined::Refused(why))) => return refused(&format!("cannot join: {why}")),
+            Ok(Err(_)) | Err(_) => return Err(silent()),
+        }
     }
+
+    // After an upgrade under release 0.1.5, a newcomer that got the log's start would wait for ever.
+    let own = types.own.state_version();
+    if types.first.state_version() < own && replica.program.unmarked_version == own {
+        replica.snapshot().await.map_err(|error| Declined::Unavailable(error.to_string()))?;
+    }
+    Ok(())
 }

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::frame;
 use synod_consensus::{Change, Contact};
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{ClusterId, FoundingId, NodeId};
 use synod_net::Framed;
 use synod_tls::Stream;
 
@@ -17,10 +17,14 @@ use super::description::Description;
 use super::machine::Entry;
 use super::messages::Encoded;
 use super::sessions::Applied;
+use super::standby::Stage;
 
 /// Room for the fields around a command, query or result.
 const ENVELOPE_BYTES: usize = 64;
 const FRAME_KIND: u8 = 1;
+/// The field `group` of the frame with a node's [`Welcome`]. Release 0.1.5 ignores it and sends 0, and
+/// gets none of the requests from [`Request::Inspect`] on.
+pub(super) const REVISION: u32 = 1;
 
 pub(super) type Connection = Framed<Stream>;
 
@@ -72,6 +76,20 @@ pub(super) enum Request {
     Inherit(Box<Description>),
     /// Asks whether the node's program reads this command.
     Decode(Encoded),
+    Inspect,
+    /// Asks whether this encoded state equals the node's `Default`.
+    CompareDefault(Bytes),
+}
+
+/// The answer to [`Request::Inspect`].
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Facts {
+    /// Whether the node waits for the founding of a group.
+    pub(super) is_pending: bool,
+    pub(super) founding: Option<FoundingId>,
+    /// The version of the node's program.
+    pub(super) state_version: u32,
+    pub(super) stage: Stage,
 }
 
 /// The response to a hello is `Result<(Welcome, Group), Declined>`.
@@ -100,6 +118,7 @@ pub(super) enum Reply {
     Working,
     /// Also has the node's build.
     Description(Box<Description>, u64),
+    Facts(Facts),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -112,8 +131,12 @@ pub(super) enum Declined {
 }
 
 pub(super) fn framed(message: &impl Serialize) -> Vec<u8> {
+    framed_in(0, message)
+}
+
+pub(super) fn framed_in(revision: u32, message: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
-    frame::write(FRAME_KIND, 0, &mut bytes, |out| synod_codec::encode(message, out));
+    frame::write(FRAME_KIND, revision, &mut bytes, |out| synod_codec::encode(message, out));
     bytes
 }
 
@@ -122,7 +145,14 @@ pub(super) async fn receive<T: DeserializeOwned>(
     connection: &mut Connection,
     max_bytes: usize,
 ) -> io::Result<T> {
+    receive_with_revision(connection, max_bytes).await.map(|(message, _)| message)
+}
+
+pub(super) async fn receive_with_revision<T: DeserializeOwned>(
+    connection: &mut Connection,
+    max_bytes: usize,
+) -> io::Result<(T, u32)> {
     let frame =
         connection.receive(|buffer| frame::read(buffer, max_bytes + ENVELOPE_BYTES)).await?;
-    synod_codec::decode(&frame.payload).map_err(io::Error::other)
+    Ok((synod_codec::decode(&frame.payload).map_err(io::Error::other)?, frame.group))
 }

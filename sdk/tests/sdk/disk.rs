@@ -222,6 +222,14 @@ async fn an_error_stops_the_node_and_its_next_start_applies_the_command_once() {
 }
 
 #[tokio::test]
+async fn a_shutdown_leaves_no_command_for_the_next_program() {
+    let mut group = Group::of(JOURNAL, 1, |_, _| ());
+    group.at::<Journal>(1).write(plain(7)).await.unwrap();
+    group.stop(1).await;
+    assert_eq!(Journal::open(&group.dir.path().join("1/state")).unwrap().committed.values, [7]);
+}
+
+#[tokio::test]
 async fn a_state_and_a_log_that_do_not_belong_together_serve_nothing() {
     let mut group = Group::of(JOURNAL, 1, |_, _| ());
     group.at::<Journal>(1).write(plain(1)).await.unwrap();

@@ -135,6 +135,11 @@ impl Group {
         until(|| self.nodes.iter().find(|(_, node)| node.is_leader()).map(|(id, _)| *id)).await
     }
 
+    pub(crate) async fn healthy(&self) {
+        until(|| self.nodes.values().all(|node| node.status().problem.is_none()).then_some(()))
+            .await;
+    }
+
     pub(crate) fn cluster(&self) -> Cluster {
         Cluster::new(self.peers.values()).with_timeout(TIMEOUT)
     }

@@ -15,3 +15,4 @@ mod slips;
 mod strangers;
 mod upgrade;
 mod values;
+mod versions;

@@ -9,7 +9,7 @@ use synod_sdk::ErrorKind;
 use synod_sdk::replicate::{Client, Config, Node, Role, Service, Status, Watch};
 
 use crate::group::Command::Push;
-use crate::group::{Group, LOGS, Ledger, TIMEOUT, free_address};
+use crate::group::{Group, LOGS, Ledger, TIMEOUT, free_address, until};
 
 async fn sees(watch: &mut Watch, holds: impl Fn(&Status) -> bool) -> Status {
     let found = async {
@@ -60,6 +60,24 @@ async fn a_watch_follows_a_node_from_joining_to_its_removal() {
         sees(&mut watch, |status| status.role == Role::Stopped).await;
         assert_eq!(watch.next().await, None);
     }
+}
+
+#[tokio::test]
+async fn the_status_has_the_applied_index_and_the_lag_of_a_stopped_member() {
+    let mut group = Group::start(3, |_, _| ());
+    group.healthy().await;
+    group.nodes.remove(&3);
+    for value in 0..20 {
+        group.client::<Ledger>().write(Push(value)).await.unwrap();
+    }
+    until(|| {
+        let mut statuses = group.nodes.values().map(Node::status);
+        let status = statuses.find(|status| status.role == Role::Leader)?;
+        let lags = Vec::from_iter(status.members.iter().map(|member| member.lag));
+        let is_settled = status.lag == 0 && lags[..2] == [Some(0); 2];
+        (is_settled && status.applied >= 20 && lags[2] >= Some(20)).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

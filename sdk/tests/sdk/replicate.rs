@@ -159,7 +159,7 @@ async fn a_client_is_redirected_and_replaces_a_node_that_lost_its_directory() {
 }
 
 #[tokio::test]
-async fn a_client_that_outlives_its_group_loses_no_write_in_the_next() {
+async fn a_client_that_outlives_its_group_refuses_the_next() {
     let mut group = Group::start(1, |_, _| ());
     let old = client(&group.cluster());
     old.write(Push(0)).await.unwrap();
@@ -167,13 +167,11 @@ async fn a_client_that_outlives_its_group_loses_no_write_in_the_next() {
     Node::found(&group.configs[&1]).unwrap();
     group.restart(1);
 
-    // The sessions of both clients have the same id.
     let new = client(&group.cluster());
-    assert!(old.read(()).await.unwrap().is_empty());
-    for (ledger, value) in [&new, &new, &old, &old, &new].into_iter().zip(1..) {
-        ledger.write(Push(value)).await.unwrap();
-    }
-    assert_eq!(new.read(()).await.unwrap(), [1, 2, 3, 4, 5]);
+    new.write(Push(1)).await.unwrap();
+    assert_eq!(old.read(()).await.unwrap_err().kind(), ErrorKind::Refused);
+    assert_eq!(old.write(Push(2)).await.unwrap_err().kind(), ErrorKind::Refused);
+    assert_eq!(new.read(()).await.unwrap(), [1]);
 }
 
 #[tokio::test]

@@ -51,3 +51,17 @@ async fn groups_in_one_process_admit_only_the_clients_of_their_own_authority() {
         assert_eq!(ann.read(()).await.unwrap(), [own as u64]);
     }
 }
+
+#[tokio::test]
+async fn a_directory_that_ran_with_tls_starts_without_it_only_on_request() {
+    let certs = tempfile::tempdir().unwrap();
+    let mut group = start(certs.path());
+    group.nodes.clear();
+    let config = group.configs.get_mut(&1).unwrap();
+    config.tls = None;
+    let refused = (group.program)(config).err().unwrap().to_string();
+    assert!(refused.contains("has run with TLS"), "{refused}");
+
+    std::fs::remove_file(group.dir.path().join("1/requires-tls")).unwrap();
+    group.restart(1);
+}

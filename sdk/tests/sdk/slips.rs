@@ -101,6 +101,38 @@ async fn a_restored_node_serves_beside_an_old_one_but_not_beside_another_restore
     assert_eq!(group.at::<Ledger>(2).read(()).await.unwrap(), [1]);
 }
 
+#[tokio::test]
+async fn a_client_of_a_mistaken_recovery_does_not_move_to_the_old_majority() {
+    let mut group = Group::start(3, |_, _| ());
+    group.at::<Ledger>(1).write(Push(1)).await.unwrap();
+    group.at::<Ledger>(1).read(()).await.unwrap();
+    group.healthy().await;
+    group.nodes.clear();
+    Node::recover(&group.configs[&1]).unwrap();
+    group.restart(1);
+    let ledger = group.client::<Ledger>();
+    ledger.write(Push(2)).await.unwrap();
+
+    group.nodes.clear();
+    (2..=3).for_each(|id| group.restart(id));
+    // The first call may report the loss of its connection instead.
+    assert!(ledger.read(()).await.is_err());
+    let refused = ledger.read(()).await.unwrap_err();
+    assert!(refused.to_string().contains("another group"), "{refused}");
+    assert_eq!(ledger.write(Push(3)).await.unwrap_err().kind(), ErrorKind::Refused);
+    assert_eq!(group.client::<Ledger>().read(()).await.unwrap(), [1]);
+}
+
+#[tokio::test]
+async fn a_node_that_joins_by_mistake_says_how_to_found_a_group() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = Config::new("ledger", 1, [(1, free_address())], dir.path().join("1"));
+    config.joins = true;
+    drop(Node::start::<Ledger>(&config).unwrap());
+    config.joins = false;
+    problem(&Node::start::<Ledger>(&config).unwrap(), "empty the directories").await;
+}
+
 /// A text that is one of the first `COUNT` currencies.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(try_from = "String")]

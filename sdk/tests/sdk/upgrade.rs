@@ -230,7 +230,7 @@ async fn a_service_on_zab_gains_a_field_and_a_command() {
     upgrades_node_by_node_under_load(Log::ZAB).await;
 }
 
-/// A stopped node with two payments.
+/// A crashed node with two payments.
 async fn paid_twice(has_snapshot: bool) -> Group {
     let mut group = Group::of(FIRST, 1, |_, _| ());
     group.at::<first::Bank>(1).write(first::pay(1)).await.unwrap();
@@ -238,7 +238,7 @@ async fn paid_twice(has_snapshot: bool) -> Group {
         group.nodes[&1].snapshot().await.unwrap();
     }
     group.at::<first::Bank>(1).write(first::pay(2)).await.unwrap();
-    group.stop(1).await;
+    group.nodes.clear();
     group
 }
 
@@ -261,6 +261,9 @@ async fn another_change_needs_its_migration_with_and_without_a_snapshot() {
             assert!(refusal.contains(names), "{refusal}");
         }
 
+        group.restart(1);
+        group.healthy().await;
+        group.stop(1).await;
         group.program = Node::start::<Cents<1, 1>>;
         group.restart(1);
         let cents = group.client::<Cents<1, 1>>();
@@ -283,7 +286,7 @@ async fn the_way_back_is_open_until_something_new_is_stored() {
         } else {
             write_once_accepted(&group.client::<second::Bank>(), || second::Command::Close).await;
         }
-        group.stop(1).await;
+        group.nodes.clear();
         let name = if new_field_is_in_snapshot { "`closings`" } else { "`Close`" };
         assert!(refusal(&group, FIRST).contains(name));
     }
@@ -296,10 +299,10 @@ async fn a_command_of_a_later_version_waits_for_all_members() {
     group.program = Node::start::<Cents<1, 1>>;
     group.restart(1);
     let cents = group.client::<Cents<1, 1>>();
-    cents.transfer_leadership(1).await.unwrap();
     let refused = cents.write(7).await.unwrap_err().to_string();
-    assert!(refused.contains("node 2 cannot read this command (version 1 is later"), "{refused}");
+    assert!(refused.contains("version 1 is later"), "{refused}");
 
+    group.stop(2).await;
     group.restart(2);
     write_once_accepted(&cents, || 7).await;
     assert_eq!(group.at::<Cents<1, 1>>(2).read(()).await, Ok(10_007));

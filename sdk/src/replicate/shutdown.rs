@@ -1,0 +1,121 @@
+//! The snapshot that a node leaves at its shutdown, from which a later `state_version` starts.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use synod_consensus::{Index, MemberRole, Role};
+use synod_runtime::Operation;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::machine::State;
+use super::replica::Replica;
+use super::standby::Stage;
+use super::upgrade::Voters;
+use super::wire::{Reply, Request, framed};
+
+/// Timeout for each step that depends on other nodes, which may be stopping too.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval between two looks at the progress.
+const POLL: Duration = Duration::from_millis(10);
+/// Number of looks without a running snapshot, after which the node stops without one.
+const MAX_IDLE_POLLS: usize = 500;
+
+pub(super) async fn leave_snapshot(replica: Arc<Replica>) -> io::Result<()> {
+    // A state on disk is its own snapshot. The log stays, so that no member needs a copy of that state.
+    if replica.program.own.state.is_none() {
+        let synced = replica.handle.look(|machine| {
+            if let State::Disk(disk) = &machine.state {
+                disk.persist(Index::ZERO);
+            }
+        });
+        return synced.await.ok_or_else(|| io::Error::other("the node is busy"));
+    }
+
+    replica.is_closing.store(true, Relaxed);
+    let role = replica.handle.status().role();
+    let Some(role) = role.filter(|_| replica.program.stage() == Stage::Serving) else {
+        return Ok(());
+    };
+
+    // A snapshot with new fields would close the way back, and stop a member that needs it.
+    let mut voters = Voters::ask(&replica).await;
+    if has_other_state_type(&replica, &mut voters).await {
+        return Ok(());
+    }
+    if role != MemberRole::Learner {
+        timeout(TIMEOUT, place_leader(&replica, &mut voters)).await.ok();
+    }
+
+    // A command that was admitted just before the node began to close may follow the first snapshot.
+    for _ in 0..2 {
+        timeout(TIMEOUT, apply_log(&replica)).await.ok();
+        tokio::select! {
+            taken = replica.snapshot() => taken?,
+            () = stays_idle(&replica) => return Err(io::Error::other("no snapshot gets written")),
+        }
+        let log = replica.handle.status().log;
+        if log.role != Role::Leader || log.snapshot >= log.last {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a voter has another type for the same version of the state.
+async fn has_other_state_type(replica: &Replica, voters: &mut Voters) -> bool {
+    let Some(own) = &replica.program.own.state else { return false };
+    let deadline = Instant::now() + TIMEOUT;
+    for link in &mut voters.links {
+        let reply = link.call(&framed(&Request::Describe), TIMEOUT, deadline).await;
+        if let Ok(Ok(Reply::Description(other, _))) = reply
+            && other.state.is_some_and(|other| other.version == own.version && !other.is_same(own))
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// If the group can go on without this node, another one leads, so that no write waits for the snapshot.
+/// Otherwise this node leads. It admits no command, so its snapshot has the group's last one.
+async fn place_leader(replica: &Replica, voters: &mut Voters) {
+    let own = replica.welcome.node;
+    let leader = replica.handle.status().log.leader;
+    let successor = voters.find(Stage::Serving).filter(|_| voters.is_majority(voters.links.len()));
+    if successor.is_some() {
+        if leader == Some(own) {
+            replica.handle.operate(Operation::Transfer(successor)).await;
+        }
+    } else if let Some(link) =
+        voters.links.iter_mut().find(|link| Some(link.welcome.node) == leader)
+    {
+        // After a failure the snapshot may lack commands, which the next version detects.
+        link.call(&framed(&Request::Transfer(own)), TIMEOUT, Instant::now() + TIMEOUT).await.ok();
+    }
+}
+
+/// Waits until the entries that the log has now are applied, as long as a leader can commit them.
+async fn apply_log(replica: &Replica) {
+    let last = replica.handle.status().log.last;
+    loop {
+        let log = replica.handle.status().log;
+        if log.applied >= last || log.leader.is_none() && log.applied >= log.commit {
+            return;
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// Completes if the runtime writes no snapshot, as for a rejected replica. A timeout would also end
+/// the snapshot of a large state.
+async fn stays_idle(replica: &Replica) {
+    let mut idle_polls = 0;
+    while idle_polls < MAX_IDLE_POLLS {
+        sleep(POLL).await;
+        if Arc::strong_count(&replica.program.frozen_copies) == 1 {
+            idle_polls += 1;
+        }
+    }
+}

@@ -1,0 +1,329 @@
+//! A new version of the state takes effect at one index, and another `Default` needs such a version.
+
+use std::collections::{BTreeMap, HashSet};
+use std::io;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synod_sdk::replicate::{Node, Service, Stored};
+
+use crate::group::{Group, Load, Program, TIMEOUT, until};
+
+/// Each migration gives the existing customers 100 points.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Points<const VERSION: u32>(BTreeMap<String, u32>);
+
+impl<const VERSION: u32> Service for Points<VERSION> {
+    type Command = String;
+    type Response = u32;
+    type Query = ();
+    type Answer = Vec<u32>;
+
+    fn apply(&mut self, name: String) -> u32 {
+        self.0.insert(name, 0);
+        VERSION
+    }
+
+    fn read(&self, (): ()) -> Vec<u32> {
+        self.0.values().copied().collect()
+    }
+
+    fn state_version() -> u32 {
+        VERSION
+    }
+
+    fn migrate_state(old: Stored<'_>) -> io::Result<Self> {
+        let Self(mut customers) = old.decode()?;
+        if customers.contains_key("invalid") {
+            return Err(io::Error::other("a customer is invalid"));
+        }
+        customers.values_mut().for_each(|points| *points += 100);
+        Ok(Self(customers))
+    }
+}
+
+const OLD: Program = Node::start::<Points<0>>;
+const NEW: Program = Node::start::<Points<1>>;
+
+impl Group {
+    async fn enrol(&self, name: &str) -> u32 {
+        self.client::<Points<0>>().write(name.into()).await.unwrap()
+    }
+
+    async fn points(&self, id: u64) -> Vec<u32> {
+        self.at::<Points<0>>(id).read(()).await.unwrap()
+    }
+
+    async fn replace(&mut self, id: u64, program: Program) {
+        if self.nodes.contains_key(&id) {
+            self.stop(id).await;
+        }
+        self.program = program;
+        self.restart(id);
+    }
+
+    fn refusal(&self, id: u64, program: Program) -> String {
+        program(&self.configs[&id]).err().expect("the start is refused").to_string()
+    }
+}
+
+/// A group with two customers, and a snapshot between them on node 1.
+async fn enrolled(count: u64) -> Group {
+    let group = Group::of(OLD, count, |config, _| config.compare_interval_ms = 0);
+    group.enrol("a").await;
+    group.points(1).await;
+    group.nodes[&1].snapshot().await.unwrap();
+    group.enrol("b").await;
+    group.healthy().await;
+    group
+}
+
+#[tokio::test]
+async fn each_migration_applies_once_to_all_data_after_a_shutdown() {
+    let mut group = enrolled(1).await;
+    group.replace(1, NEW).await;
+    assert_eq!(group.enrol("c").await, 1);
+    group.restart(1);
+    assert_eq!(group.points(1).await, [100, 100, 0]);
+
+    group.replace(1, Node::start::<Points<2>>).await;
+    assert_eq!(group.points(1).await, [200, 200, 100]);
+    group.stop(1).await;
+    assert!(group.refusal(1, NEW).contains("version 2 is later"));
+}
+
+#[tokio::test]
+async fn a_new_version_is_refused_after_a_crash_until_the_earlier_program_has_shut_down() {
+    let mut group = enrolled(1).await;
+    group.nodes.clear();
+    assert!(group.refusal(1, NEW).contains("start the earlier program"));
+
+    group.replace(1, OLD).await;
+    group.healthy().await;
+    group.replace(1, NEW).await;
+    assert_eq!(group.points(1).await, [100, 100]);
+}
+
+#[tokio::test]
+async fn a_migration_that_fails_on_the_data_refuses_the_start() {
+    let mut group = enrolled(1).await;
+    group.enrol("invalid").await;
+    group.stop(1).await;
+    assert!(group.refusal(1, NEW).contains("a customer is invalid"));
+    group.replace(1, OLD).await;
+    assert_eq!(group.points(1).await, [0, 0, 0]);
+}
+
+#[tokio::test]
+async fn a_standby_passes_calls_on_and_can_go_back() {
+    let mut group = enrolled(3).await;
+    for id in 1..=2 {
+        group.replace(id, NEW).await;
+        group.healthy().await;
+    }
+    assert_eq!(group.at::<Points<1>>(1).write("c".into()).await, Ok(0));
+    assert_eq!(group.points(1).await, [0, 0, 0]);
+    let file = group.dir.path().join("backup");
+    assert!(group.nodes[&1].backup(&file).await.unwrap_err().to_string().contains("upgrade"));
+    assert!(group.nodes[&1].snapshot().await.unwrap_err().to_string().contains("upgrade"));
+
+    group.replace(1, OLD).await;
+    assert_eq!(group.points(1).await, [0, 0, 0]);
+}
+
+#[tokio::test]
+async fn a_node_that_was_down_and_a_new_member_get_the_migrated_state() {
+    let mut group = enrolled(3).await;
+    group.nodes.remove(&3);
+    group.replace(1, NEW).await;
+
+    // The state needs several entries.
+    for name in ["c", "d"] {
+        assert_eq!(group.enrol(&name.repeat(600_000)).await, 0);
+    }
+    group.replace(2, NEW).await;
+    assert_eq!(group.enrol("e").await, 1);
+
+    group.replace(3, OLD).await;
+    let cause = tokio::time::timeout(TIMEOUT, group.nodes[&3].failed()).await.unwrap();
+    assert!(cause.to_string().contains("version 1 is later"), "{cause}");
+    group.nodes.remove(&3);
+    group.replace(3, NEW).await;
+    group.client::<Points<1>>().add_member(&group.newcomer(4)).await.unwrap();
+    for id in 1..=4 {
+        assert_eq!(group.points(id).await, [100, 100, 100, 100, 0]);
+    }
+}
+
+#[tokio::test]
+async fn all_nodes_are_stopped_under_writes_and_start_with_the_new_version() {
+    let mut group = enrolled(3).await;
+    let client = group.client::<Points<0>>();
+    let load = Load::start(move |number| {
+        let client = client.clone();
+        // A write may lose several nodes in a row, and is then not repeated.
+        async move { drop(client.write(format!("z{number}")).await) }
+    });
+    load.progress().await;
+
+    // The leader is the last, so it would have commands that it can no longer commit.
+    let leader = group.leader().await;
+    for id in (1..=3).filter(|id| *id != leader).chain([leader]) {
+        group.stop(id).await;
+    }
+    group.program = NEW;
+    (1..=3).for_each(|id| group.restart(id));
+    load.finish().await;
+    let points = group.points(1).await;
+    assert_eq!(points[..2], [100, 100]);
+    assert_eq!([group.points(2).await, group.points(3).await], [points.clone(), points]);
+}
+
+#[tokio::test]
+async fn a_backup_and_a_survivor_of_an_earlier_version_are_migrated() {
+    let mut group = enrolled(3).await;
+    let file = group.dir.path().join("backup");
+    group.nodes[&1].backup(&file).await.unwrap();
+    group.replace(1, NEW).await;
+    group.enrol("c").await;
+    group.points(1).await;
+    group.nodes.clear();
+
+    // The survivor has skipped a command, which only the earlier program can apply.
+    Node::recover(&group.configs[&1]).unwrap();
+    group.restart(1);
+    let has_advice = |problem: &String| problem.contains("start the earlier program");
+    until(|| group.nodes[&1].status().problem.filter(has_advice)).await;
+    group.replace(1, OLD).await;
+    group.healthy().await;
+    group.replace(1, NEW).await;
+    assert_eq!(group.points(1).await, [100, 100, 100]);
+
+    group.wipe(1);
+    Node::restore(&group.configs[&1], &file).unwrap();
+    group.restart(1);
+    assert_eq!(group.points(1).await, [100, 100]);
+}
+
+#[tokio::test]
+async fn a_group_that_release_0_1_5_has_upgraded_opens_and_grows() {
+    // That release leaves commands after an earlier version's snapshot, and a record of one frame.
+    let mut group = enrolled(1).await;
+    let mut other = Group::of(NEW, 1, |_, _| ());
+    other.nodes.clear();
+    group.nodes.clear();
+    let record = std::fs::read(other.dir.path().join("1/service-types")).unwrap();
+    let mut rest = record[..].into();
+    synod_codec::frame::read(&mut rest, record.len()).unwrap();
+    let first_frame = &record[..record.len() - rest.len()];
+    std::fs::write(group.dir.path().join("1/service-types"), first_frame).unwrap();
+
+    group.program = NEW;
+    for _ in 0..2 {
+        group.restart(1);
+        assert_eq!(group.points(1).await, [100, 0]);
+    }
+    group.client::<Points<1>>().add_member(&group.newcomer(2)).await.unwrap();
+    assert_eq!(group.points(2).await, [100, 0]);
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Hall<const SEATS: u32, const FIRST_ROW: u32 = 1> {
+    free: u32,
+    rows: Vec<u32>,
+    doors: HashSet<u32>,
+}
+
+impl<const SEATS: u32, const FIRST_ROW: u32> Default for Hall<SEATS, FIRST_ROW> {
+    fn default() -> Self {
+        Self { free: SEATS, rows: vec![FIRST_ROW, 3 - FIRST_ROW], doors: HashSet::new() }
+    }
+}
+
+/// Has a hash table in its `Default`, and a field that serde gives another value unless `HOLDS` is 0.
+#[derive(Clone, Serialize, Deserialize)]
+struct Holding<const HOLDS: u32, const DOORS: u32 = 0, const RELEASE: u32 = 0> {
+    free: u32,
+    rows: Vec<u32>,
+    doors: HashSet<u32>,
+    #[serde(default)]
+    max_holds: u32,
+}
+
+impl<const HOLDS: u32, const DOORS: u32, const RELEASE: u32> Default
+    for Holding<HOLDS, DOORS, RELEASE>
+{
+    fn default() -> Self {
+        Self { free: 1, rows: vec![1, 2], doors: (0..DOORS).collect(), max_holds: HOLDS }
+    }
+}
+
+macro_rules! halls {
+    ($($type:ident<$($parameter:ident),*>),*) => {
+        $(impl<$(const $parameter: u32),*> Service for $type<$($parameter),*> {
+            type Command = ();
+            type Response = ();
+            type Query = ();
+            type Answer = u32;
+
+            fn apply(&mut self, (): ()) {
+                self.free = self.free.saturating_sub(1);
+            }
+
+            fn read(&self, (): ()) -> u32 {
+                self.free
+            }
+        })*
+    };
+}
+
+halls!(Hall<SEATS, FIRST_ROW>, Holding<HOLDS, DOORS, RELEASE>);
+
+#[tokio::test]
+async fn another_default_is_refused_at_a_start_and_for_a_new_member() {
+    let mut group = Group::of(Node::start::<Hall<1>>, 1, |_, _| ());
+    let hall = group.client::<Hall<1>>();
+    hall.write(()).await.unwrap();
+    group.program = Node::start::<Hall<5>>;
+    let refused = hall.add_member(&group.newcomer(2)).await.unwrap_err().to_string();
+    assert!(refused.contains("`Default` differs"), "{refused}");
+
+    group.nodes.clear();
+    for program in [Node::start::<Hall<5>>, Node::start::<Hall<1, 2>>, Node::start::<Holding<4>>] {
+        assert!(group.refusal(1, program).contains("`Default` differs"));
+    }
+
+    // The way back leads only to the earlier `Default`.
+    group.replace(1, Node::start::<Holding<0>>).await;
+    group.nodes.clear();
+    assert!(group.refusal(1, Node::start::<Hall<5>>).contains("`Default` differs"));
+}
+
+#[tokio::test]
+async fn the_order_of_a_hash_table_makes_no_other_default() {
+    let mut group = Group::of(Node::start::<Holding<0, 50>>, 1, |_, _| ());
+    group.client::<Hall<1>>().write(()).await.unwrap();
+    group.replace(1, Node::start::<Holding<0, 50, 1>>).await;
+    assert_eq!(group.client::<Hall<1>>().read(()).await, Ok(0));
+}
+
+#[tokio::test]
+async fn a_shutdown_amid_a_rolling_upgrade_keeps_the_way_back_open() {
+    let mut group = Group::of(Node::start::<Hall<1>>, 3, |_, _| ());
+    group.healthy().await;
+    group.replace(1, Node::start::<Holding<0>>).await;
+    group.at::<Hall<1>>(1).write(()).await.unwrap();
+    group.healthy().await;
+    group.replace(1, Node::start::<Hall<1>>).await;
+    assert_eq!(group.at::<Hall<1>>(1).read(()).await, Ok(0));
+}
+
+#[tokio::test]
+async fn a_shutdown_needs_no_majority() {
+    let mut group = enrolled(3).await;
+    let leader = group.leader().await;
+    group.nodes.retain(|id, _| *id == leader);
+    let hasty = group.nodes[&leader].client::<Points<0>>(Duration::from_millis(200));
+    assert!(hasty.write("c".into()).await.is_err());
+    group.stop(leader).await;
+}
