@@ -9,6 +9,7 @@ mod disk;
 mod group;
 mod operate;
 mod replicate;
+mod rolling;
 mod secure;
 mod sim;
 mod slips;
