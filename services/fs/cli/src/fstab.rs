@@ -25,16 +25,22 @@ const IMPLIED: &[&str] = &[
     "rw",
     "soft",
     "async",
-    "exec",
+    "user",
+    "users",
+    "owner",
+    "group",
     "nodev",
     "nosuid",
     "noatime",
     "nodiratime",
+    // The kernel's default, which asks for no exact access times.
+    "relatime",
 ];
 
 /// A call of `synod fs mount`.
 #[derive(PartialEq, Default, Debug)]
 struct Call {
+    source: String,
     directory: String,
     flags: Vec<String>,
     /// Variables, each with its value.
@@ -64,7 +70,8 @@ fn parse(args: &[String]) -> Result<Call, ErrorMessage> {
     let [source, directory, rest @ ..] = args else { return Err(usage.into()) };
     let (cluster, root) = source.split_once(":/").ok_or(usage)?;
     let flags = vec![format!("--cluster={cluster}"), format!("--root=/{root}")];
-    let mut call = Call { directory: directory.clone(), flags, ..Call::default() };
+    let mut call =
+        Call { source: source.clone(), directory: directory.clone(), flags, ..Call::default() };
 
     let mut rest = rest.iter();
     while let Some(flag) = rest.next() {
@@ -84,6 +91,12 @@ impl Call {
         let as_flag = |name: &str| format!("--{}", name.replace('_', "-"));
         match option.split_once('=') {
             _ if IMPLIED.contains(&option) || option.starts_with("x-") => {}
+            Some(("user" | "comment", _)) => {}
+            // The last of these two counts, as in `user,exec`.
+            None if option == "exec" || option == "noexec" => {
+                self.flags.retain(|flag| flag != "--noexec");
+                self.flags.extend((option == "noexec").then(|| as_flag(option)));
+            }
             None if option == "ro" => self.flags.push("--read-only".into()),
             None if ["hard", "allow_other"].contains(&option) => self.flags.push(as_flag(option)),
             Some((name @ ("copies" | "cache_time" | "session_timeout" | "timeout_ms"), value)) => {
@@ -103,12 +116,15 @@ impl Call {
 
 /// Returns whether the directory is mounted. If not, the reason has been printed.
 fn mount(call: &Call) -> io::Result<bool> {
-    // `mount -a` does not recognise its own line, because the kernel shows another source.
-    if call.is_fake || is_mounted(&call.directory) {
+    // `mount -a` may repeat a line that is mounted.
+    if call.is_fake || mounted_source(call.directory.as_ref()) == Some(escape(&call.source)) {
         return Ok(true);
     }
     let mut command = Command::new(env::current_exe()?);
-    command.arg0("synod").args(["fs", "mount"]).args(&call.flags).arg("--").arg(&call.directory);
+    command.arg0("synod").args(["fs", "mount"]).args(&call.flags);
+    // mount(8) records `_netdev` under this source. If the kernel shows another, systemd takes the
+    // mount for a local disk, and ends it before its writers.
+    command.arg(format!("--source={}", call.source)).arg("--").arg(&call.directory);
     command.envs(call.variables.clone());
     if let Some(file) = &call.token_file {
         let token = fs::read(file).map_err(|error| io::Error::other(format!("{file}: {error}")))?;
@@ -131,11 +147,19 @@ fn mount(call: &Call) -> io::Result<bool> {
     child.wait().map(|_| false)
 }
 
-fn is_mounted(directory: &str) -> bool {
-    let escaped = directory.replace('\\', "\\134").replace(' ', "\\040").replace('\t', "\\011");
-    let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    // A mount whose process was killed stays in the list, and fails this request.
-    mounts.contains(&format!("synod {escaped} fuse")) && rustix::fs::statfs(directory).is_ok()
+/// The source of the live FUSE mount at `directory`, [escaped](escape).
+pub(crate) fn mounted_source(directory: &Path) -> Option<String> {
+    // A mount whose process was killed stays in the table, and fails this request.
+    rustix::fs::statfs(directory).ok()?;
+    let place = format!(" {} fuse", escape(directory.canonicalize().ok()?.to_str()?));
+    let mounts = fs::read("/proc/self/mounts").ok()?;
+    let mounts = String::from_utf8_lossy(&mounts);
+    mounts.lines().rev().find_map(|line| Some(line.split_once(&place)?.0.to_owned()))
+}
+
+/// Writes a field as the table of mounts does.
+fn escape(field: &str) -> String {
+    field.replace('\\', "\\134").replace(' ', "\\040").replace('\t', "\\011")
 }
 
 #[cfg(test)]
@@ -158,11 +182,11 @@ mod tests {
         );
         assert_eq!(variables, [("SYNOD_CA", "/ca.pem".into())]);
         assert!(
-            call("/etc/cluster.toml:/ /mnt -o noexec")
-                .unwrap_err()
-                .to_string()
-                .contains("\"noexec\"")
+            call("/etc/cluster.toml:/ /mnt -o suid").unwrap_err().to_string().contains("\"suid\"")
         );
+        let last_flag = |line| call(line).unwrap().flags.pop().unwrap();
+        assert_eq!(last_flag("a:1:/ /mnt -o relatime,user=ann,noexec"), "--noexec");
+        assert_eq!(last_flag("a:1:/ /mnt -o noexec,user,exec"), "--root=/");
         assert!(call("a:7301 /mnt").unwrap_err().to_string().contains("CLUSTER:/PATH"));
     }
 }

@@ -36,6 +36,12 @@ pub(crate) struct MountArgs {
     /// The number of servers that keep each chunk
     #[arg(long, default_value_t = Layout::default().copies, value_parser = value_parser!(u8).range(1..=16))]
     copies: u8,
+    /// The source that was given to mount(8)
+    #[arg(long, hide = true, default_value = "synod")]
+    source: String,
+    /// The option `noexec` of mount(8)
+    #[arg(long, hide = true)]
+    noexec: bool,
     #[arg(skip = LogFormat::Text)]
     pub(crate) log_format: LogFormat,
 }
@@ -62,6 +68,13 @@ pub(crate) async fn mount(client: &Client, args: MountArgs, json: bool) -> Resul
     (options.is_read_only, options.allows_others) = (args.read_only, args.allow_other);
     (options.cache_time, options.session_timeout) = (args.cache_time, args.session_timeout);
     options.is_hard = args.hard;
+    options.source = args.source;
+    options.forbids_programs = args.noexec;
+    // A second mount would hide the first, whose programs go on writing to it.
+    if crate::fstab::mounted_source(&args.directory).is_some() {
+        return Err(crate::failure(Exit::NotDone, directory, "it is mounted already"));
+    }
+
     let mut stop = Stop::listen()?;
     let mounted = tokio::select! {
         mounted = Mounted::new(client, &args.directory, options) => mounted,

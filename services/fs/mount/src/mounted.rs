@@ -28,6 +28,10 @@ const END_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Options {
     /// The directory of the file system that is mounted. Default: `/`.
     pub root: Path,
+    /// The source that the table of mounts shows. Default: `synod`.
+    pub source: String,
+    /// Whether the kernel refuses to run the mount's files as programs.
+    pub forbids_programs: bool,
     /// Whether all changes are refused.
     pub is_read_only: bool,
     /// Whether users other than the mounting one have access, as the modes allow.
@@ -46,6 +50,8 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             root: Path::root(),
+            source: "synod".into(),
+            forbids_programs: false,
             is_read_only: false,
             allows_others: false,
             cache_time: Duration::from_secs(1),
@@ -182,7 +188,7 @@ async fn connect(client: &Client, options: Options) -> Result<Mount, Error> {
 fn config(options: &Options) -> Config {
     let mut config = Config::default();
     config.mount_options = vec![
-        MountOption::FSName("synod".into()),
+        MountOption::FSName(options.source.clone()),
         MountOption::Subtype("synod".into()),
         MountOption::DefaultPermissions,
         MountOption::NoAtime,
@@ -191,6 +197,7 @@ fn config(options: &Options) -> Config {
         MountOption::NoSuid,
         if options.is_read_only { MountOption::RO } else { MountOption::RW },
     ];
+    config.mount_options.extend(options.forbids_programs.then_some(MountOption::NoExec));
     config.acl = if options.allows_others { SessionACL::All } else { SessionACL::Owner };
     config
 }

@@ -133,15 +133,21 @@ async fn the_helper_of_fstab_returns_once_it_has_mounted() {
         run(Command::new(cluster.path("mount.synod"))
             .arg(source)
             .arg(&dir)
-            .args(["-o", "ro,_netdev,timeout_ms=30000"]))
+            .args(["-o", "ro,_netdev,noexec,relatime,timeout_ms=30000"]))
     };
 
     let missing = mount("/nowhere");
     assert!(missing.code == Some(32) && missing.err.contains("/nowhere"), "{missing:?}");
     // The second call stands for `mount -a`.
     let codes = [mount("/vol").code, mount("/vol").code];
+    let covering = mount("/");
+    let table = fs::read_to_string("/proc/self/mounts").unwrap();
     let (names, written) = (list(&dir), fs::write(dir.join("g"), ""));
     run(Command::new("fusermount3").arg("-u").arg(&dir));
     assert_eq!((codes, names, errno(written)), ([Some(0); 2], vec!["f".into()], Some(Errno::ROFS)));
     assert_eq!(list(&dir), [""; 0]);
+    assert!(covering.code == Some(32) && covering.err.contains("mounted already"), "{covering:?}");
+    // systemd finds `_netdev` only under the source that was typed.
+    let row = format!("{}:/vol {} fuse", cluster.https[0], dir.display());
+    assert!(table.lines().any(|line| line.starts_with(&row) && line.contains("noexec")), "{table}");
 }
