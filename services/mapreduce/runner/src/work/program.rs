@@ -93,7 +93,7 @@ fn run<T>(
         true => errors.reports.failure.clone().map(|(stage, code)| {
             let what = format!(
                 "`{stage}` ended with exit code {code} in the pipe `{command}` (if that is no \
-                 failure, write `({stage} || true)`)"
+                 failure, write `{{ {stage} || true; }}`)"
             );
             (what, Some(code))
         }),
@@ -143,7 +143,7 @@ fn start(
         crate::command::arguments(&plan.spec, command, &folder.files, &folder.seen_as);
     let Some(stages) = pipeline::watch(&mut arguments) else {
         return Err(Failure::Fatal(format!(
-            "cannot find the stages of the pipes in `{command}`, and so would miss their failures; \
+            "cannot watch the pipes in `{command}`, and so would miss a failed stage; \
              correct its syntax, or put it into a script"
         )));
     };

@@ -8,9 +8,8 @@
 //! ```
 
 use std::ffi::OsString;
-use std::path::Path;
 
-use super::shell::find_stages;
+use super::shell::{find_pipes, precede_script};
 
 const REPORT: &str = "reporter:stage:";
 /// The exit code that a shell gives for a program that SIGPIPE has ended.
@@ -19,24 +18,23 @@ const READER_IS_GONE: i32 = 128 + 13;
 /// A stage that reports its exit code.
 pub(super) struct Stage {
     text: String,
-    precedes_head: bool,
+    /// Whether a later stage stops reading when it has had enough, as `head` and `grep -q` do.
+    may_be_cut_off: bool,
 }
 
-/// Wraps the stages in the arguments of `sh -c SCRIPT`. Returns `None` if they cannot be found.
+/// Wraps the stages in the arguments of `sh -c SCRIPT`. Returns `None` if that is not possible.
 pub(super) fn watch(arguments: &mut [OsString]) -> Option<Vec<Stage>> {
-    let [shell, flag, script, ..] = arguments else { return Some(Vec::new()) };
-    let is_shell = Path::new(shell).file_name().is_some_and(|name| name == "sh" || name == "bash");
-    let Some(text) = script.to_str().filter(|text| is_shell && flag == "-c" && text.contains('|'))
-    else {
+    let words = Vec::from_iter(arguments.iter().map(|word| word.as_encoded_bytes()));
+    let position = (1..words.len()).find(|at| precede_script(&words[..*at]));
+    let Some(script) = position.map(|at| &mut arguments[at]) else { return Some(Vec::new()) };
+    let Some(text) = script.to_str().filter(|text| text.replace("||", "").contains('|')) else {
         return Some(Vec::new());
     };
-    let found = find_stages(text)?;
+    let pipes = find_pipes(text)?;
 
     // A redirection around a pipe would drop its reports, or mix them with the data. They then go
     // to a copy of standard error. That is not the rule, because a daemon would keep the copy open.
-    let redirects = text.contains("2>") || text.contains("&>");
-    let can_surround = found.iter().any(|stage| stage.is_nested) || text.contains("exec ");
-    let (descriptor, mut wrapped) = if redirects && can_surround || text.contains("|&") {
+    let (descriptor, mut wrapped) = if pipes.is_redirected {
         let unused = unused_descriptor(text)?;
         (unused, format!("exec {unused}>&2; "))
     } else {
@@ -44,30 +42,51 @@ pub(super) fn watch(arguments: &mut [OsString]) -> Option<Vec<Stage>> {
     };
 
     let mut stages = Vec::new();
-    let mut edits = Vec::new();
-    for (number, range) in found.into_iter().map(|stage| stage.range).enumerate() {
-        let stage = &text[range.clone()];
-        // `exec` would replace the shell that has the trap.
-        let program = stage.strip_prefix("exec ").filter(|rest| !rest.contains(['<', '>']));
-        let program_at = range.end - program.unwrap_or(stage).len();
+    let mut insertions = Vec::new();
+    for (number, found) in pipes.stages.into_iter().enumerate() {
+        let stage = &text[found.range.clone()];
         let report = format!("set -- $?; [ $1 = 0 ] || echo {REPORT}{number}:$1 >&{descriptor}");
-        edits.push((range.start..program_at, format!(" ( trap '{report}' EXIT; ")));
-        edits.push((range.end..range.end, " ) ".to_owned()));
+        let trap = match found.is_quoted {
+            true => format!("trap \"{}\" EXIT;", report.replace('$', "\\$")),
+            false => format!("trap '{report}' EXIT;"),
+        };
+        let (before, after) = wrapper(&trap, stage, text)?;
+        insertions.extend([(found.range.start, before), (found.range.end, after.to_owned())]);
 
-        let mut later = text[range.end..].split('|').skip(1);
-        let precedes_head = later.any(|later| self::program(later) == "head");
-        stages.push(Stage { text: stage.to_owned(), precedes_head });
+        let readers = &text[found.range.end..found.pipe_end];
+        let mut words =
+            readers.split(|letter: char| letter.is_whitespace() || "|;(){}/".contains(letter));
+        let may_be_cut_off = words.any(|word| word == "head" || word == "-q");
+        stages.push(Stage { text: stage.to_owned(), may_be_cut_off });
     }
 
     // An inner stage is found before the stage around it.
-    edits.sort_by_key(|(range, _)| range.start);
+    insertions.sort_by_key(|(at, _)| *at);
     let mut copied = 0;
-    for (range, replacement) in edits {
-        wrapped.extend([&text[copied..range.start], &replacement]);
-        copied = range.end;
+    for (at, insertion) in insertions {
+        wrapped.extend([&text[copied..at], &insertion]);
+        copied = at;
     }
     *script = (wrapped + &text[copied..]).into();
     Some(stages)
+}
+
+/// The text before and after a `stage` of `script`. `None` if it would change the stage's output.
+fn wrapper(trap: &str, stage: &str, script: &str) -> Option<(String, &'static str)> {
+    // Setting the trap overwrites the exit codes of the command before. Only `$?` can be restored.
+    if stage.contains("PIPESTATUS") && !stage.contains('|') {
+        return None;
+    }
+    let prelude = match script.contains("$?") || script.contains("${?") {
+        true => format!("synod_status=$?; {trap} (exit $synod_status) && :;"),
+        false => trap.to_owned(),
+    };
+
+    // `exec` would replace the shell that has the trap, and `trap` the trap itself.
+    Some(match stage.contains("exec") || stage.contains("trap") {
+        true => (format!(" ( {prelude} ( "), " ) ) "),
+        false => (format!(" ( {prelude} "), " ) "),
+    })
 }
 
 /// A descriptor that no redirection in `script` names. `sh` takes only one digit.
@@ -118,7 +137,7 @@ impl Reports {
         let has_broken_pipe = std::mem::take(&mut self.has_broken_pipe);
         // Python, Node.js and Java ignore SIGPIPE, and exit with an error when `head` has had
         // enough. They print the same if their reader has crashed, which then fails the pipe.
-        let was_cut_off = code == READER_IS_GONE || has_broken_pipe && stage.precedes_head;
+        let was_cut_off = code == READER_IS_GONE || has_broken_pipe && stage.may_be_cut_off;
         if !was_cut_off && !self.is_answer(&stage.text, code) {
             self.failure.get_or_insert_with(|| (stage.text.clone(), code));
         }
@@ -141,7 +160,8 @@ fn is_search(name: &str) -> bool {
 
 /// Whether a word may precede the program of a stage.
 fn is_prefix(word: &str) -> bool {
-    word.contains('=') || word.starts_with('-') || matches!(word, "env" | "command" | "xargs")
+    let is_operand = word.starts_with(|first: char| first == '-' || first.is_ascii_digit());
+    is_operand || word.contains('=') || matches!(word, "env" | "command" | "xargs" | "timeout")
 }
 
 /// The name of the program that a stage runs.
@@ -193,6 +213,16 @@ mod tests {
         ("exec 2>/dev/null; fail | cat", &["fail"]),
         ("set -e; fail | cat; echo b", &["fail"]),
         ("echo a # b | c", &[]),
+        ("(exit 4); echo $? | cat; x=$( (fail) | cat)", &["echo $?", "(fail)"]),
+        ("((fail) | cat)", &["(fail)"]),
+        (
+            "f ( ) { fail | cat; }; while read x; do :; done</dev/null|cat; f",
+            &["fail", "while read x; do :; done</dev/null"],
+        ),
+        ("{ trap : EXIT; fail; } | cat", &["{ trap : EXIT; fail; }"]),
+        ("exec sh -c 'exit 3' fail 2>/dev/null | cat", &["exec sh -c 'exit 3' fail 2>/dev/null"]),
+        ("bash -ec '(exit 3) | cat' fail 2>&1; echo sh -c 'a | b'", &["(exit 3)"]),
+        ("echo `echo \\`echo a\\`` || :", &[]),
         ("echo a#b | cat # it's c | d", &["echo a#b"]),
         ("# a | b\nfail | # c\n (cat # )\n) | cat", &["fail", "(cat # )\n)"]),
     ];
@@ -207,7 +237,8 @@ mod tests {
             "for ((i = 0; i < (1 | 2); i++)); do cat <(fail | cat) <<<a | cat; done",
             &["fail", "cat <(fail | cat) <<<a"],
         ),
-        ("shopt -s extglob\nx=(a b); fail @(a|b) | cat", &["fail @(a|b)"]),
+        ("shopt -s extglob\nx=(if b); fail !(*|b) $[1|2] | cat", &["fail !(*|b) $[1|2]"]),
+        ("f() { fail | cat; }; f >&/dev/null", &["fail"]),
     ];
 
     #[test]
@@ -238,9 +269,23 @@ mod tests {
     }
 
     #[test]
+    fn only_a_reader_in_its_own_pipe_can_cut_a_stage_off() {
+        for (script, expected) in [
+            ("x=$(a | head)", true),
+            ("{ a | b; } | (head -1)", true),
+            ("if a |\n grep -q x; then :; fi", true),
+            ("a | b; c | head", false),
+        ] {
+            let stages = watch(&mut ["bash", "-e", "-c", script].map(OsString::from)).unwrap();
+            assert_eq!(stages[0].may_be_cut_off, expected, "{script}");
+        }
+    }
+
+    #[test]
     fn a_command_whose_pipes_cannot_be_found_is_refused() {
         let deep = ["$(", "$((", "\"${", "{ "].map(|opener| opener.repeat(100_000) + "a | b");
-        let broken = ["a | 'b", "if a | b", "a | b )", "| a", "`a \\`b | c\\``"];
+        let broken =
+            ["a | 'b", "if a | b", "a | b )", "| a", "`a \\`b | c\\``", "echo $PIPESTATUS | a"];
         for script in deep.iter().map(String::as_str).chain(broken) {
             assert!(watch(&mut ["sh", "-c", script].map(OsString::from)).is_none(), "{script}");
         }

@@ -10,15 +10,37 @@ const MAX_DEPTH: usize = 64;
 /// A stage that is followed by another.
 pub(super) struct Stage {
     pub(super) range: Range<usize>,
-    /// Whether the pipe is inside a compound command or a substitution.
-    pub(super) is_nested: bool,
+    /// The end of the outermost pipe that reads this stage's output.
+    pub(super) pipe_end: usize,
+    /// Whether the stage is within the single quotes of `sh -c '…'`.
+    pub(super) is_quoted: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Pipes {
+    pub(super) stages: Vec<Stage>,
+    /// Whether a redirection of standard error may apply to a whole pipe.
+    pub(super) is_redirected: bool,
+}
+
+fn is_shell(program: &[u8]) -> bool {
+    matches!(program.rsplit(|byte| *byte == b'/').next(), Some(b"sh" | b"bash"))
+}
+
+/// Whether the word after these words of a command is the script of `sh -c`.
+pub(super) fn precede_script(words: &[&[u8]]) -> bool {
+    let is_flag = |word: &&[u8]| word.starts_with(b"-") || *word == b"pipefail";
+    let Some(shell) = words.iter().rposition(|word| !is_flag(word)) else { return false };
+    // Any other program might take these words as text.
+    let is_run = shell == 0 || matches!(words[0], b"exec" | b"env" | b"xargs" | b"find");
+    is_run && is_shell(words[shell]) && matches!(words, [.., [b'-', .., b'c']])
 }
 
 /// Returns `None` if `script` has a syntax error, or syntax that is not followed.
-pub(super) fn find_stages(script: &str) -> Option<Vec<Stage>> {
+pub(super) fn find_pipes(script: &str) -> Option<Pipes> {
     let mut scanner = Scanner { script: script.as_bytes(), ..Scanner::default() };
     scanner.list(b"")?;
-    Some(scanner.stages)
+    Some(scanner.pipes)
 }
 
 #[derive(Default)]
@@ -29,7 +51,20 @@ struct Scanner<'a> {
     is_in_backticks: bool,
     /// The here-documents whose bodies begin in the next line.
     documents: Vec<HereDocument<'a>>,
-    stages: Vec<Stage>,
+    is_quoted: bool,
+    has_function: bool,
+    pipes: Pipes,
+}
+
+#[derive(Default)]
+struct Command<'a> {
+    /// `None` before the first word.
+    range: Option<Range<usize>>,
+    words: Vec<&'a [u8]>,
+    /// Whether the next word is an argument, even if it is spelled as a keyword.
+    expects_argument: bool,
+    /// Whether the command's redirections apply to other commands.
+    has_commands: bool,
 }
 
 struct HereDocument<'a> {
@@ -57,39 +92,86 @@ impl<'a> Scanner<'a> {
     /// Scans commands, up to and including `closer`. An empty `closer` is the end of the script.
     fn list(&mut self, closer: &[u8]) -> Option<()> {
         self.descend()?;
-        let mut command: Option<Range<usize>> = None;
-        let mut expects_keyword = true;
+        let mut command = Command::default();
+        // The index of the first stage that was found within the current pipe.
+        let mut first_stage = self.pipes.stages.len();
+        let mut is_in_pipe = false;
         loop {
             self.skip_blanks();
             let start = self.at;
             let token = self.token()?;
-            let is_keyword = std::mem::replace(&mut expects_keyword, true);
+            let is_keyword = !command.expects_argument;
+            let is_closer = token == closer && (is_keyword || matches!(token, b"" | b")" | b"`"));
             match token {
-                b"" | b")" | b"`" if token == closer => break,
+                _ if is_closer => {}
                 b"" | b")" | b"`" => return None,
                 b"|" | b"|&" => {
-                    self.stages.push(Stage { range: command.take()?, is_nested: self.depth > 1 });
+                    let range = std::mem::take(&mut command).range?;
+                    let stage = Stage { pipe_end: range.end, range, is_quoted: self.is_quoted };
+                    self.pipes.stages.push(stage);
+                    self.pipes.is_redirected |= token == b"|&";
+                    is_in_pipe = true;
                     continue;
                 }
-                b";;" | b";&" | b";;&" | b"\n" | b";" | b"&" | b"&&" | b"||" => {
-                    if matches!(token, [b';', _, ..]) {
-                        self.pattern()?;
-                    }
-                    command = None;
+                // A pipe may go on in the next line.
+                b"\n" if command.range.is_none() => continue,
+                b"\n" | b";" | b"&" | b"&&" | b"||" => {}
+                b";;" | b";&" | b";;&" => self.pattern()?,
+                b"!" | b"then" | b"elif" | b"else" | b"do" if is_keyword => {}
+                _ => {
+                    self.extend(&mut command, token)?;
+                    command.range.get_or_insert(start..start).end = self.at;
                     continue;
                 }
-                // The header of a function ends with a parenthesis, and its body follows.
-                _ if !is_keyword => expects_keyword = token.ends_with(b"()"),
-                _ if token == closer => break,
-                b"!" | b"then" | b"elif" | b"else" | b"do" => {
-                    command = None;
-                    continue;
-                }
-                _ => expects_keyword = self.compound(token)?,
             }
-            command.get_or_insert(start..start).end = self.at;
+
+            if std::mem::take(&mut is_in_pipe) {
+                self.pipes.stages[first_stage..]
+                    .iter_mut()
+                    .for_each(|stage| stage.pipe_end = start);
+            }
+            if is_closer {
+                self.depth -= 1;
+                return Some(());
+            }
+            command = Command::default();
+            first_stage = self.pipes.stages.len();
         }
-        self.depth -= 1;
+    }
+
+    /// Adds the word that was just taken to its command.
+    fn extend(&mut self, command: &mut Command<'a>, word: &'a [u8]) -> Option<()> {
+        if let [b'\'', script @ .., b'\''] = word
+            && precede_script(&command.words)
+            && !script.contains(&b'\'')
+            && !self.is_in_backticks
+        {
+            // An inner shell runs the quoted text, so its pipes count too.
+            let mut inner = Scanner {
+                script: &self.script[..self.at - 1],
+                at: self.at - 1 - script.len(),
+                is_quoted: true,
+                pipes: std::mem::take(&mut self.pipes),
+                ..Scanner::default()
+            };
+            inner.list(b"")?;
+            self.pipes = inner.pipes;
+            command.has_commands = true;
+        }
+
+        // The body of a function follows its empty parentheses.
+        let is_header = word == b"function"
+            || word.strip_suffix(b")").is_some_and(|rest| rest.trim_ascii_end().ends_with(b"("));
+        let is_compound = !command.expects_argument && self.compound(word)?;
+        command.expects_argument = !is_compound && !is_header;
+        command.has_commands |= is_compound || word == b"exec";
+        command.words.push(word);
+
+        // Any command may be a call of a function.
+        self.has_function |= is_header;
+        let redirects =
+            word.starts_with(b"2>") || word.starts_with(b"&>") || word.starts_with(b">&");
+        self.pipes.is_redirected |= redirects && (command.has_commands || self.has_function);
         Some(())
     }
 
@@ -112,8 +194,8 @@ impl<'a> Scanner<'a> {
                 self.list(b"esac")?;
             }
             b"[[" => self.until(b" ]]", Quoting::Unquoted)?,
-            b"function" | b"time" => {}
-            _ => return Some(word.starts_with(b"(") || word.ends_with(b"()")),
+            b"function" | b"time" | b"-p" => {}
+            _ => return Some(word.starts_with(b"(")),
         }
         Some(true)
     }
@@ -172,15 +254,21 @@ impl<'a> Scanner<'a> {
     fn word(&mut self) -> Option<&'a [u8]> {
         let start = self.at;
         loop {
+            let is_closer =
+                matches!(&self.script[start..self.at], b"done" | b"fi" | b"esac" | b"}");
             match self.rest() {
+                [b'<' | b'>', ..] if is_closer => break,
                 [b'<', b'<', b'<', ..] => self.at += 3,
                 [b'<', b'<', ..] => self.here_document()?,
                 [b'<' | b'>', b'&' | b'|', ..] | [b'&', b'>', ..] => self.at += 2,
                 [] | [b' ' | b'\t' | b'\n' | b'|' | b'&' | b';' | b')', ..] => break,
                 [b'`', ..] if self.is_in_backticks => break,
-                // In arithmetic and in bash's extended patterns, `|` is no pipe.
-                [b'(', b'(', ..] => self.parentheses()?,
-                [b'@' | b'?' | b'*' | b'+', b'(', ..] => {
+                // Arithmetic, arrays and bash's extended patterns hold no commands.
+                rest if is_arithmetic(rest) => self.parentheses()?,
+                [first @ (b'=' | b'@' | b'?' | b'*' | b'+' | b'!'), b'(', ..]
+                    // Without that option, `!(` begins a negated subshell.
+                    if *first != b'!' || memchr::memmem::find(self.script, b"extglob").is_some() =>
+                {
                     self.at += 1;
                     self.parentheses()?;
                 }
@@ -265,15 +353,16 @@ impl<'a> Scanner<'a> {
         self.at += usize::from(!rest.is_empty());
         match rest {
             [] => return None,
-            // Backticks within backticks are read twice, with other rules for each backslash.
-            [b'\\', b'`', ..] | [b'`', ..] if self.is_in_backticks => return None,
+            // The text in backticks is read twice, and the first reading removes these backslashes.
+            [b'\\', b'`' | b'"', ..] | [b'`', ..] if self.is_in_backticks => return None,
             [b'\\', _, ..] => self.at += 1,
             [b'`', ..] => {
                 self.is_in_backticks = true;
                 self.list(b"`")?;
                 self.is_in_backticks = false;
             }
-            [b'$', b'(', b'(', ..] => self.parentheses()?,
+            [b'$', inner @ ..] if is_arithmetic(inner) => self.parentheses()?,
+            [b'$', b'[', ..] => self.until(b"]", quoting)?,
             [b'$', b'(', ..] => {
                 self.at += 1;
                 self.list(b")")?;
@@ -294,4 +383,15 @@ impl<'a> Scanner<'a> {
         }
         Some(())
     }
+}
+
+/// Whether `text` begins with `((…))`, and not with a subshell within other parentheses.
+fn is_arithmetic(text: &[u8]) -> bool {
+    let Some(inner) = text.strip_prefix(b"((") else { return false };
+    let mut open = 1;
+    let end = inner.iter().position(|byte| {
+        open += i32::from(*byte == b'(') - i32::from(*byte == b')');
+        open == 0
+    });
+    end.is_some_and(|end| inner[end..].starts_with(b"))"))
 }
