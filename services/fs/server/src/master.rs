@@ -112,7 +112,7 @@ impl Master {
         if matches!(command, Command::Duty(..) | Command::Disk(_, DiskCommand::SkipHandles(_))) {
             return Ok(Err(Error::Malformed));
         }
-        lock(&self.turnover).admit(&command, Instant::now())?;
+        lock(&self.turnover).admit(&command)?;
         self.require_flags().await?;
         if self.makes_long_path(&command).await {
             return Ok(Err(Error::BadPath));

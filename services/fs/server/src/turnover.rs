@@ -1,11 +1,11 @@
 //! Keeps a flood of new clients from pushing a session out of the master's table while its client
 //! may still repeat a request.
 //!
-//! The table has two generations, and forgets the old one when the young one is full. A session
-//! therefore outlasts one whole generation, which this module stretches to [`MIN_GENERATION`].
+//! The table forgets a session only after [`SESSION_GENERATION`] others have written. A token bucket
+//! makes that take at least 40 s, which is longer than a client's default timeout.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use synod_fs_client::wire::Declined;
 use synod_fs_namespace::{Command, Namespace, SESSION_GENERATION};
@@ -16,36 +16,34 @@ use crate::master::Master;
 use crate::pace::QUIET_HEARTBEAT;
 use crate::server::Node;
 
-/// Twice the default timeout of a client's request.
-const MIN_GENERATION: Duration = Duration::from_secs(60);
-/// The size of the young generation from which new sessions wait. The rest is for the sessions that
-/// exist, and for those that arrive between two samples.
-const NEARLY_FULL: usize = SESSION_GENERATION / 4 * 3;
+const SESSIONS_PER_MS: usize = 1;
+/// Number of sessions beyond that rate from which new ones wait.
+const BURST: usize = 16_000;
+/// Bounds the wait to 4 s, also on a node that has just caught up with many sessions.
+const MAX_EXCESS: usize = BURST + 4_000;
 
 #[derive(Default)]
 pub(crate) struct Turnover {
-    /// The last sample of the young generation's size.
-    young_sessions: usize,
-    /// The start of the young generation, if this node has seen it.
-    began_at: Option<Instant>,
+    /// The last sample of [`Namespace::young_sessions`], and its time.
+    sample: Option<(usize, Instant)>,
+    /// Number of recent sessions beyond the allowed rate.
+    excess: usize,
 }
 
 impl Turnover {
     fn observe(&mut self, young_sessions: usize, now: Instant) {
-        if young_sessions < self.young_sessions {
-            self.began_at = Some(now);
-        }
-        self.young_sessions = young_sessions;
+        let Some((before, at)) = self.sample.replace((young_sessions, now)) else { return };
+        // The count starts again when the table forgets a generation.
+        let added = (young_sessions + SESSION_GENERATION - before) % SESSION_GENERATION;
+        let allowed = (now - at).as_millis() as usize * SESSIONS_PER_MS;
+        self.excess = (self.excess + added).saturating_sub(allowed).min(MAX_EXCESS);
     }
 
-    /// Declines the first request of a session while the generation would end too early. Its client
-    /// repeats it.
-    pub(crate) fn admit(&self, command: &Command, now: Instant) -> Result<(), Declined> {
+    /// Declines the first request of a session during a flood. Its client repeats it.
+    pub(crate) fn admit(&self, command: &Command) -> Result<(), Declined> {
         let is_first = command.request_id().is_some_and(|id| id.number == 0);
-        let is_recent = self.began_at.is_some_and(|at| now - at < MIN_GENERATION);
-        if is_first && is_recent && self.young_sessions >= NEARLY_FULL {
-            let why = "too many new clients have written within a minute; reuse clients";
-            return Err(Declined::Refused(why.into()));
+        if is_first && self.excess > BURST {
+            return Err(Declined::Refused("too many new clients write; reuse clients".into()));
         }
         Ok(())
     }
@@ -65,6 +63,8 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use synod_consensus::{Index, StateMachine};
     use synod_engine::Sound;
     use synod_fs_namespace::chunks::RequestId;
@@ -77,24 +77,28 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_remembered_for_a_minute_under_a_flood_of_new_clients() {
+    fn a_request_outlasts_its_timeout_under_a_flood_of_new_clients() {
         let mut state = Namespace::new(Policy::default(), Sound);
-        let mut turnover = Turnover::default();
-        let start = Instant::now();
+        let apply = |state: &mut Namespace, command| {
+            state.apply(Index::ZERO, &Entry { now_ms: 0, command }.encode()).ok();
+        };
         // The last session of a generation is the one that is forgotten soonest.
         let victim = SESSION_GENERATION as u64 - 1;
-        for session in 0..3 * SESSION_GENERATION as u64 {
-            if session % 5_000 == 0 {
-                turnover.observe(state.young_sessions(), start);
+        (0..=victim).for_each(|session| apply(&mut state, purge(session, 0)));
+
+        let mut turnover = Turnover::default();
+        let start = Instant::now();
+        let mut sessions = victim + 1..;
+        for tick in 0..400 {
+            turnover.observe(state.young_sessions(), start + Duration::from_millis(100 * tick));
+            for command in sessions.by_ref().take(2_000).map(|session| purge(session, 0)) {
+                if turnover.admit(&command).is_ok() {
+                    apply(&mut state, command);
+                }
             }
-            let command = purge(session, 0);
-            if turnover.admit(&command, start).is_ok() {
-                state.apply(Index::ZERO, &Entry { now_ms: 0, command }.encode()).ok();
-            }
+            assert!(turnover.admit(&purge(victim, 1)).is_ok(), "existing clients go on");
         }
         assert!(state.earlier_response(&purge(victim, 0)).is_some());
-
-        assert!(turnover.admit(&purge(victim, 1), start).is_ok(), "existing clients go on");
-        assert!(turnover.admit(&purge(u64::MAX, 0), start + MIN_GENERATION).is_ok());
+        assert!(state.young_sessions() > 50_000, "new clients get their share");
     }
 }
