@@ -95,8 +95,8 @@ pub struct Replica {
 }
 
 /// The remark on a primary whose guest waits for free space.
-pub(crate) const NO_ROOM: &str = "has no room for its log, so the guest waits: free space on its disk, \
-    or stop the guest and start it with --log-mib to let it outlive its log";
+pub(crate) const NO_ROOM: &str =
+    "has no room for its log; the guest waits until you free space on its disk";
 
 impl Report {
     /// Whether the guest waits until the disk of the primary's log has free space.

@@ -166,7 +166,7 @@ fn a_guest_waits_on_a_full_disk_and_loses_nothing() {
     client.receive();
     sandbox.wait_until("protected");
 
-    // The advice works on a disk that stays full.
+    // A waiting guest can be stopped, and goes on with a limit.
     fill();
     sandbox.wait_until("waits for disk space");
     sandbox.expect("stop counter", 0, "");
