@@ -54,12 +54,12 @@ pub(crate) fn wait_for<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T
     }
 }
 
-/// Waits until a command has ended, and returns its exit code.
 /// The ticket in the messages of a relay.
 pub(crate) fn ticket_in(messages: &str) -> Option<&str> {
     Some(messages.split_once("SYNOD_VM_TICKET=")?.1.split_once(' ')?.0)
 }
 
+/// Waits until a command has ended, and returns its exit code.
 pub(crate) fn exit_code(command: &mut KillOnDrop) -> i32 {
     wait_for("the end of a command", || command.0.try_wait().unwrap()).code().unwrap()
 }

@@ -67,7 +67,8 @@ impl Site {
         let (first, flags) =
             (sandbox(), if has_one_host { "" } else { "--listen 127.0.0.1:0 --arbiter ." });
         let started = first.expect(&format!("run -d {flags} {STORE}"), 0, "store");
-        let ticket = ticket_in(&started.err).unwrap().to_owned();
+        // A guest on one host has no ticket, and nobody joins it.
+        let ticket = ticket_in(&started.err).unwrap_or_default().to_owned();
         let others = (0..if has_one_host { 0 } else { 2 }).map(|_| Sandbox::new()).collect();
         let mut site = Self { joins: Vec::new(), others, first, ticket };
         site.join();
