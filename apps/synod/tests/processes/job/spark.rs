@@ -73,8 +73,10 @@ fn files_of(folder: &Path) -> BTreeMap<std::ffi::OsString, Vec<u8>> {
 
 /// Writes the input and programs of the three jobs.
 fn write_jobs(site: &Site) {
-    let line =
-        |number: usize| [format!("k{} {number} ", number % 7).as_bytes(), b"\xfc\0\r\n"].concat();
+    // A shorter run of NUL bytes would make the file binary.
+    let line = |number: usize| {
+        [format!("k{} {number} ", number % 7).as_bytes(), b"\xfc\0\0\0\0\r\n"].concat()
+    };
     fs::write(site.path("odd"), (0..3_000).flat_map(line).collect::<Vec<_>>()).unwrap();
     // The first attempt of one map fails after it has counted. Except in the local job, which runs
     // beside its input, each attempt must have a new folder.
