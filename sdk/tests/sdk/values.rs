@@ -98,6 +98,10 @@ types! {
     struct NoDefault { #[serde(skip_serializing_if = "is_zero")] discount: u32, seats: Vec<u32> }
     struct OtherDefault { #[serde(default = "five", skip_serializing_if = "is_zero")] limit: u32 }
     struct NeverWritten { id: u32, #[serde(default, skip_serializing)] secret: u32 }
+    struct Bounds(
+        #[serde(default, skip_serializing_if = "is_zero")] u32,
+        #[serde(default, skip_serializing_if = "is_zero")] u32,
+    );
     struct NeverRead { id: u32, #[serde(skip_deserializing)] cache: u32 }
     #[serde(rename_all(serialize = "UPPERCASE"))] struct Loud { balance: u32 }
     struct Swapped {
@@ -158,6 +162,7 @@ values! { rng:
     NoDefault = Self { discount: any(rng), seats: any(rng) };
     OtherDefault = Self { limit: any(rng) };
     NeverWritten = Self { id: any(rng), secret: any(rng) };
+    Bounds = Self(any(rng), any(rng));
     NeverRead = Self { id: any(rng), cache: any(rng) };
     Loud = Self { balance: any(rng) };
     Swapped = Self { left: any(rng), right: any(rng) };
@@ -346,6 +351,7 @@ refused! {
     an_omitted_field_without_a_default_shifts_no_value: NoDefault => "discount";
     an_omitted_field_does_not_become_another_default: OtherDefault => "limit";
     a_field_that_is_never_written_is_not_lost: NeverWritten => "secret";
+    an_omitted_item_of_a_tuple_shifts_no_value: Bounds => "Bounds";
     a_field_that_is_never_read_is_not_lost: NeverRead => "cache";
     names_that_differ_by_direction_are_refused: Loud => "balance";
     swapped_names_swap_no_values: Swapped => "Swapped";
@@ -364,6 +370,7 @@ fn a_start_refuses_a_type_within_an_empty_collection_by_name() {
     assert_start_refuses::<Holder<NoDefault, ()>>("discount");
     assert_start_refuses::<Holder<OtherDefault, ()>>("limit");
     assert_start_refuses::<Holder<NeverWritten, ()>>("secret");
+    assert_start_refuses::<Holder<Bounds, ()>>("Bounds");
     assert_start_refuses::<Holder<Loud, ()>>("balance");
     assert_start_refuses::<Holder<(), Option<Flat>>>("Flat");
 }

@@ -184,6 +184,16 @@ impl<'a> Writer<'a> {
         let id = self.next;
         Ok(Parts { shape: self.schema.shape(id), id, start, count: 0, missed: None, writer: self })
     }
+
+    /// Begins a tuple struct or a tuple variant, of which `length` items will be written.
+    fn begin_tuple(&mut self, name: &str, length: usize) -> Result<Parts<'_, 'a>, Mismatch> {
+        // Items have no names, so the next one would be read in the place of an omitted one.
+        if matches!(self.schema.shape(self.next), Shape::Tuple(items) if length < items.len()) {
+            let lost = Mismatch::new("a field without a name is read, but not always written");
+            self.lost_field.get_or_insert(lost.within(|| name));
+        }
+        self.begin(tag::LIST)
+    }
 }
 
 /// The field or variant of this name, which is usually at `position`.
@@ -359,8 +369,8 @@ impl<'w, 'a> ser::Serializer for &'w mut Writer<'a> {
         self.begin(tag::LIST)
     }
 
-    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<Parts<'w, 'a>, Mismatch> {
-        self.begin(tag::LIST)
+    fn serialize_tuple_struct(self, name: &str, length: usize) -> Result<Parts<'w, 'a>, Mismatch> {
+        self.begin_tuple(name, length)
     }
 
     fn serialize_tuple_variant(
@@ -368,9 +378,9 @@ impl<'w, 'a> ser::Serializer for &'w mut Writer<'a> {
         _: &str,
         position: u32,
         name: &'static str,
-        _: usize,
+        length: usize,
     ) -> Result<Parts<'w, 'a>, Mismatch> {
-        self.enter_variant(position, name).begin(tag::LIST)
+        self.enter_variant(position, name).begin_tuple(name, length)
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Parts<'w, 'a>, Mismatch> {
