@@ -14,7 +14,7 @@
 //!
 //! A value comes back as it went in, or is refused. Each is read back and compared before it is stored or sent.
 //! [`Node::start`] tries your types with made-up values, and names one that fails.
-//! Serde's `flatten`, `tag`, `untagged` and `skip_serializing` are refused, and so is a type that calls
+//! Serde's `flatten`, `untagged`, `skip_serializing` and most uses of `tag` are refused, and so is a type that calls
 //! `deserialize_any`. The check cannot see what `Serialize` hides, such as a field with `skip`.
 //!
 //! # Changing types

@@ -36,8 +36,8 @@ use writer::Writer;
 
 const NAMED: u8 = 1;
 const POSITIONAL: u8 = 2;
-const UNSUPPORTED: &str =
-    "`flatten`, `tag`, `untagged` and types that call `deserialize_any` are not supported";
+const UNSUPPORTED: &str = "types that call `deserialize_any` are not supported, which includes `flatten`, \
+    `untagged`, and `tag` unless it has `content` and no variant has named fields";
 
 /// A state or a command that an earlier version of your program has encoded.
 #[derive(Clone, Copy, Debug)]

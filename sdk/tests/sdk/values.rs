@@ -85,6 +85,7 @@ types! {
         transparent: Transparent,
     }
     #[serde(from = "Vec<u32>", into = "Vec<u32>")] struct Converted(HashSet<u32>);
+    #[serde(tag = "kind", content = "value")] enum Event { Paid(Statuses), Closed, Moved(u32, String) }
     #[serde(transparent)] struct Transparent { bytes: Vec<u8> }
     enum Tree {
         #[serde(alias = "Nil")] Empty,
@@ -153,6 +154,11 @@ values! { rng:
         renamed: any(rng),
         converted: any::<Vec<u32>>(rng).into(),
         transparent: Transparent { bytes: any(rng) },
+    };
+    Event = match rng.below(3) {
+        0 => Self::Paid(any(rng)),
+        1 => Self::Closed,
+        _ => Self::Moved(any(rng), any(rng)),
     };
     Tree = match rng.below(3) {
         0 => Self::Empty,
@@ -299,6 +305,7 @@ macro_rules! come_back {
 come_back! {
     an_alias_changes_no_other_enum_of_the_same_name: Statuses;
     values_with_attributes_come_back: (Attributes, Tree);
+    an_enum_with_a_tag_beside_its_content_comes_back: Event;
     nested_collections_come_back: HashMap<u32, (HashSet<u8>, Vec<Result<Option<Option<f64>>, String>>)>;
 }
 

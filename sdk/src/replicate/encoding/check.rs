@@ -104,7 +104,11 @@ fn tuple(schema: &Schema, items: &[ShapeId], input: &mut Reader<'_>) -> Checked 
 fn fields(schema: &Schema, fields: &[Part], input: &mut Reader<'_>) -> Checked {
     input.expect(&[tag::STRUCT], "a struct")?;
     let mut hashed = 0;
-    let mut missing = Vec::from_iter(fields.iter().filter(|field| field.is_required));
+
+    // The `content` beside a `tag` is opaque, and only some variants require it.
+    let is_required =
+        |field: &&Part| field.is_required && *schema.shape(field.shape) != Shape::Opaque;
+    let mut missing = Vec::from_iter(fields.iter().filter(is_required));
     while let Some(name) = input.name()? {
         let Some(field) = part_named(fields, name) else {
             return Err(unknown("field", name));

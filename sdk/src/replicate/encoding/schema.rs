@@ -176,6 +176,10 @@ impl Comparison<'_> {
             (Shape::Tuple(new), Shape::Tuple(old)) if new.len() == old.len() => {
                 new.iter().zip(old).try_for_each(|(new, old)| self.compare(*new, *old))
             }
+            // A struct with `flatten` is traced as such a map. Release 0.1.5 started with it, but stored none.
+            (Shape::Struct(..), Shape::Map(key, _)) if *self.old.shape(*key) == Shape::Opaque => {
+                Ok(())
+            }
             (Shape::Struct(name, new), Shape::Struct(_, old)) => {
                 self.compare_parts(name, ("field", "."), new, old)
             }

@@ -332,3 +332,20 @@ fn a_set_and_a_list_do_not_read_each_other() {
     assert_eq!(reads::<BTreeSet<u32>, HashSet<u32>>(), Ok(()));
     assert_eq!(reads::<VecDeque<u32>, Vec<u32>>(), Ok(()));
 }
+
+types! {
+    flat { pub(super) struct Item { id: u32, #[serde(flatten)] account: super::old::Account } }
+    nested { pub(super) struct Item { id: u32, account: super::old::Account } }
+    adjacent { #[serde(tag = "kind", content = "value")] pub(super) enum Event { Paid(u32), Closed } }
+}
+
+#[test]
+fn a_refused_flatten_can_be_removed_without_a_migration() {
+    assert_eq!(reads::<Vec<nested::Item>, Vec<flat::Item>>(), Ok(()));
+}
+
+#[test]
+fn the_check_by_schema_accepts_a_tag_without_content() {
+    let named = bytes(&adjacent::Event::Closed);
+    assert_eq!(Stored::parse(&named).unwrap().check(&Schema::of::<adjacent::Event>()), Ok(()));
+}

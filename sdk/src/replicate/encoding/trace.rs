@@ -17,9 +17,9 @@ use serde::de::DeserializeOwned;
 use synod_engine::Random;
 use synod_io::sync::lock;
 
-use super::Mismatch;
 use super::schema::{Note, Part, Schema, Shape, ShapeId};
-use filler::Filler;
+use super::{Mismatch, UNSUPPORTED};
+use filler::{Filler, Stop};
 use probe::{Names, Notes, Probe, Request};
 
 /// Maximum number of shapes of a type. Further parts are opaque.
@@ -70,10 +70,12 @@ pub(super) fn try_samples<T: DeserializeOwned>(
         let choices = RefCell::new((0..CHOICES).map(|_| rng.bits()));
         let filler = Filler::new(sample % filler::ATTEMPTS).choosing(&choices);
         let mut checked = Ok(());
-        quietly(|| {
-            if let Ok(value) = filler.fill(PhantomData) {
-                checked = check(value);
+        quietly(|| match filler.fill(PhantomData) {
+            Ok(value) => checked = check(value),
+            Err(Stop::Unsupported(name)) => {
+                checked = Err(Mismatch::new(UNSUPPORTED).within(|| name));
             }
+            Err(Stop::Missing(_) | Stop::Failed) => {}
         });
         checked?;
     }
@@ -168,13 +170,20 @@ impl Tracer {
             Request::Tuple(length) => Shape::Tuple((0..length).map(child).collect()),
             Request::Enum(name, variants) => Shape::Enum(name.into(), self.parts(path, variants)),
             Request::Struct(name, names) => {
+                let unsupported_before = self.unsupported.clone();
                 let mut fields = self.parts(path, names);
                 let required = self.required(path, names.len());
                 for field in &mut fields {
                     field.is_required = required.iter().any(|name| field.is_named(name));
                 }
-                if self.follow(&[path, &[0]].concat(), None).part.is_some() {
+
+                let first = self.follow(&[path, &[0]].concat(), None);
+                if first.part.is_some() {
                     self.notes.push((id, Note::Derived));
+                } else if names.len() == 2 && matches!(first.request, Some(Request::Enum(..))) {
+                    // This is an enum with `tag` and `content`. It buffers the content only if that comes
+                    // before the tag, as in a probe. The samples judge its variants.
+                    self.unsupported = unsupported_before;
                 }
                 Shape::Struct(name.into(), fields)
             }

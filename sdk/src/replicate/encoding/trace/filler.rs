@@ -29,6 +29,8 @@ pub(super) type Filled<T> = Result<T, Stop>;
 #[derive(Debug)]
 pub(super) enum Stop {
     Missing(&'static str),
+    /// The type of this name has called `deserialize_any`.
+    Unsupported(&'static str),
     Failed,
 }
 
@@ -139,7 +141,6 @@ impl<'de> de::Deserializer<'de> for Filler<'_> {
         deserialize_map: visit_map(Self { count: filler.choose(2), ..filler });
     }
     like! {
-        deserialize_any() => deserialize_unit;
         deserialize_ignored_any() => deserialize_unit;
         deserialize_unit_struct(&str) => deserialize_unit;
         deserialize_string() => deserialize_str;
@@ -149,6 +150,11 @@ impl<'de> de::Deserializer<'de> for Filler<'_> {
 
     fn is_human_readable(&self) -> bool {
         false
+    }
+
+    // A visitor that takes the unit is judged when the sample is read back.
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Filled<V::Value> {
+        visitor.visit_unit().map_err(|_: Stop| Stop::Unsupported(type_name::<V::Value>()))
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Filled<V::Value> {
@@ -175,9 +181,13 @@ impl<'de> de::Deserializer<'de> for Filler<'_> {
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _: &str,
-        fields: &[&str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Filled<V::Value> {
+        // An enum with `tag` and `content` lists its variants only if it is read by names.
+        if fields.len() == 2 && self.choose(2) == 1 {
+            return visitor.visit_map(self.with(0)?.fields(fields));
+        }
         self.deserialize_tuple(fields.len(), visitor)
     }
 
@@ -259,6 +269,9 @@ impl<'de> de::MapAccess<'de> for Fields<'_> {
 
     // A field that is missing further inside is not one of this struct.
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Filled<S::Value> {
-        self.filler.fill(seed).or(Err(Stop::Failed))
+        match self.filler.fill(seed) {
+            Err(Stop::Missing(_)) => Err(Stop::Failed),
+            filled => filled,
+        }
     }
 }

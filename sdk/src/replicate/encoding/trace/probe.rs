@@ -193,7 +193,7 @@ impl<'de> de::Deserializer<'de> for Probe<'_> {
                     notes.request = Some(request);
                     notes.missing = Some(field);
                 }
-                Err(Stop::Failed) => {}
+                Err(Stop::Unsupported(_) | Stop::Failed) => {}
             }
             return Err(Stop::Failed);
         }
