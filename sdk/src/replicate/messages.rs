@@ -121,7 +121,7 @@ pub(crate) fn check_type<T: Serialize + DeserializeOwned>(what: &str) -> io::Res
     encoding::check_type::<T>().map_err(|error| {
         invalid(format!(
             "the type of the {what} cannot be stored ({error}); \
-             make its `Deserialize` read exactly what its `Serialize` writes"
+             make its `Serialize` write exactly what its `Deserialize` reads"
         ))
     })
 }

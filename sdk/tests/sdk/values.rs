@@ -382,6 +382,31 @@ fn a_start_refuses_a_type_within_an_empty_collection_by_name() {
     assert_start_refuses::<Holder<(), Option<Flat>>>("Flat");
 }
 
+types! { struct WithDefault { #[serde(default)] discount: u32, seats: Vec<u32> } }
+values! { rng: WithDefault = Self { discount: any(rng), seats: any(rng) }; }
+
+#[tokio::test]
+async fn a_state_without_a_snapshot_is_saved_once_its_type_is_corrected() {
+    type Flawed = Shelf<Guarded<NoDefault>>;
+    type Corrected = Shelf<Guarded<WithDefault>>;
+    const SEEDS: u64 = 20;
+
+    let dir = tempfile::tempdir().unwrap();
+    let config = lone_node(&dir);
+    let node = Node::start::<Flawed>(&config).unwrap();
+    for seed in 0..SEEDS {
+        // The command is applied even if its response is refused.
+        node.client::<Flawed>(TIMEOUT).write(Request::Make(seed)).await.ok();
+    }
+    assert!(node.backup(dir.path().join("backup")).await.is_err());
+    node.shutdown().await.unwrap();
+
+    let node = Node::start::<Corrected>(&config).unwrap();
+    let kept = node.client::<Corrected>(TIMEOUT).read(Request::JudgeKept(SEEDS)).await;
+    assert_eq!(kept, Ok(Reply::Judged(true)));
+    node.backup(dir.path().join("backup")).await.unwrap();
+}
+
 #[tokio::test]
 async fn a_list_becomes_a_set_only_through_a_migration() {
     let mut group = Group::of(Node::start::<Holder<Vec<u32>, ()>>, 1, |_, _| ());
