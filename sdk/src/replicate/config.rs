@@ -55,6 +55,7 @@ pub struct Config {
     pub snapshot_every: u64,
     /// The time between two [comparisons](super#comparison-of-replicas) of the replicas. The default is
     /// an hour. Set it to 0 on all nodes if the serialized state holds values that may differ between them.
+    /// A changed `Default` is then not detected either.
     /// The replicas of a [`DiskService`](super::DiskService) are never compared.
     pub compare_interval_ms: u64,
 }
@@ -87,6 +88,11 @@ impl Config {
 
     pub(super) fn addresses(&self) -> BTreeMap<NodeId, String> {
         self.peers.iter().map(|(id, address)| (NodeId(*id), address.clone())).collect()
+    }
+
+    /// If not, a state may hold values that differ between runs, and so may its `Default`.
+    pub(super) fn compares_states(&self) -> bool {
+        self.compare_interval_ms > 0
     }
 
     pub(super) fn compare_schedule(&self) -> CompareSchedule {

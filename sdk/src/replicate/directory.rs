@@ -139,6 +139,7 @@ impl Record {
     /// production will do.
     fn check_successor(
         &self,
+        config: &Config,
         program: &Program,
         service: Option<&dyn AnyService>,
     ) -> Result<(), String> {
@@ -147,7 +148,9 @@ impl Record {
         if self.earlier.contains(&own) {
             let before = self.notes.as_ref().and_then(|notes| notes.defaults.get(&own).copied());
             return match before.zip(service.and_then(AnyService::digest)) {
-                Some((before, now)) if before != now => Err(defaults::DIFFERS.into()),
+                Some((before, now)) if before != now && config.compares_states() => {
+                    Err(defaults::DIFFERS.into())
+                }
                 _ => Ok(()),
             };
         }
@@ -155,7 +158,7 @@ impl Record {
         program.own.reads(&self.last)?;
         let Some((service, sample)) = service.zip(self.sample.as_ref()) else { return Ok(()) };
         let types = program.types(None);
-        if program.own.state_version() == self.last.state_version() {
+        if program.own.state_version() == self.last.state_version() && config.compares_states() {
             let own = service.save().map_err(|error| error.to_string())?;
             return defaults::compare(service, types, &own, sample);
         }
@@ -224,11 +227,7 @@ pub(super) fn check_types(
     program: &Program,
     service: Option<&dyn AnyService>,
 ) -> io::Result<()> {
-    // Such a state may hold values that differ between runs, and so may its `Default`.
-    if config.compare_interval_ms == 0 && record.build == program.build {
-        return Ok(());
-    }
-    record.check_successor(program, service).map_err(|why| unreadable(config, why))
+    record.check_successor(config, program, service).map_err(|why| unreadable(config, why))
 }
 
 /// Refuses a new program that would fail at the directory's data, or that could never get a state.

@@ -44,6 +44,8 @@ pub(super) struct Replica {
     pub(super) program: Arc<Program>,
     pub(super) dir: PathBuf,
     pub(super) record: Mutex<Record>,
+    /// See [`Config::compares_states`](super::Config::compares_states).
+    pub(super) compares_states: bool,
     /// Whether this node has led, and has tried to write the first table of programs, if the group had none.
     pub(super) has_surveyed: watch::Sender<bool>,
     pub(super) founding: Founding,
@@ -170,7 +172,7 @@ impl Replica {
     }
 
     async fn compare_default(&self, other: Bytes) -> Result<(), Declined> {
-        let own = lock(&self.record).sample.clone();
+        let own = lock(&self.record).sample.clone().filter(|_| self.compares_states);
         let compared = self.handle.look(move |machine| match (&machine.state, own) {
             (State::Memory(service), Some(own)) => {
                 defaults::compare(&**service, machine.types(), &own, &other)

@@ -114,6 +114,7 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
         program,
         dir: config.dir.clone(),
         record: record.into(),
+        compares_states: config.compares_states(),
         has_surveyed: watch::Sender::new(false),
         views: Arc::new(Semaphore::new(MAX_VIEWS)),
         founding: node.founding(),

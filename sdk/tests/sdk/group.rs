@@ -106,6 +106,7 @@ impl Group {
             Config::new("ledger", id, self.peers.clone(), self.dir.path().join(id.to_string()));
         config.log = self.configs[&1].log;
         config.snapshot_every = self.configs[&1].snapshot_every;
+        config.compare_interval_ms = self.configs[&1].compare_interval_ms;
         config.joins = true;
         self.configs.insert(id, config);
         self.restart(id);

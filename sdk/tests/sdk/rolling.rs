@@ -254,8 +254,12 @@ async fn run<New: Release>(seed: u64) -> (Vec<Sale>, BTreeMap<u64, Value>) {
         config.log = LOGS[seed as usize % LOGS.len()];
         config.snapshot_every = [20 + below(200), 100_000][below(2) as usize];
         config.leader_timeout_ms = 400;
-        // A comparison would replace a wrong state before this test sees it.
-        config.compare_interval_ms = 0;
+
+        // A comparison may replace a wrong state before this test sees it. Without any, a start
+        // does not check the `Default`.
+        if seed.is_multiple_of(2) {
+            config.compare_interval_ms = 0;
+        }
     });
     let sales = Arc::new(Mutex::new(BTreeMap::new()));
     let load = start_load::<New>(&group, sales.clone());

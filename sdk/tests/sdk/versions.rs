@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,12 @@ impl<const VERSION: u32> Service for Points<VERSION> {
         if customers.contains_key("invalid") {
             return Err(io::Error::other("a customer is invalid"));
         }
+
+        // The first call is the check at the node's start.
+        static CALLS: AtomicU32 = AtomicU32::new(0);
+        if customers.contains_key("fails later") && CALLS.fetch_add(1, SeqCst) == 1 {
+            return Err(io::Error::other("a customer is invalid"));
+        }
         customers.values_mut().for_each(|points| *points += 100);
         Ok(Self(customers))
     }
@@ -60,6 +67,21 @@ impl Group {
         }
         self.program = program;
         self.restart(id);
+    }
+
+    async fn reports(&self, id: u64, text: &str) {
+        until(|| self.nodes[&id].status().problem.filter(|problem| problem.contains(text))).await;
+    }
+
+    /// Puts nodes 1 and 2 on standby, where they skip the command for this customer.
+    async fn skip_on_standby(&mut self, name: &str) {
+        for id in 1..=2 {
+            self.replace(id, NEW).await;
+            self.healthy().await;
+        }
+        assert_eq!(self.enrol(name).await, 0);
+        self.points(1).await;
+        self.points(2).await;
     }
 
     fn refusal(&self, id: u64, program: Program) -> String {
@@ -157,7 +179,18 @@ async fn a_node_that_was_down_and_a_new_member_get_the_migrated_state() {
 
 #[tokio::test]
 async fn all_nodes_are_stopped_under_writes_and_start_with_the_new_version() {
-    let mut group = enrolled(3).await;
+    stop_all_and_upgrade(async |[first, second]| {
+        first.shutdown().await.unwrap();
+        second.shutdown().await.unwrap();
+    })
+    .await;
+}
+
+async fn stop_all_and_upgrade(stop_followers: impl AsyncFnOnce([Node; 2])) {
+    // An election amid the shutdowns would let a node admit commands after the last snapshot.
+    let mut group = Group::of(OLD, 3, |config, _| config.leader_timeout_ms = 3_000);
+    group.enrol("a").await;
+    group.healthy().await;
     let client = group.client::<Points<0>>();
     let load = Load::start(move |number| {
         let client = client.clone();
@@ -168,14 +201,16 @@ async fn all_nodes_are_stopped_under_writes_and_start_with_the_new_version() {
 
     // The leader is the last, so it would have commands that it can no longer commit.
     let leader = group.leader().await;
-    for id in (1..=3).filter(|id| *id != leader).chain([leader]) {
-        group.stop(id).await;
-    }
+    let followers = [1, 2].map(|step| (leader + step - 1) % 3 + 1);
+    stop_followers(followers.map(|id| group.nodes.remove(&id).unwrap())).await;
+    group.stop(leader).await;
+
     group.program = NEW;
+    group.configs.values_mut().for_each(|config| config.leader_timeout_ms = 1_000);
     (1..=3).for_each(|id| group.restart(id));
     load.finish().await;
     let points = group.points(1).await;
-    assert_eq!(points[..2], [100, 100]);
+    assert_eq!(points[0], 100);
     assert_eq!([group.points(2).await, group.points(3).await], [points.clone(), points]);
 }
 
@@ -192,8 +227,7 @@ async fn a_backup_and_a_survivor_of_an_earlier_version_are_migrated() {
     // The survivor has skipped a command, which only the earlier program can apply.
     Node::recover(&group.configs[&1]).unwrap();
     group.restart(1);
-    let has_advice = |problem: &String| problem.contains("start the earlier program");
-    until(|| group.nodes[&1].status().problem.filter(has_advice)).await;
+    group.reports(1, "start the earlier program").await;
     group.replace(1, OLD).await;
     group.healthy().await;
     group.replace(1, NEW).await;
@@ -277,7 +311,33 @@ macro_rules! halls {
     };
 }
 
-halls!(Hall<SEATS, FIRST_ROW>, Holding<HOLDS, DOORS, RELEASE>);
+#[derive(Clone, Serialize, Deserialize)]
+struct Stamped<const RELEASE: u32> {
+    free: u32,
+    stamp: u64,
+}
+
+impl<const RELEASE: u32> Default for Stamped<RELEASE> {
+    fn default() -> Self {
+        Self { free: 1, stamp: synod_io::random::u64() }
+    }
+}
+
+halls!(Hall<SEATS, FIRST_ROW>, Holding<HOLDS, DOORS, RELEASE>, Stamped<RELEASE>);
+
+#[tokio::test]
+async fn a_default_may_differ_at_each_start_if_replicas_are_not_compared() {
+    let mut group = Group::of(Node::start::<Stamped<0>>, 1, |_, _| ());
+    let hall = group.client::<Stamped<0>>();
+    hall.write(()).await.unwrap();
+    group.stop(1).await;
+    assert!(group.refusal(1, Node::start::<Stamped<1>>).contains("`compare_interval_ms` to 0"));
+
+    group.configs.get_mut(&1).unwrap().compare_interval_ms = 0;
+    group.replace(1, Node::start::<Stamped<1>>).await;
+    hall.add_member(&group.newcomer(2)).await.unwrap();
+    assert_eq!(group.at::<Stamped<1>>(2).read(()).await, Ok(0));
+}
 
 #[tokio::test]
 async fn another_default_is_refused_at_a_start_and_for_a_new_member() {
