@@ -146,7 +146,11 @@ impl Replica {
                 is_pending: self.founding.is_pending(),
                 founding: self.founding.id(),
                 state_version: self.program.own.state_version(),
-                stage: self.program.stage(),
+                // A member that has lost its directory answers too, and must not be taken for one that can lead.
+                stage: match self.handle.status().log.last {
+                    Index::ZERO => Stage::Incomplete,
+                    _ => self.program.stage(),
+                },
             })),
             Request::CompareDefault(other) => {
                 self.compare_default(other).await.map(|()| Reply::Changed)

@@ -29,7 +29,7 @@ pub(super) enum Stage {
     Serving,
     /// On standby, with a state that has all commands so far.
     Complete,
-    /// On standby, and a command was skipped.
+    /// On standby after a skipped command, or without any of the group's data.
     Incomplete,
 }
 

@@ -215,6 +215,20 @@ async fn stop_all_and_upgrade(stop_followers: impl AsyncFnOnce([Node; 2])) {
 }
 
 #[tokio::test]
+async fn the_last_earlier_node_returns_with_an_empty_directory() {
+    let mut group = enrolled(3).await;
+    group.skip_on_standby("c").await;
+    group.wipe(3);
+    group.restart(3);
+    group.reports(1, "start the earlier program").await;
+
+    group.replace(1, OLD).await;
+    assert_eq!(group.points(1).await, [0, 0, 0]);
+    group.replace(1, NEW).await;
+    assert_eq!(group.points(2).await, [100, 100, 100]);
+}
+
+#[tokio::test]
 async fn a_backup_and_a_survivor_of_an_earlier_version_are_migrated() {
     let mut group = enrolled(3).await;
     let file = group.dir.path().join("backup");
