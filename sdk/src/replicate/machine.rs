@@ -326,10 +326,11 @@ impl StateMachine for Machine {
 
     fn freeze(&self) -> Frozen {
         match &self.state {
-            State::Memory(_) => Frozen::Memory {
-                machine: self.clone(),
-                _counted: self.program.frozen_copies.clone(),
-            },
+            State::Memory(_) => {
+                // The clone of a large state takes long, and a shutdown must see that it runs.
+                let counted = self.program.frozen_copies.clone();
+                Frozen::Memory { machine: self.clone(), _counted: counted }
+            }
             State::Disk(disk) => Frozen::Disk(Mutex::new(Some(disk.view())), self.program.clone()),
         }
     }

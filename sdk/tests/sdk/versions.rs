@@ -229,6 +229,49 @@ async fn the_last_earlier_node_returns_with_an_empty_directory() {
 }
 
 #[tokio::test]
+#[ignore = "ci: waits for a slow clone"]
+async fn a_shutdown_waits_for_the_clone_of_a_large_state() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Large<const VERSION: u32>(bool);
+
+    impl<const VERSION: u32> Clone for Large<VERSION> {
+        fn clone(&self) -> Self {
+            if self.0 {
+                std::thread::sleep(Duration::from_secs(8));
+            }
+            Self(self.0)
+        }
+    }
+
+    impl<const VERSION: u32> Service for Large<VERSION> {
+        type Command = ();
+        type Response = ();
+        type Query = ();
+        type Answer = ();
+
+        fn apply(&mut self, (): ()) {
+            self.0 = true;
+        }
+
+        fn read(&self, (): ()) {}
+
+        fn state_version() -> u32 {
+            VERSION
+        }
+
+        fn migrate_state(_: Stored<'_>) -> io::Result<Self> {
+            Ok(Self(false))
+        }
+    }
+
+    let mut group =
+        Group::of(Node::start::<Large<0>>, 1, |config, _| config.compare_interval_ms = 0);
+    group.client::<Large<0>>().write(()).await.unwrap();
+    group.replace(1, Node::start::<Large<1>>).await;
+    group.healthy().await;
+}
+
+#[tokio::test]
 async fn a_backup_and_a_survivor_of_an_earlier_version_are_migrated() {
     let mut group = enrolled(3).await;
     let file = group.dir.path().join("backup");
