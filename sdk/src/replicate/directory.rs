@@ -41,8 +41,8 @@ pub(super) struct Record {
     pub(super) first: Description,
     /// The types of the last program that has started.
     pub(super) last: Description,
-    /// The [build](Program::build) of that program.
-    build: u64,
+    /// The [build](Program::build) of that program, or 0 if the next start must check the data again.
+    pub(super) build: u64,
     /// The default state of that program.
     pub(super) sample: Option<Bytes>,
     /// The hashes of the types of the programs before it.

@@ -49,7 +49,7 @@ pub(crate) struct Program {
     pub(super) check_command: fn(Types<'_>, &Encoded) -> Result<(), Mismatch>,
     /// The table as this node has applied it.
     pub(super) programs: Mutex<Option<Arc<Programs>>>,
-    /// Whether this is the program's first start in a directory with an earlier version of the state.
+    /// Whether the directory had an earlier version of the state at the start.
     pub(super) starts_on_standby: AtomicBool,
     /// The stage after the last entry that this node has applied.
     stage: Mutex<Stage>,

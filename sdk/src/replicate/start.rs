@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -138,15 +139,7 @@ fn open(
     mut program: Program,
     sample: Option<Bytes>,
 ) -> io::Result<(NodeConfig, Machine, Record)> {
-    let listen = config
-        .listen
-        .map_or_else(|| Resolver::default().find(address).map(|found| found[0]), Ok)?;
-    directory::check_tls(config)?;
-    if config.tls.is_none() {
-        let safe_way = "set `Config::tls`, or else `Config::insecure`";
-        dialler.connector.plain_access().check_listen(listen, safe_way).map_err(invalid)?;
-    }
-
+    let listen = listen_address(config, address, dialler)?;
     let (identity, stored) = directory::inspect(config)?.unzip();
     let stored = stored.flatten();
     let cluster = identity
@@ -166,7 +159,7 @@ fn open(
         Source::Disk(_) => None,
     };
     let own = Record::new(&config.name, &program, sample, service.and_then(AnyService::digest));
-    let record = stored.as_ref().map_or(own.clone(), |stored| stored.followed_by(own));
+    let mut record = stored.as_ref().map_or(own.clone(), |stored| stored.followed_by(own));
     program.recorded.clone_from(&record.first);
     program.unmarked_version = record.unmarked_version();
 
@@ -196,6 +189,11 @@ fn open(
             let is_standby =
                 directory::check_data(config, dialler, &lock, stored.as_ref(), &empty)?;
             empty.program.starts_on_standby.store(is_standby, Relaxed);
+
+            // A restart must find the standby too, or its log could not take a large migrated state.
+            if is_standby {
+                record.build = 0;
+            }
         }
         // The entries of a new log would be taken for those that the state has.
         (None, State::Disk(disk)) if disk.applied().0 > 0 => {
@@ -209,6 +207,19 @@ fn open(
     directory::record_tls(config)?;
     synod_consensus::StateMachine::installed(&mut empty);
     Ok((settings, empty, record))
+}
+
+/// The address to listen on, unless it would open the data to callers without a certificate.
+fn listen_address(config: &Config, address: &str, dialler: &Dialler) -> io::Result<SocketAddr> {
+    let listen = config
+        .listen
+        .map_or_else(|| Resolver::default().find(address).map(|found| found[0]), Ok)?;
+    directory::check_tls(config)?;
+    if config.tls.is_none() {
+        let safe_way = "set `Config::tls`, or else `Config::insecure`";
+        dialler.connector.plain_access().check_listen(listen, safe_way).map_err(invalid)?;
+    }
+    Ok(listen)
 }
 
 /// Refuses an only node that would wait for a founding, because its log commits without any peer.

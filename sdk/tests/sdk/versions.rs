@@ -283,8 +283,7 @@ async fn a_backup_and_a_survivor_of_an_earlier_version_are_migrated() {
 
     // The survivor has skipped a command, which only the earlier program can apply.
     Node::recover(&group.configs[&1]).unwrap();
-    group.restart(1);
-    group.reports(1, "start the earlier program").await;
+    assert!(group.refusal(1, NEW).contains("start the earlier program"));
     group.replace(1, OLD).await;
     group.healthy().await;
     group.replace(1, NEW).await;
