@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::machine::State;
 use super::replica::Replica;
 use super::standby::Stage;
-use super::upgrade::Voters;
+use super::upgrade::{self, Voters};
 use super::wire::{Reply, Request, framed};
 
 /// Timeout for each step that depends on other nodes, which may be stopping too.
@@ -96,12 +96,14 @@ async fn place_leader(replica: &Replica, voters: &mut Voters) {
     }
 }
 
-/// Waits until the entries that the log has now are applied, as long as a leader can commit them.
+/// Waits until the entries that the log has now are applied and no upgrade is open, as long as there is a leader.
 async fn apply_log(replica: &Replica) {
     let last = replica.handle.status().log.last;
     loop {
         let log = replica.handle.status().log;
-        if log.applied >= last || log.leader.is_none() && log.applied >= log.commit {
+        if log.applied >= last && !upgrade::is_abandoned(replica).await
+            || log.leader.is_none() && log.applied >= log.commit
+        {
             return;
         }
         sleep(POLL).await;

@@ -47,22 +47,14 @@ pub(super) fn run(replica: Arc<Replica>) -> impl Future<Output = ()> {
         let Running(replica) = &running;
         let mut changes = replica.handle.leader_changes();
         let mut links = BTreeMap::new();
-        let mut can_migrate = true;
+        let mut failure = None;
         loop {
             if replica.handle.status().log.role == Role::Leader {
+                upgrade::cancel_abandoned(replica).await;
                 survey(replica, &mut links).await;
             }
-
-            if can_migrate
-                && replica.program.stage() != Stage::Serving
-                && let Err(why) = upgrade::advance(replica).await
-            {
-                let why = format!(
-                    "`migrate_state` has failed ({why}); correct it, or start the earlier program"
-                );
-                tracing::error!("{why}");
-                *lock(&replica.standby_problem) = Some(why);
-                can_migrate = false;
+            if replica.program.stage() != Stage::Serving {
+                upgrade::advance(replica, &mut failure).await;
             }
 
             // Data without names depends on the first types, which tracing may know only in part.

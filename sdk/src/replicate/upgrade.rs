@@ -10,7 +10,7 @@ use synod_runtime::Operation;
 
 use super::connections::Link;
 use super::encoding::postcard;
-use super::machine::Entry;
+use super::machine::{Entry, Machine};
 use super::replica::Replica;
 use super::sessions::Applied;
 use super::snapshot;
@@ -62,25 +62,31 @@ impl Voters {
 
 /// Takes the next step of a node on standby, and updates its problem.
 ///
-/// # Errors
-/// If the migration fails, as it would at every further attempt.
-pub(super) async fn advance(replica: &Replica) -> Result<(), String> {
+/// `failure` keeps the error of a migration, which would fail again. The node still passes the leadership on.
+pub(super) async fn advance(replica: &Replica, failure: &mut Option<String>) {
     let voters = Voters::ask(replica).await;
-    *lock(&replica.standby_problem) = problem(replica, &voters);
+    *lock(&replica.standby_problem) = failure.clone().or_else(|| problem(replica, &voters));
 
     // The read makes the stage current, and shows that this node still leads.
     let handle = &replica.handle;
     if handle.status().log.role != Role::Leader
         || !matches!(handle.query(None).await, Outcome::Done(_))
     {
-        return Ok(());
+        return;
     }
     let successor = match (replica.program.stage(), voters.find(Stage::Serving)) {
         (Stage::Serving, _) => None,
         (_, Some(serving)) => Some(serving),
         (Stage::Incomplete, None) => voters.find(Stage::Complete),
-        (Stage::Complete, None) if is_due(replica, &voters) => {
-            return migrate(replica).await.unwrap_or(Ok(()));
+        (Stage::Complete, None) if failure.is_none() && is_due(replica, &voters) => {
+            if let Some(Err(why)) = migrate(replica).await {
+                let why = format!(
+                    "`migrate_state` has failed ({why}); correct it, or start the earlier program"
+                );
+                tracing::error!("{why}");
+                *failure = Some(why);
+            }
+            None
         }
         (Stage::Complete, None) => None,
     };
@@ -89,7 +95,20 @@ pub(super) async fn advance(replica: &Replica) -> Result<(), String> {
     if successor.is_some() {
         handle.operate(Operation::Transfer(successor)).await;
     }
-    Ok(())
+}
+
+/// Whether the node serves, and an upgrade has begun. No snapshot or backup is possible until that is cancelled.
+pub(super) async fn is_abandoned(replica: &Replica) -> bool {
+    let look = |machine: &Machine| machine.standby.is_none() && machine.incoming.is_some();
+    replica.handle.look(look).await == Some(true)
+}
+
+/// Cancels the upgrade of an earlier leader, as the next write of a client would.
+pub(super) async fn cancel_abandoned(replica: &Replica) {
+    if is_abandoned(replica).await {
+        // The next survey repeats a write that has failed.
+        replica.handle.write(postcard(&Entry::Open)).await;
+    }
 }
 
 /// An upgrade stops each node with an earlier program, so it waits for a majority and for every voter that runs.

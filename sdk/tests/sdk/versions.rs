@@ -229,6 +229,22 @@ async fn the_last_earlier_node_returns_with_an_empty_directory() {
 }
 
 #[tokio::test]
+async fn the_earlier_program_takes_over_from_a_migration_that_has_begun() {
+    let mut group = enrolled(3).await;
+    group.skip_on_standby("fails later").await;
+    group.replace(3, NEW).await;
+    group.reports(3, "`migrate_state` has failed").await;
+
+    // No client writes meanwhile, which would cancel the migration too.
+    group.replace(1, OLD).await;
+    until(|| group.nodes[&1].is_leader().then_some(())).await;
+    assert_eq!(group.points(1).await, [0, 0, 0]);
+    group.wipe(3);
+    group.replace(1, NEW).await;
+    assert_eq!(group.points(2).await, [100, 100, 100]);
+}
+
+#[tokio::test]
 #[ignore = "ci: waits for a slow clone"]
 async fn a_shutdown_waits_for_the_clone_of_a_large_state() {
     #[derive(Default, Serialize, Deserialize)]
