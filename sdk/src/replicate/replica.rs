@@ -151,6 +151,7 @@ impl Replica {
                     Index::ZERO => Stage::Incomplete,
                     _ => self.program.stage(),
                 },
+                is_closing: self.is_closing.load(Relaxed),
             })),
             Request::CompareDefault(other) => {
                 self.compare_default(other).await.map(|()| Reply::Changed)

@@ -9,6 +9,7 @@ use synod_consensus::{Index, MemberRole, Role};
 use synod_runtime::Operation;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::connections::RETRY_PAUSE;
 use super::machine::State;
 use super::replica::Replica;
 use super::standby::Stage;
@@ -19,6 +20,8 @@ use super::wire::{Reply, Request, framed};
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between two looks at the progress.
 const POLL: Duration = Duration::from_millis(10);
+/// Number of requests for the leadership, which another node that stops may be moving.
+const TRANSFER_ATTEMPTS: usize = 10;
 /// Number of looks without a running snapshot, after which the node stops without one.
 const MAX_IDLE_POLLS: usize = 500;
 
@@ -82,17 +85,32 @@ async fn has_other_state_type(replica: &Replica, voters: &mut Voters) -> bool {
 /// Otherwise this node leads. It admits no command, so its snapshot has the group's last one.
 async fn place_leader(replica: &Replica, voters: &mut Voters) {
     let own = replica.welcome.node;
-    let leader = replica.handle.status().log.leader;
-    let successor = voters.find(Stage::Serving).filter(|_| voters.is_majority(voters.links.len()));
-    if successor.is_some() {
-        if leader == Some(own) {
-            replica.handle.operate(Operation::Transfer(successor)).await;
+    let leader = || replica.handle.status().log.leader;
+
+    // Each node is marked as closing before it asks, so of two that stop at once, one sees the other's mark.
+    let staying =
+        voters.links.iter().filter(|link| !link.facts.is_some_and(|facts| facts.is_closing));
+    let successor = staying.clone().find(|link| link.stage() == Stage::Serving);
+    if let Some(successor) = successor.filter(|_| voters.is_majority(staying.count())) {
+        if leader() == Some(own) {
+            replica.handle.operate(Operation::Transfer(Some(successor.welcome.node))).await;
         }
-    } else if let Some(link) =
-        voters.links.iter_mut().find(|link| Some(link.welcome.node) == leader)
-    {
-        // After a failure the snapshot may lack commands, which the next version detects.
-        link.call(&framed(&Request::Transfer(own)), TIMEOUT, Instant::now() + TIMEOUT).await.ok();
+        return;
+    }
+
+    // After a failure the snapshot may lack commands, which the next version detects.
+    for _ in 0..TRANSFER_ATTEMPTS {
+        let leader = leader();
+        if leader == Some(own) || !voters.is_majority(1 + voters.links.len()) {
+            return;
+        }
+        if let Some(link) = voters.links.iter_mut().find(|link| Some(link.welcome.node) == leader) {
+            let request = framed(&Request::Transfer(own));
+            if let Ok(Ok(_)) = link.call(&request, TIMEOUT, Instant::now() + TIMEOUT).await {
+                return;
+            }
+        }
+        sleep(RETRY_PAUSE).await;
     }
 }
 

@@ -90,6 +90,8 @@ pub(super) struct Facts {
     /// The version of the node's program.
     pub(super) state_version: u32,
     pub(super) stage: Stage,
+    /// Whether the node shuts down.
+    pub(super) is_closing: bool,
 }
 
 /// The response to a hello is `Result<(Welcome, Group), Declined>`.

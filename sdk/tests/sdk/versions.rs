@@ -186,6 +186,14 @@ async fn all_nodes_are_stopped_under_writes_and_start_with_the_new_version() {
     .await;
 }
 
+#[tokio::test]
+async fn nodes_that_shut_down_at_once_do_not_count_on_each_other() {
+    stop_all_and_upgrade(async |[first, second]| {
+        tokio::try_join!(first.shutdown(), second.shutdown()).unwrap();
+    })
+    .await;
+}
+
 async fn stop_all_and_upgrade(stop_followers: impl AsyncFnOnce([Node; 2])) {
     // An election amid the shutdowns would let a node admit commands after the last snapshot.
     let mut group = Group::of(OLD, 3, |config, _| config.leader_timeout_ms = 3_000);
