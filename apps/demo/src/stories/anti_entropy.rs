@@ -35,6 +35,13 @@ fn play(demo: &Demo) -> Result<()> {
     let since = demo.now();
     group.run(1, "set color red")?;
     let steps = wait_for_mail(demo, &group, since, &[2, 3, 4])?;
+    // A node shows a member's facts only once it has the entry that names that member's process.
+    // Node 1 wrote that entry before it knew anyone to mail it to, so it can arrive after the color.
+    for node in 2..=4 {
+        demo.wait_for("every node to show the color", || {
+            Ok((group.entry(node, 1)?["facts"]["color"] == "red").then_some(()))
+        })?;
+    }
     let mailed = (2..=4).filter(|node| count_mails(&steps, *node) > 0);
     demo.narrate(format!(
         "Node 1 sends the update straight to {} (direct mail). All four nodes have it.",
