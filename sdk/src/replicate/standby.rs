@@ -19,7 +19,7 @@ use super::snapshot;
 /// The group's state has an earlier version than the program.
 #[derive(Clone)]
 pub(super) struct Standby {
-    /// That state, until a command is skipped.
+    /// The earlier state, until a command is skipped.
     pub(super) saved: Option<Encoded>,
 }
 
@@ -59,7 +59,7 @@ impl Program {
             return Err(newer(version, own));
         }
 
-        // Release 0.1.5 marked no upgrade in the log, so its commands of both versions cannot be told apart.
+        // Release 0.1.5 marked no upgrade in the log, so its commands of both versions cannot be distinguished.
         Ok(version < own && own != self.unmarked_version)
     }
 }
