@@ -77,7 +77,19 @@ impl Cluster {
 
     /// Takes over the files that `synod up` or `synod restore` wrote into `dir`. Starts no node.
     pub(crate) fn adopt(dir: TempDir) -> Self {
-        Self::of(Testbed::open(dir.path(), Links::Direct).unwrap(), dir, None)
+        let cluster = Self::of(Testbed::open(dir.path(), Links::Direct).unwrap(), dir, None);
+        cluster.keep_ports();
+        cluster
+    }
+
+    /// Claims all ports in the nodes' files. Those that another process chose lose their claims when
+    /// it ends, and another test could then take one while its node restarts.
+    pub(crate) fn keep_ports(&self) {
+        for node in self.testbed.nodes() {
+            let file = std::fs::read_to_string(self.testbed.file(node)).unwrap_or_default();
+            let addresses = file.split('"').filter_map(|text| text.parse::<SocketAddr>().ok());
+            ports::keep(addresses.map(|address| address.port()));
+        }
     }
 
     fn of(testbed: Testbed, dir: TempDir, network: Option<Arc<Network>>) -> Self {

@@ -216,7 +216,9 @@ impl Site {
 
     /// Stops the nodes of `synod up`, and ends the tasks that stopped nodes have left.
     pub(crate) fn down(&self) -> Ran {
-        self.cluster.synod(&["down", "--dir", "."])
+        let ran = self.cluster.synod(&["down", "--dir", "."]);
+        self.cluster.keep_ports();
+        ran
     }
 }
 
