@@ -211,7 +211,7 @@ fn exact(bytes: Vec<u8>) -> Bytes {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Mismatch(Box<Details>);
 
-/// These are boxed, so that each step of the reader and the writer returns a small result.
+/// The details are boxed, so that each step of the reader and the writer returns a small result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Details {
     what: String,

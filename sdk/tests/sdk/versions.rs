@@ -321,7 +321,7 @@ async fn a_backup_and_a_survivor_of_an_earlier_version_are_migrated() {
 
 #[tokio::test]
 async fn a_group_that_release_0_1_5_has_upgraded_opens_and_grows() {
-    // That release leaves commands after an earlier version's snapshot, and a record of one frame.
+    // Release 0.1.5 leaves commands after an earlier version's snapshot, and a record of one frame.
     let mut group = enrolled(1).await;
     let mut other = Group::of(NEW, 1, |_, _| ());
     other.nodes.clear();

@@ -50,7 +50,7 @@ pub(super) struct Writer<'a> {
     schema: &'a Schema,
     /// The shape of the next value.
     next: ShapeId,
-    /// The sum of the positions of all variants. It tells apart variants that are written with one name.
+    /// The sum of the positions of all variants. The sum distinguishes variants that share a name.
     pub(super) variant_sum: u32,
     /// The first field that the type reads, and whose value was not offered.
     pub(super) lost_field: Option<Mismatch>,
