@@ -24,8 +24,10 @@ impl FeatureLevel {
     pub const MIGRATION: Self = Self(4);
     /// Every member checks the founding id of its peers.
     pub const FOUNDING: Self = Self(7);
+    /// Adds the identities, accounts and kept versions of apps, and the cluster's settings for tasks.
+    pub const APPS: Self = Self(8);
     /// The highest level that this program supports.
-    pub const SUPPORTED: Self = Self::FOUNDING;
+    pub const SUPPORTED: Self = Self::APPS;
 }
 
 impl fmt::Display for FeatureLevel {

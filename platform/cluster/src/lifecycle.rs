@@ -25,6 +25,7 @@ pub fn peer_version_of(level: FeatureLevel) -> Option<PeerVersion> {
     // Each further level gets a row of its own.
     match level {
         _ if level <= FeatureLevel::FOUNDING => Some(PeerVersion::OLDEST),
+        FeatureLevel::APPS => Some(PeerVersion(14)),
         _ => None,
     }
 }
