@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::fd::AsFd;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -262,12 +263,10 @@ impl Driver {
                 self.step(Input::Master(message));
             }
             LinkEvent::Message(_, Down::Read(number, read)) => {
-                let machine = self.machine.clone();
-                let piece = spawn_blocking(move || logs::read(&machine.home, read));
-                self.answer(number, async {
-                    let piece = piece.await.unwrap_or_else(|error| Err(error.into()));
-                    piece.context("the log cannot be read")
-                });
+                self.answer_from_log(number, move |home| logs::read(home, read));
+            }
+            LinkEvent::Message(_, Down::Times(number, read, since_ms)) => {
+                self.answer_from_log(number, move |home| logs::read_times(home, read, since_ms));
             }
             LinkEvent::Message(_, Down::Measure(number)) => {
                 let monitors = self.api.containers.all();
@@ -308,6 +307,19 @@ impl Driver {
         // The master's request times out if the link is full or has ended.
         synod_io::task::spawn(async move {
             sender.try_send(Up::Piece(number, answer.await.map_err(String::from))).ok();
+        });
+    }
+
+    fn answer_from_log(
+        &self,
+        number: u64,
+        read: impl FnOnce(&Path) -> io::Result<Piece> + Send + 'static,
+    ) {
+        let machine = self.machine.clone();
+        let piece = spawn_blocking(move || read(&machine.home));
+        self.answer(number, async {
+            let piece = piece.await.unwrap_or_else(|error| Err(error.into()));
+            piece.context("the log cannot be read")
         });
     }
 

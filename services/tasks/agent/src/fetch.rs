@@ -13,6 +13,7 @@
 pub(crate) mod cache;
 mod download;
 mod install;
+pub(crate) mod inventory;
 mod route;
 mod settings;
 mod web;

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::confirm::Confirmer;
 use crate::uplink::KnownMasters;
-use crate::{Placement, routes};
+use crate::{Placement, proxy_protocol, routes};
 
 /// Time after which another instance is tried beside those that have not answered yet.
 const NEXT_ATTEMPT: Duration = Duration::from_millis(250);
@@ -171,7 +171,9 @@ impl Port {
 }
 
 async fn forward(mut client: TcpStream, instances: &Instances) {
-    let Ok(mut instance) = timeout(HOLD, instances.connect()).await else { return reset(&client) };
+    let Ok((mut instance, target)) = timeout(HOLD, instances.connect()).await else {
+        return reset(&client);
+    };
     let keepalive =
         TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE).with_retries(3);
     for stream in [&client, &instance] {
@@ -180,7 +182,14 @@ async fn forward(mut client: TcpStream, instances: &Instances) {
         SockRef::from(stream).set_tcp_keepalive(&keepalive).ok();
     }
 
-    if copy_bidirectional(&mut client, &mut instance).await.is_err() {
+    let copy = async {
+        // The instance decides, because an update may add or remove the setting.
+        if target.proxy_protocol {
+            proxy_protocol::send(&mut instance, client.peer_addr()?, client.local_addr()?).await?;
+        }
+        copy_bidirectional(&mut client, &mut instance).await
+    };
+    if copy.await.is_err() {
         // With an orderly close, the other side would take half a message for a whole one.
         reset(&client);
         reset(&instance);
@@ -209,17 +218,17 @@ impl Instances {
     }
 
     /// Waits until an instance accepts a connection.
-    async fn connect(&self) -> TcpStream {
+    async fn connect(&self) -> (TcpStream, Target) {
         loop {
-            if let Some(stream) = self.try_each().await {
-                return stream;
+            if let Some(connected) = self.try_each().await {
+                return connected;
             }
             sleep(NEXT_ATTEMPT / 2).await;
         }
     }
 
     /// Tries the instances in turn, and those that have not answered lately last.
-    async fn try_each(&self) -> Option<TcpStream> {
+    async fn try_each(&self) -> Option<(TcpStream, Target)> {
         let addresses = lock(&self.addresses).clone();
         let first = self.turn.fetch_add(1, Relaxed) % addresses.len().max(1);
         let in_turn = || addresses[first..].iter().chain(&addresses[..first]);
@@ -234,8 +243,8 @@ impl Instances {
             let latest = untried.next();
             attempts.extend(latest.map(|address| self.attempt(address)));
             let unanswered = match timeout(NEXT_ATTEMPT, attempts.next()).await {
-                Ok(Some(Ok(stream))) => return Some(stream),
-                Ok(Some(Err(address))) => Some(address),
+                Ok(Some((address, Some(stream)))) => return Some((stream, address.clone())),
+                Ok(Some((address, None))) => Some(address),
                 Ok(None) => return None,
                 // A dead machine refuses nothing. The attempt goes on, in case it is only slow.
                 Err(_) => latest,
@@ -245,9 +254,9 @@ impl Instances {
         }
     }
 
-    async fn attempt<'a>(&self, address: &'a Target) -> Result<TcpStream, &'a Target> {
+    async fn attempt<'a>(&self, address: &'a Target) -> (&'a Target, Option<TcpStream>) {
         let connected = timeout(CONNECT_TIMEOUT, self.connector.connect(address)).await;
-        connected.ok().and_then(Result::ok).ok_or(address)
+        (address, connected.ok().and_then(Result::ok))
     }
 }
 
@@ -274,7 +283,10 @@ mod tests {
         instances
             .replace(&[silent.local_addr(), refusing.local_addr(), good.local_addr()].map(address));
         for _ in 0..6 {
-            assert_eq!(instances.connect().await.peer_addr().unwrap(), good.local_addr().unwrap());
+            assert_eq!(
+                instances.connect().await.0.peer_addr().unwrap(),
+                good.local_addr().unwrap()
+            );
         }
         assert!(lock(&instances.avoided).contains_key(&address(silent.local_addr())));
     }

@@ -172,6 +172,7 @@ impl Launch {
                 ("MESOS_EXECUTOR_ID", &container.executor.id),
                 ("MESOS_SLAVE_ID", &self.agent),
             ])
+            .env("SYNOD_MASTER_HOSTS", KnownMasters::load(&machine.placement).hosts().join(" "))
             .env("MESOS_AGENT_ENDPOINT", format!("127.0.0.1:{}", machine.port))
             .envs([("MESOS_CHECKPOINT", "1"), ("MESOS_SUBSCRIPTION_BACKOFF_MAX", "2secs")])
             .env("MESOS_RECOVERY_TIMEOUT", format!("{}secs", RECOVERY.as_secs()))

@@ -22,7 +22,7 @@
 //! | `masters` | the HTTP addresses of the members, as the last master reported them |
 //! | `port` | the port on which executors reach the agent |
 //! | `pids/ID` | a container's first process and settings, written before the container may run |
-//! | `pids/ID.*` | the offsets of a container's logs, its running commands, its socket, and how it has ended |
+//! | `pids/ID.*` | the offsets and times of a container's logs, its fetched files, its running commands, its socket, and how it has ended |
 //! | `routes` | the fixed ports and their instances, as the last master reported them |
 //! | `sandboxes/ID/` | a container's working directory, with `stdout` and `stderr` |
 //! | `volumes/APP.INSTANCE/` | the folder that outlives the tasks of an instance |
@@ -46,6 +46,7 @@ mod launch;
 mod logs;
 mod memory;
 mod node_fault;
+mod proxy_protocol;
 mod record;
 mod reserve;
 mod routes;

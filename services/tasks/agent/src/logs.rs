@@ -7,17 +7,22 @@
 //! When disk space is short, the agent also drops the oldest output by punching holes. Writers keep
 //! their open files, and offsets stay valid.
 
+mod times;
+
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use rustix::fs::{Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
+use synod_io::clock;
 use synod_sandbox::system;
-use synod_tasks_client::link::{Piece, Read};
+use synod_tasks_client::link::{Piece, Read, Stamp};
 use synod_tasks_core::ContainerId;
 
+use self::times::Times;
 use crate::{record, sandbox};
 
 pub(crate) const NAMES: [&str; 2] = ["stdout", "stderr"];
@@ -26,17 +31,27 @@ pub(crate) const FILES: [&str; 4] = ["stdout", "stderr", "stdout.1", "stderr.1"]
 const PIECE_BYTES: u64 = 256 << 10;
 /// Holes end at a multiple of this, so that they consist of whole blocks.
 const HOLE_BYTES: u64 = 128 << 10;
+/// The least size from which the file of times causes a rotation. It takes one block anyway.
+const MIN_TIMES_BYTES: u64 = 4_096;
 
 /// The paths of one log.
 pub(crate) struct Log {
     current: PathBuf,
     offset_file: PathBuf,
+    times: Times,
+    /// The time of the last stamp that this process has added.
+    stamped_ms: AtomicU64,
 }
 
 impl Log {
     pub(crate) fn new(home: &Path, id: ContainerId, name: &str) -> Self {
-        let offset_file = record::path(home, id).with_extension(name);
-        Self { current: sandbox::path(home, id).join(name), offset_file }
+        let record = record::path(home, id);
+        Self {
+            current: sandbox::path(home, id).join(name),
+            offset_file: record.with_extension(name),
+            times: Times::new(&record, name),
+            stamped_ms: AtomicU64::new(0),
+        }
     }
 
     /// Replaces the current file with an empty one that belongs to the sandbox's owner.
@@ -53,17 +68,33 @@ impl Log {
     /// Appends a line from the agent.
     pub(crate) fn note(&self, message: &str) -> io::Result<()> {
         let mut file = open(&self.current, OFlags::WRONLY | OFlags::APPEND)?;
+        self.stamp(&file, clock::now_ms()).ok();
         file.write_all(format!("synod: {message}\n").as_bytes())
     }
 
     /// Appends to `file`, the current file. Rotates first if `file` would exceed half of
-    /// `max_bytes`.
+    /// `max_bytes`, or its times a quarter.
     pub(crate) fn append(&self, file: &mut File, bytes: &[u8], max_bytes: u64) -> io::Result<()> {
         let length = file.metadata()?.len();
-        if length + bytes.len() as u64 > max_bytes / 2 {
+        if length + bytes.len() as u64 > max_bytes / 2
+            || self.times.size_bytes() > MIN_TIMES_BYTES.max(max_bytes / 4)
+        {
             self.rotate(file, length)?;
         }
+
+        // The stamp comes first, so that a reader finds one for every byte. Output is worth more than
+        // its time, so it is written also if the stamp fails.
+        self.stamp(file, clock::now_ms()).ok();
         file.write_all(bytes)
+    }
+
+    /// Records the time of the next output, unless the last stamp has that time.
+    fn stamp(&self, file: &File, at_ms: u64) -> io::Result<()> {
+        if self.stamped_ms.swap(at_ms, Relaxed) == at_ms {
+            return Ok(());
+        }
+        let start = File::open(&self.offset_file).map_or(0, |file| stored_offset(&file));
+        self.times.add(Stamp { offset: start + file.metadata()?.len(), at_ms })
     }
 
     fn rotate(&self, file: &mut File, length: u64) -> io::Result<()> {
@@ -72,6 +103,8 @@ impl Log {
         let lock = options.open(&self.offset_file)?;
         lock.lock()?;
         lock.write_all_at(&(stored_offset(&lock) + length).to_le_bytes(), 0)?;
+        self.times.rotate();
+        self.stamped_ms.store(0, Relaxed);
         // The task may have removed the log, or put a directory in the place of either file.
         fs::rename(&self.current, rotated(&self.current)).ok();
         match self.create() {
@@ -148,6 +181,41 @@ pub(crate) fn read(home: &Path, Read { container, is_stderr, offset }: Read) -> 
         }
     }
     Ok(piece)
+}
+
+/// Answers [`Down::Times`](synod_tasks_client::link::Down::Times).
+pub(crate) fn read_times(home: &Path, read: Read, since_ms: u64) -> io::Result<Piece> {
+    let log = Log::new(home, read.container, NAMES[usize::from(read.is_stderr)]);
+    // The end is taken first, so that all output before it has its stamp.
+    let end = self::read(home, Read { offset: i64::MAX, ..read })?.next;
+    let stamps = {
+        // No rotation may come between the opening of the two files.
+        let lock = File::open(&log.offset_file);
+        if let Ok(lock) = &lock {
+            lock.lock_shared()?;
+        }
+        log.times.open()
+    };
+    if end > 0 && stamps.get(0).is_none() {
+        return Err(io::Error::other(
+            "it has no times, because an earlier release started its task",
+        ));
+    }
+
+    let earliest = stamps.get(stamps.partition_point(|stamp| stamp.at_ms < since_ms));
+    let from = earliest.map_or(end, |stamp| stamp.offset).max(read.offset.try_into().unwrap_or(0));
+    let first = stamps.partition_point(|stamp| stamp.offset <= from).saturating_sub(1);
+    let covering = (first..).map_while(|index| stamps.get(index));
+    let covering: Vec<_> = covering.take_while(|stamp| stamp.offset < from + PIECE_BYTES).collect();
+    Ok(Piece { next: from, bytes: serde_json::to_vec(&covering)? })
+}
+
+/// Removes the offsets and the times of a container's logs.
+pub(crate) fn remove_records(home: &Path, id: ContainerId) {
+    for log in NAMES.map(|name| Log::new(home, id, name)) {
+        fs::remove_file(&log.offset_file).ok();
+        log.times.remove();
+    }
 }
 
 fn read_file(file: &File, offset: u64) -> io::Result<Piece> {
@@ -243,6 +311,32 @@ mod tests {
         }
         fs::remove_file(&log.current).unwrap();
         assert_eq!(piece(home.path(), 0), ("efg".into(), 7), "an interrupted rotation");
+    }
+
+    #[test]
+    fn output_is_found_by_its_time_across_a_rotation() {
+        let home = tempfile::tempdir().unwrap();
+        let (log, mut file) = new_log(home.path());
+        for at_ms in [10, 20, 30, 40] {
+            if at_ms == 30 {
+                log.rotate(&mut file, 4).unwrap();
+            }
+            log.stamp(&file, at_ms).unwrap();
+            file.write_all(b"a\n").unwrap();
+        }
+        for (offset, since_ms, next, times_ms) in [
+            (0, 0, 0, &[10, 20, 30, 40][..]),
+            (3, 0, 3, &[20, 30, 40]),
+            (0, 21, 4, &[30, 40]),
+            (7, 21, 7, &[40]),
+            (0, 41, 8, &[40]),
+        ] {
+            let read = Read { container: ID, is_stderr: false, offset };
+            let piece = read_times(home.path(), read, since_ms).unwrap();
+            let stamps: Vec<Stamp> = serde_json::from_slice(&piece.bytes).unwrap();
+            assert_eq!(piece.next, next);
+            assert_eq!(Vec::from_iter(stamps.iter().map(|stamp| stamp.at_ms)), times_ms);
+        }
     }
 
     #[test]

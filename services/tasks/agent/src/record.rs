@@ -16,6 +16,7 @@ use crate::user::{User, UserNames};
 
 const END: &str = "end";
 const COMMANDS: &str = "commands";
+pub(crate) const FETCHED: &str = "fetched";
 pub(crate) const SOCKET: &str = "exec";
 
 /// `pids/ID`, which the agent writes before the container may run.
@@ -106,7 +107,8 @@ pub(crate) fn add_command(home: &Path, id: ContainerId, command: Process) -> io:
 
 /// Removes all files of a container.
 pub(crate) fn remove(home: &Path, id: ContainerId) {
-    for extension in [END, COMMANDS, SOCKET, ""].into_iter().chain(logs::NAMES) {
+    logs::remove_records(home, id);
+    for extension in [END, COMMANDS, FETCHED, SOCKET, ""] {
         fs::remove_file(path(home, id).with_extension(extension)).ok();
     }
 }

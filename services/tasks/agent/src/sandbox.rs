@@ -10,6 +10,7 @@ use std::time::Duration;
 use synod_runtime::DiskReserve;
 use synod_tasks_core::ContainerId;
 
+use crate::fetch::inventory;
 use crate::{logs, record};
 
 /// Maximum age and number of the retained sandboxes of ended containers.
@@ -73,8 +74,13 @@ pub(crate) fn list(home: &Path) -> Vec<ContainerId> {
     entries.filter_map(|entry| id(&entry.file_name())).collect()
 }
 
-/// Removes those of `ended` that need not be kept, the oldest first; and more while the reserve leaves no room.
+/// Deletes the fetched files of `ended`. Removes the sandboxes among them that need not be kept, the
+/// oldest first; and more while the reserve leaves no room.
 pub(crate) fn collect(home: &Path, ended: &[ContainerId], reserve: &DiskReserve) {
+    for id in ended {
+        inventory::delete_listed(home, *id);
+    }
+
     let age = |id| fs::metadata(path(home, id)).ok()?.modified().ok()?.elapsed().ok();
     let mut ended: Vec<_> = ended.iter().map(|id| (age(*id).unwrap_or_default(), *id)).collect();
     ended.sort_unstable();

@@ -50,6 +50,14 @@ impl KnownMasters {
         joined(&self.configured, &self.saved)
     }
 
+    /// The machines of the nodes, where tasks find the cluster's DNS.
+    pub(crate) fn hosts(&self) -> Vec<&str> {
+        // Configured addresses may be of members that have left, so they count only before the first link.
+        let addresses = if self.saved.is_empty() { &self.configured } else { &self.saved };
+        let hosts = addresses.iter().filter_map(|address| Some(address.rsplit_once(':')?.0));
+        BTreeSet::from_iter(hosts).into_iter().collect()
+    }
+
     fn follow(&mut self, members: Vec<String>) {
         self.masters = Masters::new(joined(&members, &self.configured));
         let (before, after) = (BTreeSet::from_iter(&self.saved), BTreeSet::from_iter(&members));

@@ -1,24 +1,27 @@
 //! Reads `app.toml`. Every error names the file and the line.
 
+mod include;
+
 use std::fmt::Display;
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use synod_cli::exit::{self, Failure};
-use synod_cli::input::read_bytes;
+use synod_cli::exit;
 use synod_error::{ErrorMessage, message};
 use synod_io::duration;
 use synod_tasks_core::{UpdateSettings, check_name};
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue, ValueDeserializer};
 
+use self::include::Sources;
 use crate::definition::{self, Definition, Program, RESTART_POLICIES, milliseconds};
 use crate::files::FileSpec;
 
-const KEYS: [&str; 30] = [
+const KEYS: [&str; 33] = [
+    "include",
     "name",
     "command",
     "instances",
@@ -27,6 +30,7 @@ const KEYS: [&str; 30] = [
     "disk",
     "ports",
     "port",
+    "proxy_protocol",
     "restart",
     "replace_after",
     "schedule",
@@ -41,6 +45,7 @@ const KEYS: [&str; 30] = [
     "user",
     "files",
     "grace",
+    "stop_signal",
     "health_command",
     "health_http",
     "health_tcp",
@@ -52,7 +57,7 @@ const KEYS: [&str; 30] = [
 ];
 const UPDATE_KEYS: [&str; 5] = ["parallel", "max_unavailable", "min_healthy", "deadline", "unlist"];
 /// Keys of Nomad, Marathon and Kubernetes, each with the key that has the same purpose here.
-const SYNONYMS: [(&str, &str); 20] = [
+const SYNONYMS: [(&str, &str); 21] = [
     ("cron", "schedule"),
     ("periodic", "schedule"),
     ("timezone", "time_zone"),
@@ -69,6 +74,7 @@ const SYNONYMS: [(&str, &str); 20] = [
     ("environment", "env"),
     ("artifact", "files"),
     ("uris", "files"),
+    ("kill_signal", "stop_signal"),
     ("kill_timeout", "grace"),
     ("max_parallel", "parallel"),
     ("healthy_deadline", "deadline"),
@@ -81,6 +87,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// The contents of an `app.toml`.
 #[derive(Debug)]
 pub(crate) struct AppFile {
+    pub(crate) path: PathBuf,
     pub(crate) name: String,
     pub(crate) program: Program,
     pub(crate) definition: Definition,
@@ -105,35 +112,15 @@ type Result<T> = std::result::Result<T, Mistake>;
 
 impl AppFile {
     pub(crate) fn read(path: &Path) -> exit::Result<Self> {
-        let refuse = |place: String, what: &str| {
-            Failure::usage(format!("{place}: {what}; nothing was changed"))
-        };
-        let whole_file = || path.display().to_string();
-        let bytes = read_bytes(path)?;
-        let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
-        if is_malformed || text.contains('\0') {
-            return Err(refuse(whole_file(), "save the file as UTF-8"));
-        }
-        // A checkout on Windows must give the same definition, also inside multi-line strings.
-        let text = text.replace("\r\n", "\n");
-        let locate = |offset: usize| {
-            let line = text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
-            format!("{}:{line}", path.display())
-        };
-        Self::parse(&text, &locate).map_err(|Mistake { offset, what }| {
-            refuse(offset.map_or_else(whole_file, locate), &what)
-        })
+        let sources = Sources::read(path)?;
+        Self::parse(path, &sources).map_err(|mistake| sources.refuse(path, &mistake))
     }
 
-    /// `locate` turns a byte offset into `FILE:LINE`.
-    fn parse(text: &str, locate: &dyn Fn(usize) -> String) -> Result<Self> {
-        let table = DeTable::parse(text).map_err(|error| Mistake {
-            offset: error.span().map(|span| span.start),
-            what: error.message().trim_end().to_owned(),
-        })?;
+    fn parse(path: &Path, sources: &Sources) -> Result<Self> {
+        let table = sources.merged()?;
         let (mut name, mut program, mut update) = (None, None, json!({}));
         let mut app = Definition::default();
-        for entry in entries(table.get_ref()) {
+        for entry in entries(&table) {
             match entry.key() {
                 "name" => name = Some(entry.parsed(app_name)?),
                 "command" => program = Some(entry.program()?),
@@ -143,6 +130,7 @@ impl AppFile {
                 "disk" => app.disk = Some(entry.parsed(definition::mebibytes)?),
                 "ports" => app.ports = entry.count(0..=64).map_err(Mistake::about_ports)?,
                 "port" => app.port = Some(entry.count(1..=u16::MAX.into())? as u16),
+                "proxy_protocol" => app.proxy_protocol = entry.parsed(flag)?,
                 "replace_after" => app.replace_after = Some(entry.parsed(up_to_a_day)?),
                 "schedule" => app.schedule = Some(entry.string()?),
                 "time_zone" => app.time_zone = Some(entry.string()?),
@@ -157,8 +145,9 @@ impl AppFile {
                 "on" => app.on = entry.pairs(label)?,
                 "env" => app.env = entry.pairs(|text| Ok(text.into()))?,
                 "user" => app.user = Some(entry.parsed(label)?),
-                "files" => app.files = entry.files(locate)?,
+                "files" => app.files = entry.files(sources)?,
                 "grace" => app.grace = entry.parsed(up_to_a_day)?,
+                "stop_signal" => app.stop_signal = Some(entry.parsed(definition::stop_signal)?),
                 "health_command" => app.health_command = Some(entry.string()?),
                 "health_http" => app.health_http = Some(entry.parsed(url_path)?),
                 "health_tcp" => app.health_tcp = entry.parsed(flag)?,
@@ -178,6 +167,7 @@ impl AppFile {
         }
         let missing = |line| Mistake { offset: None, what: format!("add a line such as {line}") };
         Ok(Self {
+            path: path.into(),
             name: name.ok_or_else(|| missing(r#"name = "web""#))?,
             program: program.ok_or_else(|| missing(r#"command = ["./server", "--verbose"]"#))?,
             definition: app,
@@ -298,13 +288,14 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn files(&self, locate: &dyn Fn(usize) -> String) -> Result<Vec<FileSpec>> {
+    fn files(&self, sources: &Sources) -> Result<Vec<FileSpec>> {
         let files = self.value.get_ref().as_array();
         let files = files.ok_or_else(|| self.mistake(r#"expected a list, such as ["app.jar"]"#))?;
         let file = |value: &'a Spanned<DeValue<'a>>| {
             let mut spec = FileSpec::deserialize(ValueDeserializer::from(value.clone()))
                 .map_err(|error| Entry { key: self.key, value }.mistake(error.message()))?;
-            spec.origin = format!("{}: files: ", locate(value.span().start));
+            spec.origin = format!("{}: files: ", sources.locate(value.span().start));
+            spec.folder = sources.folder(value.span().start).into();
             Ok(spec)
         };
         files.iter().map(file).collect()

@@ -1,23 +1,21 @@
 //! Waiting for an app to reach its requested state, or to end.
 
-use std::collections::BTreeMap;
-use std::fmt::Display;
-use std::io::Write;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
-use synod_cli::output::{bytes_as_json, escape_for_terminal, is_lost, print_json, write_raw};
+use synod_cli::output::is_lost;
 use synod_io::process::parse_exit;
-use synod_tasks_client::http::Ask;
 use tokio::time::{Instant, sleep};
 
-use crate::master::{Answer, Master, escape};
+use crate::args::Logs;
+use crate::logs;
+use crate::master::Master;
 use crate::show::{self, list, text};
 
 /// Time without a task after which the reason is printed.
-const EXPLAIN_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const EXPLAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// Sleeps between polls, briefly at first, since most tasks start at once.
 pub(crate) async fn pause(begin: Instant) {
@@ -25,7 +23,7 @@ pub(crate) async fn pause(begin: Instant) {
 }
 
 /// The latest task of each instance of an app, or all tasks if the overview has no app.
-fn latest(overview: &Value) -> Vec<&Value> {
+pub(crate) fn latest(overview: &Value) -> Vec<&Value> {
     let is_app = !list(&overview["apps"]).is_empty();
     list(&overview["tasks"]).iter().filter(|task| !is_app || task["is_latest"] == true).collect()
 }
@@ -39,7 +37,7 @@ fn is_wanted(task: &Value, instances: u64) -> bool {
         .is_some_and(|instance: u64| instance < instances)
 }
 
-async fn explanation(master: &mut Master, name: &str) -> Result<String> {
+pub(crate) async fn explanation(master: &mut Master, name: &str) -> Result<String> {
     Ok(list(&master.about("explain", name).await?).iter().map(text).collect::<Vec<_>>().join("\n"))
 }
 
@@ -160,7 +158,8 @@ pub(crate) async fn wait(
     passes_code: bool,
     json: bool,
 ) -> Result<Exit> {
-    let Copied { overview, .. } = copy_logs(master, name, true, None, json).await?;
+    let args = Logs { name: name.into(), follow: true, ..Logs::default() };
+    let overview = logs::copy(master, &args, json).await?.overview;
     let tasks = latest(&overview);
     if tasks.is_empty() {
         return Err(Failure::new(Exit::No, format!("{name} was stopped before it ran")));
@@ -183,175 +182,4 @@ pub(crate) async fn wait(
     }
     // The tasks were printed as JSON, each with its reason.
     if json { Ok(Exit::No) } else { Err(failure) }
-}
-
-/// Prints the output of an app or a task. Fails if none of it could be read.
-pub(crate) async fn logs(
-    master: &mut Master,
-    name: &str,
-    follow: bool,
-    tail: Option<u32>,
-    json: bool,
-) -> Result<Exit> {
-    match copy_logs(master, name, follow, tail, json).await?.is_unread {
-        true => Err(Failure::new(Exit::NotDone, format!("no log of {name} could be read"))),
-        false => Ok(Exit::Done),
-    }
-}
-
-/// The result of [`copy_logs`].
-struct Copied {
-    /// The last overview.
-    overview: Value,
-    /// Whether there are tasks, and no agent has answered for any of them.
-    is_unread: bool,
-}
-
-/// Copies the tasks' stdout and stderr to the matching streams.
-async fn copy_logs(
-    master: &mut Master,
-    name: &str,
-    follow: bool,
-    mut tail: Option<u32>,
-    json: bool,
-) -> Result<Copied> {
-    let (begin, mut offsets, mut last, mut is_explained) =
-        (Instant::now(), BTreeMap::new(), String::new(), false);
-    let mut has_read = false;
-    loop {
-        let overview = master.overview(Some(name)).await?;
-        let (tasks, app) = (latest(&overview), &overview["apps"][0]);
-        if tasks.is_empty() && app.is_null() {
-            return Err(Failure::new(Exit::No, format!("there is no app or task {name}")));
-        }
-        let is_last = !follow
-            || app["is_over"]
-                .as_bool()
-                .unwrap_or_else(|| tasks.iter().all(|task| task["has_ended"] == true));
-        if tasks.is_empty() && !is_explained && begin.elapsed() > EXPLAIN_AFTER {
-            is_explained = true;
-            note!("{}", explanation(master, name).await?);
-        }
-        for (task, file) in tasks.iter().flat_map(|each| [(each, "stdout"), (each, "stderr")]) {
-            let id = text(&task["id"]);
-            let offset = offsets.entry((text(&task["container"]), file)).or_insert(0);
-            if let Some(lines) = tail {
-                *offset = start_of_tail(master, task, file, lines).await.unwrap_or(0);
-            }
-            while let Some(bytes) = piece(master, task, file, offset, is_last).await {
-                has_read = true;
-                if bytes.is_empty() {
-                    break;
-                }
-                if json {
-                    print_json(
-                        &json!({ "task": id, "stream": file, "data": bytes_as_json(&bytes) }),
-                    );
-                    continue;
-                }
-                if tasks.len() > 1 && std::mem::replace(&mut last, id.clone()) != id {
-                    note!("== {id}");
-                }
-                print(file, &bytes);
-            }
-        }
-        // Tasks that start later are printed whole.
-        tail = None;
-        if is_last || is_lost() {
-            let is_unread = !has_read && !tasks.is_empty();
-            return Ok(Copied { overview, is_unread });
-        }
-        pause(begin).await;
-    }
-}
-
-/// The offset at which the last `lines` of a log begin. The log is read backwards, so the cost does not
-/// depend on its length.
-async fn start_of_tail(master: &mut Master, task: &Value, file: &str, lines: u32) -> Option<u64> {
-    const STEP_BYTES: u64 = 64 << 10;
-    let end = master.ask(&log_route(task, file, i64::MAX), Ask::Get).await.ok()?.next?;
-    if lines == 0 {
-        return Some(end);
-    }
-
-    // The line end of the last line begins no further one.
-    let (mut until, mut missing) = (end.saturating_sub(1), lines);
-    while until > 0 {
-        let from = until.saturating_sub(STEP_BYTES);
-        let Answer { bytes, next } =
-            master.ask(&log_route(task, file, from), Ask::Get).await.ok()?;
-        let start = next? - bytes.len() as u64;
-        for (offset, _) in (start..until)
-            .zip(&bytes)
-            .filter(|(_, byte)| **byte == b'\n')
-            .collect::<Vec<_>>()
-            .into_iter()
-            .rev()
-        {
-            missing -= 1;
-            if missing == 0 {
-                return Some(offset + 1);
-            }
-        }
-        if start > from {
-            // The older output was dropped.
-            return Some(start);
-        }
-        until = from;
-    }
-    Some(0)
-}
-
-/// The route of a task's log. A negative offset counts from its end.
-pub(crate) fn log_route(task: &Value, file: &str, offset: impl Display) -> String {
-    let [agent, container] = ["agent", "container"].map(|key| escape(&text(&task[key])));
-    format!("log?agent={agent}&container={container}&file={file}&offset={offset}")
-}
-
-/// The next piece of a log: empty at its end, and `None` if it cannot be read. On the last poll,
-/// waits for the agent, which may only be registering with a new master.
-async fn piece(
-    master: &mut Master,
-    task: &Value,
-    file: &str,
-    offset: &mut u64,
-    is_last: bool,
-) -> Option<Vec<u8>> {
-    let route = log_route(task, file, *offset);
-    let (begin, is_away) =
-        (Instant::now(), task["state"] == "unreachable" || task["state"] == "gone_by_operator");
-    loop {
-        match master.ask(&route, Ask::Get).await {
-            Ok(Answer { bytes, next }) => {
-                let dropped = next?.saturating_sub(*offset + bytes.len() as u64);
-                if dropped > 0 {
-                    let id = text(&task["id"]);
-                    note!("{file} of {id}: {dropped} older bytes were dropped from the log");
-                }
-                *offset = next?;
-                return Some(bytes);
-            }
-            Err(_) if !is_last => return None,
-            Err(failure)
-                if failure.exit == Exit::NotDone
-                    && !is_away
-                    && begin.elapsed() < master.timeout =>
-            {
-                pause(begin).await;
-            }
-            Err(failure) => {
-                note!("{file} of {}: {}", text(&task["id"]), failure.what);
-                return None;
-            }
-        }
-    }
-}
-
-fn print(file: &str, bytes: &[u8]) {
-    // Errors in writing to standard error are ignored.
-    match file {
-        "stdout" => write_raw(&escape_for_terminal(bytes)),
-        _ => drop(std::io::stderr().write_all(&escape_for_terminal(bytes))),
-    }
-    std::io::stdout().flush().ok();
 }

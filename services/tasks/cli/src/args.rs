@@ -4,10 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use jiff::Timestamp;
 use synod_cli::absent::AbsentArgs;
 use synod_io::{duration, random};
 
 use crate::definition::{Definition, Program};
+use crate::logs;
 
 /// The arguments of `synod tasks`.
 #[derive(Args, Debug)]
@@ -29,11 +31,13 @@ pub(crate) struct TasksArgs {
 pub(crate) enum Command {
     /// Run a program on any machine that has room, and keep it running
     Run(Box<Run>),
-    /// Create an app from a file, or update it without downtime
+    /// Create apps from files, or update them without downtime
     ///
+    /// All files are checked first. They are applied in order, until one fails.
     /// An update that fails is rolled back, and the exit code is 3.
     /// The file is TOML. It has `name`, `command`, and the flags of `run` as keys:
     ///
+    ///   include = ["shared.toml"]
     ///   name = "web"
     ///   command = ["python3", "server.py"]
     ///   files = ["server.py"]
@@ -95,16 +99,7 @@ pub(crate) enum Command {
     },
     /// Print the output of one task, or of all tasks of an app
     #[command(visible_alias = "log")]
-    Logs {
-        /// An app or a task
-        name: String,
-        /// Keep printing until the tasks have ended
-        #[arg(long, short)]
-        follow: bool,
-        /// Begin with this many last lines of each log
-        #[arg(long, short = 'n', value_name = "LINES")]
-        tail: Option<u32>,
-    },
+    Logs(Logs),
     /// End an app's instances with TERM, and KILL after the grace period; exit code 1 if there is
     /// none
     #[command(visible_aliases = ["kill", "cancel"])]
@@ -174,6 +169,9 @@ pub(crate) struct Run {
     /// The app's name: letters, digits, - and _ [default: the program's name and a random suffix]
     #[arg(long)]
     pub(crate) name: Option<String>,
+    /// Run the program once with the files, variables and secrets of this app.toml, and exit with its code
+    #[arg(long, value_name = "FILE", conflicts_with = "Definition")]
+    pub(crate) from: Option<PathBuf>,
     #[command(flatten)]
     definition: Definition,
     /// Run the program in its sandbox. Otherwise, unless it has files or a volume, it runs in the current directory on machines where that exists
@@ -187,7 +185,7 @@ pub(crate) struct Run {
     pub(crate) exit_code: bool,
     /// The program and its arguments. No shell reads them, and only --file copies files
     #[arg(last = true, required = true, value_name = "PROGRAM")]
-    command: Vec<String>,
+    pub(crate) command: Vec<String>,
 }
 
 impl Run {
@@ -220,10 +218,32 @@ impl Run {
     }
 }
 
+#[derive(Args, Debug, Default)]
+pub(crate) struct Logs {
+    /// An app or a task
+    pub(crate) name: String,
+    /// Keep printing until the tasks have ended
+    #[arg(long, short)]
+    pub(crate) follow: bool,
+    /// Begin with this many last lines of each log
+    #[arg(long, short = 'n', value_name = "LINES")]
+    pub(crate) tail: Option<u32>,
+    /// Begin each line with the time at which it was written, in UTC
+    #[arg(long, short)]
+    pub(crate) timestamps: bool,
+    /// Only output that is younger than a duration, such as 10m, or from a time on, such as 2027-01-08T17:00Z
+    #[arg(long, value_name = "DURATION|TIME", value_parser = logs::parse_since)]
+    pub(crate) since: Option<Timestamp>,
+    /// Print the output of the last task that failed; exit code 1 if there is none
+    #[arg(long, visible_alias = "previous", conflicts_with = "follow")]
+    pub(crate) failed: bool,
+}
+
 #[derive(Args, Debug)]
 pub(crate) struct Apply {
-    /// The app's definition, such as app.toml; `-` is standard input
-    pub(crate) file: PathBuf,
+    /// The definitions of the apps, such as app.toml; `-` is standard input
+    #[arg(required = true, value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
     /// Print what would change, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use synod_cli::exit::{self, Exit, Failure};
 use synod_error::ErrorMessage;
 use synod_io::{duration, random, size};
-use synod_tasks_client::app_task::{AppTask, Secret, check_variable, check_volume};
+use synod_tasks_client::app_task::{AppTask, Secret, StopSignal, check_variable, check_volume};
 use synod_tasks_client::http::Masters;
 use synod_tasks_client::write::{nanoseconds, sparse};
 use synod_tasks_core::Restart;
@@ -36,6 +36,9 @@ pub(crate) struct Definition {
     /// port
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
+    /// Begin each connection from --port with the header of the PROXY protocol, which has the client's address
+    #[arg(long, requires = "port")]
+    pub(crate) proxy_protocol: bool,
     /// Number of instances
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) instances: u32,
@@ -82,6 +85,9 @@ pub(crate) struct Definition {
     /// Time from TERM to KILL
     #[arg(long, default_value = "5s", value_parser = duration::parse)]
     pub(crate) grace: Duration,
+    /// The signal in place of TERM: INT, QUIT, HUP, USR1, USR2 or WINCH
+    #[arg(long, value_name = "NAME", value_parser = stop_signal)]
+    pub(crate) stop_signal: Option<StopSignal>,
     /// A health check: a shell command that must exit with 0
     #[arg(long, value_name = "COMMAND")]
     pub(crate) health_command: Option<String>,
@@ -144,8 +150,7 @@ impl Definition {
         }
         let policy = json!({ "grace_period": nanoseconds(milliseconds(self.grace)) });
         let (check, own) = (self.health_check(), self.app_task());
-        let needs_port = self.health_http.is_some() || self.health_tcp || self.port.is_some();
-        let ports = self.ports.max(needs_port.into());
+        let ports = self.port_count();
         let restart = Restart::default_for(ports > 0 || check.is_some(), self.schedule.is_some());
         let own = (own != AppTask::default()).then_some(own);
         sparse(json!({
@@ -167,6 +172,12 @@ impl Definition {
         }))
     }
 
+    /// The number of ports of each task.
+    pub(crate) fn port_count(&self) -> u32 {
+        let needs_port = self.health_http.is_some() || self.health_tcp || self.port.is_some();
+        self.ports.max(needs_port.into())
+    }
+
     fn app_task(&self) -> AppTask {
         let mut task = AppTask::default();
         for (secrets, is_file) in [(&self.secrets, false), (&self.secret_files, true)] {
@@ -174,6 +185,8 @@ impl Definition {
             task.secrets.extend(secrets.map(|(variable, key)| Secret { variable, key, is_file }));
         }
         task.volume.clone_from(&self.volume);
+        task.proxy_protocol = self.proxy_protocol;
+        task.stop_signal = self.stop_signal.filter(|signal| *signal != StopSignal::Term);
         task.health_successes = self.health_successes.filter(|count| *count > 1);
         task
     }
@@ -240,6 +253,11 @@ pub(crate) fn mebibytes(text: &str) -> Result<u64, ErrorMessage> {
 pub(crate) fn volume(text: &str) -> Result<String, ErrorMessage> {
     check_volume(text)?;
     Ok(text.into())
+}
+
+pub(crate) fn stop_signal(text: &str) -> Result<StopSignal, ErrorMessage> {
+    serde_json::from_value(text.trim_start_matches("SIG").into())
+        .map_err(|_| "expected TERM, INT, QUIT, HUP, USR1, USR2 or WINCH".into())
 }
 
 fn secret(text: &str) -> Result<(String, String), ErrorMessage> {

@@ -19,13 +19,12 @@ use synod_tasks_client::read::Field;
 pub(crate) use spec::{FileSpec, HELP};
 use upload::{Upload, Uploader};
 
-/// Uploads the files, unless this is a dry run, and returns the `uris`. Relative paths start at `base`.
+/// Uploads the files, unless this is a dry run, and returns the `uris`.
 /// The cluster keeps the files for a minute, within which an app must refer to them.
 pub(crate) async fn submit(
     nodes: &[String],
     timeout: Duration,
     specs: &[FileSpec],
-    base: &Path,
     is_dry_run: bool,
 ) -> Result<Vec<Value>> {
     if specs.len() > MAX_FILES {
@@ -33,7 +32,7 @@ pub(crate) async fn submit(
     }
     let (mut uris, mut uploads) = (Vec::new(), Vec::new());
     for spec in specs {
-        let described = describe(nodes, timeout, spec, base).await;
+        let described = describe(nodes, timeout, spec).await;
         let (uri, upload) = described.map_err(|failure| about(spec, &failure))?;
         uris.push(uri);
         uploads.extend(upload.map(|upload| (spec, upload)));
@@ -57,7 +56,6 @@ async fn describe(
     nodes: &[String],
     timeout: Duration,
     spec: &FileSpec,
-    base: &Path,
 ) -> Result<(Value, Option<Upload>)> {
     if spec.is_url() {
         let sha256 = spec.sha256.ok_or_else(|| {
@@ -67,7 +65,7 @@ async fn describe(
         let name = spec.source.split('?').next().and_then(|path| path.rsplit('/').next());
         return Ok((place(uri, spec, name.unwrap_or_default(), false)?, None));
     }
-    let source = source::open(&spec.source, base, nodes, timeout).await?;
+    let source = source::open(&spec.source, &spec.folder, nodes, timeout).await?;
     let upload = Upload::new(source.contents).map_err(Failure::usage)?;
     if spec.sha256.is_some_and(|expected| expected != upload.digest) {
         return Err(Failure::usage(format!("its checksum is {}", upload.digest)));

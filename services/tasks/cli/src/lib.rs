@@ -1,10 +1,11 @@
 //! `synod tasks`: the commands of the cluster manager.
 //!
 //! `args` defines the arguments, and `definition` and `app_file` describe an app. `master` sends
-//! requests. `apps`, `rollout`, `drain` and `watch` follow the cluster, and `show` and `describe` print. The entry
+//! requests. `apply` and `one_off` start apps from files. `apps`, `logs`, `rollout`, `drain` and `watch` follow the cluster, and `show` and `describe` print. The entry
 //! points of an agent's processes are here too.
 
 mod app_file;
+mod apply;
 mod apps;
 mod args;
 mod declaration;
@@ -15,7 +16,9 @@ mod exec;
 mod files;
 #[cfg(feature = "kit")]
 pub mod kit;
+mod logs;
 mod master;
+mod one_off;
 mod progress;
 mod rollout;
 mod show;
@@ -35,7 +38,6 @@ use synod_io::process::die_with_parent;
 use synod_tasks_agent::{Config, Failures, Placement, Supervisor};
 use synod_tls::Connector;
 
-use app_file::AppFile;
 use args::{Command, Run, TasksArgs};
 pub use declaration::COMMANDS;
 use master::Master;
@@ -65,10 +67,16 @@ async fn dispatch(
     let addresses = || Target::named(cluster.clone())?.http_addresses();
     let master = || addresses().map(|nodes| Master::new(nodes, timeout_ms));
     match command {
-        Command::Run(run) => run_app(master()?, *run, json).await,
+        Command::Run(run) => match &run.from {
+            Some(path) => {
+                let file = one_off::read(path)?;
+                one_off::run(&mut master()?, file, *run, json).await
+            }
+            None => run_app(master()?, *run, json).await,
+        },
         Command::Apply(args) => {
-            let file = AppFile::read(&args.file)?;
-            rollout::apply(&mut master()?, &file, &args, json).await
+            let files = apply::read(&args)?;
+            apply::in_order(&mut master()?, &files, &args, json).await
         }
         Command::Rollback { name, follow } => {
             rollout::rollback(&mut master()?, &name, follow, json).await
@@ -96,9 +104,7 @@ async fn dispatch(
             absent.apply(scale(master()?, &name, 0, json).await, json)
         }
         Command::Scale { name, instances } => scale(master()?, &name, instances, json).await,
-        Command::Logs { name, follow, tail } => {
-            apps::logs(&mut master()?, &name, follow, tail, json).await
-        }
+        Command::Logs(args) => logs::logs(&mut master()?, args, json).await,
         Command::Ps { name, all } => {
             Ok(show::ps(&master()?.overview(name.as_deref()).await?, all, json))
         }
@@ -142,8 +148,7 @@ async fn run_app(mut master: Master, run: Run, json: bool) -> Result<Exit> {
     let (waits, passes_code) = (run.waits(), run.exit_code);
     let (app, program) = run.into_app();
     app.check(&master).await?;
-    let uris =
-        files::submit(&master.nodes, master.timeout, &app.files, Path::new("."), false).await?;
+    let uris = files::submit(&master.nodes, master.timeout, &app.files, false).await?;
     let body = app.body(&name, &program, uris);
     master.post("run", &body).await?;
     match waits {

@@ -1,23 +1,27 @@
 //! `apply` and `rollback`: start a rollout, follow it, and report its outcome.
 
-use std::path::Path;
-
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
 
 use crate::app_file::AppFile;
-use crate::apps::{await_port, log_route, pause};
+use crate::apps::{await_port, pause};
 use crate::args::{Apply, Follow};
-use crate::files;
 use crate::master::Master;
 use crate::progress::{Progress, interrupted};
 use crate::show::{self, list, text};
+use crate::{files, logs};
 
-/// Number of bytes, and of lines among them, that are shown from each log of a failed task.
-const TAIL_BYTES: i64 = 4_096;
-const TAIL_LINES: usize = 15;
+/// Uploads an app's files and sends its definition. Returns the master's plan.
+pub(crate) async fn submit(master: &mut Master, file: &AppFile, is_dry_run: bool) -> Result<Value> {
+    let AppFile { name, program, definition, update, .. } = file;
+    definition.check(master).await?;
+    let uris = files::submit(&master.nodes, master.timeout, &definition.files, is_dry_run).await?;
+    let mut body = definition.body(name, program, uris);
+    (body["update"], body["dry_run"]) = (update.clone(), is_dry_run.into());
+    master.post("apply", &body).await
+}
 
 pub(crate) async fn apply(
     master: &mut Master,
@@ -25,15 +29,8 @@ pub(crate) async fn apply(
     args: &Apply,
     json: bool,
 ) -> Result<Exit> {
-    let AppFile { name, program, definition, update } = file;
-    definition.check(master).await?;
-    let folder = args.file.parent().unwrap_or(Path::new(""));
-    let uris =
-        files::submit(&master.nodes, master.timeout, &definition.files, folder, args.dry_run)
-            .await?;
-    let mut body = definition.body(name, program, uris);
-    (body["update"], body["dry_run"]) = (update.clone(), args.dry_run.into());
-    let plan = master.post("apply", &body).await?;
+    let name = &file.name;
+    let plan = submit(master, file, args.dry_run).await?;
     if !json {
         print_plan(&plan);
     }
@@ -181,14 +178,8 @@ async fn failure(master: &mut Master, app: &Value) -> Failure {
     let mut lines = vec![format!("version {} of {name} failed: {reason}", rollout["version"])];
     if let Some(id) = rollout["failed_task"].as_str() {
         let overview = master.overview(Some(id)).await.unwrap_or_default();
-        for file in ["stdout", "stderr"] {
-            let Some(task) = list(&overview["tasks"]).first() else { break };
-            let tail = master.read(&log_route(task, file, -TAIL_BYTES)).await.unwrap_or_default();
-            let tail = String::from_utf8_lossy(&tail);
-            let skipped = tail.lines().count().saturating_sub(TAIL_LINES);
-            lines.extend((!tail.is_empty()).then(|| format!("last lines of {file} of {id}:")));
-            lines
-                .extend(tail.lines().skip(skipped).map(|line| format!("  {}", text(&line.into()))));
+        if let Some(task) = list(&overview["tasks"]).first() {
+            lines.extend(logs::last_lines(master, task).await);
         }
     }
     lines.push(outcome);

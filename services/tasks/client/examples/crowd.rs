@@ -71,7 +71,7 @@ async fn attend(
         match reader.receive().await? {
             Down::Message(ToAgent::Registered { .. }) => break,
             Down::Masters(_) | Down::UnconfirmedRoutes(_) | Down::Measure(_) => {}
-            Down::Message(_) | Down::Read(..) | Down::Exec(..) => return Ok(()),
+            Down::Message(_) | Down::Read(..) | Down::Exec(..) | Down::Times(..) => return Ok(()),
         }
     }
     if REGISTERED.fetch_add(1, Relaxed) + 1 == agents {

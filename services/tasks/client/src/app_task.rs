@@ -13,6 +13,8 @@ use serde_json::Value;
 use crate::http::{Ask, Masters, body};
 use crate::read::{Field, Result};
 
+/// The label of a `TaskInfo` with the app for which a one-off command runs.
+pub const APP_LABEL: &str = "synod.app";
 const MAX_SECRETS: usize = 64;
 /// Names in a sandbox that the agent uses.
 const RESERVED: [&str; 4] = ["stdout", "stderr", "stdout.1", "stderr.1"];
@@ -31,6 +33,26 @@ pub struct AppTask {
     /// Number of passed checks in a row that make the task healthy, if more than one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health_successes: Option<u32>,
+    /// Whether the program expects the header of the PROXY protocol at its first port.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub proxy_protocol: bool,
+    /// The signal that asks the task to end, if it is not TERM.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop_signal: Option<StopSignal>,
+}
+
+/// A signal with which servers are asked to finish their work and exit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+#[expect(missing_docs, reason = "the variants are the names of signals")]
+pub enum StopSignal {
+    Term,
+    Int,
+    Quit,
+    Hup,
+    Usr1,
+    Usr2,
+    Winch,
 }
 
 /// A reference to a key of the key-value store.

@@ -14,8 +14,8 @@ use synod_codec::{decode, encode, frame};
 use synod_io::random;
 use synod_net::Framed;
 use synod_net::http::upgraded;
-use synod_tasks_core::routes::Table;
-use synod_tasks_core::{ContainerId, ToAgent, ToMaster};
+use synod_tasks_core::routes::{Claim, Key, Table, Target};
+use synod_tasks_core::{AppName, ContainerId, Text, ToAgent, ToMaster};
 use synod_tls::{PlainAccess, Stream};
 use tokio::io::{ReadHalf, WriteHalf};
 
@@ -27,9 +27,16 @@ pub const ROUTE: &str = "/tasks/link";
 pub const PROTOCOL: &str = "synod-tasks/1";
 /// The query without which a master of 0.1.5 sends no [`Down::Masters`].
 const FOLLOWS_MASTERS: &str = "follows=masters";
+/// The parameter by which an agent announces that it is later than 0.1.5. Only such an agent can
+/// decode [`Down::Times`] and a [`Table`].
+pub const IS_CURRENT: &str = "proxy_protocol";
 const MAX_FRAME_BYTES: usize = 32 << 20;
-/// The kind of a frame with a [`Table`]. All other frames have kind 0.
-const TABLE_KIND: u8 = 1;
+/// The kinds of the frames with routes. All other frames have kind 0.
+const PLAIN_TABLE_KIND: u8 = 1;
+const TABLE_KIND: u8 = 2;
+
+/// A [`Table`] as 0.1.5 encodes it, whose targets lack `proxy_protocol`.
+type PlainTable = BTreeMap<u16, (AppName, Vec<(Text, Option<u16>, Claim, Key)>)>;
 
 /// Each fixed port that an agent knows, with the reason if the agent cannot open it.
 pub type PortStates = BTreeMap<u16, Result<(), String>>;
@@ -60,6 +67,9 @@ pub enum Down {
     Measure(u64),
     /// A numbered request to join the [session](crate::exec) with this ticket to a container.
     Exec(u64, ContainerId, u64),
+    /// A numbered request for the [`Stamp`]s of a piece of a log, as JSON. The piece begins with the
+    /// first output at or after both the offset and this time. `next` in the answer is that beginning.
+    Times(u64, Read, u64),
 }
 
 /// A frame to the agent, of either kind.
@@ -91,6 +101,15 @@ pub struct Piece {
     pub bytes: Vec<u8>,
 }
 
+/// The time at which a log's output from an offset up to the next stamp was written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Stamp {
+    /// The offset in the log.
+    pub offset: u64,
+    /// Milliseconds since 1970, on the agent's clock.
+    pub at_ms: u64,
+}
+
 /// The receiving half of a link.
 pub struct Reader(Framed<ReadHalf<Stream>>);
 
@@ -109,7 +128,8 @@ pub fn halves(link: Framed<Stream>) -> (Reader, Writer) {
 /// # Errors
 /// If no master is found, or the master does not accept agents.
 pub async fn connect(masters: &mut Masters) -> io::Result<((Reader, Writer), Option<u64>)> {
-    let answer = masters.ask(&format!("{ROUTE}?{FOLLOWS_MASTERS}"), Ask::Upgrade(PROTOCOL)).await?;
+    let route = format!("{ROUTE}?{FOLLOWS_MASTERS}&{IS_CURRENT}=1");
+    let answer = masters.ask(&route, Ask::Upgrade(PROTOCOL)).await?;
     // When this link ends, the next attempt should try other nodes first.
     masters.forget_leader();
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
@@ -151,10 +171,33 @@ impl Reader {
         let frame = self.0.receive(|buffer| frame::read(buffer, MAX_FRAME_BYTES)).await?;
         let decoded = match frame.kind {
             TABLE_KIND => decode(&frame.payload).map(AgentFrame::Table),
+            PLAIN_TABLE_KIND => decode(&frame.payload).map(from_plain).map(AgentFrame::Table),
             _ => decode(&frame.payload).map(AgentFrame::Down),
         };
         decoded.map_err(io::Error::other)
     }
+}
+
+fn from_plain(table: PlainTable) -> Arc<Table> {
+    let target = |(host, confirm_port, claim, key)| Target {
+        host,
+        confirm_port,
+        claim,
+        key,
+        proxy_protocol: false,
+    };
+    let rows = table.into_iter();
+    let rows = rows.map(|(port, (app, all))| (port, (app, all.into_iter().map(target).collect())));
+    Arc::new(rows.collect())
+}
+
+/// Leaves out the instances that expect a header, because an agent of 0.1.5 would send none.
+fn to_plain(table: &Table) -> PlainTable {
+    let plain = |targets: &[Target]| -> Vec<_> {
+        let usable = targets.iter().filter(|target| !target.proxy_protocol).cloned();
+        usable.map(|target| (target.host, target.confirm_port, target.claim, target.key)).collect()
+    };
+    table.iter().map(|(port, (app, targets))| (*port, (app.clone(), plain(targets)))).collect()
 }
 
 impl Writer {
@@ -164,9 +207,14 @@ impl Writer {
         self.1.len() < 64 << 10
     }
 
-    /// Adds the routes of all fixed ports.
-    pub fn push_table(&mut self, table: &Table) {
-        frame::write(TABLE_KIND, 0, &mut self.1, |out| encode(table, out));
+    /// Adds the routes of all fixed ports, for an agent that is [current](IS_CURRENT) or of 0.1.5.
+    pub fn push_table(&mut self, table: &Table, is_current: bool) {
+        match is_current {
+            true => frame::write(TABLE_KIND, 0, &mut self.1, |out| encode(table, out)),
+            false => {
+                frame::write(PLAIN_TABLE_KIND, 0, &mut self.1, |out| encode(&to_plain(table), out))
+            }
+        };
     }
 
     /// Sends the buffered messages.
@@ -175,5 +223,19 @@ impl Writer {
     /// If the link has ended.
     pub async fn flush(&mut self) -> io::Result<()> {
         self.0.send(&std::mem::take(&mut self.1)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_agent_of_0_1_5_gets_no_instance_that_expects_a_header() {
+        let plain = Target::unconfirmed("a".into(), 1);
+        let proxied = Target { proxy_protocol: true, ..Target::unconfirmed("b".into(), 2) };
+        let table = |targets| Table::from([(80, ("web".into(), targets))]);
+        let sent = to_plain(&table(vec![plain.clone(), proxied]));
+        assert_eq!(*from_plain(sent), table(vec![plain]));
     }
 }

@@ -25,11 +25,12 @@ const SERVICE: &str = "tasks";
 const FIRST_OPEN_PORT: u64 = 1_024;
 
 /// The routes that check the names of apps themselves. Each needs the layer [`require_some`].
-pub(crate) const BY_NAME: [&str; 15] = [
+pub(crate) const BY_NAME: [&str; 16] = [
     "/tasks/overview",
     "/tasks/addresses",
     "/tasks/explain",
     "/tasks/log",
+    "/tasks/times",
     "/tasks/watch",
     "/tasks/show",
     "/tasks/run",

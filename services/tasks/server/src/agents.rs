@@ -15,14 +15,16 @@ use synod_error::ErrorMessage;
 use synod_http::{Caller, refuse, serve_upgraded};
 use synod_io::random;
 use synod_io::sync::lock;
-use synod_tasks_client::link::{Down, PROTOCOL, Piece, Read, Reader, Up, Writer, halves};
+use synod_tasks_client::link::{
+    Down, IS_CURRENT, PROTOCOL, Piece, Read, Reader, Up, Writer, halves,
+};
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{AgentId, ContainerId, Link, ToAgent, ToMaster};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::pump::{Front, Session};
-use crate::request::AtMaster;
+use crate::request::{AtMaster, parameter};
 
 pub(crate) const MAX_LINKS: usize = 20_000;
 /// Idle timeout of a link. Agents ping every second, and the master closes the links of known
@@ -39,6 +41,8 @@ type Reply = oneshot::Sender<Result<Piece, ErrorMessage>>;
 #[derive(Clone, Copy)]
 pub(crate) enum AgentRequest {
     Read(Read),
+    /// Reads the times of a log's output from this time on.
+    Times(Read, u64),
     Measure,
     /// Joins the session with this ticket.
     Exec(ContainerId, u64),
@@ -48,6 +52,7 @@ impl AgentRequest {
     fn numbered(self, number: u64) -> Down {
         match self {
             Self::Read(read) => Down::Read(number, read),
+            Self::Times(read, since_ms) => Down::Times(number, read, since_ms),
             Self::Measure => Down::Measure(number),
             Self::Exec(container, ticket) => Down::Exec(number, container, ticket),
         }
@@ -163,6 +168,7 @@ pub(crate) async fn upgrade(
     let Ok(permit) = front.links.clone().try_acquire_owned() else {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "the master has too many agents");
     };
+    let is_current = parameter(request.uri(), IS_CURRENT).is_some();
     let stopping = visit.stopping();
     let named = visit.server().founding_named();
     serve_upgraded(request, move |upgraded| async move {
@@ -172,8 +178,8 @@ pub(crate) async fn upgrade(
             (session.link, PendingReads::default(), mpsc::channel(1));
         let _registration = front.readers.register(link, sender);
         let ended = tokio::select! {
-            ended = receive_frames(&front, link, caller.address(), reader, &pending) => ended,
-            ended = send_frames(&front, &mut session, writer, reads, &pending) => ended,
+            ended = receive_frames(&front, link, caller.address(), is_current, reader, &pending) => ended,
+            ended = send_frames(&front, &mut session, is_current, writer, reads, &pending) => ended,
             () = stopping => Ok(()),
             _ = named => Ok(()),
         };
@@ -187,6 +193,7 @@ async fn receive_frames(
     front: &Arc<Front>,
     link: Link,
     ip: IpAddr,
+    is_current: bool,
     mut reader: Reader,
     pending: &PendingReads,
 ) -> io::Result<()> {
@@ -206,7 +213,7 @@ async fn receive_frames(
                 front.send(Input::Agent(link, message)).await;
             }
             Up::Piece(number, piece) => pending.answer(number, piece.map_err(ErrorMessage::from)),
-            Up::Ports(states) => front.forwarding.record(link, states),
+            Up::Ports(states) => front.forwarding.record(link, states, is_current),
         }
     }
 }
@@ -214,6 +221,7 @@ async fn receive_frames(
 async fn send_frames(
     front: &Front,
     session: &mut Session,
+    is_current: bool,
     mut writer: Writer,
     mut reads: mpsc::Receiver<(AgentRequest, Reply)>,
     pending: &PendingReads,
@@ -233,11 +241,18 @@ async fn send_frames(
                 }
                 _ => return Ok(()),
             },
-            Some((number, read)) = pending.next(&mut reads) => read.numbered(number),
+            Some((number, read)) = pending.next(&mut reads) => {
+                if matches!(read, AgentRequest::Times(..)) && !is_current {
+                    pending.answer(number, Err("its agent records no times; upgrade it".into()));
+                    writer.flush().await?;
+                    continue;
+                }
+                read.numbered(number)
+            }
             Ok(()) = masters.changed() => Down::Masters(masters.borrow().clone()),
             Ok(()) = routes.changed(), if is_admitted => {
                 let Some(routes) = routes.borrow().clone() else { continue };
-                writer.push_table(&routes);
+                writer.push_table(&routes, is_current);
                 writer.flush().await?;
                 continue;
             }

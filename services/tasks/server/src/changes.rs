@@ -84,6 +84,8 @@ pub(crate) fn describe(
         ("health_timeout", check["timeout_seconds"].as_f64().map(|value| format!("{value}s"))),
         ("health_failures", quoted(&check["consecutive_failures"])),
         ("health_successes", app.health_successes.map(|count| count.to_string())),
+        ("proxy_protocol", app.proxy_protocol.then(|| "true".into())),
+        ("stop_signal", quoted(&json!(app.stop_signal))),
         ("volume", quoted(&json!(app.volume))),
         ("port", options.port.map(|port| port.to_string())),
         ("replace_after", options.replace_after_ms.map(seconds)),

@@ -93,6 +93,7 @@ fn routes(front: Arc<Front>) -> JsonService<Replicated> {
         .route("/tasks/addresses", get(operator_routes::addresses))
         .route("/tasks/explain", get(operator_routes::explain))
         .route("/tasks/log", get(operator_routes::log))
+        .route("/tasks/times", get(operator_routes::times))
         .route("/tasks/run", post(operator_routes::run))
         .route("/tasks/scale", post(operator_routes::scale))
         .route("/tasks/delete", post(operator_routes::delete))

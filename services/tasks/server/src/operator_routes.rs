@@ -9,8 +9,9 @@ use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use synod_http::refuse;
 use synod_io::random;
+use synod_lifecycle::FeatureLevel;
 use synod_rights::Kind;
-use synod_tasks_client::app_task::AppTask;
+use synod_tasks_client::app_task::{APP_LABEL, AppTask};
 use synod_tasks_client::command::Launchable;
 use synod_tasks_client::link::Read;
 use synod_tasks_client::read::{Field, Result};
@@ -63,6 +64,21 @@ pub(crate) async fn explain(master: AtMaster, access: Access, uri: Uri) -> Answe
 }
 
 pub(crate) async fn log(master: AtMaster, access: Access, uri: Uri) -> Answer {
+    ask_about_log(master, access, uri, AgentRequest::Read).await
+}
+
+/// The times at which a part of a log was written.
+pub(crate) async fn times(master: AtMaster, access: Access, uri: Uri) -> Answer {
+    let since_ms = parameter(&uri, "since_ms").map_or(Ok(0), |text| text.parse()).map_err(bad)?;
+    ask_about_log(master, access, uri, move |read| AgentRequest::Times(read, since_ms)).await
+}
+
+async fn ask_about_log(
+    master: AtMaster,
+    access: Access,
+    uri: Uri,
+    request: impl FnOnce(Read) -> AgentRequest,
+) -> Answer {
     let agent = needed(&uri, "agent").map_err(bad)?;
     let container =
         u64::from_str_radix(&needed(&uri, "container").map_err(bad)?, 16).map_err(bad)?;
@@ -80,7 +96,7 @@ pub(crate) async fn log(master: AtMaster, access: Access, uri: Uri) -> Answer {
     let link = link
         .ok_or_else(|| refuse(StatusCode::NOT_FOUND, "there is no such task"))?
         .ok_or_else(silent)?;
-    let piece = master.0.readers.ask(link, AgentRequest::Read(read)).await.ok_or_else(silent)?;
+    let piece = master.0.readers.ask(link, request(read)).await.ok_or_else(silent)?;
     let piece = piece.map_err(|why| refuse(StatusCode::NOT_FOUND, why))?;
     let headers =
         [(CONTENT_TYPE, "text/plain; charset=utf-8"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
@@ -135,9 +151,36 @@ impl Submission {
         let app = Field("app", &body);
         let (spec, mut options) = (read_app(app).map_err(bad)?, read_options(app).map_err(bad)?);
         access.require_secrets(&AppTask::read(app.at("task")).map_err(bad)?)?;
+        for name in labelled_apps(app.at("task")).map_err(bad)? {
+            // The label gives a task the account of that app, and so its files and secrets.
+            access.require(Kind::Write, name)?;
+        }
+        if spec.has_proxy_protocol() {
+            if options.port.is_none() {
+                return Err(bad("proxy_protocol needs a port"));
+            }
+            // A member of 0.1.5 may become the master, and its routes would lack the setting.
+            if master.0.cluster.borrow().level < FeatureLevel::APPS {
+                let why = "proxy_protocol needs all members to be upgraded; nothing was changed";
+                return Err(refuse(StatusCode::CONFLICT, why));
+            }
+        }
         options.owner = master.0.owner(access);
         Ok(Self { body, spec: spec.into(), options })
     }
+}
+
+/// The values of a task's labels [`APP_LABEL`].
+fn labelled_apps(task: Field<'_>) -> Result<Vec<&str>> {
+    let labels = task.1["labels"]["labels"].as_array().into_iter().flatten();
+    let values = labels.filter(|label| label["key"] == APP_LABEL).map(|label| &label["value"]);
+    // Rights are checked up to the first dot, so a value with one could stand for two names.
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
+    let names = values.map(|value| {
+        value.as_str().filter(|name| (1..=63).contains(&name.len()) && name.chars().all(is_plain))
+    });
+    let names: Option<_> = names.collect();
+    names.ok_or_else(|| format!("the label {APP_LABEL} must be the name of an app"))
 }
 
 fn read_options(app: Field<'_>) -> Result<AppOptions> {

@@ -162,6 +162,7 @@ const ROWS: &[(&str, &str)] = &[
     ("GET /tasks/addresses?name=t", "read tasks"),
     ("GET /tasks/explain?name=t", "read tasks"),
     ("GET /tasks/log?agent=none&container=1 => 502", "read tasks"),
+    ("GET /tasks/times?agent=none&container=1 => 502", "read tasks"),
     (r#"POST /tasks/scale {"name":"t","instances":0}"#, "write tasks"),
     ("GET /tasks/watch?name=t", "read tasks"),
     (

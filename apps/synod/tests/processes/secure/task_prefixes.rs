@@ -20,6 +20,7 @@ async fn a_prefix_covers_its_apps_and_secrets_need_the_right_to_read_them() {
     ] {
         secure.done(words);
     }
+    std::fs::write(secure.0.path("other.toml"), "name = 'other'\ncommand = 'true'").unwrap();
     let narrow = |words: &str| {
         secure.with(&[("SYNOD_CERT", "certs/nobody.pem")], &format!("tasks {words}"), "")
     };
@@ -28,6 +29,7 @@ async fn a_prefix_covers_its_apps_and_secrets_need_the_right_to_read_them() {
         "run --name team-a --secret P=other/password -- true",
         "run --name team-a --user root -- true",
         "run --name team-a --port 80 -- true",
+        "run --name team-a --from other.toml -- true",
         "stop other",
         "restart other",
         "rollback other",

@@ -142,7 +142,7 @@ fn mistakes_in_the_file_are_refused_with_their_line() {
         ("instnaces = 2", ":3: unknown key `instnaces`; did you mean `instances`?"),
         ("health-http = '/'", ":3: unknown key `health-http`; did you mean `health_http`?"),
         ("replicas = 2", ":3: unknown key `replicas`; did you mean `instances`?"),
-        ("gpu = 'v'", ":3: unknown key `gpu`; the keys are name, command,"),
+        ("gpu = 'v'", ":3: unknown key `gpu`; the keys are include, name,"),
         ("volume = '/data'", ":3: volume: a volume is the name of a folder"),
         (
             "ports = [8080]",

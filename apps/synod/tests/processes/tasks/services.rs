@@ -25,7 +25,7 @@ while True:
         except OSError: pass
 "#;
 
-fn has_python() -> bool {
+pub(super) fn has_python() -> bool {
     let has = Command::new("python3").arg("--version").output().is_ok();
     if !has {
         synod_skip::skipped("needs python3");
@@ -34,7 +34,7 @@ fn has_python() -> bool {
 }
 
 /// The setting for ports of tasks that no other test uses.
-fn own_ports() -> String {
+pub(super) fn own_ports() -> String {
     let ports = synod_cluster::ports::free(6).unwrap();
     format!("ports = [{}, {}]", ports[0], ports[5])
 }

@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitStatus};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -35,6 +35,8 @@ pub(crate) struct Children {
     tasks: AtomicUsize,
     /// Whether all descendants have had TERM. Some servers exit at once on a second one.
     is_ending: AtomicBool,
+    /// The signal that an app wants in place of TERM. Its container has no other task.
+    pub(super) stop_signal: OnceLock<Signal>,
 }
 
 struct Leader {
@@ -109,10 +111,11 @@ impl Children {
         if self.is_ending.load(Relaxed) || !has_children() {
             return;
         }
+        let signal = self.stop_signal.get().copied().unwrap_or(Signal::TERM);
         // A signal to the group also reaches a process that is being forked.
-        let group = task.filter(|task| task.signal(Signal::TERM)).map(|task| task.pid.as_raw_pid());
+        let group = task.filter(|task| task.signal(signal)).map(|task| task.pid.as_raw_pid());
         for stat in self.members(task).iter().filter(|stat| Some(stat.group) != group) {
-            stat.signal(Signal::TERM);
+            stat.signal(signal);
         }
     }
 

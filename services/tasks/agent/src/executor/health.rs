@@ -5,6 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::pin::pin;
 use std::time::Duration;
 
+use http_body_util::Empty;
+use hyper::client::conn::http1;
+use hyper::header::{CONNECTION, HOST};
+use hyper::{Request, StatusCode};
+use hyper_util::rt::TokioIo;
 use synod_error::{ErrorMessage, message};
 use synod_tasks_client::command::{HealthCheck, Probe};
 use synod_tasks_client::hosts::Hosts;
@@ -13,6 +18,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::task::TaskContext;
+use crate::proxy_protocol;
 
 pub(super) const REASON: &str = "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED";
 /// An address of every Linux machine that only a server which listens on all addresses answers at.
@@ -130,10 +136,29 @@ async fn probe(
     };
 
     let Some(path) = path else { return Ok(TcpStream::connect(address).await.map(drop)?) };
-    match ask_task(address, path, Ask::Get).await?.status() {
+    let status = match task.app.proxy_protocol && port.is_none() {
+        true => get_with_header(address, path).await?,
+        false => ask_task(address, path, Ask::Get).await?.status(),
+    };
+    match status {
         code if code.is_success() || code.is_redirection() => Ok(()),
         code => Err(io::Error::other(code.to_string()).into()),
     }
+}
+
+/// Requests a path from a server that expects the header of the PROXY protocol.
+async fn get_with_header(address: SocketAddr, path: &str) -> io::Result<StatusCode> {
+    let mut stream = TcpStream::connect(address).await?;
+    let own = stream.local_addr()?;
+    proxy_protocol::send(&mut stream, own, address).await?;
+
+    let request = Request::get(path).header(HOST, address.to_string()).header(CONNECTION, "close");
+    let request = request.body(Empty::<bytes::Bytes>::new()).map_err(io::Error::other)?;
+    let (mut sender, connection) =
+        http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    // The connection ends when the response or its future is dropped.
+    tokio::spawn(connection);
+    Ok(sender.send_request(request).await.map_err(io::Error::other)?.status())
 }
 
 fn first_port(task: &TaskContext) -> io::Result<u16> {

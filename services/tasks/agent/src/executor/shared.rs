@@ -4,8 +4,8 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Once};
 
 use serde_json::Value;
 use synod_error::{ErrorMessage, message};
@@ -15,6 +15,7 @@ use synod_tasks_core::ContainerId;
 use super::children::{Children, Group};
 use super::mask::Mask;
 use super::output::Output;
+use crate::fetch::inventory;
 use crate::logs::Log;
 use crate::record::{self, End, Record, Setup};
 use crate::secrets::Revealed;
@@ -31,6 +32,8 @@ pub(crate) struct Shared {
     pub(super) secrets: Vec<Revealed>,
     /// Whether the files of an app's task are in the sandbox.
     pub(super) has_app_files: AtomicBool,
+    /// Completed when the fetched files have been listed.
+    inventory: Once,
     pub(super) children: Arc<Children>,
     /// The outermost directory above the sandbox that the tasks' user may not pass through.
     closed: Option<PathBuf>,
@@ -66,6 +69,7 @@ impl Shared {
             )?,
             secrets,
             has_app_files: AtomicBool::new(false),
+            inventory: Once::new(),
             children: Arc::default(),
             home,
             id,
@@ -116,6 +120,7 @@ impl Shared {
         workdir: Option<&Path>,
         variable: Option<String>,
     ) -> Result<Group, ErrorMessage> {
+        self.list_fetched_files();
         let program = process.get_program().to_owned();
         let spawn = || {
             if variable.is_some() {
@@ -150,6 +155,12 @@ impl Shared {
         })
     }
 
+    /// Lists the files in the sandbox, unless a command has run and may have added its own.
+    fn list_fetched_files(&self) {
+        // Without a list, the files stay until the sandbox is removed.
+        self.inventory.call_once(|| drop(inventory::write(&self.home, self.id)));
+    }
+
     pub(super) fn flush_logs(&self) {
         self.stdout.flush();
         self.stderr.flush();
@@ -158,6 +169,8 @@ impl Shared {
     /// Reports to the agent how the container has ended. Call this when all descendants have exited.
     pub(super) fn finish(&self, end: &End) {
         self.flush_logs();
+        // A fetch that failed or was interrupted has started no command.
+        self.list_fetched_files();
         // Without the file, the agent looks for remaining processes itself.
         end.write(&self.home, self.id).ok();
     }

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::Value;
 use synod_error::ErrorMessage;
 use synod_io::process::describe_exit;
-use synod_tasks_client::app_task::AppTask;
+use synod_tasks_client::app_task::{AppTask, StopSignal};
 use synod_tasks_client::command::{Command, Launchable};
 use synod_tasks_client::now_ms;
 use synod_tasks_client::read::Field;
@@ -189,8 +190,23 @@ fn start(
         app: AppTask::read(info)?,
         resources: info.at("resources").resources()?,
     };
+    if let Some(name) = context.app.stop_signal {
+        shared.children.stop_signal.get_or_init(|| signal(name));
+    }
     let group = context.spawn(context.process(&context.spec.command), false)?;
     Ok((context, group))
+}
+
+fn signal(name: StopSignal) -> Signal {
+    match name {
+        StopSignal::Term => Signal::TERM,
+        StopSignal::Int => Signal::INT,
+        StopSignal::Quit => Signal::QUIT,
+        StopSignal::Hup => Signal::HUP,
+        StopSignal::Usr1 => Signal::USR1,
+        StopSignal::Usr2 => Signal::USR2,
+        StopSignal::Winch => Signal::WINCH,
+    }
 }
 
 /// Waits for the end of the command, and then of all its processes. Returns the final status.
@@ -212,6 +228,7 @@ async fn watch(context: &TaskContext, group: Group, mut killed: Kills) -> Status
     };
     let how = match end_processes(context, &group, killed).await {
         true => "it was killed",
+        false if context.app.stop_signal.is_some() => "it was killed after its grace period",
         false => "it ignored TERM, and was killed after its grace period",
     };
     let end = own_end.unwrap_or(Status { message: Some(how.into()), ..status(State::Killed) });

@@ -1,6 +1,7 @@
 //! A file as the user writes it: after `--file`, or in the list `files` of an app's definition.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use serde::de::{Error, MapAccess, Visitor};
@@ -29,6 +30,8 @@ pub(crate) struct FileSpec {
     pub(super) executable: Option<bool>,
     /// The start of error messages, such as `app.toml:3: files: `. Empty for a flag.
     pub(crate) origin: String,
+    /// The folder at which a relative path starts. Empty for the current one.
+    pub(crate) folder: PathBuf,
 }
 
 impl FileSpec {

@@ -151,7 +151,7 @@ impl<R: Rules> Master<R> {
             before.and_then(|slot| Some(slot.failures_after(slot.end.as_ref()?))).unwrap_or(0);
         let previous = app.replaceable(instance).or(app.previous.get(&instance)).cloned();
         let task = TaskSpec {
-            id: format!("{name}.{instance}.{}", registry.launches + 1).into(),
+            id: format!("{name}.{instance}.{}{}", registry.launches + 1, spec.task_mark()).into(),
             name: (**name).into(),
             agent: agent.clone(),
             resources,
