@@ -61,7 +61,7 @@ fn run() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return wrong_usage(&hints::improve(error, &args), &args),
     };
-    match commands::run(cli) {
+    match run_command(cli) {
         Ok(exit) if output::is_lost() => {
             let what = "the output could not be written (is the device full?)";
             exit::Failure::new(exit::Exit::Untold, what).report();
@@ -80,6 +80,15 @@ fn run() -> ExitCode {
             failure.exit.into()
         }
     }
+}
+
+fn run_command(cli: cli::Cli) -> exit::Result<exit::Exit> {
+    #[cfg(feature = "auth")]
+    let start = std::time::Instant::now();
+    let outcome = commands::run(cli);
+    #[cfg(feature = "auth")]
+    synod_auth_cli::refresh_members(start.elapsed());
+    outcome
 }
 
 /// As `Cli::try_parse_from`, which would describe all commands a second time.

@@ -99,9 +99,7 @@ impl Failure {
 
     /// A failure because no server could be reached.
     pub fn unreachable(why: impl fmt::Display) -> Self {
-        let what = format!(
-            "{why}; nothing was changed; is the cluster running? `synod up` starts one, and --cluster names another"
-        );
+        let what = format!("{why}; nothing was changed; {}", crate::hosting::unreachable_advice());
         Self::new(Exit::Unreachable, what)
     }
 

@@ -1,18 +1,52 @@
-//! The message for a service that the cluster of `synod up` does not host.
+//! Advice for a cluster that lacks a service, or does not answer. It depends on how the cluster was made.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use synod_client::Operator;
 use synod_cluster::config::{Cluster, Node};
-use synod_cluster::discovery::{default_file, runner_of};
-use synod_cluster::layout::node_file;
+use synod_cluster::discovery::{TLS_FOLDER, default_file, runner_of};
+use synod_cluster::layout::{CLUSTER_FILE, node_file};
+use synod_tls::Connector;
 
 use crate::exit::{Exit, Failure};
 use crate::program::{program, shell_quote};
+use crate::target::{CALLED, EXPLAIN_TIMEOUT_MS};
 
 /// The default of `synod up --dir`.
 const DEFAULT_DIR: &str = "synod-data";
 
-/// Rewords the failure of a request to `service`, if `synod up` runs the cluster without that
+/// The folder with this process's keys and `cluster.toml`, if `synod init`, `join` or `connect` made it.
+#[must_use]
+pub fn joined_folder() -> Option<PathBuf> {
+    let mut files = Connector::current().environment().into_iter();
+    let (_, authorities) = files.find(|(variable, _)| *variable == "SYNOD_CA")?;
+    let folder = authorities.parent()?;
+    (folder.ends_with(TLS_FOLDER) && folder.join(CLUSTER_FILE).exists()).then(|| folder.into())
+}
+
+/// The advice for a cluster of which no node answers.
+#[must_use]
+pub fn unreachable_advice() -> &'static str {
+    match joined_folder() {
+        // `synod up` would start another cluster, and later commands might go to that one.
+        Some(_) => "is the cluster running? `synod join` on a member starts its node",
+        None => "is the cluster running? `synod up` starts one, and --cluster names another",
+    }
+}
+
+/// The advice for a cluster that lacks `service`.
+#[must_use]
+pub fn how_to_add(service: &str) -> String {
+    match joined_folder() {
+        Some(_) => format!(
+            "add \"{service}\" to `services` in node.toml on every member, and restart them one at a time"
+        ),
+        None => format!("`{} up {service}` starts one that does", program()),
+    }
+}
+
+/// Rewords the failure of a request to `service`, if the cluster is known to lack that
 /// service. `cluster` is the value of `--cluster`. The exit code stays, because scripts rely on it.
 #[must_use]
 pub fn explain(mut failure: Failure, service: &str, cluster: Option<&str>) -> Failure {
@@ -29,8 +63,25 @@ pub fn explain(mut failure: Failure, service: &str, cluster: Option<&str>) -> Fa
             "the cluster in {dir} does not host {service}; nothing was changed; `{synod} \
              down{flag}` and then `{synod} up {service} --detach{flag}` add it, and keep the data"
         );
+    } else if is_refusal && joined_folder().is_some() && is_missing(service) {
+        let advice = how_to_add(service);
+        failure.what =
+            format!("the cluster does not host {service}; nothing was changed; {advice}");
     }
     failure
+}
+
+/// Whether the cluster that this process has called reports other services, and not this one.
+fn is_missing(service: &str) -> bool {
+    let Some((addresses, options)) = CALLED.get() else { return false };
+    let ask = async {
+        let operator = Operator::new(addresses.clone(), options.clone());
+        let nodes = operator.nodes(Duration::from_millis(EXPLAIN_TIMEOUT_MS)).await;
+        let hosted = nodes.services();
+        Ok(!hosted.is_empty() && hosted.iter().all(|other| other.name != service))
+    };
+    // The caller may be inside a runtime, which cannot be nested.
+    std::thread::scope(|scope| matches!(scope.spawn(|| crate::block_on(ask)).join(), Ok(Ok(true))))
 }
 
 /// The directory of a cluster's file, if `synod up` runs the cluster and no node has `service`.

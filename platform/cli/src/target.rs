@@ -25,10 +25,10 @@ const MAX_OPEN_TIMEOUT_MS: u64 = 5_000;
 const YEAR_MS: u64 = 365 * 86_400_000;
 
 /// Time that a node has to explain why a command has failed, in milliseconds.
-const EXPLAIN_TIMEOUT_MS: u64 = 300;
+pub(crate) const EXPLAIN_TIMEOUT_MS: u64 = 300;
 
 /// The cluster that this process has called.
-static CALLED: OnceLock<(Vec<String>, Options)> = OnceLock::new();
+pub(crate) static CALLED: OnceLock<(Vec<String>, Options)> = OnceLock::new();
 
 /// The flags that select a command's cluster.
 #[derive(Args, Clone, Debug)]

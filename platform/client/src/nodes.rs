@@ -168,7 +168,7 @@ impl Nodes {
             if let Some(denial) = errors.find(|error| error.is_denial()) {
                 return Err(NotOperated::NotDone(format!("{denial}; nothing was changed")));
             }
-            let what = "no node could be reached; is the cluster running? `synod up` starts one";
+            let what = "no node could be reached; is the cluster running?";
             return Err(NotOperated::Unreachable(what.into()));
         };
         let Some(leader) = newest.log.leader else {

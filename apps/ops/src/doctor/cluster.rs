@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use synod_cli::hosting::joined_folder;
 use synod_engine::NodeId;
 use synod_lifecycle::{Problem, Severity};
 use synod_runtime::Founding;
@@ -39,6 +40,20 @@ pub(super) fn members(examined: &Examined) -> Vec<Finding> {
     findings.extend(finding::voters(voters.count()));
     findings.extend(automatic_founding(examined));
     findings
+}
+
+fn how_to_start() -> &'static str {
+    match joined_folder() {
+        Some(_) => "start it, with `synod join` on its machine",
+        None => "start it, in a local cluster with `synod up`",
+    }
+}
+
+fn how_to_replace() -> &'static str {
+    match joined_folder() {
+        Some(_) => "let a new machine join with --replace",
+        None => "`synod members replace` it",
+    }
 }
 
 fn automatic_founding(Examined { hosts, ensemble, .. }: &Examined) -> Option<Finding> {
@@ -108,17 +123,13 @@ fn member(examined: &Examined, member: &Member) -> Option<Finding> {
                 Some(damage) => {
                     Finding::problem(format!("node {id} is down: {damage}"), &no_majority(examined))
                 }
-                None => Finding::problem(
-                    what,
-                    ensemble.advice("start it, in a local cluster with `synod up`", START),
-                ),
+                None => Finding::problem(what, ensemble.advice(how_to_start(), START)),
             }
             .of_kind(NODE_DOWN),
             false => Finding::problem(
                 what,
                 ensemble.advice(
-                    "start it, in a local cluster with `synod up`; if it is lost for good, \
-                     `synod members replace` it",
+                    &format!("{}; if it is lost for good, {}", how_to_start(), how_to_replace()),
                     START,
                 ),
             )

@@ -20,6 +20,7 @@ use synod_cli::{LogFormat, block_on};
 use synod_service::commands::Run;
 
 pub use declaration::COMMANDS;
+pub use setup::connect::refresh_members;
 
 #[derive(Subcommand, Debug)]
 enum Command {

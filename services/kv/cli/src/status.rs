@@ -12,7 +12,9 @@ use synod_cli::output::{counted, print_json, table};
 use synod_cli::program::{program, shell_quote};
 use synod_cli::target::{ClusterArgs, Target};
 use synod_cli::{note, outln, usage};
-use synod_client::{Node, NodeReport, Nodes, OpenError, Service, ServiceReport, State, ask_admin};
+use synod_client::{
+    Node, NodeReport, Nodes, NotOperated, OpenError, Service, ServiceReport, State, ask_admin,
+};
 use synod_cluster::discovery;
 use synod_consensus::Role;
 use synod_engine::NodeId;
@@ -100,6 +102,9 @@ pub async fn run(args: StatusArgs) -> Result<Exit> {
                 note!("{why}");
             }
             Ok(Exit::Done)
+        }
+        Err(NotOperated::Unreachable(_)) if nodes.iter().all(|node| node.report.is_err()) => {
+            Err(Failure::unreachable("no node could be reached").in_json(json))
         }
         led => led.map(|()| Exit::Done).map_err(|why| Failure::from(why).in_json(json)),
     }

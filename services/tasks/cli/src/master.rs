@@ -5,6 +5,7 @@ use std::time::Duration;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::hosting::how_to_add;
 use synod_tasks_client::http::{Ask, Masters, Response, body};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -70,7 +71,7 @@ impl Master {
             }
         };
         let Ok(answered) = timeout_at(deadline, asking).await else {
-            let hint = "is the cluster running, and are these its HTTP addresses? `synod up tasks` starts one";
+            let hint = synod_cli::hosting::unreachable_advice();
             return Err(match ask {
                 Ask::Post(_) => Failure::new(
                     Exit::Unknown,
@@ -88,7 +89,7 @@ impl Master {
         let body = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         Err(match (code.as_u16(), body["error"].as_str()) {
             (404, None) => {
-                Failure::usage("this cluster runs no tasks; `synod up tasks` starts one that does")
+                Failure::usage(format!("this cluster does not host tasks; {}", how_to_add("tasks")))
             }
             (404, Some(why)) => Failure::new(Exit::No, why),
             (400 | 413, Some(why)) => Failure::usage(why),

@@ -2,16 +2,18 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::Args;
+use futures_util::future::select_ok;
 use serde_json::json;
-use synod_auth_server::folder::CA;
+use synod_auth_server::folder::{CA, Folder};
 use synod_auth_server::wire::{Directory, token_id};
 use synod_cli::exit::{Exit, Result};
-use synod_cli::outln;
 use synod_cli::output::print_json;
+use synod_cli::{block_on, hosting, outln};
 use synod_cluster::config::{Cluster, TlsSettings};
+use synod_cluster::layout::CLUSTER_FILE;
 use synod_tls::{Connector, Tls};
 
 use super::admission::Verified;
@@ -23,6 +25,11 @@ use crate::token::{Kind, Token, TokenArgs};
 /// The file that names the cluster to which the folder's keys belong.
 pub(super) const LINEAGE_FILE: &str = "connected-to";
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Duration of a command that may have waited for a member that no longer exists.
+const SLOW: Duration = Duration::from_secs(1);
+/// Age from which the list of members is refreshed after any command.
+const STALE: Duration = Duration::from_secs(3_600);
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The arguments of `synod connect`.
 #[derive(Args, Debug)]
@@ -60,17 +67,14 @@ pub(crate) async fn run(args: ConnectArgs) -> Result<Exit> {
 
     // This takes the path of all later commands.
     let cluster = Cluster::read(&home.cluster_file())?;
-    let mut tls = cluster.tls.ok_or_else(|| failed("cluster.toml has no [tls]"))?;
+    let tls = cluster.tls.ok_or_else(|| failed("cluster.toml has no [tls]"))?;
     Connector::new(Tls::client(tls.files()).map_err(failed)?).install();
     let nodes =
         Nodes::new(cluster.nodes.into_iter().map(|node| node.client).collect(), TIMEOUT, args.json);
     let directory: Directory = nodes.ask("directory", "null").await?;
     let me: serde_json::Value = nodes.ask("me", "").await?;
 
-    for path in [&mut tls.ca].into_iter().chain(&mut tls.cert).chain(&mut tls.key) {
-        *path = path.strip_prefix(&home.folder.0).map_or(path.clone(), PathBuf::from);
-    }
-    store(&home, &directory, tls)?;
+    store(&home, &directory, relative_to(&home.folder, tls))?;
     if args.json {
         print_json(&json!({ "user": me["user"], "cluster_file": home.cluster_file() }));
     } else {
@@ -81,6 +85,35 @@ pub(crate) async fn run(args: ConnectArgs) -> Result<Exit> {
         home.note_cluster_file();
     }
     Ok(Exit::Done)
+}
+
+/// Updates a laptop's list of members after a command that took `elapsed`, if the list may be out of
+/// date. A replaced member would delay every later command. After a failure, a later command tries again.
+pub fn refresh_members(elapsed: Duration) -> Option<()> {
+    let folder = Folder(hosting::joined_folder().filter(|dir| dir.join(LINEAGE_FILE).exists())?);
+    let file = fs::File::open(folder.0.join(CLUSTER_FILE)).ok()?;
+    let age = file.metadata().and_then(|file| file.modified()).ok()?.elapsed();
+    if elapsed < SLOW && age.is_ok_and(|age| age < STALE) {
+        return None;
+    }
+    file.set_modified(SystemTime::now()).ok();
+
+    // All members are asked at once, so that a dead one costs no time.
+    let cluster = folder.cluster().filter(|cluster| !cluster.nodes.is_empty())?;
+    let requests = cluster.nodes.iter().map(|node| {
+        let member = Nodes::new(vec![node.client.clone()], REFRESH_TIMEOUT, false);
+        Box::pin(async move { member.ask::<Directory>("directory", "null").await })
+    });
+    let (directory, _) = block_on(select_ok(requests)).ok()?;
+    let tls = cluster.tls.clone().filter(|_| directory.cluster == cluster.cluster)?;
+    folder.store_cluster(&directory, relative_to(&folder, tls)).ok()
+}
+
+fn relative_to(folder: &Folder, mut tls: TlsSettings) -> TlsSettings {
+    for path in [&mut tls.ca].into_iter().chain(&mut tls.cert).chain(&mut tls.key) {
+        *path = path.strip_prefix(&folder.0).map_or(path.clone(), PathBuf::from);
+    }
+    tls
 }
 
 fn store(home: &Home, directory: &Directory, tls: TlsSettings) -> Result<()> {
