@@ -10,6 +10,7 @@
 //! | `admission` | verifies the cluster, and uses a token |
 //! | `launch`, `systemd` | start the node |
 //! | `enrol`, `membership` | the steps by which `join` makes a machine a member; `join` has the overview |
+//! | `task_settings` | passes the cluster's `tasks.toml` on |
 //! | `worker` | runs a storage node or an agent, and renews its certificate |
 
 pub(crate) mod address;
@@ -22,6 +23,7 @@ pub(crate) mod join;
 pub(crate) mod launch;
 mod membership;
 mod systemd;
+mod task_settings;
 mod worker;
 
 use std::fmt::Display;

@@ -7,11 +7,13 @@ use humantime::{format_rfc3339_seconds, parse_duration};
 use serde::Deserialize;
 use serde_json::json;
 use synod_auth_server::secrets::{digest_of, random, token};
-use synod_cli::exit::Result;
+use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
 use synod_io::clock;
-use synod_rights::{AccessKey, Command, Digest, ListedToken, Listing, Permission, Token};
+use synod_rights::{
+    AccessKey, Command, Digest, KV, Kind, ListedToken, Listing, NODE, Permission, Token,
+};
 
 use crate::nodes::{AccessArgs, Nodes};
 use crate::password;
@@ -26,6 +28,61 @@ pub(crate) struct UsersArgs {
     pub(crate) at: AccessArgs,
     #[command(subcommand)]
     action: Action,
+}
+
+/// The rights of a new user that need no separate role.
+#[derive(Args, Debug)]
+struct OwnData {
+    /// With a role of the user's name, which may read and write NAME/ in kv and etcd, NAME: in Redis,
+    /// and the bucket NAME
+    #[arg(long, value_name = "NAME", value_parser = prefix)]
+    prefix: Option<String>,
+    /// With --prefix: further keys of Redis, such as rq: for RQ, or '' for all; repeatable
+    #[arg(long = "redis-prefix", value_name = "PREFIX", requires = "prefix")]
+    redis_prefixes: Vec<String>,
+}
+
+fn prefix(text: &str) -> std::result::Result<String, &'static str> {
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    match (3..=63).contains(&text.len()) && text.bytes().all(is_plain) {
+        true => Ok(text.into()),
+        false => Err("the name is also a bucket's, so it has 3 to 63 small letters, digits and -"),
+    }
+}
+
+impl OwnData {
+    /// Makes the role for a new `user`, if there is a prefix. Returns the role's name.
+    async fn grant(self, nodes: &Nodes, user: &str, roles: &[String]) -> Result<Option<String>> {
+        let Some(name) = self.prefix else { return Ok(None) };
+        let mut prefixes = vec![(KV, format!("{name}/")), ("fs", format!("/buckets/{name}/"))];
+        let of_redis = self.redis_prefixes.into_iter().chain([format!("{name}:")]);
+        prefixes.extend(of_redis.map(|prefix| ("redis", prefix)));
+        let mut wanted = Vec::new();
+        for (service, prefix) in prefixes {
+            let kinds = [Kind::Read, Kind::Write].into_iter();
+            for kind in kinds.chain((service == KV).then_some(Kind::Watch)) {
+                wanted.push(Permission { service: service.into(), prefix: prefix.clone(), kind });
+            }
+        }
+        wanted.sort();
+        wanted.dedup();
+
+        // The role comes first, so the reasons for which the user would be refused are checked here.
+        // An equal role is that of a removed user, or of an interrupted command.
+        let listing: Listing = nodes.ask("list", "").await?;
+        let missing = roles.iter().find(|role| !listing.roles.contains_key(*role));
+        let why = if listing.users.contains_key(user) || user == NODE {
+            format!("there is a user {user:?} already")
+        } else if let Some(role) = missing {
+            format!("there is no role {role:?}")
+        } else if listing.roles.get(user).is_some_and(|granted| *granted != wanted) {
+            format!("there is a role {user:?} with other rights; remove it, or use --role")
+        } else {
+            nodes.change(&Command::Grant(user.into(), wanted)).await?;
+            return Ok(Some(user.into()));
+        };
+        Err(Failure::new(Exit::NotDone, format!("{why}; nothing was changed")))
+    }
 }
 
 #[derive(Subcommand, Debug)]
@@ -44,6 +101,8 @@ enum Action {
         /// With a password, from the terminal or standard input
         #[arg(long)]
         password: bool,
+        #[command(flatten)]
+        own: OwnData,
     },
     /// Remove a user, with password and tokens
     Remove { user: String },
@@ -90,12 +149,12 @@ pub(crate) async fn run(UsersArgs { at, action }: UsersArgs) -> Result<()> {
         Action::Me => return me(&nodes).await,
         Action::Token { user, name, valid } => return add_token(&nodes, user, name, valid).await,
         Action::Key { user, name, valid } => return add_key(&nodes, user, name, valid).await,
-        Action::Add { user, roles, password } => Command::AddUser {
-            user,
-            roles,
-            password: password.then(password::read).transpose()?,
-            key: random(),
-        },
+        Action::Add { user, mut roles, password, own } => {
+            let password = password.then(password::read).transpose()?;
+            let own_role = own.grant(&nodes, &user, &roles).await?;
+            roles.extend(own_role);
+            Command::AddUser { user, roles, password, key: random() }
+        }
         Action::Remove { user } => Command::RemoveUser(user),
         Action::Password { user, none } => {
             Command::SetPassword(user, (!none).then(password::read).transpose()?)

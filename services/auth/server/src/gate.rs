@@ -16,6 +16,7 @@ use synod_tls::Credential;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
 
+use crate::app_login::digest_of_login;
 use crate::secrets::{digest_of, is_password, random};
 
 /// Maximum number of cached passwords: one for each possible user.
@@ -117,8 +118,10 @@ impl Guard {
     }
 
     fn token(&self, token: &str) -> Option<(String, Proof)> {
-        let digest = digest_of(token);
-        Some((self.rights.borrow().as_ref()?.bearer(&digest)?.into(), Proof::Token(digest)))
+        let rights = self.rights.borrow();
+        let rights = rights.as_ref()?;
+        let digest = digest_of_login(rights, token).unwrap_or_else(|| digest_of(token));
+        Some((rights.bearer(&digest)?.into(), Proof::Token(digest)))
     }
 }
 

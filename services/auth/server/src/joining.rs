@@ -27,7 +27,7 @@ use crate::keeper::Keeper;
 use crate::refusal::{Answer, Refusal, parse, respond};
 use crate::routes::catch_up;
 use crate::secrets::digest_of;
-use crate::wire::{Hello, Introduction, Join, Welcome, token_id};
+use crate::wire::{Hello, Introduction, Join, TASK_SETTINGS, Welcome, token_id};
 
 /// The lifetime of a laptop's certificate.
 const USER_LIFETIME_S: u64 = 365 * 86_400;
@@ -171,7 +171,9 @@ pub(crate) async fn join(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Answ
     let mut directory = keeper.directory(&issuer.authority.certificate);
     directory.roster = (!matches!(role, Role::User(_))).then(|| Roster::clone(&roster));
     let authority_key = folder.authority_key(&issuer.authority.key)?;
+    let task_settings = Folder(keeper.node.dir.clone()).read(TASK_SETTINGS)?;
     respond(&Welcome {
+        task_settings: task_settings.filter(|_| directory.roster.is_some()).unwrap_or_default(),
         directory,
         holder: holder.clone(),
         certificate: issuer.issue(&join.key, holder)?,

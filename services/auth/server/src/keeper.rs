@@ -168,7 +168,12 @@ impl Keeper {
 
     /// Makes a change. When it is done, this node has applied it.
     pub(crate) async fn propose(&self, command: &TrustCommand) -> Result<(), Refusal> {
-        let write = self.group.write(command.encode(clock::now_s()));
+        self.write(command.encode(clock::now_s())).await
+    }
+
+    /// Like [`propose`](Self::propose), for any encoded command.
+    pub(crate) async fn write(&self, command: Vec<u8>) -> Result<(), Refusal> {
+        let write = self.group.write(command);
         match timeout(PROPOSAL_TIMEOUT, write).await.unwrap_or(Outcome::Unknown) {
             Outcome::Done(done) => done.map_err(Refusal::refused),
             Outcome::Refused(why) => Err(Refusal::unavailable(why)),

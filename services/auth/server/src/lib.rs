@@ -11,6 +11,7 @@
 //! | `POST /auth/me` | to be a user | | the caller's name and permissions, once this node has all changes |
 //! | `POST /auth/secret` | `admin` on `auth` | `{"password": TEXT}`, or `"token"` | the password's hash, or a new token and its digest, for the console |
 //! | `POST /auth/access` | `admin` on `auth` | a request of `synod access` | see `wire` |
+//! | `POST /auth/app-login` | `admin` on `auth` | a user's name | the login for the apps with that identity |
 //! | `POST /auth/callers` | `read` on `auth` | | this node's clients |
 //! | `POST /auth/hello`, `join`, `renew`, `directory`, `authority-key` | see `joining` | | |
 //!
@@ -19,6 +20,7 @@
 
 mod access;
 mod accounts;
+mod app_login;
 mod console;
 pub mod folder;
 mod gate;

@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use crate::accounts::GroupAccounts;
 use crate::gate::Guard;
 use crate::keeper::{Keeper, KeeperLifecycle};
-use crate::{Published, access, console, grants, joining};
+use crate::{Published, access, app_login, console, grants, joining};
 
 /// More than the longest command that makes sense.
 const MAX_BYTES: usize = 256 << 10;
@@ -66,6 +66,7 @@ pub(crate) fn shown(
 
     let service = service
         .route("/access", post(access::access).with_state(keeper.clone()))
+        .route("/app-login", post(app_login::login).with_state(keeper.clone()))
         .route("/callers", post(access::callers).with_state(keeper.clone()))
         .route("/hello", post(joining::hello).with_state(keeper.clone()))
         .route("/join", post(joining::join).with_state(keeper.clone()))
@@ -73,6 +74,7 @@ pub(crate) fn shown(
         .route("/directory", post(joining::directory).with_state(keeper.clone()))
         .route("/authority-key", post(joining::authority_key).with_state(keeper.clone()))
         .needs("/auth/access", Needs::Right(Kind::Admin))
+        .needs("/auth/app-login", Needs::Right(Kind::Admin))
         .needs("/auth/callers", Needs::Right(Kind::Read))
         .needs("/auth/directory", Needs::User)
         .needs("/auth/authority-key", Needs::User)

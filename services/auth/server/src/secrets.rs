@@ -4,6 +4,8 @@ use argon2::{Algorithm, Argon2, Params, Version};
 use ring::digest::{SHA256, digest};
 use synod_rights::{Digest, Password};
 
+/// The start of every token, by which scanners find one that has leaked.
+pub(crate) const TOKEN_PREFIX: &str = "synod_";
 const MIN_PASSWORD_CHARS: usize = 8;
 const MAX_PASSWORD_BYTES: usize = 1_024;
 
@@ -61,10 +63,10 @@ fn salted(password: &str, salt: [u8; 16]) -> Password {
     Password::Argon2id { salt, hash }
 }
 
-/// A new token. Its prefix lets scanners find one that has leaked.
+/// A new token.
 #[must_use]
 pub fn token() -> String {
-    format!("synod_{}", hex::encode(random::<24>()))
+    format!("{TOKEN_PREFIX}{}", hex::encode(random::<24>()))
 }
 
 /// Hashes a token for storage. Tokens are long and random, so a fast hash suffices.

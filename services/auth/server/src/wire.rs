@@ -13,6 +13,9 @@ use synod_rights::trust::{Holder, Invitation, Role, Roster};
 
 use crate::secrets::digest_of;
 
+/// The file in a machine's data directory with the settings of the service `tasks`.
+pub const TASK_SETTINGS: &str = "tasks.toml";
+
 /// The name of a public key in lists and files.
 #[must_use]
 pub fn key_id(public_key: &str) -> String {
@@ -73,6 +76,9 @@ pub struct Welcome {
     pub holder: Holder,
     pub certificate: String,
     pub authority_key: Option<String>,
+    /// For a machine, the member's [`TASK_SETTINGS`]. 0.1.5 sends none.
+    #[serde(default)]
+    pub task_settings: String,
 }
 
 /// The answer of `/auth/directory` to the cluster id and version of the caller's roster, if it has one.

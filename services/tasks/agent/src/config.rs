@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 
@@ -23,6 +23,8 @@ use crate::{FileSettings, Placement, sandbox, volume};
 const FILE: &str = "tasks.toml";
 const MAX_FILE_BYTES: usize = 64 << 10;
 const MAX_ENTRIES: usize = 32;
+/// Distance of the default port of DNS from the node's client port: 8600 beside 7101.
+const DNS_PORT_OFFSET: u16 = 1_499;
 const MIB: u64 = 1 << 20;
 /// The disk space that an agent leaves free on a machine that is no node.
 const RESERVE_BYTES: u64 = 512 * MIB;
@@ -34,18 +36,28 @@ pub struct Config {
     master: Policy,
     pub(crate) agent: Agent,
     pub(crate) files: FileSettings,
-    dns: Option<DnsSettings>,
+    dns: Option<Dns>,
+}
+
+/// The table `[dns]`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Dns {
+    /// The port at the node's own address.
+    port: Option<NonZeroU16>,
+    /// Another address and port.
+    listen: Option<SocketAddr>,
+    #[serde(default = "default_domain")]
+    domain: String,
 }
 
 /// The DNS server of a node.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct DnsSettings {
     /// The address for UDP and TCP.
     pub listen: SocketAddr,
     /// The domain below which apps have their names.
-    #[serde(default = "default_domain")]
     pub domain: String,
 }
 
@@ -53,7 +65,7 @@ fn default_domain() -> String {
     "synod".into()
 }
 
-impl DnsSettings {
+impl Dns {
     fn check(&self) -> Result<(), ErrorMessage> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
         let is_label =
@@ -62,9 +74,22 @@ impl DnsSettings {
         if self.domain.len() > 180 || !self.domain.trim_end_matches('.').split('.').all(is_label) {
             bail!("domain must be a name such as \"apps.example\", of 180 bytes at most");
         }
-        (self.listen.port() > 0)
-            .then_some(())
-            .ok_or_else(|| "listen needs a port, such as 8600".into())
+        match self.listen {
+            Some(_) if self.port.is_some() => bail!("[dns] has port or listen, not both"),
+            Some(listen) if listen.port() == 0 => bail!("listen needs a port, such as 8600"),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// The address on a node that listens for clients at `client`.
+    fn address(&self, client: &str) -> io::Result<SocketAddr> {
+        if let Some(listen) = self.listen {
+            return Ok(listen);
+        }
+        let own = client.to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound)?;
+        let port = self.port.map(NonZeroU16::get).or(own.port().checked_add(DNS_PORT_OFFSET));
+        let port = port.ok_or_else(|| io::Error::other("the client port is too high; set port"))?;
+        Ok(SocketAddr::new(own.ip(), port))
     }
 }
 
@@ -142,7 +167,7 @@ impl Config {
     fn checked(self) -> Result<Self, ErrorMessage> {
         let Self { master, agent, files, dns } = &self;
         files.check()?;
-        dns.as_ref().map_or(Ok(()), DnsSettings::check)?;
+        dns.as_ref().map_or(Ok(()), Dns::check)?;
         let day = 86_400_000;
         for (key, value, range) in [
             ("unreachable_ms", master.unreachable_ms, 3_000..=day),
@@ -190,10 +215,15 @@ impl Config {
         &self.files
     }
 
-    /// The settings of the node's DNS server, if it has one.
-    #[must_use]
-    pub fn dns(&self) -> Option<&DnsSettings> {
-        self.dns.as_ref()
+    /// The settings of the DNS server, if any, of a node that listens for clients at `client`.
+    ///
+    /// # Errors
+    /// A message for the operator if the server has no address.
+    pub fn dns(&self, client: &str) -> Result<Option<DnsSettings>, String> {
+        let Some(dns) = &self.dns else { return Ok(None) };
+        let listen = dns.address(client);
+        let listen = listen.map_err(|error| format!("{FILE}: [dns] beside {client}: {error}"))?;
+        Ok(Some(DnsSettings { listen, domain: dns.domain.clone() }))
     }
 
     /// The address of the fixed ports; `None` for all addresses. An agent whose tasks are published on

@@ -5,6 +5,7 @@
 mod children;
 mod custom;
 mod exec;
+mod gateway;
 mod health;
 mod mask;
 mod output;
@@ -30,7 +31,7 @@ use synod_tasks_client::read::Field;
 use synod_tasks_client::recordio::Events;
 use synod_tasks_client::write::{self, id, typed};
 use synod_tasks_core::agent::GRACE_MS;
-use synod_tasks_core::{State, Status, TaskId};
+use synod_tasks_core::{BUILT_IN, State, Status, TaskId};
 use synod_tls::{PlainAccess, Stream};
 use tokio::net::TcpStream;
 use tokio::signal::unix::{SignalKind, signal};
@@ -39,6 +40,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::api::ROUTE;
 use crate::record::End;
+use crate::secrets::Confidential;
+pub(crate) use gateway::Identity;
 pub(crate) use shared::Shared;
 
 /// An executor that cannot reach its agent for this time ends its tasks.
@@ -56,16 +59,21 @@ pub async fn execute() -> io::Result<()> {
     io::stdin().read_line(&mut line)?;
     let info: Value =
         serde_json::from_str(line.strip_suffix('\n').ok_or(io::ErrorKind::UnexpectedEof)?)?;
-    let (command, secrets) = match &info {
-        Value::Array(_) => (None, Vec::deserialize(&info)?),
-        _ => (Field("command", &info).maybe(Command::read).map_err(io::Error::other)?, Vec::new()),
-    };
     let variable = |name| std::env::var(name).map_err(io::Error::other);
+    let (command, confidential) = match &info {
+        // An agent of 0.1.5 starts this program if its own file has been replaced.
+        Value::Array(_) => {
+            (None, Some(Confidential { secrets: Vec::deserialize(&info)?, identity: None }))
+        }
+        _ if variable("MESOS_FRAMEWORK_ID")? == BUILT_IN => (None, Option::deserialize(&info)?),
+        _ => (Field("command", &info).maybe(Command::read).map_err(io::Error::other)?, None),
+    };
     let port =
         variable("MESOS_AGENT_ENDPOINT")?.rsplit(':').next().and_then(|text| text.parse().ok());
     let port = port.ok_or_else(|| io::Error::other("MESOS_AGENT_ENDPOINT has no port"))?;
     let ids = (id(&variable("MESOS_FRAMEWORK_ID")?), id(&variable("MESOS_EXECUTOR_ID")?));
-    let shared = Arc::new(Shared::new(variable("MESOS_SANDBOX")?.into(), port, secrets)?);
+    let sandbox = variable("MESOS_SANDBOX")?.into();
+    let shared = Arc::new(Shared::new(sandbox, port, confidential.unwrap_or_default()).await?);
     if let Some(mask) = shared.setup.umask {
         umask(Mode::from_raw_mode(mask as _));
     }
@@ -311,7 +319,8 @@ mod tests {
         let process = Process::of(std::process::id() as i32).unwrap();
         Record { process, setup: None }.write(home.path(), container).unwrap();
         let sandbox = crate::sandbox::path(home.path(), container);
-        let shared = Shared::new(sandbox, agent.local_addr().unwrap().port(), Vec::new()).unwrap();
+        let port = agent.local_addr().unwrap().port();
+        let shared = Shared::new(sandbox, port, Confidential::default()).await.unwrap();
         let (mut executor, mut changed) =
             Executor::new(shared.into(), (id("framework"), id("executor")));
         executor.queue_update("task".into(), Status::new(State::Finished, Source::Executor, 0));

@@ -4,7 +4,8 @@
 //! the line after writing the container's record. Whenever the agent is killed, a container
 //! therefore either has that record or has run nothing.
 //!
-//! The line is JSON: the `CommandInfo` of a framework's executor, the list of a task's secrets, or null.
+//! The line is JSON: the `CommandInfo` of a framework's executor, the secrets and the login of an app's
+//! task, or null.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -29,8 +30,7 @@ use crate::container::{Machine, Monitor};
 use crate::executor::RECOVERY;
 use crate::logs::{self, Log};
 use crate::record::{Record, Setup};
-use crate::secrets::{self, Revealed};
-use crate::uplink::KnownMasters;
+use crate::secrets::{self, Confidential};
 use crate::user::{User, UserNames};
 use crate::{sandbox, volume};
 
@@ -50,7 +50,7 @@ pub(crate) struct Launch {
 /// The secrets and the volume of an app's task.
 #[derive(Default)]
 struct Provided {
-    secrets: Vec<Revealed>,
+    confidential: Option<Confidential>,
     volume: Option<PathBuf>,
 }
 
@@ -104,7 +104,7 @@ impl Launch {
             .then(|| UserNames::read(&parse(&self.framework), &executor, &task));
         let user = find_user(machine, user_names.as_ref()).await?;
 
-        let Provided { secrets, volume } = match is_app {
+        let Provided { confidential, volume } = match is_app {
             true => self.provide(machine, sandbox, &task, user.as_ref()).await?,
             false => Provided::default(),
         };
@@ -124,7 +124,7 @@ impl Launch {
         };
         let line = match is_custom {
             true => executor["command"].clone(),
-            false => json!((!secrets.is_empty()).then_some(secrets)),
+            false => json!(confidential),
         };
         Ok((setup, line))
     }
@@ -139,14 +139,14 @@ impl Launch {
     ) -> Result<Provided, ErrorMessage> {
         let app = AppTask::read(Field("task", task))?;
         let mut provided = Provided::default();
-        if !app.secrets.is_empty() {
-            let nodes = KnownMasters::load(&machine.placement).masters;
-            provided.secrets = secrets::fetch(&app.secrets, nodes).await?;
-            secrets::write_files(&provided.secrets, sandbox, owner)
+        let task = self.task_id.as_deref().unwrap_or_default();
+        if !app.secrets.is_empty() || app.identity.is_some() {
+            let confidential = secrets::fetch(&app, task, &machine.placement).await?;
+            secrets::write_files(&confidential.secrets, sandbox, owner)
                 .context("its secret files cannot be written")?;
+            provided.confidential = Some(confidential);
         }
         if let Some(name) = &app.volume {
-            let task = self.task_id.as_deref().unwrap_or_default();
             let linked = volume::prepare(&machine.home, task, owner)
                 .and_then(|path| symlink(&path, sandbox.join(name)).map(|()| path));
             provided.volume = Some(linked.context("its volume cannot be used")?);

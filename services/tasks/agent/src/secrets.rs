@@ -1,5 +1,5 @@
-//! The secrets of an app's task. The agent reads them from the key-value store at each start, and hands
-//! them to the container through a pipe. They are in no journal and in no record.
+//! The secrets and the login of an app's task. The agent gets them from the master at each start, and
+//! hands them to the container through a pipe. They are in no journal and in no record.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
@@ -11,10 +11,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_error::{ErrorMessage, bail};
-use synod_tasks_client::app_task::Secret;
-use synod_tasks_client::http::Masters;
+use synod_tasks_client::app_task::{AppTask, Login, Secret};
+use synod_tls::Connector;
 use tokio::time::{sleep, timeout};
 
+use crate::Placement;
+use crate::executor::Identity;
+use crate::uplink::KnownMasters;
 use crate::user::User;
 
 /// The folder in a sandbox with the secrets that are files.
@@ -32,27 +35,53 @@ pub(crate) struct Revealed {
     pub(crate) value: Vec<u8>,
 }
 
-/// Reads the values. An error is the message for the task.
+/// All that a task gets, and that must reach no disk or log.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Confidential {
+    pub(crate) secrets: Vec<Revealed>,
+    pub(crate) identity: Option<Identity>,
+}
+
+/// Gets the secrets and the login of the task with this id. An error is the message for the task.
 pub(crate) async fn fetch(
-    secrets: &[Secret],
-    mut nodes: Masters,
-) -> Result<Vec<Revealed>, ErrorMessage> {
-    let (mut revealed, mut last_error) = (Vec::new(), "no node answers".to_owned());
-    let all = async {
-        while let Some(secret) = secrets.get(revealed.len()) {
-            match secret.fetch(&mut nodes).await {
-                Ok(value) => revealed.push(Revealed::new(secret, value?.into())?),
-                Err(error) => {
-                    last_error = error.to_string();
-                    sleep(RETRY_PAUSE).await;
-                }
+    app: &AppTask,
+    task: &str,
+    placement: &Placement,
+) -> Result<Confidential, ErrorMessage> {
+    let mut nodes = KnownMasters::load(placement).masters;
+    let mut all = Confidential::default();
+    let mut last_error = "no node answers".to_owned();
+    let fetch_all = async {
+        while let Some(secret) = app.secrets.get(all.secrets.len()) {
+            match secret.fetch_for(task, &mut nodes).await {
+                Ok(value) => all.secrets.push(Revealed::new(secret, value?.into())?),
+                Err(error) => pause(&mut last_error, error).await,
+            }
+        }
+        while let (Some(user), None) = (&app.identity, &all.identity) {
+            match Login::fetch_for(task, &mut nodes).await {
+                Ok(login) => all.identity = Some(identity(user, login?, placement)?),
+                Err(error) => pause(&mut last_error, error).await,
             }
         }
         Ok::<_, ErrorMessage>(())
     };
-    let fetched = timeout(TIMEOUT, all).await;
+    let fetched = timeout(TIMEOUT, fetch_all).await;
     fetched.map_err(|_| format!("its secrets cannot be read: {last_error}"))??;
-    Ok(revealed)
+    Ok(all)
+}
+
+async fn pause(last_error: &mut String, error: io::Error) {
+    *last_error = error.to_string();
+    sleep(RETRY_PAUSE).await;
+}
+
+fn identity(user: &str, login: Login, placement: &Placement) -> Result<Identity, ErrorMessage> {
+    let mut files = Connector::current().environment().into_iter();
+    let (_, authorities) = files.find(|(name, _)| *name == "SYNOD_CA").ok_or("it needs TLS")?;
+    // The container has another working directory.
+    let authorities = std::path::absolute(authorities).map_err(ErrorMessage::new)?;
+    Ok(Identity { user: user.into(), login, authorities, placement: placement.clone() })
 }
 
 impl Revealed {

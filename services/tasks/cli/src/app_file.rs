@@ -20,7 +20,7 @@ use self::include::Sources;
 use crate::definition::{self, Definition, Program, RESTART_POLICIES, milliseconds};
 use crate::files::FileSpec;
 
-const KEYS: [&str; 33] = [
+const KEYS: [&str; 34] = [
     "include",
     "name",
     "command",
@@ -41,6 +41,7 @@ const KEYS: [&str; 33] = [
     "env",
     "secrets",
     "secret_files",
+    "identity",
     "volume",
     "user",
     "files",
@@ -139,6 +140,7 @@ impl AppFile {
                 }
                 "secrets" => app.secrets = entry.pairs(label)?,
                 "secret_files" => app.secret_files = entry.pairs(label)?,
+                "identity" => app.identity = Some(entry.parsed(label)?),
                 "volume" => app.volume = Some(entry.volume()?),
                 "restart" => app.restart = Some(entry.parsed(restart_policy)?),
                 "role" => app.role = entry.parsed(label)?,

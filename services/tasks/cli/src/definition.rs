@@ -73,6 +73,9 @@ pub(crate) struct Definition {
     /// Like --secret, but the variable names a file with the value
     #[arg(long = "secret-file", value_name = "VARIABLE=KEY", value_parser = secret)]
     pub(crate) secret_files: Vec<(String, String)>,
+    /// A user whose rights the tasks get in Redis, S3 and etcd, through the variables of their clients
+    #[arg(long, value_name = "USER")]
+    pub(crate) identity: Option<String>,
     /// A folder that outlives an instance's tasks, and binds it to its machine
     #[arg(long, value_name = "NAME", value_parser = volume)]
     pub(crate) volume: Option<String>,
@@ -184,6 +187,7 @@ impl Definition {
             let secrets = secrets.iter().cloned();
             task.secrets.extend(secrets.map(|(variable, key)| Secret { variable, key, is_file }));
         }
+        task.identity.clone_from(&self.identity);
         task.volume.clone_from(&self.volume);
         task.proxy_protocol = self.proxy_protocol;
         task.stop_signal = self.stop_signal.filter(|signal| *signal != StopSignal::Term);

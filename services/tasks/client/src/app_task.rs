@@ -15,6 +15,11 @@ use crate::read::{Field, Result};
 
 /// The label of a `TaskInfo` with the app for which a one-off command runs.
 pub const APP_LABEL: &str = "synod.app";
+/// The route at which an agent gets a secret of one of its tasks.
+pub const SECRET_ROUTE: &str = "/tasks/secret";
+/// The route at which an agent gets the [`Login`] of one of its tasks.
+pub const LOGIN_ROUTE: &str = "/tasks/login";
+
 const MAX_SECRETS: usize = 64;
 /// Names in a sandbox that the agent uses.
 const RESERVED: [&str; 4] = ["stdout", "stderr", "stdout.1", "stderr.1"];
@@ -27,6 +32,9 @@ pub struct AppTask {
     /// The secrets that the task gets.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<Secret>,
+    /// The user whose login the task gets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub identity: Option<String>,
     /// The name in the sandbox of the folder that outlives the task.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume: Option<String>,
@@ -68,6 +76,20 @@ pub struct Secret {
     pub is_file: bool,
 }
 
+/// The credentials of an identity. It has no `Debug`, so that no log line can show them.
+#[derive(Serialize, Deserialize)]
+pub struct Login {
+    /// The token for Redis and etcd.
+    pub token: String,
+    /// The id of the key for S3.
+    pub access_key: String,
+    /// The secret of that key. The token contains it.
+    pub secret_key: String,
+}
+
+/// The outcome of a read. The outer error may pass, as when no node answers. The inner one is a refusal.
+pub type Fetched<T, Refusal = String> = io::Result<std::result::Result<T, Refusal>>;
+
 impl AppTask {
     /// Reads and checks the settings in a `TaskInfo`.
     pub fn read(task: Field<'_>) -> Result<Self> {
@@ -87,6 +109,9 @@ impl AppTask {
             if !variables.insert(variable) {
                 return Err(format!("the variable {variable} is set twice"));
             }
+        }
+        if let Some(user) = &settings.identity {
+            synod_tasks_core::check_name("an identity", user)?;
         }
         settings.volume.as_deref().map_or(Ok(()), check_volume)?;
         Ok(settings)
@@ -114,25 +139,57 @@ pub fn check_volume(name: &str) -> Result<()> {
 
 impl Secret {
     /// Reads the value, with the rights of this process.
-    ///
-    /// # Errors
-    /// The outer error if no node answers, and the inner one if the key is missing or denied.
-    pub async fn fetch(&self, nodes: &mut Masters) -> io::Result<Result<Bytes>> {
+    pub async fn fetch(&self, nodes: &mut Masters) -> Fetched<Bytes> {
         let Self { variable, key, .. } = self;
-        let path = format!("/kv?key={}", utf8_percent_encode(key, NON_ALPHANUMERIC));
-        let response = nodes.ask(&path, Ask::Get).await?;
-        let status = response.status();
-        let value = body(response).await?;
-        if status == StatusCode::OK {
-            return Ok(Ok(value));
-        }
-
-        let error: Value = serde_json::from_slice(&value).unwrap_or_default();
-        let why = match error["error"].as_str().unwrap_or(status.as_str()) {
-            _ if status == StatusCode::NOT_FOUND => "there is no such key; `synod kv put` sets it",
-            why if status.is_server_error() => return Err(io::Error::other(why)),
-            why => why,
-        };
-        Ok(Err(format!("the secret {variable} cannot be read from the key {key:?}: {why}")))
+        let value = fetch(nodes, &format!("/kv?key={}", escape(key)), Ask::Get).await?;
+        Ok(value.map_err(|(status, why)| {
+            let why = match status {
+                StatusCode::NOT_FOUND => "there is no such key; `synod kv put` sets it",
+                _ => &why,
+            };
+            format!("the secret {variable} cannot be read from the key {key:?}: {why}")
+        }))
     }
+
+    /// Reads the value, as the agent of this task.
+    pub async fn fetch_for(&self, task: &str, nodes: &mut Masters) -> Fetched<Bytes> {
+        let path = format!("{SECRET_ROUTE}?task={}&variable={}", escape(task), self.variable);
+        match fetch(nodes, &path, Ask::Get).await? {
+            // A master of 0.1.5 lacks the route.
+            Err((StatusCode::NOT_FOUND, _)) => self.fetch(nodes).await,
+            value => Ok(value.map_err(|(_, why)| why)),
+        }
+    }
+}
+
+impl Login {
+    /// Reads the login, as the agent of this task.
+    pub async fn fetch_for(task: &str, nodes: &mut Masters) -> Fetched<Self> {
+        match fetch(nodes, &format!("{LOGIN_ROUTE}?task={}", escape(task)), Ask::Get).await? {
+            Ok(json) => Ok(Ok(serde_json::from_slice(&json)?)),
+            Err((_, why)) => Ok(Err(format!("it cannot get its identity: {why}"))),
+        }
+    }
+}
+
+/// Returns the body of a response, or the status and the message of a refusal.
+pub async fn fetch(
+    nodes: &mut Masters,
+    path: &str,
+    ask: Ask<'_>,
+) -> Fetched<Bytes, (StatusCode, String)> {
+    let response = nodes.ask(path, ask).await?;
+    let status = response.status();
+    let value = body(response).await?;
+    if status == StatusCode::OK {
+        return Ok(Ok(value));
+    }
+
+    let error: Value = serde_json::from_slice(&value).unwrap_or_default();
+    let why = error["error"].as_str().unwrap_or(status.as_str()).to_owned();
+    if status.is_server_error() { Err(io::Error::other(why)) } else { Ok(Err((status, why))) }
+}
+
+fn escape(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }

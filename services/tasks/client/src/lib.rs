@@ -8,7 +8,7 @@
 //! | [`read`], [`mod@write`] | conversion between Mesos v1 JSON and the types of [`synod_tasks_core`] |
 //! | [`command`] | the programs and health checks in that JSON |
 //! | [`files`] | the files of a program, and the routes of submitted files |
-//! | [`app_task`] | the secrets and the volume of an app's task |
+//! | [`app_task`] | the secrets, the identity and the volume of an app's task |
 //! | [`exec`] | the protocol of `synod tasks exec` |
 //! | [`hosts`] | connections to tasks |
 //! | [`confirm`] | asking an agent which app has a port |

@@ -12,7 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 use synod_http::{Caller, refuse};
-use synod_rights::{KV, Kind, NODE, Names, Need, Permission, ROOT};
+use synod_rights::{AUTH, KV, Kind, NODE, Names, Need, Permission, ROOT};
 use synod_tasks_client::app_task::AppTask;
 use synod_tasks_client::files::{DECLARE_ROUTE, DOWNLOAD_ROUTE, PIECE_ROUTE};
 use synod_tasks_client::{exec, link};
@@ -20,7 +20,7 @@ use synod_tasks_core::{BUILT_IN, Cluster, Task};
 
 use crate::request::Answer;
 
-const SERVICE: &str = "tasks";
+pub(crate) const SERVICE: &str = "tasks";
 /// Lower ports are reserved for the system, as they are for the users of a machine.
 const FIRST_OPEN_PORT: u64 = 1_024;
 
@@ -44,7 +44,8 @@ pub(crate) const BY_NAME: [&str; 16] = [
     PIECE_ROUTE,
 ];
 
-/// The only routes of an agent that has joined with a token. It cannot start a task anywhere.
+/// The routes of an agent that has joined with a token, besides those of [`secrets`](crate::secrets). It
+/// cannot start a task anywhere.
 pub(crate) const FOR_AGENTS: [&str; 4] =
     [link::ROUTE, exec::AGENT_ROUTE, DOWNLOAD_ROUTE, "/tasks/watch"];
 
@@ -139,8 +140,21 @@ impl Access {
         }
     }
 
-    /// Requires the right to read the keys behind a task's secrets.
+    /// Requires the right to act as a task's identity. Whoever administers users can take any.
+    pub(crate) fn require_identity(&self, task: &AppTask) -> Answer<()> {
+        let Some(user) = &task.identity else { return Ok(()) };
+        let name = self.caller.name();
+        if name == Some(user) || self.caller.has(Kind::Admin.on(AUTH, Names::All)) {
+            return Ok(());
+        }
+        let name = name.unwrap_or("the caller");
+        let why = format!("{name} may not act as the identity {user}, which needs admin on {AUTH}");
+        Err(self.caller.deny(why).into_response())
+    }
+
+    /// Requires the rights to a task's identity, and to the keys behind its secrets.
     pub(crate) fn require_secrets(&self, task: &AppTask) -> Answer<()> {
+        self.require_identity(task)?;
         let mut keys = task.secrets.iter().map(|secret| secret.key.as_bytes());
         keys.try_for_each(|key| self.may(Kind::Read.on(KV, Names::One(key))))
     }

@@ -19,12 +19,13 @@ use synod_tasks_client::link::{
     Down, IS_CURRENT, PROTOCOL, Piece, Read, Reader, Up, Writer, halves,
 };
 use synod_tasks_core::master::{Input, Output};
-use synod_tasks_core::{AgentId, ContainerId, Link, ToAgent, ToMaster};
+use synod_tasks_core::{AgentId, ContainerId, Link, Replicated, Text, ToAgent, ToMaster};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::pump::{Front, Session};
 use crate::request::{AtMaster, parameter};
+use crate::secrets::{bind_agent, joined_agent};
 
 pub(crate) const MAX_LINKS: usize = 20_000;
 /// Idle timeout of a link. Agents ping every second, and the master closes the links of known
@@ -169,6 +170,11 @@ pub(crate) async fn upgrade(
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "the master has too many agents");
     };
     let is_current = parameter(request.uri(), IS_CURRENT).is_some();
+    // In this route, a joined agent acts as a node. Its own name comes from its connection.
+    let holder = match visit.identify(request.headers()).await {
+        Ok(caller) => joined_agent(&caller),
+        Err(unidentified) => return unidentified.into_response(),
+    };
     let stopping = visit.stopping();
     let named = visit.server().founding_named();
     serve_upgraded(request, move |upgraded| async move {
@@ -178,7 +184,7 @@ pub(crate) async fn upgrade(
             (session.link, PendingReads::default(), mpsc::channel(1));
         let _registration = front.readers.register(link, sender);
         let ended = tokio::select! {
-            ended = receive_frames(&front, link, caller.address(), is_current, reader, &pending) => ended,
+            ended = receive_frames(&front, link, caller.address(), is_current, holder, reader, &pending) => ended,
             ended = send_frames(&front, &mut session, is_current, writer, reads, &pending) => ended,
             () = stopping => Ok(()),
             _ = named => Ok(()),
@@ -194,17 +200,17 @@ async fn receive_frames(
     link: Link,
     ip: IpAddr,
     is_current: bool,
+    holder: Option<Text>,
     mut reader: Reader,
     pending: &PendingReads,
 ) -> io::Result<()> {
     let mut recorded_ip = None;
     loop {
         match timeout(IDLE_TIMEOUT, reader.receive()).await?? {
-            Up::Message(message) => {
-                if let ToMaster::Register(agent) = &message {
-                    // Every supported agent confirms its ports, and the routes rely on that.
-                    if agent.info.confirm_port().is_none() {
-                        let refusal = Output::Agent(ToAgent::Refused(TOO_OLD.into()));
+            Up::Message(mut message) => {
+                if let ToMaster::Register(agent) = &mut message {
+                    if let Err(why) = check_registration(front, agent, holder.as_ref()).await? {
+                        let refusal = Output::Agent(ToAgent::Refused(why.into()));
                         front.deliver(vec![(link, refusal), (link, Output::Close)]);
                         continue;
                     }
@@ -216,6 +222,22 @@ async fn receive_frames(
             Up::Ports(states) => front.forwarding.record(link, states, is_current),
         }
     }
+}
+
+/// Returns the reason for which an agent is refused, if any. Fails if the node cannot decide now.
+async fn check_registration(
+    front: &Front,
+    agent: &mut Arc<synod_tasks_core::Registration>,
+    holder: Option<&Text>,
+) -> io::Result<Result<(), &'static str>> {
+    // Every supported agent confirms its ports, and the routes rely on that.
+    if agent.info.confirm_port().is_none() {
+        return Ok(Err(TOO_OLD));
+    }
+    let Some(holder) = holder else { return Ok(Ok(())) };
+    let registry = front.group.look(Replicated::shared_registry).await;
+    let registry = registry.ok_or_else(|| io::Error::other("the node is busy or stops"))?;
+    Ok(bind_agent(&registry, Arc::make_mut(agent), holder))
 }
 
 async fn send_frames(

@@ -86,6 +86,7 @@ pub(crate) fn describe(
         ("health_successes", app.health_successes.map(|count| count.to_string())),
         ("proxy_protocol", app.proxy_protocol.then(|| "true".into())),
         ("stop_signal", quoted(&json!(app.stop_signal))),
+        ("identity", quoted(&json!(app.identity))),
         ("volume", quoted(&json!(app.volume))),
         ("port", options.port.map(|port| port.to_string())),
         ("replace_after", options.replace_after_ms.map(seconds)),

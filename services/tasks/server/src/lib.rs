@@ -36,6 +36,7 @@ mod pump;
 mod quota;
 mod request;
 mod scheduler;
+mod secrets;
 mod service;
 mod show;
 mod state;
@@ -55,6 +56,7 @@ use synod_engine::NodeId;
 use synod_http::{JsonService, Needs, follow_redirect};
 use synod_runtime::{Handle, Oneshot};
 use synod_tasks_agent::Config;
+use synod_tasks_client::app_task::{LOGIN_ROUTE, SECRET_ROUTE};
 use synod_tasks_client::exec::{AGENT_ROUTE, ROUTE as EXEC_ROUTE};
 use synod_tasks_client::link;
 use synod_tasks_core::Replicated;
@@ -121,6 +123,8 @@ fn routes(front: Arc<Front>) -> JsonService<Replicated> {
         // No GET, since an agent does more than read.
         .route(link::ROUTE, post(agents::upgrade))
         .route(AGENT_ROUTE, post(exec::join))
+        .route(SECRET_ROUTE, get(secrets::secret))
+        .route(LOGIN_ROUTE, get(secrets::login))
         .merge(for_people)
         .merge(for_operators);
     let shows = |state: &Replicated| {
@@ -131,6 +135,8 @@ fn routes(front: Arc<Front>) -> JsonService<Replicated> {
         JsonService::new("tasks", front.group.clone(), ()).shows(shows).running_programs();
     let service =
         access::BY_NAME.iter().fold(service, |service, path| service.needs(path, Needs::User));
+    // These check their callers themselves, and must see which agent calls.
+    let service = service.needs(SECRET_ROUTE, Needs::User).needs(LOGIN_ROUTE, Needs::User);
     let service =
         access::FOR_AGENTS.iter().fold(service, |service, path| service.for_workers(path));
     service.streaming(routes.with_state(front))

@@ -150,10 +150,16 @@ impl Submission {
         access.confine(&mut body)?;
         let app = Field("app", &body);
         let (spec, mut options) = (read_app(app).map_err(bad)?, read_options(app).map_err(bad)?);
-        access.require_secrets(&AppTask::read(app.at("task")).map_err(bad)?)?;
+        let task = AppTask::read(app.at("task")).map_err(bad)?;
+        if let Some(user) = &task.identity {
+            master.0.check_identity(user).await?;
+        }
+        access.require_secrets(&task)?;
+        master.require_identity_of(access, spec.name.clone()).await?;
         for name in labelled_apps(app.at("task")).map_err(bad)? {
             // The label gives a task the account of that app, and so its files and secrets.
             access.require(Kind::Write, name)?;
+            master.require_identity_of(access, name.into()).await?;
         }
         if spec.has_proxy_protocol() {
             if options.port.is_none() {

@@ -70,8 +70,8 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
         };
         let (shown, lifecycle) =
             crate::start(id, addresses().collect(), master.clone(), duties, dir.clone());
-        if let Some(dns) = config.dns() {
-            crate::dns::start(dns, master.clone(), address.clone()).map_err(|error| {
+        if let Some(dns) = config.dns(file.listen().0)? {
+            crate::dns::start(&dns, master.clone(), address.clone()).map_err(|error| {
                 format!("tasks.toml: cannot answer DNS at {}: {error}", dns.listen)
             })?;
         }

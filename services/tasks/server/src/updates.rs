@@ -74,6 +74,7 @@ pub(crate) async fn apply(master: AtMaster, access: Access, request: Request) ->
 /// Returns an app to its last good version, and responds with that version.
 pub(crate) async fn rollback(master: AtMaster, access: Access, request: Request) -> Answer {
     let (name, _) = posted_app(&access, request).await?;
+    master.require_identity_of(&access, name.clone()).await?;
     master.adopt(&access, &name).await?;
     master.change(|reply| Input::Order(reply, Order::Rollback(name.clone()))).await?;
     outcome(&master, name, "rollback").await

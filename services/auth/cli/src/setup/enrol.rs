@@ -13,7 +13,7 @@ use super::admission::{Verified, rejected};
 use super::home::{Home, REPLACES_FILE};
 use super::init::{new_table, node_of, set_names};
 use super::join::JoinArgs;
-use super::{address, failed, refused};
+use super::{address, failed, refused, task_settings};
 use crate::token::Token;
 
 /// Has the cluster record this machine's key, and returns its node. `earlier` is the node that an
@@ -54,6 +54,10 @@ pub(super) async fn enrol(
     store(home, &welcome)?;
     if let Some(old) = args.replace {
         home.write(REPLACES_FILE, &old.to_string())?;
+    }
+    if earlier.is_none() || args.replace.is_some() {
+        let dir = earlier.as_ref().map_or(&home.data, |node| &node.dir);
+        task_settings::inherit(dir, &welcome.task_settings, task_settings::OF_MEMBERS)?;
     }
     if let Some(node) = earlier {
         return Ok(node);

@@ -21,13 +21,13 @@ use toml::{Table, Value};
 
 use super::home::{Home, MachineArgs, check_data, check_same};
 use super::launch::{POLL, Process, Way, own_command};
-use super::{address, failed, refused};
+use super::{address, failed, refused, task_settings};
 use crate::access::{TOKEN_LIFETIME, invite};
 use crate::nodes::Nodes;
 use crate::token::Kind;
 
 /// The services of the manual's "Three machines".
-const SERVICES: [&str; 6] = ["kv", "etcd", "zookeeper", "redis", "fs", "s3"];
+const SERVICES: [&str; 7] = ["kv", "etcd", "zookeeper", "redis", "fs", "s3", "tasks"];
 const LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 /// A renewal begins after half of the lifetime, and clients reload their files every five seconds.
 const MIN_LIFETIME: Duration = Duration::from_secs(20);
@@ -47,7 +47,7 @@ pub(crate) struct InitArgs {
     /// A further name under which clients reach every member, such as one for S3; repeatable
     #[arg(long = "name", value_name = "HOST")]
     names: Vec<String>,
-    /// The services to host [default: kv,etcd,zookeeper,redis,fs,s3]
+    /// The services to host [default: kv,etcd,zookeeper,redis,fs,s3,tasks]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', conflicts_with = "restore")]
     services: Option<Vec<String>>,
     /// The lifetime of the machines' certificates, which are renewed after half of it [default: 90days]
@@ -237,6 +237,14 @@ fn set_up(args: &InitArgs, home: &Home) -> Result<Node> {
     // A former member's list names machines that are not in the new cluster.
     fs::remove_file(home.cluster_file()).ok();
 
+    if args.restore.is_none() && node.services.has("tasks") {
+        task_settings::inherit(
+            &node.dir,
+            task_settings::OF_NEW_CLUSTER,
+            task_settings::OF_MEMBERS,
+        )?;
+    }
+
     // A repeated `init` finds the node's file, and so never founds again. A restore has its own request.
     if args.restore.is_none() {
         node.request_founding()
@@ -311,6 +319,7 @@ fn unpack(backup: &Path, args: &InitArgs, data: &Path) -> Result<Table> {
     }
     messages.lines().filter(|line| !line.contains(RESTORING)).for_each(|line| note!("{line}"));
 
+    task_settings::relocate(&dir.join("node1"))?;
     let text = fs::read_to_string(dir.join("node1.toml")).map_err(failed)?;
     let mut table: Table = text.parse().map_err(failed)?;
     if let Some(folder) = table.get(BACKUP).and_then(|schedule| schedule.get("dir")) {

@@ -24,7 +24,7 @@ use super::enrol::{store, verify};
 use super::home::{Home, WORKER_FILE, check_same};
 use super::join::JoinArgs;
 use super::launch::{POLL, Process, Way, is_locked, own_command};
-use super::{address, failed, refused};
+use super::{address, failed, refused, task_settings};
 use crate::nodes::Nodes;
 use crate::token::{Kind, Token};
 
@@ -112,10 +112,18 @@ pub(super) async fn join(
     {
         let _lock = home.create()?;
         let key = home.folder.make_key().map_err(failed)?.public();
-        store(home, &cluster.admit(key, Some(worker.address.clone()), None, None).await?)?;
+        let welcome = cluster.admit(key, Some(worker.address.clone()), None, None).await?;
+        store(home, &welcome)?;
         if !home.is_worker() {
             if worker.kind() == Kind::Agent && args.machine.address.is_some() {
                 worker.name_agent().map_err(failed)?;
+            }
+            if worker.kind() == Kind::Agent {
+                task_settings::inherit(
+                    &worker.dir,
+                    &welcome.task_settings,
+                    task_settings::OF_AGENTS,
+                )?;
             }
             home.write(WORKER_FILE, &toml::to_string(&worker).map_err(failed)?)?;
         }

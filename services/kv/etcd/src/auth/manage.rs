@@ -55,6 +55,13 @@ pub(crate) async fn authenticate(
     let (api, rights) = (&call.api, current_rights(&call.api).await?);
     let has_users = api.http.security().has_node_certificate() && super::has_logins(&call, &rights);
     require(is_enabled(api, &rights) || has_users, NOT_ENABLED)?;
+
+    // Clients of etcd know only passwords, so a user's token counts as one. Calls take it as it is.
+    let bearer = gate(api)?.verify(Credential::Token(request.password.clone())).await;
+    if has_users && bearer.is_some_and(|(user, _)| user == request.name) {
+        return Ok(AuthenticateResponse { header: api.current_header(), token: request.password });
+    }
+
     let credential = Credential::password(&request.name, &request.password);
     let Some((user, Proof::Password(password))) = gate(api)?.verify(credential).await else {
         let claimed: String = request.name.chars().take(64).collect();

@@ -13,12 +13,13 @@ use synod_tasks_client::command;
 use synod_tasks_core::ContainerId;
 
 use super::children::{Children, Group};
+use super::gateway;
 use super::mask::Mask;
 use super::output::Output;
 use crate::fetch::inventory;
 use crate::logs::Log;
 use crate::record::{self, End, Record, Setup};
-use crate::secrets::Revealed;
+use crate::secrets::{Confidential, Revealed};
 use crate::user::{self, User};
 
 pub(crate) struct Shared {
@@ -30,6 +31,8 @@ pub(crate) struct Shared {
     pub(crate) port: u16,
     pub(crate) setup: Setup,
     pub(super) secrets: Vec<Revealed>,
+    /// The variables of the app's identity.
+    pub(super) identity: Vec<(&'static str, String)>,
     /// Whether the files of an app's task are in the sandbox.
     pub(super) has_app_files: AtomicBool,
     /// Completed when the fetched files have been listed.
@@ -43,7 +46,12 @@ pub(crate) struct Shared {
 
 impl Shared {
     /// Reads the record of the container with this sandbox, and starts copying its output.
-    pub(super) fn new(sandbox: PathBuf, port: u16, secrets: Vec<Revealed>) -> io::Result<Self> {
+    pub(super) async fn new(
+        sandbox: PathBuf,
+        port: u16,
+        confidential: Confidential,
+    ) -> io::Result<Self> {
+        let Confidential { secrets, identity } = confidential;
         let id = sandbox.file_name().and_then(crate::sandbox::id);
         let Some((id, home)) = id.zip(sandbox.ancestors().nth(2).map(Path::to_owned)) else {
             return Err(io::Error::other("MESOS_SANDBOX is not the path of a sandbox"));
@@ -52,7 +60,12 @@ impl Shared {
         let record = record.ok_or_else(|| io::Error::other("the container has no record"))?;
         let setup = record.setup.unwrap_or_default();
         let closed = setup.user.as_ref().map(|user| user.closed_ancestor(&sandbox));
-        let mask = Mask::new(secrets.iter().map(|secret| &secret.value[..]));
+        let login = identity.iter().map(|identity| identity.login.secret_key.as_bytes());
+        let mask = Mask::new(secrets.iter().map(|secret| &secret.value[..]).chain(login));
+        let identity = match identity {
+            Some(identity) => gateway::open(identity, || Log::new(&home, id, "stderr")).await?,
+            None => Vec::new(),
+        };
         Ok(Self {
             closed: closed.transpose()?.flatten(),
             stdout: Output::start(
@@ -68,6 +81,7 @@ impl Shared {
                 mask,
             )?,
             secrets,
+            identity,
             has_app_files: AtomicBool::new(false),
             inventory: Once::new(),
             children: Arc::default(),

@@ -85,6 +85,8 @@ impl TaskContext {
             // A JVM would size its heap from the machine's memory, and collect garbage too late.
             process.env("JAVA_TOOL_OPTIONS", format!("-XX:MaxRAM={}m", bytes >> 20));
         }
+        // The app's own variables take precedence, so that it can use a Redis elsewhere.
+        process.envs(self.shared.identity.iter().cloned());
         process.envs(own.iter().chain(&command.environment).cloned());
         process
             .envs(self.shared.secrets.iter().map(|secret| secret.variable(&self.shared.sandbox)));
