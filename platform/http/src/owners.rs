@@ -5,9 +5,27 @@
 
 use synod_rights::Proof;
 
-use crate::Security;
+use crate::{Pending, Security};
+
+/// Answers [`Security::apps_of`], for a user's name and mark.
+pub(crate) type AppLister =
+    Box<dyn Fn(&str, &str) -> Pending<'static, Option<Vec<String>>> + Send + Sync>;
 
 impl Security {
+    /// Registers the service that keeps programs running for users.
+    pub fn list_apps_with(&self, lister: AppLister) {
+        self.app_lister.get_or_init(|| lister);
+    }
+
+    /// The names of the apps that would stop if `user` were removed. Returns `None` if this node cannot
+    /// find that out now.
+    pub async fn apps_of(&self, user: &str) -> Option<Vec<String>> {
+        match self.app_lister.get().zip(self.owner_mark(user)) {
+            Some((lister, mark)) => lister(user, &mark).await,
+            None => Some(Vec::new()),
+        }
+    }
+
     /// The mark that `user` has now. Returns `None` if this node knows no such user.
     #[must_use]
     pub fn owner_mark(&self, user: &str) -> Option<String> {

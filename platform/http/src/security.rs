@@ -42,6 +42,7 @@ use self::plain::Guarded;
 use crate::callers::{Activity, Callers, Client, Presence};
 use crate::certificates::{Gauges, reload_files};
 use crate::origin::address_of;
+use crate::owners::AppLister;
 use crate::{Accounts, Caller, Origin};
 
 /// Time that a caller waits for a starting node to load its users. Also the handshake timeout for a
@@ -84,6 +85,7 @@ pub struct Security {
     pub(crate) has_secrets: AtomicBool,
     pub(crate) are_metrics_open: AtomicBool,
     pub(crate) gate: OnceLock<Arc<dyn Gate>>,
+    pub(crate) app_lister: OnceLock<AppLister>,
     /// The time at which the first anonymous caller arrived.
     first_anonymous: OnceLock<Instant>,
     /// Whether anonymous callers never have access to keys.

@@ -294,7 +294,7 @@ impl Scenario {
         assert!(std::fs::read(&file).unwrap() == saved, "the good backup was overwritten");
 
         self.site.synod(&format!("restore {} --into cluster.toml", file.display())).await;
-        self.site.synod(&format!("tasks scale {} {}", app::NAME, app::INSTANCES)).await;
+        self.site.synod("tasks resume").await;
     }
 
     /// Two of three nodes are permanently lost. The survivor keeps all data on its disk.

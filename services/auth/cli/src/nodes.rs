@@ -150,7 +150,12 @@ impl Nodes {
 
     /// Makes a change, and waits until every node that can be reached has it.
     pub(crate) async fn change(&self, command: &Command) -> Result<()> {
-        let response: Response = self.ask("change", &json!(command).to_string()).await?;
+        self.change_at("change", command).await
+    }
+
+    /// Like [`change`](Self::change), at a route with a query.
+    pub(crate) async fn change_at(&self, route: &str, command: &Command) -> Result<()> {
+        let response: Response = self.ask(route, &json!(command).to_string()).await?;
         response
             .map_err(|why| Failure::new(Exit::NotDone, format!("{why}; nothing was changed")))?;
         self.confirm().await;
@@ -179,12 +184,21 @@ impl Nodes {
     /// Tries the nodes in turn, until one answers or may have changed something. A request with an
     /// empty `body` is a read.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, route: &str, body: &str) -> Result<T> {
+        self.exchange(&request(route, body), body.is_empty()).await
+    }
+
+    /// Like [`ask`](Self::ask), for any request. One that `is_repeatable` has no unknown outcome.
+    pub(crate) async fn exchange<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+        is_repeatable: bool,
+    ) -> Result<T> {
         let deadline = Instant::now() + self.timeout;
         let attempt = |address: String| async move {
             let timeout = deadline.saturating_duration_since(Instant::now());
-            let result = send(&address, &request(route, body), timeout).await;
+            let result = send(&address, request, timeout).await;
             result.map_err(|error| match error.outcome {
-                Outcome::Unknown if body.is_empty() => {
+                Outcome::Unknown if is_repeatable => {
                     Error::new(Outcome::Unavailable, &address, error.reason)
                 }
                 _ => error,

@@ -11,6 +11,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
 use synod_io::clock;
+use synod_net::http::Request;
 use synod_rights::{
     AccessKey, Command, Digest, KV, Kind, ListedToken, Listing, NODE, Permission, Token,
 };
@@ -105,7 +106,17 @@ enum Action {
         own: OwnData,
     },
     /// Remove a user, with password and tokens
-    Remove { user: String },
+    ///
+    /// The user's jobs and frameworks end. If the user owns running apps, a flag must say what becomes of them.
+    Remove {
+        user: String,
+        /// Become the owner of the user's apps, which keep running
+        #[arg(long, conflicts_with = "stop_apps")]
+        keep_apps: bool,
+        /// Stop the user's apps. They keep their definitions and volumes
+        #[arg(long)]
+        stop_apps: bool,
+    },
     /// Set your own or another user's password, from the terminal or standard input; connections
     /// with the old one are denied
     Password {
@@ -155,7 +166,16 @@ pub(crate) async fn run(UsersArgs { at, action }: UsersArgs) -> Result<()> {
             roles.extend(own_role);
             Command::AddUser { user, roles, password, key: random() }
         }
-        Action::Remove { user } => Command::RemoveUser(user),
+        Action::Remove { user, keep_apps: true, .. } => {
+            return remove_and_adopt(&nodes, user).await;
+        }
+        Action::Remove { user, stop_apps: true, .. } => {
+            let command = Command::RemoveUser(user);
+            nodes.change_at("change?stop_apps", &command).await?;
+            nodes.print_done(&format!("{command}, whose apps are being stopped"));
+            return Ok(());
+        }
+        Action::Remove { user, .. } => Command::RemoveUser(user),
         Action::Password { user, none } => {
             Command::SetPassword(user, (!none).then(password::read).transpose()?)
         }
@@ -164,6 +184,27 @@ pub(crate) async fn run(UsersArgs { at, action }: UsersArgs) -> Result<()> {
         Action::RevokeToken { user, name } => Command::RemoveToken(user, name),
     };
     nodes.change_and_print(&command).await
+}
+
+async fn remove_and_adopt(nodes: &Nodes, user: String) -> Result<()> {
+    #[derive(Deserialize)]
+    struct Adopted {
+        apps: Vec<String>,
+    }
+    let request = Request::post_json("/tasks/adopt", json!({ "user": user }).to_string());
+    let command = Command::RemoveUser(user);
+
+    // The removal is tried first, because the cluster may have no tasks, or the caller no right to them.
+    match nodes.change_and_print(&command).await {
+        Err(refused) if refused.exit == Exit::NotDone => {
+            let Adopted { apps } = nodes.exchange(&request, true).await?;
+            if !apps.is_empty() {
+                note!("you are now the owner of {}", apps.join(", "));
+            }
+            nodes.change_and_print(&command).await
+        }
+        outcome => outcome,
+    }
 }
 
 async fn add_token(

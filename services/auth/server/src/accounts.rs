@@ -32,6 +32,23 @@ impl GroupAccounts {
     }
 }
 
+/// Refuses the removal of a user whose apps would stop.
+pub(crate) async fn check_removal(keeper: &Keeper, user: &str) -> Response {
+    let command = format!("synod users remove {user}");
+    match keeper.http().security().apps_of(user).await.as_deref() {
+        Some([]) => Ok(()),
+        Some(apps) => Err(format!(
+            "{user} owns apps that would stop: {}. `{command} --keep-apps` makes you their owner, and \
+             --stop-apps stops them",
+            apps.join(", ")
+        )),
+        None => Err(format!(
+            "the apps of {user} cannot be listed now, because tasks has no leader. `{command} \
+             --stop-apps` removes the user anyway, and stops any"
+        )),
+    }
+}
+
 impl Accounts for GroupAccounts {
     fn enforced(&self) -> watch::Receiver<bool> {
         self.enforced.clone()
@@ -48,6 +65,11 @@ impl Accounts for GroupAccounts {
             _ => None,
         });
         Box::pin(async move {
+            if let Some((user, keeper)) = removed.as_ref().zip(self.keeper.as_ref())
+                && let Err(why) = check_removal(keeper, user).await
+            {
+                return Outcome::Done(Err(why));
+            }
             let outcome = match self.group.admit(&command, 2 * command.len()).await {
                 Ok(_memory) => self.group.write(command.clone()).await,
                 Err(exceeded) if exceeded.is_transient() => Outcome::Refused(Refusal::Busy),

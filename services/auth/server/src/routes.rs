@@ -20,7 +20,7 @@ use synod_tls::Credential;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::accounts::GroupAccounts;
+use crate::accounts::{GroupAccounts, check_removal};
 use crate::gate::Guard;
 use crate::keeper::{Keeper, KeeperLifecycle};
 use crate::{Published, access, app_login, console, grants, joining};
@@ -147,6 +147,11 @@ fn check(command: &Command, services: &[&'static str]) -> Result<(), ErrorMessag
     }
 }
 
+/// The answer to a change that is not proposed, in the form of the state machine's own refusals.
+fn refusal(why: &str) -> Response {
+    ([(CONTENT_TYPE, "application/json")], format!("{}\n", json!({ "Err": why }))).into_response()
+}
+
 /// Checks a change, and leaves a line in the audit log of the node that was asked.
 async fn change(
     State((services, keeper)): State<(Services, Option<Arc<Keeper>>)>,
@@ -172,13 +177,18 @@ async fn change(
         return denial.into_response();
     }
     if let Some(Err(why)) = command.as_ref().map(|command| check(command, &services)) {
-        let refusal = format!("{}\n", json!({ "Err": why.to_string() }));
-        return ([(CONTENT_TYPE, "application/json")], refusal).into_response();
+        return refusal(&why.to_string());
     }
     // A follower of 0.1.5 forwards under its own identity.
     let is_forwarded = (caller.is_forwarded() || caller.is_trusted_as_node())
         && head.headers.contains_key("synod-forwarded");
     let command = command.filter(|_| !is_forwarded);
+    if let (Some(Command::RemoveUser(user)), Some(keeper)) = (&command, &keeper)
+        && head.uri.query() != Some("stop_apps")
+        && let Err(why) = check_removal(keeper, user).await
+    {
+        return refusal(&why);
+    }
     let request = Request::from_parts(head, Body::from(body));
     let Some(command) = command else { return next.run(request).await };
     // A separate task writes the audit line even if the caller disconnects.

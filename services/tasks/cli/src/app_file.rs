@@ -303,29 +303,26 @@ impl<'a> Entry<'a> {
         files.iter().map(file).collect()
     }
 
+    /// Only the keys that the file has, because the master's defaults depend on the app.
     fn update(&self) -> Result<Value> {
-        let mut update = UpdateSettings::default();
+        let mut update = json!({});
         for entry in self.table()? {
             let time_ms = || entry.parsed(up_to_a_day).map(milliseconds);
             match entry.key() {
-                "parallel" => update.parallel = entry.count(1..=10_000)?,
-                "max_unavailable" => update.max_unavailable = entry.count(0..=10_000)?,
-                "min_healthy" => update.min_healthy_ms = time_ms()?,
-                "deadline" => update.deadline_ms = time_ms()?,
-                "unlist" => update.unlist_ms = time_ms()?,
+                "parallel" => update["parallel"] = entry.count(1..=10_000)?.into(),
+                "max_unavailable" => update["max_unavailable"] = entry.count(0..=10_000)?.into(),
+                "min_healthy" => update["min_healthy_ms"] = time_ms()?.into(),
+                "deadline" => update["deadline_ms"] = time_ms()?.into(),
+                "unlist" => update["unlist_ms"] = time_ms()?.into(),
                 _ => return Err(entry.unknown(&UPDATE_KEYS)),
             }
         }
-        if update.deadline_ms <= update.min_healthy_ms {
+        let deadline_ms = update["deadline_ms"].as_u64();
+        let deadline_ms = deadline_ms.unwrap_or(UpdateSettings::default().deadline_ms);
+        if deadline_ms <= update["min_healthy_ms"].as_u64().unwrap_or(0) {
             return Err(self.mistake("deadline must be longer than min_healthy"));
         }
-        Ok(json!({
-            "parallel": update.parallel,
-            "max_unavailable": update.max_unavailable,
-            "min_healthy_ms": update.min_healthy_ms,
-            "deadline_ms": update.deadline_ms,
-            "unlist_ms": update.unlist_ms,
-        }))
+        Ok(update)
     }
 }
 

@@ -35,6 +35,7 @@ pub(crate) enum Command {
     ///
     /// All files are checked first. They are applied in order, until one fails.
     /// An update that fails is rolled back, and the exit code is 3.
+    /// With restart = "never", the command waits for the job; exit code 1 if it fails.
     /// The file is TOML. It has `name`, `command`, and the flags of `run` as keys:
     ///
     ///   include = ["shared.toml"]
@@ -51,6 +52,14 @@ pub(crate) enum Command {
     Rollback {
         /// The app
         name: String,
+        /// Return to this version. `show` lists those that are kept
+        #[arg(long, value_name = "VERSION")]
+        to: Option<u32>,
+        #[command(flatten)]
+        follow: Follow,
+    },
+    /// Start all apps that a restore has stopped, with their former numbers of instances
+    Resume {
         #[command(flatten)]
         follow: Follow,
     },
@@ -92,7 +101,7 @@ pub(crate) enum Command {
         #[arg(long, short)]
         all: bool,
     },
-    /// Show the agents, or an app's running and ended tasks
+    /// Show the agents and all apps, or an app's running and ended tasks
     Status {
         /// An app, a framework or a task; exit code 1 if there is none
         name: Option<String>,

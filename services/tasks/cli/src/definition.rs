@@ -46,7 +46,7 @@ pub(crate) struct Definition {
     /// --wait or --schedule; otherwise on-failure]
     #[arg(long, value_parser = RESTART_POLICIES)]
     pub(crate) restart: Option<String>,
-    /// Time after which a task on an unreachable machine is replaced [default: 5m, when its agent is gone]
+    /// Time after which a task on an unreachable machine is replaced [default: 30s; never with a volume]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(crate) replace_after: Option<Duration>,
     /// Run at the times of this cron expression, such as "30 2 * * *" or @hourly

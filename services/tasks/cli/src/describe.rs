@@ -29,6 +29,9 @@ pub(crate) async fn describe(master: &mut Master, name: &str, json: bool) -> Res
         outln!("{} = {}", text(&key.as_str().into()), text(value));
     }
     print_versions(list(&shown["versions"]));
+    if !list(&app["earlier_versions"]).is_empty() {
+        outln!("kept for `rollback --to`: {}", text(&app["earlier_versions"]));
+    }
     print_uses(list(&shown["tasks"]));
     Ok(Exit::Done)
 }

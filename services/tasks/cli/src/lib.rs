@@ -78,9 +78,10 @@ async fn dispatch(
             let files = apply::read(&args)?;
             apply::in_order(&mut master()?, &files, &args, json).await
         }
-        Command::Rollback { name, follow } => {
-            rollout::rollback(&mut master()?, &name, follow, json).await
+        Command::Rollback { name, to, follow } => {
+            rollout::rollback(&mut master()?, &name, to, follow, json).await
         }
+        Command::Resume { follow } => rollout::resume(&mut master()?, follow, json).await,
         Command::Restart { name, abandon_volumes, follow } => {
             rollout::restart(&mut master()?, &name, abandon_volumes, follow, json).await
         }
@@ -116,9 +117,8 @@ async fn dispatch(
             Ok(show::lines(&master()?.about("explain", &name).await?, "reason", json))
         }
         Command::Status { name: Some(name) } => show::status(&mut master()?, &name, json).await,
-        Command::Agents | Command::Status { name: None } => {
-            Ok(show::agents(&master()?.overview(None).await?, json))
-        }
+        Command::Status { name: None } => Ok(show::cluster(&master()?.overview(None).await?, json)),
+        Command::Agents => Ok(show::agents(&master()?.overview(None).await?, json)),
         Command::Agent { dir, access } => {
             let access = access.install()?;
             let masters = addresses()?;

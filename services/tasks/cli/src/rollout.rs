@@ -1,9 +1,10 @@
-//! `apply` and `rollback`: start a rollout, follow it, and report its outcome.
+//! `apply`, `rollback`, `restart` and `resume`: start a rollout, follow it, and report its outcome.
 
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::outln;
 use synod_cli::output::print_json;
+use synod_cli::{note, outln};
+use synod_tasks_core::Restart;
 
 use crate::app_file::AppFile;
 use crate::apps::{await_port, pause};
@@ -19,6 +20,9 @@ pub(crate) async fn submit(master: &mut Master, file: &AppFile, is_dry_run: bool
     definition.check(master).await?;
     let uris = files::submit(&master.nodes, master.timeout, &definition.files, is_dry_run).await?;
     let mut body = definition.body(name, program, uris);
+    if definition.restart.is_none() {
+        body["restart"] = Restart::default_for(true, definition.schedule.is_some()).name().into();
+    }
     (body["update"], body["dry_run"]) = (update.clone(), is_dry_run.into());
     master.post("apply", &body).await
 }
@@ -41,10 +45,18 @@ pub(crate) async fn apply(
 pub(crate) async fn rollback(
     master: &mut Master,
     name: &str,
+    to: Option<u32>,
     follow: Follow,
     json: bool,
 ) -> Result<Exit> {
-    let plan = master.post("rollback", &json!({ "name": name })).await?;
+    let app = &master.overview(Some(name)).await?["apps"][0];
+    if to.is_some() && app.is_object() && app["earlier_versions"].is_null() {
+        let why = "the master runs an older release, which would ignore --to; nothing was changed";
+        return Err(Failure::new(Exit::NotDone, why));
+    }
+    // With the version, a request that is repeated after a failover does not go back twice.
+    let to = to.map(u64::from).or(app["rollback_version"].as_u64());
+    let plan = master.post("rollback", &json!({ "name": name, "to": to })).await?;
     if !json {
         outln!("{name}: returning to version {}", plan["version"]);
     }
@@ -72,6 +84,42 @@ pub(crate) async fn restart(
     }
     conclude(master, name, plan, Follow { detach: follow.detach || is_periodic, ..follow }, json)
         .await
+}
+
+/// Starts the apps that a restore has stopped, and follows each. One that fails does not hold up the others.
+pub(crate) async fn resume(master: &mut Master, follow: Follow, json: bool) -> Result<Exit> {
+    let overview = master.overview(None).await?;
+    let apps = list(&overview["apps"]).iter().filter(|app| app["former_instances"].is_u64());
+    let apps: Vec<_> = apps.collect();
+    if apps.is_empty() && !json {
+        note!("no app waits to be started after a restore");
+    }
+
+    // All apps start before any is awaited, because they may need each other.
+    let (mut started, mut exit) = (Vec::new(), Exit::Done);
+    let mut report = |failure: Failure| {
+        exit = failure.exit;
+        failure.in_json(json).report();
+    };
+    for app in apps {
+        let request = json!({ "name": app["name"], "instances": app["former_instances"] });
+        match master.post("scale", &request).await {
+            Ok(_) => started.push(app),
+            Err(failure) => report(failure),
+        }
+    }
+    for app in started {
+        let plan = json!({
+            "name": app["name"],
+            "action": "resume",
+            "version": app["version"],
+            "instances": app["former_instances"],
+        });
+        if let Err(failure) = conclude(master, &text(&app["name"]), plan, follow, json).await {
+            report(failure);
+        }
+    }
+    Ok(exit)
 }
 
 fn print_plan(plan: &Value) {
@@ -113,8 +161,8 @@ async fn conclude(
     Ok(Exit::Done)
 }
 
-/// Waits until all instances are ready with the planned version, and the replaced tasks have ended.
-/// Returns the final rollout.
+/// Waits until all instances are ready with the planned version, or a job has finished, and the replaced
+/// tasks have ended. Returns the final rollout.
 async fn await_rollout(
     master: &mut Master,
     name: &str,
@@ -135,15 +183,28 @@ async fn await_rollout(
             return Err(Failure::new(Exit::NotDone, what));
         }
         // An app of `run` has no rollout.
-        let ready = if rollout.is_null() { &app["tasks"] } else { &rollout["updated"] };
+        let is_ready = match rollout.is_null() {
+            true => {
+                app["running"] == app["instances"]
+                    || app["is_over"] == true
+                    || app["schedule"].is_object()
+            }
+            false => rollout["updated"] == app["instances"],
+        };
         let is_settled = matches!(&*state, "" | "done" | "rolled_back");
         let stopping = list(&overview["tasks"]).iter().filter(|task| is_ending(task)).count();
-        let is_complete = is_settled && stopping == 0 && *ready == app["instances"];
+        // A task that has replaced several crashed ones proves nothing until it has run for a while.
+        let keeps_failing = app["keeps_failing"] == true && app["schedule"].is_null();
+        let is_complete = is_settled && stopping == 0 && is_ready && !keeps_failing;
         if state == "failed" || is_abandoned && is_settled {
             return Err(failure(master, app).await);
         }
-        // A repeated `apply` follows only a rollout that is under way.
-        if is_settled && plan["action"] == "none" && progress.is_new() {
+        if is_settled && keeps_failing && app["tasks"] != app["instances"] {
+            let what = format!("{name} keeps failing; see `synod tasks logs {name}`");
+            return Err(Failure::new(Exit::No, what));
+        }
+        // A repeated `apply` has nothing to add to "unchanged".
+        if is_complete && plan["action"] == "none" && progress.is_new() {
             return Ok(rollout.clone());
         }
         let is_stalled = progress.report(&show::rollout(app), stopping)?;
@@ -166,6 +227,7 @@ fn is_ending(task: &Value) -> bool {
 async fn failure(master: &mut Master, app: &Value) -> Failure {
     let (name, rollout) = (text(&app["name"]), &app["rollout"]);
     let (exit, outcome) = match rollout["state"] == "failed" {
+        true if app["is_over"] == true => (Exit::No, format!("applying {name} again repeats it")),
         true => (
             Exit::No,
             format!(

@@ -113,8 +113,12 @@ pub(crate) fn rollout(app: &Value) -> String {
     }
     let (applied, reason) = (&rollout["version"], text(&rollout["reason"]));
     let ready = rollout.get("updated").unwrap_or(&app["tasks"]);
-    let ready = format!("{ready} of {} ready", app["instances"]);
+    let goal = if app["is_job"] == true { "finished" } else { "ready" };
+    let ready = format!("{ready} of {} {goal}", app["instances"]);
     match rollout["state"].as_str() {
+        Some("updating") if app["is_job"] == true => {
+            format!("{name}: running version {version}, {ready}")
+        }
         Some("updating") => format!("{name}: rolling out version {version}, {ready}"),
         Some("paused") => format!("{name}: stopped while rolling out version {version}"),
         Some("failed") => format!("{name}: version {version} failed, {ready}: {reason}"),
@@ -189,6 +193,53 @@ pub(crate) fn ps(overview: &Value, all: bool, json: bool) -> Exit {
         note!("and {} more; name an app or a framework", overview["more_tasks"]);
     }
     Exit::Done
+}
+
+/// The agents, if the caller may see them, and one row for each app.
+pub(crate) fn cluster(overview: &Value, json: bool) -> Exit {
+    if overview["is_partial"] != true {
+        agents(overview, json);
+    }
+    let mut table = table(&["app", "state", "running", "version", "owner"]);
+    for app in list(&overview["apps"]) {
+        if json {
+            let mut app = app.clone();
+            (app["app"], app["state"]) = (app["name"].clone(), app_state(&app).into());
+            print_json(&app);
+        }
+        let wanted = app["former_instances"].as_u64().or(app["instances"].as_u64());
+        table.add_row([
+            text(&app["name"]),
+            app_state(app).into(),
+            format!("{} of {}", app["running"], wanted.unwrap_or_default()),
+            text(&app["version"]),
+            text(&app["owner"]),
+        ]);
+    }
+    if !json && !list(&overview["apps"]).is_empty() {
+        outln!("\n{table}");
+    }
+    Exit::Done
+}
+
+/// The most important fact about an app.
+fn app_state(app: &Value) -> &'static str {
+    let is_stopped = app["instances"] == 0;
+    match app["rollout"]["state"].as_str() {
+        _ if app["former_instances"].is_u64() => "stopped by a restore",
+        _ if is_stopped && app["is_owner_removed"] == true => "stopped, owner removed",
+        _ if is_stopped => "stopped",
+        _ if app["has_failed"] == true => "failed",
+        _ if app["is_over"] == true => "finished",
+        _ if app["keeps_failing"] == true => "failing",
+        _ if app["schedule"].is_object() => "scheduled",
+        Some("failed") => "failing",
+        Some("updating") if app["is_job"] != true => "updating",
+        Some("rolling_back") => "rolling back",
+        _ if app["running"] != app["instances"] => "lacks instances",
+        Some("rolled_back") => "running, rolled back",
+        _ => "running",
+    }
 }
 
 pub(crate) fn agents(overview: &Value, json: bool) -> Exit {

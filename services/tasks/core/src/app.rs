@@ -31,7 +31,8 @@ pub enum Restart {
 }
 
 impl Restart {
-    /// The policy of an app that names none. A server that exits with 0 was stopped from outside.
+    /// The policy of an app that names none. A service is an app of `apply`, or one with ports or a
+    /// health check. If it exits with 0, it was stopped from outside or has given up.
     #[must_use]
     pub fn default_for(is_service: bool, is_periodic: bool) -> Self {
         match (is_periodic, is_service) {
@@ -109,15 +110,14 @@ pub struct Slot {
     pub(crate) phase: Phase,
 }
 
-impl Slot {
-    /// The number of consecutive early ends, including this task's `end`. A task that was never
-    /// ready has ended early, however long it ran.
-    pub(crate) fn failures_after(&self, end: &Status) -> u32 {
-        let is_early =
-            end.at_ms.saturating_sub(self.since_ms) < MAX_PAUSE_MS || self.phase == Phase::Starting;
-        if is_early && self.phase != Phase::Stopping { self.failures.saturating_add(1) } else { 0 }
+impl Status {
+    /// Whether the task's program has failed, as opposed to finishing or being lost with its agent.
+    pub(crate) fn is_crash(&self) -> bool {
+        matches!(self.state, State::Failed | State::Killed | State::Error)
     }
+}
 
+impl Slot {
     /// Whether the task has not ended and is not being stopped.
     pub(crate) fn is_wanted(&self) -> bool {
         self.end.is_none() && self.phase != Phase::Stopping
@@ -173,14 +173,46 @@ impl App {
         (slot.is_wanted() && !self.previous.contains_key(&instance)).then_some(slot)
     }
 
-    /// Whether an instance is ready with the current version, or has finished with it.
+    /// Whether the app has no schedule, and its tasks are never restarted.
+    pub(crate) fn runs_once(&self) -> bool {
+        self.spec.restart == Restart::Never && !self.is_periodic()
+    }
+
+    /// Whether the app runs once and serves nobody, so that only its end shows its success.
+    #[must_use]
+    pub fn is_job(&self) -> bool {
+        self.runs_once() && !self.spec.is_service()
+    }
+
+    /// A task that has ended without success, and that no other replaces.
+    #[must_use]
+    pub fn final_failure(&self) -> Option<&Slot> {
+        let (_, slot) = self.slots.range(..self.instances).find(|(instance, slot)| {
+            slot.end.as_ref().is_some_and(|end| end.state != State::Finished)
+                && self.due_ms(**instance).is_none()
+        })?;
+        Some(slot)
+    }
+
+    /// The number of consecutive early ends of an instance, including this task's `end`. However
+    /// long a task ran, it has ended early if it was never ready, or has crashed in a version on trial.
+    pub(crate) fn failures_after(&self, slot: &Slot, end: &Status) -> u32 {
+        let is_early = end.at_ms.saturating_sub(slot.since_ms) < MAX_PAUSE_MS
+            || slot.phase == Phase::Starting
+            || end.is_crash() && self.is_on_trial(end.at_ms);
+        if is_early && slot.phase != Phase::Stopping { slot.failures.saturating_add(1) } else { 0 }
+    }
+
+    /// Whether an instance is ready with the current version, or has finished with it. The instance
+    /// of a job must have finished.
     pub(crate) fn is_updated(&self, instance: u32) -> bool {
         // A new version of a periodic app replaces no task. The next run has it.
         self.is_periodic()
             || self.slots.get(&instance).is_some_and(|slot| {
                 let is_finished = slot.end.as_ref().is_some_and(|end| end.state == State::Finished);
                 slot.version == self.version()
-                    && (slot.is_ready() || is_finished && self.due_ms(instance).is_none())
+                    && (slot.is_ready() && !self.is_job()
+                        || is_finished && self.due_ms(instance).is_none())
             })
     }
 
@@ -203,7 +235,7 @@ impl App {
             Restart::OnFailure => end.state != State::Finished || is_updating,
             Restart::Never => end.state == State::Dropped,
         };
-        let pause_ms = MAX_PAUSE_MS.min(125 << slot.failures_after(end).min(10));
+        let pause_ms = MAX_PAUSE_MS.min(125 << self.failures_after(slot, end).min(10));
         is_again.then(|| end.at_ms.saturating_add(pause_ms))
     }
 

@@ -1,8 +1,8 @@
 //! The versions of an app, its update settings, and the state of its latest update.
 //!
 //! ```text
-//!  apply ─▶ Updating ──all instances ready──▶ Done ──rollback──▶ RollingBack ─▶ RolledBack
-//!              ├──the version fails, or rollback────────────────────▲
+//!  apply ─▶ Updating ──all instances ready──▶ Done ──crashes, rollback──▶ RollingBack ─▶ RolledBack
+//!              ├──the version fails, or rollback─────────────────────────────▲
 //!              └──it fails, and no earlier version is good──▶ Failed ──all ready──▶ Done
 //! ```
 
@@ -12,13 +12,15 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{App, AppName, AppOptions, AppSpec, Cluster, Refusal, Restart, TaskId, Text};
+use crate::{App, AppName, AppOptions, AppSpec, Cluster, Refusal, Restart, Slot, TaskId, Text};
 
 const MAX_APPS: usize = 1_000;
 /// Maximum instances of all apps together.
 const MAX_INSTANCES: u64 = 10_000;
 /// Upper bound for each time in [`UpdateSettings`].
 const DAY_MS: u64 = 86_400_000;
+/// Time after a complete update in which a version that keeps crashing is still rolled back.
+const TRIAL_MS: u64 = 300_000;
 
 /// The version of an app that was never updated.
 pub(crate) fn first_version() -> u32 {
@@ -56,6 +58,16 @@ impl Default for UpdateSettings {
 }
 
 impl UpdateSettings {
+    /// The settings of a new version that names none.
+    #[must_use]
+    pub fn default_for(spec: &AppSpec) -> Self {
+        match spec.has_health_check() {
+            true => Self::default(),
+            // Survival is the only evidence, and a program may take seconds to give up on a database.
+            false => Self { min_healthy_ms: 10_000, ..Self::default() },
+        }
+    }
+
     fn check(&self) -> Result<(), Refusal> {
         let why = if self.parallel == 0 {
             "an update must replace at least 1 instance at a time"
@@ -117,12 +129,18 @@ pub(crate) struct Setback {
     pub(crate) max_unavailable: u32,
 }
 
+impl Setback {
+    pub(crate) fn of(app: &App, reason: &str, task: Option<TaskId>) -> Self {
+        Self { reason: reason.into(), task, max_unavailable: app.settings().max_unavailable }
+    }
+}
+
 /// The replicated state of an app that was created or changed by `apply`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Deployment {
     /// The version that all instances should run.
     pub(crate) version: u32,
-    /// The version of the latest update. It differs from `version` after a rollback.
+    /// The version of the latest update or, after a rollback, the version that was left.
     pub(crate) applied: u32,
     /// The highest version so far.
     pub(crate) highest: u32,
@@ -130,7 +148,7 @@ pub(crate) struct Deployment {
     pub(crate) fallback: Option<Fallback>,
     /// Never `Paused`, which follows from the number of instances.
     pub(crate) state: RolloutState,
-    /// The start of the update, or of its rollback.
+    /// The start of the update or of its rollback, or the time at which the update was done.
     pub(crate) since_ms: u64,
     pub(crate) setback: Option<Setback>,
 }
@@ -145,7 +163,7 @@ pub struct Rollout {
     pub version: u32,
     /// The last good version, to which the app would return or has returned.
     pub fallback: Option<u32>,
-    /// The start of the update, or of its rollback.
+    /// The start of the update or of its rollback, or the time at which the update was done.
     pub since_ms: u64,
     /// Number of instances that are ready with [`App::version`], or have finished with it.
     pub updated: u32,
@@ -168,7 +186,7 @@ pub enum Plan {
     Unchanged,
     /// Only the count, the options or the update settings change, or finished instances start again.
     Adjust,
-    /// All instances are replaced.
+    /// All instances are replaced, or a job that has failed runs again.
     Update {
         /// The version that replaces them.
         version: u32,
@@ -195,18 +213,46 @@ impl App {
         self.deployment.as_ref().map(|deployment| deployment.settings).unwrap_or_default()
     }
 
-    /// The specifications from which tasks may still be started: the current one and the fallback.
-    pub fn specs(&self) -> impl Iterator<Item = &Arc<AppSpec>> {
-        [&self.spec].into_iter().chain(self.fallback().map(|fallback| &fallback.spec))
-    }
-
-    /// The specification of the current version, or of the fallback.
+    /// The specification of the current version, or of an earlier one that is kept.
     #[must_use]
     pub fn spec_of(&self, version: u32) -> Option<&Arc<AppSpec>> {
-        let fallback = self.fallback().filter(|fallback| fallback.version == version);
-        (version == self.version())
-            .then_some(&self.spec)
-            .or(fallback.map(|fallback| &fallback.spec))
+        let earlier = self.definition_of(version).map(|earlier| &earlier.spec);
+        (version == self.version()).then_some(&self.spec).or(earlier)
+    }
+
+    /// The current version.
+    pub(crate) fn definition(&self) -> Fallback {
+        Fallback { version: self.version(), spec: self.spec.clone(), settings: self.settings() }
+    }
+
+    /// Whether the current version has never been ready on all instances.
+    pub(crate) fn is_unproven(&self) -> bool {
+        self.is_in(RolloutState::Updating) || self.is_in(RolloutState::Failed)
+    }
+
+    /// The latest version that is known to work.
+    pub(crate) fn last_good_version(&self) -> Option<Fallback> {
+        if let Some(fallback) = self.fallback().filter(|_| self.is_unproven()) {
+            return Some(fallback.clone());
+        }
+        let mut slots = self.slots.values().filter(|slot| slot.version == self.version());
+        (!self.is_unproven() || slots.any(Slot::is_ready)).then(|| self.definition())
+    }
+
+    /// Whether crashes at this time can still fail the current version.
+    pub(crate) fn is_on_trial(&self, at_ms: u64) -> bool {
+        let Some(deployment) = &self.deployment else { return false };
+        // After a restart, the fallback has the same tasks, and would crash too. Runs of a periodic
+        // app often fail because of their input.
+        let has_remedy = || {
+            let fallback = self.fallback().filter(|_| !self.is_periodic());
+            fallback.is_some_and(|fallback| !fallback.spec.has_same_tasks(&self.spec))
+        };
+        match deployment.state {
+            RolloutState::Updating => true,
+            RolloutState::Done => at_ms < deployment.since_ms + TRIAL_MS && has_remedy(),
+            _ => false,
+        }
     }
 
     /// Whether the app was only ever `run`, and has ended without being stopped.
@@ -282,8 +328,15 @@ impl Cluster {
         self.check_app(spec)?;
         self.check_options(spec, options)?;
         let Some(app) = self.registry.apps.get(&spec.name) else { return Ok(Plan::Create) };
-        if app.spec.has_same_tasks(spec) {
-            let is_same = (app.instances, app.settings()) == (spec.instances, *settings)
+        // A client repeats its request after a change of master, which must not run a job again.
+        let is_retry = app.runs_once()
+            && app.is_over()
+            && app.final_failure().is_some()
+            && app.spec.request != spec.request;
+        if app.spec.has_same_tasks(spec) && !is_retry {
+            // An app of `run` needs a deployment, so that its outcome can be followed.
+            let is_same = app.deployment.is_some()
+                && (app.instances, app.settings()) == (spec.instances, *settings)
                 && app.options() == options
                 && app.finished_instances().next().is_none();
             return Ok(if is_same { Plan::Unchanged } else { Plan::Adjust });

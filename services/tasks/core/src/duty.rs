@@ -20,7 +20,8 @@ use synod_engine::{Instant, Sound};
 use synod_replica::{Duties, InteractiveDuties, Orders};
 
 use crate::master::{Input, Master, Output};
-use crate::registry::{AllExtras, AllLimits, Change, Extension};
+use crate::options::Extras;
+use crate::registry::{AllExtras, AllKept, AllLimits, Change, Extension};
 use crate::{App, Cluster, FileCommand, FileStore, Link, PieceStorage, Registry, Rules};
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -105,7 +106,7 @@ impl<R> Replicated<R> {
     /// Makes the registry of a backup that of a new cluster, whose tasks are numbered beyond `launches`.
     ///
     /// Agents and frameworks belong to the old cluster. Apps are kept without instances: a restore, which may be a trial on
-    /// any machine, must start no program.
+    /// any machine, must start no program. Each app remembers its [former count](App::former_instances).
     pub fn resume_beyond(&mut self, launches: u64) {
         let Registry {
             weights,
@@ -122,6 +123,7 @@ impl<R> Replicated<R> {
             // Volumes are not in backups. Their instances wait for them, rather than start empty.
             let mut extras = (*app.extras).clone();
             extras.runs.instances = 0;
+            extras.kept.former_instances = app.instances_to_resume();
             *app = Arc::new(App {
                 deployment,
                 extras: extras.into(),
@@ -199,7 +201,14 @@ impl<R: Rules> StateMachine for Replicated<R> {
         encode(&(epoch, mark, registry), &mut bytes);
         registry.extension().iter().for_each(|extension| encode(extension, &mut bytes));
         registry.extras().iter().for_each(|extras| encode(extras, &mut bytes));
-        registry.limits().iter().for_each(|limits| encode(limits, &mut bytes));
+        // Empty parts at the end are left out, so that the release before a part can read the snapshot.
+        let limits: AllLimits = registry.parts(Extras::limits);
+        let kept: AllKept = registry.parts(|extras| extras.kept.clone());
+        if !kept.is_empty() {
+            encode(&(limits, kept), &mut bytes);
+        } else if !limits.is_empty() {
+            encode(&limits, &mut bytes);
+        }
         let mut rest = Bytes::from(bytes);
         files.chunks().chain(core::iter::from_fn(move || {
             (!rest.is_empty()).then(|| rest.split_to(rest.len().min(CHUNK_BYTES)))
@@ -220,15 +229,17 @@ impl<R: Rules> StateMachine for Replicated<R> {
     }
 }
 
-/// Decodes a snapshot of feature level 6, 5 or 2, or of the first release.
+/// Decodes a snapshot of feature level 8, 6, 5 or 2, or of the first release.
 fn decode_snapshot(bytes: &[u8]) -> Result<(Epoch, Mark, Arc<Registry>), Malformed> {
     type Level5 = (Epoch, Mark, Registry, Extension, AllExtras);
-    let decoded = decode::<(Level5, AllLimits)>(bytes)
-        .or_else(|_| decode(bytes).map(|level_5| (level_5, Vec::new())));
-    if let Ok(((epoch, mark, mut registry, extension, extras), limits)) = decoded {
+    let decoded = decode::<(Level5, AllLimits, AllKept)>(bytes)
+        .or_else(|_| decode(bytes).map(|(level_5, limits)| (level_5, limits, Vec::new())))
+        .or_else(|_| decode(bytes).map(|level_5| (level_5, Vec::new(), Vec::new())));
+    if let Ok(((epoch, mark, mut registry, extension, extras), limits, kept)) = decoded {
         registry.restore_extension(extension);
         registry.restore_extras(extras);
         limits.into_iter().for_each(|(name, limits)| registry.apply(Change::Limits(name, limits)));
+        kept.into_iter().for_each(|(name, kept)| registry.apply(Change::Kept(name, kept)));
         return Ok((epoch, mark, Arc::new(registry)));
     }
     decode(bytes).or_else(|_| {

@@ -199,7 +199,8 @@ impl FileStore {
         pieces.map(|id| Some((id.bytes, self.pieces[id].contents.clone()?))).collect()
     }
 
-    pub(crate) fn apply(&mut self, command: FileCommand, contents: &[u8]) {
+    /// Applies a command with its contents.
+    pub fn apply(&mut self, command: FileCommand, contents: &[u8]) {
         match command {
             FileCommand::Declare { file, pieces, at_ms, limit_bytes } => {
                 if !self.files.contains_key(&file) {

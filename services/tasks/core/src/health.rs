@@ -34,7 +34,7 @@ impl Cluster {
         health
     }
 
-    fn app_problems(&self) -> [Problem; 4] {
+    fn app_problems(&self) -> [Problem; 5] {
         let apps = |is_affected: &dyn Fn(&App) -> bool| {
             let affected = self.registry.apps.values().filter(|app| is_affected(app));
             affected.map(|app| app.spec.name.to_string()).collect()
@@ -58,15 +58,19 @@ impl Cluster {
         );
         let failed_runs = Problem::warning(
             "runs_failed",
-            "the last runs of periodic apps have failed",
+            "the last runs of jobs or periodic apps have failed",
             "see `synod tasks logs APP`; `synod tasks restart APP` runs it again",
         );
-        let has_failed_run = |app: &App| {
-            let mut ends =
-                app.slots.range(..app.instances).filter_map(|(_, slot)| slot.end.as_ref());
-            app.is_periodic() && app.is_idle() && ends.any(|end| end.state != State::Finished)
-        };
+        // A one-off `run` is an experiment as often as not, and would be reported forever.
+        let has_failed_run =
+            |app: &App| app.is_idle() && !app.is_finished_run() && app.final_failure().is_some();
+        let restored = Problem::warning(
+            "apps_not_resumed",
+            "apps ran when the backup was taken, and have been stopped since the restore",
+            "`synod tasks resume` starts them all; `synod tasks stop APP` leaves one stopped",
+        );
         [
+            affecting(restored, apps(&|app| app.former_instances().is_some())),
             affecting(finished, apps(&|app| app.finished_instances().next().is_some())),
             affecting(failed_runs, apps(&has_failed_run)),
             affecting(missing, apps(&|app| self.missing_instances(app) > 0)),
@@ -85,9 +89,13 @@ impl Cluster {
         (0..app.instances).filter(is_missing).count()
     }
 
-    fn keeps_failing(&self, app: &App) -> bool {
+    /// Whether an instance has ended early several times in a row, and has not run for long since.
+    #[must_use]
+    pub fn keeps_failing(&self, app: &App) -> bool {
         app.slots.range(..app.instances).any(|(instance, slot)| match &slot.end {
-            Some(end) => app.due_ms(*instance).is_some() && slot.failures_after(end) >= FAILURES,
+            Some(end) => {
+                app.due_ms(*instance).is_some() && app.failures_after(slot, end) >= FAILURES
+            }
             None => slot.failures >= FAILURES && self.now_ms < slot.since_ms + MAX_PAUSE_MS,
         })
     }

@@ -6,6 +6,10 @@ use alloc::vec::Vec;
 use crate::app::Phase;
 use crate::{AgentId, App, BUILT_IN, Cluster, Report, Restart, Slot, Standing, State, TaskKey};
 
+/// Time after which an unreachable task is replaced, if its app sets none. With the default
+/// [`Policy`](crate::Policy), that is 45 s after its machine has died.
+const REPLACE_AFTER_MS: u64 = 30_000;
+
 impl Report {
     /// Whether the task runs, and passes its health check if it has one.
     pub(crate) fn is_healthy(&self) -> bool {
@@ -110,10 +114,16 @@ impl Cluster {
         (agent.standing == Standing::Unreachable).then_some(agent.since_ms)
     }
 
-    /// The time at which an unreachable task is replaced under its app's own setting.
+    /// The time at which an unreachable task is given up, unless that waits until its agent is gone.
     pub(crate) fn replacement_ms(&self, app: &App, slot: &Slot) -> Option<u64> {
-        let after_ms = app.options().replace_after_ms?;
-        Some(self.unreachable_since_ms(slot)? + after_ms)
+        let since_ms = self.unreachable_since_ms(slot)?;
+        // A rollback can bring a volume back to an app that has `replace_after`.
+        if app.spec.has_volume() || app.runs_once() {
+            return None;
+        }
+        // The task may still run, so by default it is not given up while no other agent could take it.
+        let default_ms = || self.eligible_agents(&app.spec).next().map(|_| REPLACE_AFTER_MS);
+        Some(since_ms + app.options().replace_after_ms.or_else(default_ms)?)
     }
 
     /// The instances that need a new task now: those without one, those on draining agents, and the

@@ -63,6 +63,7 @@ pub mod routes;
 mod spread;
 mod task;
 mod update_problems;
+mod versions;
 mod volumes;
 
 pub use app::{App, AppSpec, BUILT_IN, Restart, Slot};
@@ -90,6 +91,7 @@ pub use resources::{Amount, Resource, Resources};
 pub use task::{
     Container, ExecutorKind, ExecutorSpec, Report, Source, State, Status, Task, TaskSpec,
 };
+pub use versions::MAX_KEPT_VERSIONS;
 pub use volumes::VOLUMES_ATTRIBUTE;
 
 synod_engine::rules! {

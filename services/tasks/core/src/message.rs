@@ -140,8 +140,16 @@ pub enum Order {
         settings: UpdateSettings,
         options: AppOptions,
     },
-    /// Returns an app to its last good version.
-    Rollback(AppName),
+    /// Returns an app to this earlier version, or to its [last good one](crate::App::rollback_version).
+    Rollback(AppName, Option<u32>),
+    /// Drops all but this number of an app's kept versions, which releases their files.
+    KeepVersions(AppName, usize),
+    /// Replaces an owner of an app and of its kept versions.
+    ChangeOwner {
+        name: AppName,
+        from: Text,
+        to: Option<Text>,
+    },
     /// Removes an app that is over.
     Forget(AppName),
     /// Deactivates or drains agents, or plans their downtime.

@@ -7,6 +7,7 @@ use alloc::format;
 use alloc::string::ToString;
 
 use synod_engine::{Incarnation, NodeId};
+use synod_lifecycle::FeatureLevel;
 
 use crate::{AgentId, AgentInfo, Cluster, Text};
 
@@ -32,6 +33,8 @@ pub struct Nodes {
     pub draining: BTreeSet<NodeId>,
     /// Nodes in a planned restart. Their agents do not time out.
     pub restarting: BTreeSet<NodeId>,
+    /// The cluster's feature level. The master records no change of a higher one.
+    pub level: FeatureLevel,
 }
 
 impl Nodes {

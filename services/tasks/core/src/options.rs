@@ -6,6 +6,7 @@ use alloc::format;
 use serde::{Deserialize, Serialize};
 
 use crate::deployment::Deployment;
+use crate::versions::Kept;
 use crate::volumes::Home;
 use crate::{App, AppSpec, Cluster, Refusal, Restart, RolloutState, Text};
 
@@ -18,14 +19,14 @@ const MAX_HISTORY: usize = 10;
 pub struct AppOptions {
     /// The port that every agent forwards to the ready instances.
     pub port: Option<u16>,
-    /// Time after which an unreachable task is replaced. By default that waits until its agent is gone.
+    /// Time after which an unreachable task is replaced, instead of the default.
     pub replace_after_ms: Option<u64>,
     /// The times at which a periodic app runs.
     pub schedule: Option<Schedule>,
     /// Time after which the tasks of a periodic run are stopped.
     #[serde(skip)]
     pub time_limit_ms: Option<u64>,
-    /// The user whose removal stops the app, as the server identifies users.
+    /// The user who is responsible for the app, as the server identifies users.
     #[serde(skip)]
     pub owner: Option<Text>,
 }
@@ -93,6 +94,8 @@ pub(crate) struct Extras {
     pub(crate) history: VecDeque<PastVersion>,
     #[serde(skip)]
     pub(crate) timed_run: Option<TimedRun>,
+    #[serde(skip)]
+    pub(crate) kept: Kept,
 }
 
 impl Extras {
@@ -129,10 +132,14 @@ impl AppSpec {
         self.json.match_indices(key).any(is_key)
     }
 
+    pub(crate) fn has_health_check(&self) -> bool {
+        self.has_key("health_check")
+    }
+
     /// Whether the app has ports or a health check, so that its instances are expected to keep running.
     #[must_use]
     pub fn is_service(&self) -> bool {
-        self.ports > 0 || self.has_key("health_check")
+        self.ports > 0 || self.has_health_check()
     }
 }
 
@@ -194,9 +201,9 @@ impl Cluster {
             );
         }
         if let Some(after_ms) = options.replace_after_ms {
-            if spec.has_volume() || spec.restart == Restart::Never {
+            if spec.has_volume() || spec.restart == Restart::Never && options.schedule.is_none() {
                 return invalid(
-                    "replace_after does not apply to an app that has a volume or is never restarted",
+                    "replace_after does not apply to an app that has a volume or runs only once",
                 );
             }
             if after_ms > self.policy.gone_ms {

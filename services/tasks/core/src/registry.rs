@@ -3,8 +3,8 @@
 //! The master decides and validates. A `Change` is only applied, without checks.
 //!
 //! The encoding of `Registry` is that of the first release. Fields that came with feature level 2
-//! are skipped in it. They follow it in a snapshot, as an `Extension`. Those of levels 5 and 6
-//! come last.
+//! are skipped in it. They follow it in a snapshot, as an `Extension`. Those of levels 5, 6 and 8
+//! come last, in this order.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -17,6 +17,7 @@ use crate::app::Phase;
 use crate::deployment::Deployment;
 use crate::maintenance::MaintenanceChange;
 use crate::options::{Extras, Limits};
+use crate::versions::{Kept, MAX_KEPT_VERSIONS};
 use crate::volumes::Home;
 use crate::{
     AgentId, App, AppName, AppOptions, AppSpec, FrameworkId, Json, Maintenance, Resources, Role,
@@ -183,19 +184,24 @@ pub(crate) enum Change {
     StartRun(AppName, Runs),
     Home(AppName, u32, Option<Home>),
     Limits(AppName, Limits),
+    /// Needs feature level 8.
+    Kept(AppName, Kept),
 }
 
 /// The part of a snapshot that came with feature level 5.
 pub(crate) type AllExtras = Vec<(AppName, Arc<Extras>)>;
 /// The part of a snapshot that came with feature level 6.
 pub(crate) type AllLimits = Vec<(AppName, Limits)>;
+/// The part of a snapshot that came with feature level 8.
+pub(crate) type AllKept = Vec<(AppName, Kept)>;
 
 impl Registry {
     /// An estimate of the memory. Descriptions count twice, because a snapshot is built in memory.
     pub(crate) fn memory_bytes(&self) -> usize {
         const ROW_BYTES: usize = 1 << 10;
-        let specs = self.apps.values().flat_map(|app| app.specs()).map(|spec| &spec.json);
-        let descriptions = specs.chain(self.frameworks.values().map(|info| &info.json));
+        let specs = self.apps.values().flat_map(|app| app.specs(MAX_KEPT_VERSIONS));
+        let descriptions =
+            specs.map(|spec| &spec.json).chain(self.frameworks.values().map(|info| &info.json));
         let described_bytes: usize = descriptions.map(|json| ROW_BYTES + 2 * json.len()).sum();
         let slots: usize = self.apps.values().map(|app| app.slots.len()).sum();
         described_bytes + ROW_BYTES * (slots + self.agents.len())
@@ -231,6 +237,7 @@ impl Registry {
                 let added = app.instances..instances;
                 app.slots.retain(|number, slot| slot.end.is_none() || !added.contains(number));
                 app.instances = instances;
+                Arc::make_mut(&mut app.extras).kept.former_instances = None;
             }
             Change::Slot(name, instance, slot) => {
                 let Some(app) = self.apps.get_mut(&name).map(Arc::make_mut) else { return };
@@ -264,6 +271,7 @@ impl Registry {
             Change::Limits(name, limits) => {
                 self.change_extras(&name, |extras| extras.set_limits(limits));
             }
+            Change::Kept(name, kept) => self.change_extras(&name, |extras| extras.kept = kept),
             Change::Runs(name, runs) => self.change_extras(&name, |extras| extras.runs = runs),
             Change::StartRun(name, runs) => {
                 self.change_extras(&name, |extras| extras.runs = runs);
@@ -280,8 +288,9 @@ impl Registry {
         let (name, instances) = (spec.name.clone(), spec.instances);
         let before = self.apps.get(&name).map(|app| app.extras.clone());
         let before = before.or(self.left_volumes.remove(&name)).unwrap_or_default();
-        let Extras { homes, history, .. } = Arc::unwrap_or_clone(before);
-        let extras = Arc::new(Extras { homes, history, ..Extras::default() });
+        let Extras { homes, history, kept, .. } = Arc::unwrap_or_clone(before);
+        let kept = Kept { former_instances: None, ..kept };
+        let extras = Arc::new(Extras { homes, history, kept, ..Extras::default() });
         self.apps.insert(name, Arc::new(App { extras, ..App::new(spec, instances) }));
     }
 
@@ -330,11 +339,13 @@ impl Registry {
         }
     }
 
-    /// `None` if no app has any.
-    pub(crate) fn limits(&self) -> Option<AllLimits> {
-        let all = self.apps.iter().map(|(name, app)| (name.clone(), app.extras.limits()));
-        let all: Vec<_> = all.filter(|(_, limits)| *limits != Limits::default()).collect();
-        (!all.is_empty()).then_some(all)
+    /// One part of each app's extras, unless it has its default value.
+    pub(crate) fn parts<T: Default + PartialEq>(
+        &self,
+        part: fn(&Extras) -> T,
+    ) -> Vec<(AppName, T)> {
+        let all = self.apps.iter().map(|(name, app)| (name.clone(), part(&app.extras)));
+        all.filter(|(_, part)| *part != T::default()).collect()
     }
 
     /// The changes that restore the skipped fields of all apps.

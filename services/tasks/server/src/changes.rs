@@ -25,7 +25,7 @@ pub(crate) fn changes(
 ) -> Value {
     let mut old = match app {
         Some(app) => describe(&app.spec, app.instances, app.settings(), app.options()),
-        None => describe_settings(UpdateSettings::default()),
+        None => describe_settings(UpdateSettings::default_for(spec)),
     };
     let mut new = describe(spec, spec.instances, settings, options);
     // The owner is no key of the file, but whoever applies the file becomes the owner.

@@ -25,7 +25,10 @@ use synod_tasks_client::files::{
     PIECE_ROUTE, read_digest, stored_in,
 };
 use synod_tasks_client::read::{self, Field};
-use synod_tasks_core::{Digest, FileCommand, FileStore, PieceId, Registry};
+use synod_tasks_core::master::Input;
+use synod_tasks_core::{
+    App, Digest, FileCommand, FileStore, MAX_KEPT_VERSIONS, Order, PieceId, Registry,
+};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
@@ -41,6 +44,7 @@ const MAX_PIECES: usize = MAX_FILE_BYTES as usize / MIN_PIECE_BYTES + 1;
 /// State shared by the uploads.
 struct Uploads {
     limit_bytes: u64,
+    unused_ms: u64,
     slots: Semaphore,
 }
 
@@ -48,13 +52,15 @@ struct Uploads {
 pub(crate) fn start(front: &Arc<Front>, settings: &FileSettings) -> Router {
     synod_io::task::spawn(collect(front.clone(), settings.unused_ms));
     let slots = Semaphore::new(MAX_PIECES_IN_FLIGHT);
+    let uploads =
+        Uploads { limit_bytes: settings.stored_bytes, unused_ms: settings.unused_ms, slots };
     Router::new()
         .route(DECLARE_ROUTE, post(declare))
         .route(&format!("{PIECE_ROUTE}/{{file}}"), post(fill))
         // A download may be of any app, so it keeps the need for a right to all of them.
         .route_layer(from_fn(crate::access::require_some))
         .route(DOWNLOAD_ROUTE, post(download))
-        .layer(Extension(Arc::new(Uploads { limit_bytes: settings.stored_bytes, slots })))
+        .layer(Extension(Arc::new(uploads)))
         .with_state(front.clone())
 }
 
@@ -65,6 +71,11 @@ fn unavailable(why: impl std::fmt::Display) -> Response {
 async fn store(front: &Front) -> Answer<Arc<FileStore>> {
     let store = front.group.look(|state| state.files().clone()).await;
     store.ok_or_else(|| unavailable("the node is busy or stops"))
+}
+
+async fn store_and_registry(front: &Front) -> Answer<(Arc<FileStore>, Arc<Registry>)> {
+    let state = front.group.look(|state| (state.files().clone(), state.shared_registry())).await;
+    state.ok_or_else(|| unavailable("the node is busy or stops"))
 }
 
 async fn write(front: &Front, command: &FileCommand, contents: &[u8]) -> Answer<()> {
@@ -101,6 +112,9 @@ async fn declare(
     let admitted = front.group.admit(&encoded, encoded.len()).await;
     let _memory = admitted.map_err(refuse_over_quota)?;
     write(&front, &command, &[]).await?;
+    if store(&front).await?.missing(&file).is_none() {
+        make_room(&front, file, &command, at_ms.saturating_sub(uploads.unused_ms)).await?;
+    }
     let store = store(&front).await?;
     let Some(missing) = store.missing(&file) else {
         let [used, limit] = [store.used_bytes(), limit_bytes].map(size::format);
@@ -112,6 +126,45 @@ async fn declare(
     };
     let missing = Vec::from_iter(missing.iter().map(|piece| piece.digest.to_string()));
     Ok(json(&json!({ "missing": missing })))
+}
+
+/// Drops the oldest kept versions of apps and repeats the declaration of `file`, if that makes it fit.
+/// Files that were uploaded since `before_ms` stay.
+async fn make_room(
+    front: &Arc<Front>,
+    file: Digest,
+    declaration: &FileCommand,
+    before_ms: u64,
+) -> Answer<()> {
+    let (store, registry) = store_and_registry(front).await?;
+    let trial = declaration.clone();
+    let plan = spawn_blocking(move || {
+        let depth = (0..=MAX_KEPT_VERSIONS).rev().find(|depth| {
+            let mut after = (*store).clone();
+            let commands = unused(&store, &registry, *depth, before_ms).into_iter();
+            commands.chain([trial.clone()]).for_each(|command| after.apply(command, &[]));
+            after.missing(&file).is_some()
+        })?;
+        let apps = registry
+            .apps
+            .values()
+            .filter(|app| files_of(app, depth) != files_of(app, MAX_KEPT_VERSIONS));
+        Some(Vec::from_iter(apps.map(|app| (app.spec.name.clone(), depth))))
+    });
+    let Some(plan) = plan.await.map_err(unavailable)? else { return Ok(()) };
+    for (name, depth) in plan {
+        tracing::warn!(app = %name, kept = depth, "earlier versions are dropped to make room for an upload");
+        // After a failure, the app's files stay, and the upload is refused.
+        front.ask(|reply| Input::Order(reply, Order::KeepVersions(name, depth))).await;
+    }
+
+    // A rollback may have come first, so the files to remove are found again.
+    let (store, registry) = store_and_registry(front).await?;
+    let removals = spawn_blocking(move || unused(&store, &registry, MAX_KEPT_VERSIONS, before_ms));
+    for removal in removals.await.map_err(unavailable)? {
+        write(front, &removal, &[]).await?;
+    }
+    write(front, declaration, &[]).await
 }
 
 /// Removes an earlier declaration of `file` with other pieces, unless those add up to the file.
@@ -179,13 +232,13 @@ async fn collect(front: Arc<Front>, unused_ms: u64) {
         if !*front.leading.borrow() {
             continue;
         }
-        let state = front.group.look(|state| {
-            let has_files = state.files().used_bytes() > 0;
-            has_files.then(|| (state.files().clone(), state.registry().clone()))
-        });
-        let Some((store, registry)) = state.await.flatten() else { continue };
+        let state = store_and_registry(&front).await.ok();
+        let Some((store, registry)) = state.filter(|(store, _)| store.used_bytes() > 0) else {
+            continue;
+        };
         let before_ms = clock::now_ms().saturating_sub(unused_ms);
-        let removals = spawn_blocking(move || unused(&store, &registry, before_ms)).await;
+        let removals =
+            spawn_blocking(move || unused(&store, &registry, MAX_KEPT_VERSIONS, before_ms)).await;
         for removal in removals.unwrap_or_default() {
             if write(&front, &removal, &[]).await.is_err() {
                 break;
@@ -194,10 +247,19 @@ async fn collect(front: Arc<Front>, unused_ms: u64) {
     }
 }
 
-fn unused(store: &FileStore, registry: &Registry, before_ms: u64) -> Vec<FileCommand> {
+/// The files that an app needs if it keeps `depth` earlier versions.
+fn files_of(app: &App, depth: usize) -> BTreeSet<Digest> {
+    app.specs(depth).flat_map(|spec| stored_in(&spec.json)).collect()
+}
+
+fn unused(
+    store: &FileStore,
+    registry: &Registry,
+    depth: usize,
+    before_ms: u64,
+) -> Vec<FileCommand> {
     let apps = registry.apps.values().filter(|app| !app.is_finished_run());
-    let specs = apps.flat_map(|app| app.specs());
-    let needed: BTreeSet<_> = specs.flat_map(|spec| stored_in(&spec.json)).collect();
+    let needed: BTreeSet<_> = apps.flat_map(|app| files_of(app, depth)).collect();
     let files =
         store.files().filter(|(file, used_ms)| *used_ms < before_ms && !needed.contains(file));
     files.map(|(file, used_ms)| FileCommand::Remove { file, used_ms }).collect()

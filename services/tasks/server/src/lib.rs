@@ -11,7 +11,7 @@
 //!
 //! Every route is on the node's HTTP port. A node that does not lead redirects to the leader
 //! (`request`). Responses are rendered from a copy of the master's view, on other threads (`state`,
-//! `overview`). `access` checks the permissions on apps, and `owners` stops those of removed users. `leader` follows the registry for fixed ports and
+//! `overview`). `access` checks the permissions on apps, and `owners` handles those of removed users. `leader` follows the registry for fixed ports and
 //! schedules, and `dns` serves the names of apps at a port of its own.
 
 mod access;
@@ -111,6 +111,7 @@ fn routes(front: Arc<Front>) -> JsonService<Replicated> {
     let for_operators = Router::new()
         .route("/tasks/drain", get(updates::drain_progress).post(updates::drain))
         .route("/tasks/undrain", post(updates::undrain))
+        .route("/tasks/adopt", post(owners::adopt_all))
         .route_layer(from_fn(follow_redirect));
     let routes = Router::new()
         .route("/api/v1/scheduler", post(scheduler::call))

@@ -160,7 +160,7 @@ fn app(cluster: &Cluster, front: &Front, app: &App) -> Value {
             "age_s": cluster.now_ms.saturating_sub(rollout.since_ms) / 1_000,
             "reason": rollout.reason,
             "failed_task": rollout.failed_task,
-            "can_roll_back": app.specs().count() > 1,
+            "can_roll_back": app.rollback_version().is_some_and(|version| version != app.version()),
         })
     });
     let owner = app.options().owner.as_deref();
@@ -173,7 +173,13 @@ fn app(cluster: &Cluster, front: &Front, app: &App) -> Value {
         "tasks": app.slots.values().filter(|slot| slot.end.is_none()).count(),
         "running": cluster.running_instances(app),
         "is_over": app.is_over(),
+        "is_job": app.is_job(),
+        "has_failed": app.final_failure().is_some(),
+        "keeps_failing": cluster.keeps_failing(app),
+        "former_instances": app.former_instances(),
         "version": app.version(),
+        "rollback_version": app.rollback_version(),
+        "earlier_versions": app.earlier_versions(),
         "generation": app.generation(),
         "rollout": rollout,
         "port": port,

@@ -1,4 +1,5 @@
-//! Stops the apps and frameworks of users who were removed.
+//! The owners of apps and frameworks. A user who owns running apps is removed only after another has
+//! adopted them, or on a request to stop them. Whatever a removed user still owns is stopped.
 //!
 //! An owner is recorded as `NAME:MARK`. [`Security::owner_mark`] gives the mark. Root and nodes cannot
 //! be removed, and are not recorded.
@@ -6,18 +7,25 @@
 #![allow(clippy::result_large_err, reason = "the error is the response, and is moved once")]
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use axum::extract::Request;
 use serde_json::{Value, json};
 use synod_http::Security;
+use synod_runtime::{Handle, Oneshot, Outcome};
 use synod_tasks_core::master::{Input, Output};
-use synod_tasks_core::{AppName, AppSpec, Cluster, FrameworkInfo, Order, Replicated, Text};
+use synod_tasks_core::{App, AppName, Cluster, FrameworkInfo, Order, Replicated, Text};
+use tokio::time::timeout;
 
 use crate::access::Access;
+use crate::operator_routes::posted_name;
 use crate::pump::Front;
-use crate::request::{Answer, AtMaster};
+use crate::request::{Answer, AtMaster, json};
 
 /// The label of a `FrameworkInfo` with its owner.
 const LABEL: &str = "synod.owner";
+/// Maximum wait for the latest changes of the registry, when a user is removed.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The user's name in the record of an owner.
 pub(crate) fn name_of(owner: &str) -> &str {
@@ -30,7 +38,55 @@ fn owner_in(info: &FrameworkInfo) -> Option<Text> {
     labels.iter().find(|label| label["key"] == LABEL)?["value"].as_str().map(Text::from)
 }
 
+/// Whether the removal of the app's owner would stop something.
+fn is_active(app: &App) -> bool {
+    app.instances > 0 && !app.is_over()
+}
+
+/// The active apps of an owner; `None` if this node cannot confirm that it knows all of them.
+async fn apps_of(
+    group: Handle<Replicated, Oneshot<Replicated>>,
+    owner: String,
+) -> Option<Vec<String>> {
+    // A node that joins hosts every service, though its cluster may have no tasks.
+    if group.status().log.members.is_empty() {
+        return Some(Vec::new());
+    }
+    let Ok(Outcome::Done(())) = timeout(CATCH_UP_TIMEOUT, group.query(())).await else {
+        return None;
+    };
+    let registry = group.look(Replicated::shared_registry).await?;
+    let apps = registry.apps.values().filter(|app| is_active(app));
+    let owned = apps.filter(|app| app.options().owner.as_deref() == Some(owner.as_str()));
+    Some(owned.map(|app| app.spec.name.to_string()).collect())
+}
+
+/// Makes the caller the owner of all apps of a user, and responds with their names.
+pub(crate) async fn adopt_all(master: AtMaster, access: Access, request: Request) -> Answer {
+    let user: String = posted_name(request, "user").await?;
+    let registry = master.look(|cluster| cluster.registry.clone()).await?;
+    let mut adopted = Vec::new();
+    for (name, app) in &registry.apps {
+        let Some(from) = app.options().owner.clone().filter(|owner| name_of(owner) == user) else {
+            continue;
+        };
+        let order = Order::ChangeOwner { name: name.clone(), from, to: master.0.owner(&access) };
+        master.change(|reply| Input::Order(reply, order)).await?;
+        adopted.push(name);
+    }
+    Ok(json(&json!({ "apps": adopted })))
+}
+
 impl Front {
+    /// Connects the service with the node's users. Call it before the node serves.
+    pub(crate) fn attach_security(&self, security: &Arc<Security>) {
+        self.security.get_or_init(|| security.clone());
+        let group = self.group.clone();
+        security.list_apps_with(Box::new(move |user, mark| {
+            Box::pin(apps_of(group.clone(), format!("{user}:{mark}")))
+        }));
+    }
+
     /// The node's security, if the cluster has users.
     fn users(&self) -> Option<&Arc<Security>> {
         self.security.get().filter(|security| security.gate().is_some())
@@ -78,25 +134,43 @@ impl Front {
             if let Some(Output::Reply(Ok(()))) = self.ask(|reply| Input::Order(reply, order)).await
             {
                 let user = name_of(&owner);
-                tracing::info!(target: "audit", user, "{what} is stopped: its owner was removed");
+                tracing::info!(target: "audit", user, "the owner was removed: {what}");
             }
         }
     }
 
-    /// The orders that stop the work of owners who seem removed, each with the owner and a description.
+    /// The orders for the work of owners who seem removed, each with the owner and a description.
     async fn orders_for_removed_owners(&self) -> Vec<(Text, String, Order)> {
         let Some(registry) = self.group.look(Replicated::shared_registry).await else {
             return Vec::new();
         };
-        let apps = registry.apps.values().filter(|app| app.instances > 0 && !app.is_over());
+        let apps = registry.apps.values().filter(|app| is_active(app));
         let apps = apps.filter_map(|app| {
             let (name, owner) = (&app.spec.name, app.options().owner.clone()?);
-            Some((owner, format!("the app {name}"), Order::Scale(name.clone(), 0)))
+            Some((owner, format!("the app {name} is stopped"), Order::Scale(name.clone(), 0)))
         });
         let frameworks = registry.frameworks.iter().filter_map(|(id, info)| {
-            Some((owner_in(info)?, format!("the framework {id}"), Order::Teardown(id.clone())))
+            let what = format!("the framework {id} is stopped");
+            Some((owner_in(info)?, what, Order::Teardown(id.clone())))
         });
-        apps.chain(frameworks).filter(|(owner, ..)| self.is_removed(owner)).collect()
+        // A rollback that restored a removed owner would stop the app.
+        let versions = registry.apps.iter().flat_map(|(name, app)| {
+            let to = &app.options().owner;
+            let earlier = app.owners().filter(move |owner| Some(*owner) != to.as_ref());
+            earlier.map(move |from| {
+                let order =
+                    Order::ChangeOwner { name: name.clone(), from: from.clone(), to: to.clone() };
+                (
+                    from.clone(),
+                    format!("earlier versions of {name} pass to its present owner"),
+                    order,
+                )
+            })
+        });
+        apps.chain(frameworks)
+            .chain(versions)
+            .filter(|(owner, ..)| self.is_removed(owner))
+            .collect()
     }
 }
 
@@ -107,16 +181,13 @@ impl AtMaster {
         if self.0.users().is_none() {
             return Ok(());
         }
-        let name = name.clone();
-        let app = self.look(move |cluster: &Cluster| cluster.registry.apps.get(&name).cloned());
-        let Some(app) = app.await? else { return Ok(()) };
-        let mut options = app.options().clone();
-        if !options.owner.as_ref().is_some_and(|owner| self.0.is_removed(owner)) {
+        let wanted = name.clone();
+        let owner =
+            move |cluster: &Cluster| cluster.registry.apps.get(&wanted)?.options().owner.clone();
+        let Some(from) = self.look(owner).await?.filter(|owner| self.0.is_removed(owner)) else {
             return Ok(());
-        }
-        options.owner = self.0.owner(access);
-        let spec = AppSpec { instances: app.instances, ..(*app.spec).clone() };
-        let order = Order::Apply { spec: spec.into(), settings: app.settings(), options };
+        };
+        let order = Order::ChangeOwner { name: name.clone(), from, to: self.0.owner(access) };
         self.change(|reply| Input::Order(reply, order)).await
     }
 }

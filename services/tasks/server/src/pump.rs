@@ -149,6 +149,7 @@ impl Front {
             members: members.collect(),
             draining: cluster.draining.clone(),
             restarting: restarting.filter(|node| cluster.is_restarting(*node)).collect(),
+            level: cluster.level,
         }
     }
 

@@ -98,7 +98,7 @@ impl AtMaster {
     }
 }
 
-fn settings(spec: &AppSpec) -> AppTask {
+pub(crate) fn settings(spec: &AppSpec) -> AppTask {
     let json = serde_json::from_str(&spec.json).unwrap_or_default();
     AppTask::read(Field("task", &json)).unwrap_or_default()
 }

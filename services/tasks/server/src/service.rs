@@ -44,11 +44,14 @@ const BACKUP: StateBackup = StateBackup {
     facts: |frozen| {
         let (.., registry) =
             frozen.state::<<Replicated as synod_consensus::StateMachine>::Frozen>()?;
-        let apps = registry.apps.iter().filter(|(_, app)| !app.is_over());
-        let apps = apps.map(|(name, app)| (name.to_string(), app.instances));
+        let apps = registry.apps.iter();
+        let apps =
+            apps.filter_map(|(name, app)| Some((name.to_string(), app.instances_to_resume()?)));
         Some(Facts::from_iter([("instances".to_owned(), apps.collect())]))
     },
-    hint: Some("Apps are stopped: `{synod} tasks scale NAME N` starts one"),
+    hint: Some(
+        "Apps are stopped. Once all machines and data are back, start them as they were: {synod} tasks resume",
+    ),
 };
 
 fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMessage> {
@@ -96,7 +99,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
         };
         let front = lifecycle.front.clone();
         let attach = move |node: &Attachment<'_>| {
-            front.security.get_or_init(|| node.http.security().clone());
+            front.attach_security(node.http.security());
         };
         let shown = Hosted::new(shown).with_lifecycle(lifecycle);
         Ok(Front { shown: Some(shown), stop: Some(Box::pin(stop)), attach: Some(Box::new(attach)) })

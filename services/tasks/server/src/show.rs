@@ -53,13 +53,15 @@ fn definition(app: &App, shows_variables: bool) -> Value {
 }
 
 fn versions(cluster: &Cluster, app: &App) -> Value {
-    let versions = app.history().map(|past| {
+    // A version is in the history once more for each rollback that has left it.
+    let current = app.history().position(|past| past.version == app.version());
+    let versions = app.history().enumerate().map(|(index, past)| {
         json!({
             "version": past.version,
             "state": past.state.to_string().replace(' ', "_"),
             "age_s": cluster.now_ms.saturating_sub(past.since_ms) / 1_000,
             "reason": past.reason,
-            "is_current": past.version == app.version(),
+            "is_current": Some(index) == current,
         })
     });
     versions.collect()

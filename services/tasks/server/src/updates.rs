@@ -1,22 +1,25 @@
 //! The routes that update apps and drain agents.
 
+use std::sync::Arc;
+
 use axum::extract::Request;
 use axum::http::Uri;
 use serde_json::json;
 use synod_tasks_client::read::{Field, Result};
 use synod_tasks_core::master::Input;
 use synod_tasks_core::{
-    AgentId, App, AppName, Cluster, DrainConfig, DrainState, MaintenanceOrder, Order, Plan,
-    Refusal, UpdateSettings,
+    AgentId, App, AppName, AppSpec, Cluster, DrainConfig, DrainState, MaintenanceOrder, Order,
+    Plan, Refusal, Restart, UpdateSettings,
 };
 
 use crate::access::Access;
 use crate::changes::changes;
 use crate::operator_routes::{Submission, needed, posted_app, posted_name};
 use crate::request::{Answer, AtMaster, bad, json, refused};
+use crate::secrets;
 
-fn read_settings(update: Field<'_>) -> Result<UpdateSettings> {
-    let mut settings = UpdateSettings::default();
+fn read_settings(update: Field<'_>, spec: &AppSpec) -> Result<UpdateSettings> {
+    let mut settings = UpdateSettings::default_for(spec);
     let object = update.maybe(Field::object)?.and_then(|field| field.1.as_object());
     for (key, value) in object.into_iter().flatten() {
         let field = Field(key, value);
@@ -29,14 +32,24 @@ fn read_settings(update: Field<'_>) -> Result<UpdateSettings> {
             _ => return Err(format!("'{key}' in 'update' is not supported")),
         }
     }
+    // The default must not make a short deadline invalid.
+    if update.at("min_healthy_ms").given().is_none()
+        && settings.deadline_ms <= settings.min_healthy_ms
+    {
+        settings.min_healthy_ms = settings.deadline_ms / 2;
+    }
     Ok(settings)
 }
 
 /// Creates or updates an app. Responds with the changes, and the version that the app should run.
 pub(crate) async fn apply(master: AtMaster, access: Access, request: Request) -> Answer {
-    let Submission { body, spec, options } = Submission::read(&master, &access, request).await?;
+    let Submission { body, mut spec, options } =
+        Submission::read(&master, &access, request).await?;
     let body = Field("app", &body);
-    let settings = read_settings(body.at("update")).map_err(bad)?;
+    if body.at("restart").given().is_none() {
+        Arc::make_mut(&mut spec).restart = Restart::default_for(true, options.schedule.is_some());
+    }
+    let settings = read_settings(body.at("update"), &spec).map_err(bad)?;
     let is_dry_run = body.at("dry_run").flag(false).map_err(bad)?;
     let (planned, planned_options) = (spec.clone(), options.clone());
     let plan = move |cluster: &Cluster| {
@@ -71,12 +84,24 @@ pub(crate) async fn apply(master: AtMaster, access: Access, request: Request) ->
     Ok(json(&plan))
 }
 
-/// Returns an app to its last good version, and responds with that version.
+/// Returns an app to an earlier version, and responds with that version.
 pub(crate) async fn rollback(master: AtMaster, access: Access, request: Request) -> Answer {
-    let (name, _) = posted_app(&access, request).await?;
+    let (name, body) = posted_app(&access, request).await?;
+    let to = Field("call", &body).at("to").maybe(Field::count).map_err(bad)?;
     master.require_identity_of(&access, name.clone()).await?;
+
+    // The earlier version may have another identity. The order names the version that was checked.
+    let wanted = name.clone();
+    let target = move |cluster: &Cluster| {
+        let app = cluster.registry.apps.get(&wanted)?;
+        let version = to.or(app.rollback_version())?;
+        Some((version, secrets::settings(app.spec_of(version)?)))
+    };
+    let (version, task) = master.look(target).await?.unzip();
+    access.require_identity(&task.unwrap_or_default())?;
+    let to = version.or(to);
     master.adopt(&access, &name).await?;
-    master.change(|reply| Input::Order(reply, Order::Rollback(name.clone()))).await?;
+    master.change(|reply| Input::Order(reply, Order::Rollback(name.clone(), to))).await?;
     outcome(&master, name, "rollback").await
 }
 

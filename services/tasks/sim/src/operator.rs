@@ -44,7 +44,8 @@ impl Host<'_, '_> {
             self.context.reached("an app was scaled");
             Some(Order::Scale(SERVICE.into(), self.below(5)))
         } else if self.chance(1) && self.chance(50) {
-            Some(Order::Rollback(SERVICE.into()))
+            let to = self.chance(30).then(|| 1 + self.below(4));
+            Some(Order::Rollback(SERVICE.into(), to))
         } else {
             self.random_drain()
         };

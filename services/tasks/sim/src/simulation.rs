@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::Index;
 use synod_engine::{NodeId, Token, Unchecked, Without};
+use synod_lifecycle::FeatureLevel;
 use synod_sim::{ClientId, Mix, Plan, Sim, Span};
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{
@@ -85,7 +86,11 @@ impl Simulation {
                 .map(|_| MasterNode::new(Replicated::new(policy, rules), Index::ZERO))
                 .collect(),
             log: Log::new(masters[0]),
-            nodes: Arc::new(Nodes { members: members.collect(), ..Nodes::default() }),
+            nodes: Arc::new(Nodes {
+                members: members.collect(),
+                level: FeatureLevel::SUPPORTED,
+                ..Nodes::default()
+            }),
             checker: Checker::default(),
             is_random: false,
             replies: BTreeMap::new(),
@@ -116,6 +121,15 @@ impl Simulation {
         Self::scripted(&vec![resources(4, 4_000); places.len()], &[], |world| {
             let machines = world.machines.iter_mut().zip(places);
             machines.for_each(|(machine, (rack, host))| machine.move_to(rack, host));
+        })
+    }
+
+    /// Like [`new`](Self::new), with other timeouts than [`POLICY`].
+    #[must_use]
+    pub fn with_policy(machines: &[Resources], policy: Policy) -> Self {
+        Self::scripted(machines, &[], |world| {
+            let empty = Replicated::new(policy, Without::default());
+            world.masters = vec![MasterNode::new(empty, Index::ZERO)];
         })
     }
 
@@ -315,12 +329,21 @@ impl Simulation {
 
     /// Makes a running task finish.
     pub fn finish(&mut self, name: &str) {
+        self.end(name, State::Finished);
+    }
+
+    /// Makes a running task fail.
+    pub fn crash(&mut self, name: &str) {
+        self.end(name, State::Failed);
+    }
+
+    fn end(&mut self, name: &str, state: State) {
         let found = self.world().machines.iter().enumerate().find_map(|(number, machine)| {
             Some((number, machine.running().find(|task| &*task.key.1 == name)?.clone()))
         });
         let (machine, task) = found.expect("the task is running");
         let now_ms = self.sim.now().as_millis() as u64;
-        let input = self.world_mut().change_task(machine, &task, State::Finished, now_ms);
+        let input = self.world_mut().change_task(machine, &task, state, now_ms);
         input.into_iter().for_each(|input| self.send_to_agent(machine, input));
     }
 

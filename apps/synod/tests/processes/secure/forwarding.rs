@@ -92,7 +92,7 @@ async fn the_console_of_a_follower_keeps_a_user_within_her_rights() {
         assert_eq!(until("the app has printed its user", async || output()).await, "nobody\n");
     }
 
-    secure.done("users remove nobody");
+    secure.done("users remove nobody --stop-apps");
     let root = secure.user("root");
     until("only her app is stopped", async || {
         let (_, overview) = ask(&root, &secure.0.https[1], &[CONSOLE], "GET /tasks/overview").await;

@@ -1,4 +1,4 @@
-//! The apps, schedules, frameworks and jobs of a removed user end.
+//! The apps, schedules, frameworks and jobs of a removed user end, or her apps get another owner.
 
 use std::process::Stdio;
 
@@ -54,7 +54,7 @@ async fn all_that_a_removed_user_has_started_ends_although_the_name_returns() {
         json!([instances, overview["frameworks"].as_array().map(Vec::len), job["state"]])
     };
     assert_eq!(state().await, json!([[1, 1, 1], 1, "running"]));
-    secure.done("users remove ann");
+    secure.done("users remove ann --stop-apps");
     secure.done("users add ann --role all");
     let ended = json!([[1, 0, 0], 0, "cancelled"]);
     until("only bo's app is left", async || (state().await == ended).then_some(())).await;
@@ -66,4 +66,26 @@ async fn all_that_a_removed_user_has_started_ends_although_the_name_returns() {
     for name in ["web", "kept"] {
         secure.done(&format!("tasks stop {name}"));
     }
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn every_node_refuses_to_remove_the_owner_of_an_app_until_another_user_has_it() {
+    let secure = Secure::start(3, r#""kv", "tasks""#).await;
+    for words in ["roles grant all read,write *", "users add ann --role all"] {
+        secure.done(words);
+    }
+    let words = "tasks run --mem 16M --name report --schedule @yearly -- true";
+    let ran = secure.with(&[("SYNOD_CERT", "certs/ann.pem")], words, "");
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+
+    for address in &secure.0.https {
+        let variables = [("SYNOD_CA", "certs/ca.pem"), ("SYNOD_CERT", "certs/root.pem")];
+        let refused = secure.with(&variables, &format!("users remove ann --cluster {address}"), "");
+        assert!(refused.code == Some(3) && refused.err.contains("stop: report."), "{refused:?}");
+    }
+    secure.done("users remove ann --keep-apps");
+    assert!(!secure.done("users list").contains("ann"));
+    let shown = secure.done("tasks show report");
+    assert!(shown.contains("next run at") && !shown.contains("owner"), "{shown}");
 }

@@ -177,3 +177,31 @@ async fn a_stopped_app_is_rolled_back_without_starting() {
     done(&cluster, "stop web", "");
     assert!(done(&cluster, "rollback web", "").contains("rolled back from version 2 to 1, 0 of 0"));
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn apply_returns_the_result_of_a_job_and_restarts_a_worker_that_exits_with_0() {
+    let cluster = start(1, "").await;
+    let apply = |name: &str, lines: &str| {
+        let text = format!("name = '{name}'\n{lines}\nupdate.min_healthy = '0s'");
+        fs::write(cluster.path("app.toml"), text).unwrap();
+        tasks(&cluster, "apply app.toml", "")
+    };
+    let flag = cluster.path("flag");
+    let job = format!("restart = 'never'\ncommand = 'sleep 2; rm {}'", flag.display());
+    let failed = apply("migrate", &job);
+    assert!(failed.code == Some(1) && failed.err.contains("\n  rm: "), "{failed:?}");
+    fs::write(&flag, "").unwrap();
+    assert!(apply("migrate", &job).out.ends_with("migrate: version 2, 1 of 1 finished\n"));
+    assert!(!flag.exists());
+    assert_eq!(apply("migrate", &job).out, "migrate: unchanged, version 2\n");
+
+    let worker = format!("command = 'until rm {}; do sleep 0.1; done'", flag.display());
+    assert_eq!(apply("worker", &worker).code, Some(0));
+    fs::write(&flag, "").unwrap();
+    let is_back = || json(&cluster, "ps worker").iter().any(|task| task["id"] == "worker.0.4");
+    until("the worker is back", async || is_back().then_some(())).await;
+    done(&cluster, "stop worker", "");
+    let apps = json(&cluster, "status").into_iter().filter(|row| row["app"].is_string());
+    assert_eq!(Vec::from_iter(apps.map(|app| app["state"].clone())), ["finished", "stopped"]);
+}

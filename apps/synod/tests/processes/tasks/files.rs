@@ -163,27 +163,51 @@ async fn a_version_is_pinned_to_its_contents_until_no_app_needs_them() {
         let applied = done(cluster, "apply app/app.toml --json", "");
         serde_json::from_str::<Value>(&applied).unwrap()["version"].clone()
     };
-    assert_eq!([apply(&cluster, "one"), apply(&cluster, "one"), apply(&cluster, "two")], [1, 1, 2]);
-    until_printed(&cluster, "web", "two").await;
+    assert_eq!(["one", "one", "two", "three"].map(|page| apply(&cluster, page)), [1, 1, 2, 3]);
+    until_printed(&cluster, "web", "three").await;
 
-    // A finished run releases its file. The removal shows that the files of both versions have
+    // A finished run releases its file. The removal shows that the files of all versions have
     // survived a collection.
     fs::write(cluster.path("other"), "other").unwrap();
     done(&cluster, "run --name other --wait --file other", "true");
     let other = sha256(&cluster, "other");
     until("it is removed", async || (!is_stored(&cluster, &other).await).then_some(())).await;
     fs::remove_dir_all(cluster.path("app")).unwrap();
-    done(&cluster, "rollback web", "");
+    done(&cluster, "rollback web --to 1", "");
     until_printed(&cluster, "web", "one").await;
 
-    done(&cluster, "stop web", "");
     assert_eq!(cluster.synod_with_long_timeout(&["backup", "saved"]).code, Some(0));
+    done(&cluster, "stop web", "");
     cluster.kill(1);
     let restored = cluster.synod(&["restore", "saved", "--dir", "new", "--port", "0", "--json"]);
     fs::copy(cluster.path("node1/tasks.toml"), cluster.path("new/node1/tasks.toml")).unwrap();
     crate::backup::move_in(&mut cluster, &serde_json::from_str(&restored.out).unwrap()).await;
-    done(&cluster, "scale web 1", "");
+    let is_reported = || cluster.synod(&["doctor"]).out.contains("synod tasks resume");
+    until("doctor names the stopped app", async || is_reported().then_some(())).await;
+    assert!(done(&cluster, "resume", "").contains("1 of 1 ready"));
     until_printed(&cluster, "web", "one").await;
+    assert!(!is_reported());
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn the_oldest_versions_make_room_for_an_upload_only_if_it_then_fits() {
+    let cluster = start(1, "[files]\nstored_bytes = 3500000\nunused_ms = 2000").await;
+    let app =
+        "name = 'web'\ncommand = 'exec sleep 600'\nfiles = ['jar']\nupdate.min_healthy = '0s'";
+    fs::write(cluster.path("app.toml"), app).unwrap();
+    let apply = |mask: u8, bytes| {
+        let contents = Vec::from_iter(noise(bytes).iter().map(|byte| byte ^ mask));
+        fs::write(cluster.path("jar"), contents).unwrap();
+        tasks(&cluster, "apply app.toml", "").code
+    };
+    let kept = || json(&cluster, "show web")[0]["apps"][0]["earlier_versions"].clone();
+    assert_eq!([1, 2, 3].map(|mask| apply(mask, 1 << 20)), [Some(0); 3]);
+
+    // A file that was just uploaded is never removed.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    assert_eq!((apply(4, 3 << 20), kept()), (Some(3), json!([2, 1])));
+    assert_eq!((apply(4, 1 << 20), kept()), (Some(0), json!([3, 2])));
 }
 
 #[tokio::test]

@@ -317,6 +317,9 @@ fn unpack(backup: &Path, args: &InitArgs, data: &Path) -> Result<Table> {
             messages.trim().trim_start_matches("error: "),
         ));
     }
+    // The indented lines list what each service holds, such as the apps and their counts.
+    let report = String::from_utf8_lossy(&output.stdout);
+    report.lines().filter(|line| line.starts_with("  ")).for_each(|line| note!("{line}"));
     messages.lines().filter(|line| !line.contains(RESTORING)).for_each(|line| note!("{line}"));
 
     task_settings::relocate(&dir.join("node1"))?;

@@ -25,6 +25,9 @@ impl Cluster {
             None => format!("{name}: {live} of {} instances have a task", app.instances),
         }]);
         lines.extend(app.has_timed_out().then(|| "the last run reached its time_limit".into()));
+        lines.extend(app.former_instances().map(|instances| {
+            format!("a restore has stopped it; `synod tasks resume` starts {instances} again")
+        }));
         lines.extend(self.explain_rollout(app));
         lines.extend(self.explain_unreachable(app));
         lines.extend(self.explain_spread(app));
@@ -87,7 +90,7 @@ impl Cluster {
             .flat_map(|number| app.tasks_of(number).map(move |slot| (number, slot)));
         let lines = tasks.filter_map(|(number, slot)| {
             let gone_ms = self.unreachable_since_ms(slot)? + self.policy.gone_ms;
-            let at_ms = self.replacement_ms(app, slot).unwrap_or(gone_ms);
+            let at_ms = self.replacement_ms(app, slot).map_or(gone_ms, |at_ms| at_ms.min(gone_ms));
             let seconds = at_ms.saturating_sub(self.now_ms).div_ceil(1_000);
             let outlook = match (app.home(number), app.spec.restart) {
                 (Some(_), _) => "it waits for the machine with its volume".into(),

@@ -13,7 +13,7 @@ use crate::registry::Change;
 use crate::task::RestartPermit;
 use crate::{
     AgentId, App, AppName, AppOptions, AppSpec, BUILT_IN, Refusal, Resources, Restart, Rules, Slot,
-    State, Status, TaskKey, TaskSpec, ToAgent,
+    State, Status, TaskKey, TaskSpec, Text, ToAgent,
 };
 
 /// The instances of each app that need a task now.
@@ -41,7 +41,12 @@ impl<R: Rules> Master<R> {
                     Refusal::Conflict(format!("{} runs already; stop it first", spec.name))
                 })
             }
-            Some(_) | None => self.create(spec, options),
+            Some(_) | None => {
+                self.create(spec, options)?;
+                // The numbers of versions begin again.
+                self.keep_versions(&spec.name, Vec::new());
+                Ok(())
+            }
         }
     }
 
@@ -76,6 +81,29 @@ impl<R: Rules> Master<R> {
         }
     }
 
+    pub(super) fn set_owner(&mut self, name: &AppName, owner: Option<Text>) {
+        let options = self.cluster.registry.apps[name].options().clone();
+        self.set_options(name, &AppOptions { owner, ..options });
+    }
+
+    pub(super) fn change_owner(
+        &mut self,
+        name: &AppName,
+        from: &Text,
+        to: Option<&Text>,
+    ) -> Result<(), Refusal> {
+        let app = self.app(name)?;
+        let mut versions = app.extras.kept.versions.clone();
+        if app.options().owner.as_ref() == Some(from) {
+            self.set_owner(name, to.cloned());
+        }
+        for kept in versions.iter_mut().filter(|kept| kept.owner.as_ref() == Some(from)) {
+            kept.owner = to.cloned();
+        }
+        self.keep_versions(name, versions);
+        Ok(())
+    }
+
     /// Sends an agent the conditions under which it may restart a task without a master. The
     /// message also shows the agent that it has a master now.
     fn send_permit(&mut self, agent: &AgentId, key: &TaskKey) {
@@ -85,6 +113,8 @@ impl<R: Rules> Master<R> {
         let app = cluster.wanted_slot(key).and(cluster.instance_of(key)).map(|(app, _)| app);
         // Only a master enforces the time limit of a run, so no agent may prolong that run.
         let app = app.filter(|app| app.options().time_limit_ms.is_none());
+        // Only the app's own setting ends the restarts. With the default, an outage of all masters
+        // would leave crashed tasks down after less than a minute.
         let replace_after_ms = app.and_then(|app| app.options().replace_after_ms);
         let permit = RestartPermit {
             restart: app.map_or(Restart::Never, |app| app.spec.restart),
@@ -104,9 +134,10 @@ impl<R: Rules> Master<R> {
     }
 
     pub(super) fn scale(&mut self, name: &AppName, instances: u32) -> Result<(), Refusal> {
-        let before = self.app(name)?.instances;
+        let app = self.app(name)?;
         self.cluster.check_instances(name, instances)?;
-        if instances != before {
+        // Stopping a restored app makes it forget its former count.
+        if instances != app.instances || app.former_instances().is_some() {
             // The previous master may have logged a smaller count without the stops that follow.
             self.advance_instances(name);
             self.scale_runs(name, instances);
@@ -148,7 +179,7 @@ impl<R: Rules> Master<R> {
         let (spec, version) = (app.spec.clone(), app.version());
         let before = app.slots.get(&instance).filter(|slot| slot.version == version);
         let failures =
-            before.and_then(|slot| Some(slot.failures_after(slot.end.as_ref()?))).unwrap_or(0);
+            before.and_then(|slot| Some(app.failures_after(slot, slot.end.as_ref()?))).unwrap_or(0);
         let previous = app.replaceable(instance).or(app.previous.get(&instance)).cloned();
         let task = TaskSpec {
             id: format!("{name}.{instance}.{}{}", registry.launches + 1, spec.task_mark()).into(),
@@ -217,12 +248,9 @@ impl<R: Rules> Master<R> {
         let app = &self.cluster.registry.apps[name];
         let slot = &app.slots[&instance];
         let Some(end) = &slot.end else { return false };
-        let is_failure = match end.state {
-            State::Failed | State::Killed | State::Error => true,
-            State::Finished => app.due_ms(instance).is_some(),
-            _ => false,
-        };
-        let is_early = slot.failures_after(end) > 0;
+        let is_failure =
+            end.is_crash() || end.state == State::Finished && app.due_ms(instance).is_some();
+        let is_early = app.failures_after(slot, end) > 0;
         let Some(admission) = self.cluster.registry.agents.get(&slot.agent) else { return false };
         if !(is_failure && is_early && slot.version == app.version()) {
             return false;

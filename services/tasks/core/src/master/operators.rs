@@ -75,7 +75,12 @@ impl<R: Rules> Master<R> {
             Order::Restart { name, generation, abandons_volumes } => {
                 self.restart(name, *generation, *abandons_volumes)?;
             }
-            Order::Rollback(name) => self.roll_back(name)?,
+            Order::Rollback(name, version) => self.roll_back(name, *version)?,
+            Order::KeepVersions(name, count) => {
+                let kept = self.app(name)?.extras.kept.versions.iter().take(*count);
+                self.keep_versions(name, kept.cloned().collect());
+            }
+            Order::ChangeOwner { name, from, to } => self.change_owner(name, from, to.as_ref())?,
             Order::Forget(name) => self.forget_app(name)?,
             Order::Maintenance(order) => self.order_maintenance(order)?,
         }

@@ -9,7 +9,7 @@ use super::Master;
 use crate::app::Phase;
 use crate::options::{Limits, TimedRun};
 use crate::registry::Change;
-use crate::{AppName, AppSpec, Refusal, Restart, Rules, Runs, Slot, State, Status};
+use crate::{AppName, AppSpec, Refusal, Restart, Rules, Runs, Slot, State, Status, UpdateSettings};
 
 impl<R: Rules> Master<R> {
     /// Starts the run that is scheduled for `at_ms`, unless it or a later one was started.
@@ -108,7 +108,11 @@ impl<R: Rules> Master<R> {
             return refuse("cannot give up volumes while the master waits for agents");
         }
 
-        let (runs, settings, options) = (app.runs(), app.settings(), app.options().clone());
+        let (runs, options) = (app.runs(), app.options().clone());
+        let settings = match &app.deployment {
+            Some(deployment) => deployment.settings,
+            None => UpdateSettings::default_for(&app.spec),
+        };
         let spec = Arc::new(AppSpec { instances: app.instances, ..(*app.spec).clone() });
         let version = app.highest_version() + 1;
         if abandons_volumes {

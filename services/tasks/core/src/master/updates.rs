@@ -2,17 +2,20 @@
 //! replaces the tasks.
 
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use synod_lifecycle::FeatureLevel;
 
 use super::Master;
 use super::instances::duration;
 use crate::app::{OVERDUE, Phase};
 use crate::deployment::{Deployment, Fallback, Setback, first_version};
 use crate::registry::Change;
+use crate::versions::{Kept, KeptVersion};
 use crate::{
-    App, AppName, AppOptions, AppSpec, Plan, Refusal, Restart, RolloutState, Rules, Slot, TaskId,
-    UpdateSettings,
+    App, AppName, AppOptions, AppSpec, Plan, Refusal, RolloutState, Rules, TaskId, UpdateSettings,
 };
 
 /// Number of consecutive early failures of one instance that fail an update.
@@ -52,7 +55,9 @@ impl<R: Rules> Master<R> {
         let name = &spec.name;
         let app = self.cluster.registry.apps.get(name);
         let known = app.and_then(|app| app.deployment.as_ref());
-        let fallback = app.and_then(|app| self.last_good_version(app));
+        let versions = app.map(|app| app.kept_after_update(spec, options)).unwrap_or_default();
+        // A failure must not start a program that was stopped, or run a job again.
+        let fallback = app.filter(|app| !app.is_over()).and_then(|app| app.last_good_version());
         let deployment = Deployment {
             version,
             applied: version,
@@ -66,30 +71,24 @@ impl<R: Rules> Master<R> {
         if app.is_none_or(|app| app.is_over()) {
             self.create(spec, options)?;
         }
+        self.keep_versions(name, versions);
         self.set_options(name, options);
         self.define(spec.clone(), deployment);
         self.scale(name, spec.instances)
     }
 
-    /// The version to return to if the next update fails. An app that has ended has none, because a
-    /// rollback must not start a program that was stopped, or run a job again.
-    fn last_good_version(&self, app: &App) -> Option<Fallback> {
-        if app.is_over() {
-            return None;
+    /// Records an app's earlier versions, once all nodes can read them.
+    pub(super) fn keep_versions(&mut self, name: &AppName, versions: Vec<KeptVersion>) {
+        let kept = &self.cluster.registry.apps[name].extras.kept;
+        if self.cluster.nodes.level >= FeatureLevel::APPS && kept.versions != versions {
+            let kept = Kept { versions, former_instances: kept.former_instances };
+            self.record(Change::Kept(name.clone(), kept));
         }
-        let is_unproven = app.is_in(RolloutState::Updating) || app.is_in(RolloutState::Failed);
-        if is_unproven && app.fallback().is_some() {
-            return app.fallback().cloned();
-        }
-        let mut slots = app.slots.values().filter(|slot| slot.version == app.version());
-        let is_good = !is_unproven || slots.any(Slot::is_ready);
-        let (version, spec, settings) = (app.version(), app.spec.clone(), app.settings());
-        is_good.then_some(Fallback { version, spec, settings })
     }
 
     fn change_settings(&mut self, name: &AppName, settings: UpdateSettings) {
         let app = &self.cluster.registry.apps[name];
-        if app.settings() == settings {
+        if app.deployment.is_some() && app.settings() == settings {
             return;
         }
         let version = app.version();
@@ -127,53 +126,82 @@ impl<R: Rules> Master<R> {
         }
     }
 
-    pub(super) fn roll_back(&mut self, name: &AppName) -> Result<(), Refusal> {
+    pub(super) fn roll_back(&mut self, name: &AppName, to: Option<u32>) -> Result<(), Refusal> {
         let app = self.app(name)?;
-        if app.is_in(RolloutState::RollingBack) {
+        let Some(version) = to.or(app.rollback_version()) else {
+            return Err(Refusal::Conflict(format!("{name} has no earlier good version")));
+        };
+        if version == app.version() {
+            // The request was repeated.
             return Ok(());
         }
-        if app.fallback().is_none() {
-            return Err(Refusal::Conflict(format!("{name} has no earlier good version")));
-        }
-        self.fail_update(name, "the rollback was requested", None);
+        let Some(target) = app.definition_of(version).cloned() else {
+            let kept: Vec<_> = app.earlier_versions().iter().map(u32::to_string).collect();
+            let kept = if kept.is_empty() { "none".into() } else { kept.join(", ") };
+            let why =
+                format!("{name} has not kept version {version}; its earlier versions: {kept}");
+            return Err(Refusal::Conflict(why));
+        };
+        let versions = app.kept_after_rollback(version);
+        let setback = Setback::of(app, "the rollback was requested", None);
+        self.return_to(name, target, setback);
+        self.keep_versions(name, versions);
         Ok(())
     }
 
     /// Gives up the latest update, and returns to the last good version if there is one.
     pub(super) fn fail_update(&mut self, name: &AppName, reason: &str, task: Option<TaskId>) {
         let app = &self.cluster.registry.apps[name];
-        let mut deployment = app.deployment.as_deref().expect("the app was applied").clone();
-        let max_unavailable = deployment.settings.max_unavailable;
-        deployment.setback = Some(Setback { reason: reason.into(), task, max_unavailable });
-        match deployment.fallback.take() {
-            Some(Fallback { version, spec, settings }) => {
-                let (state, since_ms) = (RolloutState::RollingBack, self.cluster.now_ms);
-                self.define(spec, Deployment { version, settings, state, since_ms, ..deployment });
-            }
-            None => {
-                let state = RolloutState::Failed;
-                self.define(app.spec.clone(), Deployment { state, ..deployment });
-            }
+        let deployment = app.deployment.as_deref().expect("the app was applied").clone();
+        let setback = Setback::of(app, reason, task);
+        let Some(fallback) = deployment.fallback.clone() else {
+            let (state, setback) = (RolloutState::Failed, Some(setback));
+            return self.define(app.spec.clone(), Deployment { state, setback, ..deployment });
+        };
+        // The failed version is not kept.
+        let mut versions = app.kept_versions();
+        versions.retain(|kept| kept.definition.version != fallback.version);
+        self.return_to(name, fallback, setback);
+        self.keep_versions(name, versions);
+    }
+
+    /// Starts a rollback, which also undoes a change of the owner.
+    fn return_to(&mut self, name: &AppName, target: Fallback, setback: Setback) {
+        let app = &self.cluster.registry.apps[name];
+        let deployment = Deployment {
+            version: target.version,
+            applied: app.version(),
+            highest: app.highest_version(),
+            settings: target.settings,
+            fallback: None,
+            state: RolloutState::RollingBack,
+            since_ms: self.cluster.now_ms,
+            setback: Some(setback),
+        };
+        let mut versions = app.extras.kept.versions.iter();
+        if let Some(kept) = versions.find(|kept| kept.definition.version == target.version) {
+            self.set_owner(name, kept.owner.clone());
         }
+        self.define(target.spec, deployment);
     }
 
     /// Fails the update if an instance keeps failing, and one broken machine cannot be the cause.
     pub(super) fn judge_failure(&mut self, name: &AppName, instance: u32) {
         let app = &self.cluster.registry.apps[name];
         let slot = &app.slots[&instance];
-        let Some(end) = slot.end.as_ref().filter(|_| app.is_in(RolloutState::Updating)) else {
+        let Some(end) = slot.end.as_ref().filter(|end| app.is_on_trial(end.at_ms)) else { return };
+        // Some workers exit with 0 after a number of jobs. That fails no complete update.
+        if app.is_in(RolloutState::Done) && !end.is_crash() {
             return;
-        };
-        let (task, failures) = (slot.task.key.1.clone(), slot.failures_after(end));
+        }
+        let (task, failures) = (slot.task.key.1.clone(), app.failures_after(slot, end));
         let why = end.message.as_deref().unwrap_or("no reason was given");
         let is_overdue = end.reason.as_deref() == Some(OVERDUE);
-        let reason = if app.spec.restart == Restart::Never {
-            format!("{task} failed: {why}")
-        } else if failures < if is_overdue { MAX_OVERDUE } else { MAX_FAILURES }
-            || !self.cluster.fails_everywhere(app)
-        {
+        let limit = if is_overdue { MAX_OVERDUE } else { MAX_FAILURES };
+        if failures < limit || !self.cluster.fails_everywhere(app) {
             return;
-        } else if is_overdue {
+        }
+        let reason = if is_overdue {
             format!("{task} missed its deadline: {why}")
         } else {
             format!("instance {instance} failed {failures} times in a row, last as {task}: {why}")
@@ -186,20 +214,34 @@ impl<R: Rules> Master<R> {
         self.progress_ms.insert(name.clone(), self.cluster.now_ms);
     }
 
-    /// Ends an update or rollback that is complete, and fails an update that is stalled.
+    /// Ends an update or rollback that is complete. Fails an update that is stalled, and a job that
+    /// has failed.
     pub(super) fn watch_rollout(&mut self, name: &AppName) {
         let app = &self.cluster.registry.apps[name];
         let Some(deployment) = app.deployment.as_deref() else { return };
-        let (state, setback) = match deployment.state {
-            RolloutState::RollingBack => (RolloutState::RolledBack, deployment.setback.clone()),
+        let is_judged = app.runs_once() && deployment.state != RolloutState::Failed;
+        if is_judged && let Some(slot) = app.final_failure() {
+            let why = slot.end.as_ref().and_then(|end| end.message.as_deref());
+            let task = slot.task.key.1.clone();
+            let reason = format!("{task} failed: {}", why.unwrap_or("no reason was given"));
+            return self.fail_update(name, &reason, Some(task));
+        }
+
+        let (state, since_ms, setback) = match deployment.state {
+            RolloutState::RollingBack => {
+                (RolloutState::RolledBack, deployment.since_ms, deployment.setback.clone())
+            }
             // Without instances, nothing shows that the version works.
             RolloutState::Updating | RolloutState::Failed if app.instances > 0 => {
-                (RolloutState::Done, None)
+                (RolloutState::Done, self.cluster.now_ms, None)
             }
             _ => return,
         };
         if (0..app.instances).all(|instance| app.is_updated(instance)) {
-            self.define(app.spec.clone(), Deployment { state, setback, ..deployment.clone() });
+            self.define(
+                app.spec.clone(),
+                Deployment { state, since_ms, setback, ..deployment.clone() },
+            );
         } else if self.is_stalled(app, deployment) {
             let (reason, task) = self.describe_stall(app);
             self.fail_update(name, &reason, task);
@@ -207,7 +249,7 @@ impl<R: Rules> Master<R> {
     }
 
     /// Whether an update has made no progress within its deadline. It is not stalled while a task
-    /// starts, which has its own deadline, or stops, which has its grace period.
+    /// starts, which has its own deadline, or stops, which has its grace period, or while a job runs.
     fn is_stalled(&self, app: &App, deployment: &Deployment) -> bool {
         let cluster = &self.cluster;
         let progress_ms = self.progress_ms.get(&app.spec.name).copied().unwrap_or(0);
@@ -219,7 +261,7 @@ impl<R: Rules> Master<R> {
             && !live.any(|(_, slot)| match slot.phase {
                 Phase::Starting => slot.version == app.version(),
                 Phase::Stopping => true,
-                Phase::Ready | Phase::Unhealthy => false,
+                Phase::Ready | Phase::Unhealthy => app.is_job(),
             })
     }
 

@@ -57,7 +57,7 @@ fn order(extremes: &mut Extremes) -> Order {
         4..6 => Order::run(spec(extremes)),
         6..8 => Order::Scale(name, extremes.pick(&[0, 1, 4, u32::MAX])),
         8..11 => Order::apply(spec(extremes), extremes.value()),
-        11 => Order::Rollback(name),
+        11 => Order::Rollback(name, extremes.pick(&[None, Some(1), Some(2), Some(u32::MAX)])),
         12 => Order::Forget(name),
         13 => Order::Run { spec: spec(extremes), options },
         14 => Order::Apply { spec: spec(extremes), settings: extremes.value(), options },

@@ -15,6 +15,7 @@ mod outages;
 mod partitions;
 mod placement;
 mod recovery;
+mod rollbacks;
 mod snapshots;
 mod swarm;
 mod unattended;

@@ -1,7 +1,7 @@
 //! Snapshots of the registry.
 
 use synod_consensus::{Index, StateMachine};
-use synod_tasks_core::{Order, Replicated};
+use synod_tasks_core::{AppSpec, Order, Replicated, Restart};
 use synod_tasks_sim::{Program, Simulation, app, resources, settings};
 
 #[test]
@@ -23,4 +23,23 @@ fn a_snapshot_keeps_a_drain_and_an_update_in_progress() {
     let restored = state.restore(<Replicated>::chunks(&state.freeze())).unwrap();
     assert_eq!(restored.registry(), &*sim.view().registry);
     assert_eq!(restored.registry().apps[&"web".into()].previous.len(), 1);
+}
+
+#[test]
+fn restored_apps_remember_their_counts_also_in_a_further_backup() {
+    let mut sim = Simulation::new(&[resources(8, 4_000)]);
+    let job = AppSpec { restart: Restart::Never, ports: 0, ..app("job", 1) };
+    for spec in [job, app("stopped", 0), app("web", 3)] {
+        sim.order(&Order::run(spec.into())).unwrap();
+    }
+
+    let mut state = Replicated::default();
+    sim.commands().iter().for_each(|command| state.apply(Index::ZERO, command));
+    for _ in 0..2 {
+        state.resume_beyond(0);
+        state = state.restore(<Replicated>::chunks(&state.freeze())).unwrap();
+        let apps = state.registry().apps.values();
+        let counts: Vec<_> = apps.map(|app| (app.instances, app.former_instances())).collect();
+        assert_eq!(counts, [(0, None), (0, None), (0, Some(3))]);
+    }
 }

@@ -2,7 +2,7 @@
 
 use synod_engine::NodeId;
 use synod_tasks_core::{
-    AppOptions, AppSpec, Order, Refusal, Restart, RolloutState, Schedule, agent,
+    AppOptions, AppSpec, Order, Policy, Refusal, Restart, RolloutState, Schedule, agent,
 };
 use synod_tasks_sim::Program::{Crashing, Good};
 use synod_tasks_sim::{Program, Simulation, app, resources, settings};
@@ -138,6 +138,39 @@ fn an_unreachable_task_is_replaced_after_the_delay_of_its_app() {
         explained.contains("0 of 1 instances are ready") && explained.contains("it is replaced in"),
         "{explained}"
     );
+}
+
+#[test]
+fn a_dead_machine_holds_up_no_service_and_no_schedule_for_a_minute_unless_it_has_a_volume() {
+    let mut sim = Simulation::with_policy(&vec![resources(8, 4_000); 2], Policy::default());
+    sim.drain(&[2]);
+    let once = |name| AppSpec { restart: Restart::Never, ports: 0, ..app(name, 1) };
+    for spec in
+        [Good.app("web", 1, 1), AppSpec { instances: 1, ..with_volume(Good, 1) }, once("job")]
+    {
+        submit(&mut sim, spec, &AppOptions::default()).unwrap();
+    }
+    submit(&mut sim, once("report"), &periodic()).unwrap();
+    let trigger = |sim: &mut Simulation| {
+        let now_ms = sim.view().now_ms;
+        sim.order(&Order::Trigger("report".into(), now_ms)).unwrap();
+        sim.pass(3_000);
+    };
+    trigger(&mut sim);
+
+    // Without another agent, giving the tasks up would only end them on their agent's return.
+    let before = sim.running();
+    sim.isolate(0);
+    sim.pass(60_000);
+    sim.heal();
+    sim.pass(10_000);
+    assert_eq!((sim.running(), before.len()), (before.clone(), 4));
+
+    sim.drain(&[]);
+    sim.power_off(0);
+    sim.pass(50_000);
+    trigger(&mut sim);
+    assert_eq!(sim.running(), ["report.0.6", "web.0.5"]);
 }
 
 fn with_volume(program: Program, build: u64) -> AppSpec {

@@ -17,7 +17,7 @@ fn update(sim: &mut Simulation, program: Program, build: u64) {
     apply(sim, program.app("web", 3, build), settings(1, 0));
 }
 
-fn rollout(sim: &mut Simulation) -> Rollout {
+pub(crate) fn rollout(sim: &mut Simulation) -> Rollout {
     let view = sim.view();
     view.rollout(&view.registry.apps[&"web".into()]).unwrap()
 }
@@ -30,7 +30,7 @@ fn listed(sim: &mut Simulation) -> Vec<String> {
 
 /// Runs until the update has this state and the old tasks have ended. Returns the update, and the
 /// fewest addresses that were listed meanwhile.
-fn finish(sim: &mut Simulation, state: RolloutState) -> (Rollout, usize) {
+pub(crate) fn finish(sim: &mut Simulation, state: RolloutState) -> (Rollout, usize) {
     let mut fewest = usize::MAX;
     for _ in 0..240 {
         fewest = fewest.min(listed(sim).len());
@@ -225,9 +225,9 @@ fn applying_the_old_definition_again_keeps_its_tasks() {
 }
 
 #[test]
-fn a_finished_update_can_be_rolled_back_once() {
+fn a_finished_update_can_be_rolled_back() {
     let mut sim = deployed(&[4, 4, 4]);
-    let rollback = Order::Rollback("web".into());
+    let rollback = Order::Rollback("web".into(), None);
     assert!(matches!(sim.order(&rollback), Err(Refusal::Conflict(_))));
     update(&mut sim, Good, 2);
     finish(&mut sim, Done);
