@@ -237,6 +237,15 @@ impl Net {
         }
     }
 
+    /// Ends all sessions, because `refuser` has one with another process of this node. If each of
+    /// the two kept some peers, the node could vote twice.
+    pub(crate) fn leave_as_duplicate(&self, refuser: NodeId) {
+        self.duplicates.note_refusal(refuser);
+        for peer in self.peers.all() {
+            peer.outbox.close_any();
+        }
+    }
+
     /// Allocates a session number.
     pub(crate) fn session(&self) -> u64 {
         self.sessions.fetch_add(1, Ordering::Relaxed)

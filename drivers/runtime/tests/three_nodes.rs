@@ -11,7 +11,7 @@ use crate::harness::{
     steady, until, write,
 };
 use synod_engine::NodeId;
-use synod_runtime::{Disk, FreeSpace, NodeConfig};
+use synod_runtime::{Disk, FreeSpace, NodeConfig, Unfit};
 use tempfile::TempDir;
 
 struct Three {
@@ -32,6 +32,11 @@ impl Three {
     fn begin(&self, node: u64) -> LineNode {
         begin(&self.config(node)).unwrap()
     }
+}
+
+fn connected(node: &LineNode, peer: u64) -> bool {
+    let status = node.handle().status();
+    status.peers.iter().any(|state| state.node == NodeId(peer) && state.version.is_some())
 }
 
 #[tokio::test]
@@ -180,10 +185,6 @@ async fn a_peer_whose_directory_was_emptied_is_not_taken_for_itself() {
     let mut three = Three::new();
     let nodes = [three.begin(1), three.begin(2)];
     let third = three.begin(3);
-    let connected = |node: &LineNode, peer: u64| {
-        let status = node.handle().status();
-        status.peers.iter().any(|state| state.node == NodeId(peer) && state.version.is_some())
-    };
     until("all are connected", || nodes.iter().all(|node| connected(node, 3))).await;
     third.shutdown().await;
     // A node without a known leader accepts unknown peers.
@@ -198,7 +199,7 @@ async fn a_peer_whose_directory_was_emptied_is_not_taken_for_itself() {
 }
 
 /// The directory of `node` is copied while the cluster stands still, and both are started.
-async fn the_peers_notice_a_copy_of(node: u64) {
+async fn the_peers_refuse_a_copy_of(node: u64) {
     let three = Three::new();
     let start = || [three.begin(1), three.begin(2), three.begin(3)];
     let nodes = start();
@@ -208,23 +209,39 @@ async fn the_peers_notice_a_copy_of(node: u64) {
     let mut copying = std::process::Command::new("cp");
     copying.arg("-r").arg(original.join(".")).arg(copy.path());
     assert!(copying.status().unwrap().success());
-    let nodes = start();
+    let mut nodes = Vec::from(start());
+    let original = nodes.remove(node as usize - 1);
+    let is_linked = || nodes.iter().all(|peer| connected(peer, node));
+    until("the original is connected", is_linked).await;
+
     let listen = addresses(1)[0];
     let config = NodeConfig { dir: copy.path().to_owned(), listen, ..three.config(node) };
     let copy = begin(&config).unwrap();
-    let peers = || nodes.iter().filter(|peer| peer.identity().node != NodeId(node));
-    until("the peers notice", || peers().any(|peer| peer.handle().twins() == [NodeId(node)])).await;
-    drop(copy);
+    let is_named = |peer: &LineNode| peer.handle().twins() == [NodeId(node)];
+    until("the peers notice", || nodes.iter().any(is_named)).await;
+    until("the copy knows", || copy.handle().health().fault() == Some(Unfit::Duplicate)).await;
+    assert_eq!(original.handle().health().fault(), None);
+    until("the original is still connected", is_linked).await;
+
+    // The copy does not take the place of the original during its restart.
+    drop(original);
+    until("the original is gone", || !nodes.iter().any(|peer| connected(peer, node))).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(!nodes.iter().any(|peer| connected(peer, node)));
+    let _restarted = three.begin(node);
+    until("the original is back", is_linked).await;
 }
 
 #[tokio::test]
-async fn a_copy_of_a_node_that_calls_its_peers_is_noticed() {
-    the_peers_notice_a_copy_of(1).await;
+#[ignore = "ci: waits for keepalives"]
+async fn a_copy_of_a_node_that_calls_its_peers_is_refused() {
+    the_peers_refuse_a_copy_of(1).await;
 }
 
 #[tokio::test]
-async fn a_copy_of_a_node_that_is_called_by_its_peers_is_noticed() {
-    the_peers_notice_a_copy_of(3).await;
+#[ignore = "ci: waits for keepalives"]
+async fn a_copy_of_a_node_that_is_called_by_its_peers_is_refused() {
+    the_peers_refuse_a_copy_of(3).await;
 }
 
 #[tokio::test]

@@ -186,8 +186,8 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
         is_refused.load(Ordering::Relaxed)
     }
 
-    /// Peers whose identity is used by two processes, because a directory was copied. Neither
-    /// process can be relied on.
+    /// Peers whose identity is used by two processes, because a directory was copied. This node
+    /// refuses the later one.
     #[must_use]
     pub fn twins(&self) -> Vec<NodeId> {
         self.duplicates.now()

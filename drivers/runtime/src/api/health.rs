@@ -38,6 +38,8 @@ pub enum Unfit {
     Behind,
     /// A panic has stopped the state machine, until the node restarts.
     Stopped,
+    /// A peer has refused this process, because another one runs with a copy of its directory.
+    Duplicate,
 }
 
 /// The report of a fault to operators.
@@ -70,6 +72,10 @@ impl Unfit {
             Self::Differs => (
                 "replica_differs",
                 "keep the node running; it fetches the state of a node of that majority by itself",
+            ),
+            Self::Duplicate => (
+                "node_duplicated",
+                "stop the copy; if this process is the original, restart it afterwards",
             ),
             Self::Gated => (
                 "upgrade_unfinished",
@@ -111,6 +117,7 @@ impl fmt::Display for Unfit {
             Self::Gated => "it waits for feature level 7, which needs every member upgraded and running, or removed",
             Self::Unchecked => "its replica is being compared with the others after the start",
             Self::Stopped => "a bug has stopped this service; its log is intact",
+            Self::Duplicate => "another process is this node: its directory was copied",
             Self::Removed => "removed: this node is no member of the cluster",
             Self::NoLeader => "no leader is known",
             Self::Joining => "joining: it does not have its role yet, and its vote does not count",

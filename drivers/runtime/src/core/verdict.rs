@@ -80,6 +80,7 @@ struct Facts {
     is_disk_hung: bool,
     /// Whether a peer has refused this node as a former member.
     is_refused: bool,
+    is_duplicate: bool,
     /// Whether the node is a learner here, and a voter in the group that this one follows.
     lacks_vote: bool,
     /// The start of the last read that showed the copy to be current.
@@ -173,6 +174,7 @@ impl Vitals {
 
         // Faults come first, because another reason would hide them from the ports.
         let reasons = [
+            (facts.is_duplicate, Unfit::Duplicate),
             (facts.is_disk_hung, Unfit::DiskHung),
             (is_out_of_room, Unfit::OutOfRoom),
             (facts.trust == Trust::Rejected, Unfit::Differs),
@@ -253,6 +255,7 @@ impl Core {
             // Without a working majority no node can write, so a client gains nothing elsewhere.
             is_disk_hung: self.checks.is_disk_hung && self.has_working_majority(now, slot),
             is_refused: self.shared.net.contacts.is_refused.load(Relaxed),
+            is_duplicate: self.shared.net.duplicates.is_refused(),
             lacks_vote: status.role() == Some(MemberRole::Learner)
                 && self.followers.followed_by(slot).is_some_and(votes_in),
             confirmed_at: self.groups[slot.0].own.freshness.as_of,

@@ -125,6 +125,9 @@ async fn reach(
                     if matches!(failure, Failure::Refused(Refusal::NoMember)) {
                         net.contacts.is_refused.store(true, Ordering::Relaxed);
                     }
+                    if matches!(failure, Failure::Refused(Refusal::Duplicate)) {
+                        net.leave_as_duplicate(peer);
+                    }
                     if let Failure::Refused(Refusal::Founding { mine, .. }) = failure {
                         net.founding.observe(peer, mine);
                     }
@@ -169,6 +172,9 @@ async fn connect_in(
         let mut buffer = BytesMut::new();
         let (incarnation, claim) =
             handshake::introduce(net, peer, version, &mut stream, &mut buffer).await?;
+        if net.duplicates.is_refused() {
+            return Err(Failure::Refused(Refusal::Duplicate));
+        }
         // Take the shorter of two round trips: one may have met packet loss or a busy node.
         let round_trip = (connected - begin).min(connected.elapsed());
         if let Err(failure) = links::admit(net, peer, incarnation, claim).await {
@@ -178,7 +184,7 @@ async fn connect_in(
             return Err(failure);
         }
         net.report_round_trip(peer, round_trip);
-        Ok((SessionPeer { peer, incarnation, version }, stream, buffer))
+        Ok((SessionPeer { peer, incarnation, version, process: None }, stream, buffer))
     };
     match timeout(net.handshake_timeout(), introduction).await {
         Ok(connected) => connected,

@@ -1,156 +1,129 @@
-//! Detects two processes with the same node identity, caused by a copied directory.
+//! Refuses the second of two processes with the same node identity, caused by a copied directory.
 //!
-//! Each makes promises that the other does not know, so neither can be relied on. Their messages
-//! look alike, but there are two signs: a hello names the dialling process, and a node never dials
-//! a peer with which it has a session.
+//! Each would make promises that the other does not know. The process that has a session with this
+//! node keeps it, and other processes are turned away. After a restart, that session soon breaks or
+//! times out. If it goes on receiving data instead, the caller is a duplicate.
+//!
+//! A duplicate takes no further part, even if the first process stops: it lacks the votes and
+//! entries of the first. It goes on sending hellos, so that its peers report it as long as it runs.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use synod_engine::{Incarnation, NodeId};
 use synod_io::sync::lock;
 use tracing::error;
 
-/// Processes of a peer that are remembered.
-const MAX_PROCESSES: usize = 4;
+use super::keepalive::Keepalive;
+use super::refusal::{Failure, Refusal};
 
-/// Number of dials during one session that indicates a second process. One or two may come from a
-/// peer that lost a session which this node still considers open.
-const MAX_CALLS: u32 = 3;
+/// Maximum number of other processes that are remembered for a session.
+const MAX_RIVALS: usize = 16;
+
+/// Number of calls that prove a duplicate, if the session has received data between each two. Fewer
+/// may come from a peer that has lost the session while its last data was in flight.
+const PROOF_CALLS: u32 = 5;
 
 /// Time after which a duplicate that was not seen again is forgotten.
 const FORGET: Duration = Duration::from_secs(10);
 
-/// The peers that call.
+/// The processes that hold sessions with this node, and their duplicates.
 #[derive(Debug, Default)]
-pub(crate) struct DuplicateDetector(Mutex<BTreeMap<NodeId, Caller>>);
+pub(crate) struct DuplicateDetector {
+    holders: Mutex<BTreeMap<NodeId, Holder>>,
+    /// The last time at which a duplicate of each peer has called.
+    seen_at: Mutex<BTreeMap<NodeId, Instant>>,
+    /// Whether a peer has refused this process as a duplicate.
+    is_refused: AtomicBool,
+}
 
+/// The other side of the latest session with a peer.
 #[derive(Debug)]
-struct Caller {
+struct Holder {
     incarnation: Incarnation,
-    /// Recent process ids, the newest last.
-    processes: VecDeque<u32>,
-    /// A session, and the number of dials during it.
-    calls: (u64, u32),
-    /// The last time a duplicate was detected.
-    duplicated_at: Option<Instant>,
+    /// `None` if this node has dialled, since only a hello names a process.
+    process: Option<u32>,
+    /// Ends with the session.
+    keepalive: Weak<Keepalive>,
+    rivals: BTreeMap<u32, Rival>,
+}
+
+/// A process that has called during the session of another.
+#[derive(Debug, Default)]
+struct Rival {
+    calls: u32,
+    /// The session's [live intervals](Keepalive::live_intervals) at the last call that has counted.
+    live_intervals: u32,
 }
 
 impl DuplicateDetector {
-    /// Records a dial by `peer` from `process`.
-    pub(crate) fn called(
+    /// Records a new session with `peer`, which lasts as long as its `keepalive`.
+    pub(crate) fn linked(
+        &self,
+        peer: NodeId,
+        incarnation: Incarnation,
+        process: Option<u32>,
+        keepalive: &Arc<Keepalive>,
+    ) {
+        let keepalive = Arc::downgrade(keepalive);
+        let holder = Holder { incarnation, process, keepalive, rivals: BTreeMap::new() };
+        lock(&self.holders).insert(peer, holder);
+    }
+
+    /// Refuses a call from `process` while another process may have the session of `peer`.
+    pub(crate) fn check_call(
         &self,
         peer: NodeId,
         incarnation: Incarnation,
         process: u32,
         from: IpAddr,
-    ) {
-        self.record(peer, incarnation, from, |caller| {
-            if caller.processes.back() == Some(&process) {
-                return false;
-            }
-            // A process that ended never comes back.
-            let is_back = caller.processes.contains(&process);
-            caller.processes.retain(|known| *known != process);
-            caller.processes.push_back(process);
-            if caller.processes.len() > MAX_PROCESSES {
-                caller.processes.pop_front();
-            }
-            is_back
-        });
-    }
+    ) -> Result<(), Failure> {
+        let mut holders = lock(&self.holders);
+        let Some(holder) = holders.get_mut(&peer) else { return Ok(()) };
+        let Some(keepalive) = holder.keepalive.upgrade() else { return Ok(()) };
+        // Another incarnation that has passed the handshake's checks replaces the member.
+        if holder.incarnation != incarnation || holder.process == Some(process) {
+            return Ok(());
+        }
 
-    /// Records a dial by `peer` while `session` is open.
-    pub(crate) fn called_again(
-        &self,
-        peer: NodeId,
-        incarnation: Incarnation,
-        session: u64,
-        from: IpAddr,
-    ) {
-        self.record(peer, incarnation, from, |caller| {
-            let calls = if caller.calls.0 == session { caller.calls.1 + 1 } else { 1 };
-            caller.calls = (session, calls);
-            calls >= MAX_CALLS
-        });
-    }
+        if holder.rivals.len() > MAX_RIVALS {
+            holder.rivals.clear();
+        }
+        // Time would be no proof: this node may have been paused, or the session may be half open.
+        let rival = holder.rivals.entry(process).or_default();
+        if keepalive.live_intervals() > rival.live_intervals {
+            rival.live_intervals = keepalive.live_intervals();
+            rival.calls += 1;
+        }
+        if rival.calls < PROOF_CALLS {
+            return Err(Failure::Broken("the caller's node has a session already".into()));
+        }
 
-    fn record(
-        &self,
-        peer: NodeId,
-        incarnation: Incarnation,
-        from: IpAddr,
-        is_duplicated: impl FnOnce(&mut Caller) -> bool,
-    ) {
-        let mut callers = lock(&self.0);
-        let caller = callers.entry(peer).or_insert_with(|| Caller::new(incarnation));
-        if caller.incarnation != incarnation {
-            *caller = Caller::new(incarnation);
+        let last_seen_at = lock(&self.seen_at).insert(peer, Instant::now());
+        if last_seen_at.is_none_or(|at| at.elapsed() >= FORGET) {
+            error!(%peer, %from, "two processes are this node: its directory was copied; stop the copy");
         }
-        if !is_duplicated(caller) {
-            return;
-        }
-        if !caller.is_duplicated() {
-            error!(
-                %peer,
-                %from,
-                "two processes are this node, and neither can be relied on: its directory was copied; stop the copy"
-            );
-        }
-        caller.duplicated_at = Some(Instant::now());
+        Err(Failure::Refuses(peer, Refusal::Duplicate))
     }
 
     /// The peers that are two processes.
     pub(crate) fn now(&self) -> Vec<NodeId> {
-        let callers = lock(&self.0);
-        callers.iter().filter(|(_, caller)| caller.is_duplicated()).map(|(peer, _)| *peer).collect()
-    }
-}
-
-impl Caller {
-    fn new(incarnation: Incarnation) -> Self {
-        Self { incarnation, processes: VecDeque::new(), calls: (0, 0), duplicated_at: None }
+        let seen_at = lock(&self.seen_at);
+        seen_at.iter().filter(|(_, at)| at.elapsed() < FORGET).map(|(peer, _)| *peer).collect()
     }
 
-    fn is_duplicated(&self) -> bool {
-        self.duplicated_at.is_some_and(|duplicated_at| duplicated_at.elapsed() < FORGET)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::Ipv4Addr;
-
-    use super::*;
-
-    const PEER: NodeId = NodeId(2);
-    const INCARNATION: Incarnation = Incarnation(7);
-    const FROM: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-
-    fn after(processes: &[u32]) -> Vec<NodeId> {
-        let duplicates = DuplicateDetector::default();
-        processes.iter().for_each(|process| duplicates.called(PEER, INCARNATION, *process, FROM));
-        duplicates.now()
-    }
-
-    #[test]
-    fn a_returning_process_id_reveals_a_duplicate() {
-        assert!(after(&[5, 5, 6, 6, 7, 8, 9, 10]).is_empty(), "it was started again and again");
-        assert_eq!(after(&[5, 6, 5]), [PEER]);
-    }
-
-    #[test]
-    fn repeated_dials_during_a_session_reveal_a_duplicate() {
-        let duplicates = DuplicateDetector::default();
-        for session in [1, 1, 2, 2, 3] {
-            duplicates.called_again(PEER, INCARNATION, session, FROM);
+    /// Records that `peer` has refused this process as a duplicate.
+    pub(crate) fn note_refusal(&self, peer: NodeId) {
+        if !self.is_refused.swap(true, Ordering::Relaxed) {
+            error!(%peer, "this process leaves the cluster until it is restarted: {}", Refusal::Duplicate);
         }
-        assert!(duplicates.now().is_empty(), "a session may be over for one side only");
-        (0..2).for_each(|_| duplicates.called_again(PEER, INCARNATION, 3, FROM));
-        assert_eq!(duplicates.now(), [PEER]);
-        duplicates.called(PEER, Incarnation(8), 5, FROM);
-        assert!(duplicates.now().is_empty(), "its directory was replaced");
+    }
+
+    /// Whether this process is a duplicate, and must open no session.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.is_refused.load(Ordering::Relaxed)
     }
 }

@@ -6,7 +6,7 @@
 //! heartbeats of their own, since the link reports a lost peer.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -17,11 +17,12 @@ use super::outbox::Outbox;
 const BEATS: u32 = 4;
 
 /// Whether a session received or sent data since the last keepalive interval.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Keepalive {
     received: AtomicBool,
     sent: AtomicBool,
     is_paused: AtomicBool,
+    live_intervals: AtomicU32,
 }
 
 impl Keepalive {
@@ -40,6 +41,11 @@ impl Keepalive {
         self.is_paused.store(is_paused, Ordering::Relaxed);
     }
 
+    /// The number of intervals in which data was received.
+    pub(crate) fn live_intervals(&self) -> u32 {
+        self.live_intervals.load(Ordering::Relaxed)
+    }
+
     /// Sends keepalives, and fails after `timeout` without received data. Intervals are counted
     /// instead of elapsed time, so a node that was itself paused first reads what has arrived.
     pub(crate) async fn beat(
@@ -52,6 +58,7 @@ impl Keepalive {
         while silent < BEATS {
             sleep(timeout / BEATS).await;
             let received = self.received.swap(false, Ordering::Relaxed);
+            self.live_intervals.fetch_add(received.into(), Ordering::Relaxed);
             silent =
                 if received || self.is_paused.load(Ordering::Relaxed) { 0 } else { silent + 1 };
             let sent = self.sent.swap(false, Ordering::Relaxed);

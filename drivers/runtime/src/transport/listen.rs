@@ -18,7 +18,6 @@ use super::contacts::Route;
 use super::handshake::{self, Failure, Hello, Purpose, Refusal, Welcome};
 use super::lobby::Lobby;
 use super::session::SessionPeer;
-use super::version::PeerVersion;
 use super::{Net, kind, session, strangers, tune};
 use crate::blobs::receive;
 use crate::founding::{agreement, links};
@@ -43,22 +42,21 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
             let Some(permit) = lobby.admit(&stream, place, net.handshake_timeout()).await else {
                 return debug!(%address, "no connection: the caller sent nothing");
             };
-            let greeted = match timeout(net.handshake_timeout(), greet(&net, stream)).await {
-                Ok(greeted) => greeted,
-                Err(_) => Err(Failure::Broken("no hello arrived in time".into())),
-            };
+            let greeted =
+                match timeout(net.handshake_timeout(), greet(&net, stream, address.ip())).await {
+                    Ok(greeted) => greeted,
+                    Err(_) => Err(Failure::Broken("no hello arrived in time".into())),
+                };
             drop(permit);
             match greeted.map_err(|failure| failure.explained(&net)) {
-                Ok((version, hello, mut stream, buffer)) => {
+                Ok((session_peer, hello, mut stream, buffer)) => {
                     // A refused node keeps asking about the founding, which resolves no complaint.
                     if !matches!(hello.purpose, Purpose::Founding(..)) {
                         warnings.forget((Some(address.ip()), Some(hello.from)));
                     }
-                    let peer = hello.from;
-                    let incarnation = hello.incarnation;
+                    let SessionPeer { peer, incarnation, version, .. } = session_peer;
                     match hello.purpose {
                         Purpose::Link => {
-                            let session_peer = SessionPeer { peer, incarnation, version };
                             let route = Route::Called(address.ip().to_canonical());
                             session::serve(&net, session_peer, route, stream, buffer).await;
                         }
@@ -136,12 +134,22 @@ async fn refuse(net: &Net, mut stream: Stream, refusal: Refusal, failure: Failur
 async fn greet(
     net: &Arc<Net>,
     socket: TcpStream,
-) -> Result<(PeerVersion, Hello, Stream, BytesMut), Failure> {
+    from: IpAddr,
+) -> Result<(SessionPeer, Hello, Stream, BytesMut), Failure> {
     tune(&socket, net.link_timeout())?;
     let mut stream = authenticated(net, socket).await?;
     let mut buffer = BytesMut::new();
     let (version, hello) = handshake::receive_hello(&mut stream, &mut buffer).await?;
     let process = hello.group;
+    let caller = |hello: Hello| SessionPeer {
+        peer: hello.from,
+        incarnation: hello.incarnation,
+        version,
+        process: Some(process),
+    };
+    if net.duplicates.is_refused() {
+        return Err(Failure::Broken("this process is a duplicate".into()));
+    }
 
     // An emptied node must not record a peer that is about to refuse it, or it would in turn refuse
     // that peer once its directory is emptied too.
@@ -150,7 +158,7 @@ async fn greet(
         |hello: &Hello| may_be_emptied && net.is_unknown(hello.from, hello.incarnation);
     let checked = match handshake::check_hello(net, version, &hello) {
         Ok((hello @ Hello { purpose: Purpose::Founding(..), .. }, _)) => {
-            return Ok((version, hello, stream, buffer));
+            return Ok((caller(hello), hello, stream, buffer));
         }
         Ok((hello, claim)) if is_recorded_later(&hello) => Ok((hello, claim)),
         Ok((hello, claim)) => {
@@ -158,11 +166,14 @@ async fn greet(
         }
         Err(failure) => Err(failure),
     };
+    let checked = checked.and_then(|(hello, claim)| {
+        if hello.purpose == Purpose::Link {
+            net.duplicates.check_call(hello.from, hello.incarnation, process, from)?;
+        }
+        Ok((hello, claim))
+    });
     match checked {
         Ok((hello, claim)) => {
-            if let (Purpose::Link, Ok(from)) = (hello.purpose, stream.socket().peer_addr()) {
-                net.duplicates.called(hello.from, hello.incarnation, process, from.ip());
-            }
             let incarnation = net.hello(hello.from, hello.purpose).incarnation;
             let welcome = Welcome { incarnation };
             match claim.and(links::claim(net, hello.from)) {
@@ -173,7 +184,7 @@ async fn greet(
             }
             handshake::ready(version, &mut stream, &mut buffer).await?;
             links::admit(net, hello.from, hello.incarnation, claim).await?;
-            Ok((version, hello, stream, buffer))
+            Ok((caller(hello), hello, stream, buffer))
         }
         Err(failure) => {
             if let Failure::Refuses(_, refusal) = &failure {

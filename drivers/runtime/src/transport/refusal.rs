@@ -48,6 +48,8 @@ pub(crate) enum Refusal {
         /// The stage that the other side has claimed.
         yours: Stage,
     },
+    /// The other side has a live session with another process of this node.
+    Duplicate,
 }
 
 impl fmt::Display for Refusal {
@@ -75,6 +77,12 @@ impl fmt::Display for Refusal {
                 PeerVersion::NEWEST
             ),
             Self::Founding { mine, yours } => explain_founding(f, *yours, *mine),
+            Self::Duplicate => {
+                write!(
+                    f,
+                    "two processes are this node, because its directory was copied; stop the copy"
+                )
+            }
             Self::UnknownNode => write!(f, "no group there has such a member; it may be added"),
             Self::NoMember => write!(f, "this node was removed from the members of its groups"),
             Self::Engine => {
@@ -184,6 +192,9 @@ impl fmt::Display for Failure {
             }
             Self::Refuses(node, Refusal::UnknownNode) => {
                 write!(f, "refused {node}: it is no member of any group")
+            }
+            Self::Refuses(node, Refusal::Duplicate) => {
+                write!(f, "refused {node}: another process is connected as that node")
             }
             Self::Refuses(node, Refusal::NoMember) => {
                 write!(f, "refused {node}: it was removed from the members")

@@ -36,6 +36,8 @@ pub(crate) struct SessionPeer {
     /// The peer's incarnation.
     pub(crate) incarnation: Incarnation,
     pub(crate) version: PeerVersion,
+    /// The peer's process, if the peer has dialled.
+    pub(crate) process: Option<u32>,
 }
 
 /// Serves a connection whose handshake is done, until it ends. `buffer` holds what was already read.
@@ -49,20 +51,14 @@ pub(crate) async fn serve(
     stream: Stream,
     buffer: BytesMut,
 ) {
-    let SessionPeer { peer, incarnation, version } = session_peer;
+    let SessionPeer { peer, incarnation, version, process } = session_peer;
     let caller = match route {
         Route::Dialled(_) => net.me,
         Route::Called(_) => peer,
     };
     let Some(outbox) = net.peers.caller(peer).map(|peer| peer.outbox.clone()) else { return };
-    if caller > net.me.min(peer)
-        && let Some(session) = outbox.session()
-    {
-        debug!(%peer, "connected already");
-        if let (true, Ok(from)) = (caller == peer, stream.socket().peer_addr()) {
-            net.duplicates.called_again(peer, incarnation, session, from.ip());
-        }
-        return;
+    if caller > net.me.min(peer) && outbox.is_open() {
+        return debug!(%peer, "connected already");
     }
     let session = net.session();
     net.contacts.linked(peer, route);
@@ -81,7 +77,8 @@ pub(crate) async fn serve(
     net.metrics.sessions.inc();
     info!(%peer, %version, "connected");
     let (reader, writer) = tokio::io::split(stream);
-    let keepalive = Keepalive::default();
+    let keepalive = Arc::new(Keepalive::default());
+    net.duplicates.linked(peer, incarnation, process, &keepalive);
     let mut reader = Reader {
         net,
         outbox: &outbox,

@@ -25,8 +25,12 @@ use crate::{Limits, Lock};
 
 const PEER: NodeId = NodeId(2);
 const CALLED: Route = Route::Called(IpAddr::V4(Ipv4Addr::LOCALHOST));
-const SESSION_PEER: SessionPeer =
-    SessionPeer { peer: PEER, incarnation: Incarnation(7), version: PeerVersion::NEWEST };
+const SESSION_PEER: SessionPeer = SessionPeer {
+    peer: PEER,
+    incarnation: Incarnation(7),
+    version: PeerVersion::NEWEST,
+    process: None,
+};
 
 /// Node 1, which knows a node 2, with its directory.
 fn net() -> (Arc<Net>, tempfile::TempDir) {
