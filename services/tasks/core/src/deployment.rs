@@ -363,6 +363,15 @@ impl Cluster {
         if !(1..=63).contains(&name.len()) || !name.chars().all(is_plain) {
             return Err(Refusal::Invalid("a name has 1 to 63 letters, digits, - and _".into()));
         }
+        // Pairs that an earlier release has accepted can still be updated.
+        if !self.registry.apps.contains_key(name)
+            && let Some(other) =
+                self.registry.apps.keys().find(|app| app.eq_ignore_ascii_case(name))
+        {
+            return Err(Refusal::Conflict(format!(
+                "DNS cannot tell {name} from the app {other}; choose another name, or delete {other}"
+            )));
+        }
         self.check_instances(name, spec.instances)?;
         self.app_to_forget(name).map(drop)
     }

@@ -2,6 +2,7 @@
 //! it needs no master. `message` reads the queries, and `zone` makes the answers.
 
 mod message;
+mod udp;
 mod zone;
 
 use std::collections::VecDeque;
@@ -13,7 +14,7 @@ use synod_runtime::{Handle, Oneshot};
 use synod_tasks_agent::DnsSettings;
 use synod_tasks_core::Replicated;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -35,31 +36,34 @@ pub(crate) fn start(
     group: Handle<Replicated, Oneshot<Replicated>>,
     own_http: String,
 ) -> io::Result<()> {
-    let socket = std::net::UdpSocket::bind(settings.listen)?;
+    let socket = udp::Socket::bind(settings.listen)?;
     let listener = std::net::TcpListener::bind(settings.listen)?;
-    socket.set_nonblocking(true)?;
     listener.set_nonblocking(true)?;
 
     let zone = Arc::new(Zone::new(&settings.domain, group, Probes::with_witness(own_http)));
-    synod_io::task::spawn(serve_udp(UdpSocket::from_std(socket)?.into(), zone.clone()));
+    synod_io::task::spawn(serve_udp(socket.into(), zone.clone()));
     synod_io::task::spawn(accept_connections(TcpListener::from_std(listener)?, zone));
     tracing::info!(address = %settings.listen, domain = settings.domain, "tasks: answering DNS");
     Ok(())
 }
 
-async fn serve_udp(socket: Arc<UdpSocket>, zone: Arc<Zone>) {
-    let (slots, mut buffer) = (Arc::new(Semaphore::new(MAX_QUERIES)), [0; MAX_QUERY_BYTES]);
+async fn serve_udp(socket: Arc<udp::Socket>, zone: Arc<Zone>) {
+    let slots = Arc::new(Semaphore::new(MAX_QUERIES));
+    let mut buffer = vec![0; udp::BUFFER_BYTES];
     loop {
         // An error concerns one datagram.
-        let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
-        let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
-        let (query, socket, zone) = (buffer[..length].to_vec(), socket.clone(), zone.clone());
-        synod_io::task::spawn_tolerant(async move {
-            if let Some(response) = zone.respond(&query, Transport::Udp).await {
-                socket.send_to(&response, client).await.ok();
-            }
-            drop(slot);
-        });
+        let Ok((route, queries)) = socket.receive(&mut buffer).await else { continue };
+        for query in queries {
+            let Ok(slot) = slots.clone().try_acquire_owned() else { break };
+            let query = query[..query.len().min(MAX_QUERY_BYTES)].to_vec();
+            let (socket, zone) = (socket.clone(), zone.clone());
+            synod_io::task::spawn_tolerant(async move {
+                if let Some(response) = zone.respond(&query, Transport::Udp).await {
+                    socket.answer(route, &response).await.ok();
+                }
+                drop(slot);
+            });
+        }
     }
 }
 

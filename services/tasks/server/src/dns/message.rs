@@ -69,22 +69,54 @@ pub(super) fn parse(bytes: &mut [u8]) -> Option<Packet<'_>> {
         }
     }
 
+    let version = edns_field(bytes).map(|[_, version, ..]| *version);
+
     let mut message = Packet::parse(bytes).ok()?;
+    if let (Some(version), Some(opt)) = (version, message.opt_mut()) {
+        opt.version = version;
+    }
     if let (Some(kind), Some(question)) = (unknown, message.questions.first_mut()) {
         question.qtype = kind;
     }
     Some(message)
 }
 
-/// The type field of the first question, unless its name is compressed.
+/// The type field of the first question.
 fn first_question_type(bytes: &mut [u8]) -> Option<&mut [u8; 2]> {
-    let has_question = bytes.get(4..6)? != [0, 0];
+    let offset = after_name(bytes, HEADER_BYTES).filter(|_| number_at(bytes, 4) != Some(0))?;
+    bytes.get_mut(offset..)?.first_chunk_mut()
+}
+
+/// The TTL of the OPT record: the extended code, the version, and two bytes of flags (RFC 6891,
+/// 6.1.3). The library reads and writes the first two at the place of the flags.
+fn edns_field(bytes: &mut [u8]) -> Option<&mut [u8; 4]> {
     let mut offset = HEADER_BYTES;
+    for _ in 0..number_at(bytes, 4)? {
+        // A question has a type and a class.
+        offset = after_name(bytes, offset)? + 4;
+    }
+    loop {
+        // A record also has a TTL, and data after its length.
+        offset = after_name(bytes, offset)?;
+        if number_at(bytes, offset)? == u16::from(TYPE::OPT) {
+            return bytes.get_mut(offset + 4..)?.first_chunk_mut();
+        }
+        offset += 10 + usize::from(number_at(bytes, offset + 8)?);
+    }
+}
+
+fn number_at(bytes: &[u8], offset: usize) -> Option<u16> {
+    Some(u16::from_be_bytes(*bytes.get(offset..)?.first_chunk()?))
+}
+
+/// The end of the name that begins at `offset`.
+fn after_name(bytes: &[u8], mut offset: usize) -> Option<usize> {
     loop {
         match *bytes.get(offset)? {
-            0 if has_question => return bytes.get_mut(offset + 1..)?.first_chunk_mut(),
+            0 => return Some(offset + 1),
             length @ 1..=MAX_LABEL_BYTES => offset += 1 + usize::from(length),
-            _ => return None,
+            // A pointer to the rest of the name.
+            _ => return Some(offset + 2),
         }
     }
 }
@@ -92,6 +124,7 @@ fn first_question_type(bytes: &mut [u8]) -> Option<&mut [u8; 2]> {
 /// The only question of a query, or the code with which the query is refused.
 pub(super) fn question<'q, 'a>(query: &'q Packet<'a>) -> Result<&'q Question<'a>, RCODE> {
     match &query.questions[..] {
+        _ if query.opt().is_some_and(|opt| opt.version > 0) => Err(RCODE::BADVERS),
         _ if query.opcode() != OPCODE::StandardQuery => Err(RCODE::NotImplemented),
         [question] if question.qclass == QCLASS::CLASS(CLASS::IN) => Ok(question),
         [_] => Err(RCODE::Refused),
@@ -148,7 +181,10 @@ pub(super) fn max_bytes(query: &Packet<'_>, transport: Transport) -> usize {
 /// Encodes a response, with as many records as fit.
 pub(super) fn encode(mut response: Packet<'_>, max_bytes: usize) -> Option<Vec<u8>> {
     loop {
-        let bytes = response.build_bytes_vec_compressed().ok()?;
+        let mut bytes = response.build_bytes_vec_compressed().ok()?;
+        if response.rcode() == RCODE::BADVERS {
+            *edns_field(&mut bytes)? = [RCODE::BADVERS as u8 >> 4, 0, 0, 0];
+        }
         if bytes.len() <= max_bytes {
             return Some(bytes);
         }
@@ -203,6 +239,23 @@ mod tests {
         let query = parse_query(&mut bytes).unwrap();
         assert_eq!(question(&query).unwrap().qtype, QTYPE::TYPE(TYPE::Unknown(52)));
         assert_eq!(encode(begin_response(&query), 512).unwrap()[HEADER_BYTES..], asked[..]);
+    }
+
+    #[test]
+    fn only_an_edns_version_above_0_gets_badvers() {
+        let message = |flags: u8, ttl: [u8; 4]| {
+            let header = [0, 7, flags, 0, 0, 1, 0, 0, 0, 0, 0, 1];
+            [&header[..], b"\x03web\0\0\x01\0\x01", b"\0\0\x29\x04\xd0", &ttl, &[0, 0]].concat()
+        };
+        // The flag DO is where the library looks for the version.
+        let mut with_flag = message(0, [0, 0, 0x80, 0]);
+        assert!(question(&parse_query(&mut with_flag).unwrap()).is_ok());
+
+        let mut bytes = message(0, [0, 1, 0, 0]);
+        let query = parse_query(&mut bytes).unwrap();
+        let mut response = begin_response(&query);
+        *response.rcode_mut() = question(&query).unwrap_err();
+        assert_eq!(encode(response, 512).unwrap(), message(0x80, [1, 0, 0, 0]));
     }
 
     #[test]

@@ -89,9 +89,9 @@ impl Zone {
         let Some(registry) = self.group.look(Replicated::shared_registry).await else {
             return RCODE::ServerFailure;
         };
-        let mut apps =
-            registry.apps.values().filter(|known| known.spec.name.eq_ignore_ascii_case(app));
-        let Some(app) = apps.next_back() else {
+        // An earlier release has accepted names that differ only in case.
+        let apps = registry.apps.iter().filter(|(known, _)| known.eq_ignore_ascii_case(app));
+        let Some((_, app)) = apps.max_by_key(|(known, _)| is_spelled(known, name)) else {
             return match app {
                 // NXDOMAIN would also deny the names below these (RFC 8020).
                 "addr" | "_tcp" => RCODE::NoError,
@@ -175,6 +175,11 @@ impl Zone {
     }
 }
 
+/// Whether `name`, which is `APP.DOMAIN` or `_APP._tcp.DOMAIN`, has the app's own case.
+fn is_spelled(app: &str, name: &Name<'_>) -> bool {
+    name.as_bytes().next().is_some_and(|label| label.ends_with(app.as_bytes()))
+}
+
 fn is_of_kind(ip: IpAddr, kind: QTYPE) -> bool {
     kind == QTYPE::ANY || kind == QTYPE::TYPE(if ip.is_ipv4() { TYPE::A } else { TYPE::AAAA })
 }
@@ -185,4 +190,16 @@ fn address_record(name: Name<'_>, ip: IpAddr) -> ResourceRecord<'_> {
         IpAddr::V6(ip) => RData::AAAA(ip.into()),
     };
     ResourceRecord::new(name, CLASS::IN, TTL_S, data)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_case_of_a_query_selects_one_of_two_apps() {
+        for name in ["Shop.synod", "_Shop._tcp.synod"].map(Name::new_unchecked) {
+            assert!(is_spelled("Shop", &name) && !is_spelled("shop", &name), "{name}");
+        }
+    }
 }
