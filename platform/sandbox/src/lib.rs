@@ -6,6 +6,7 @@
 //! | [`isolation`] | runs a program as a user of its own, in namespaces of its own |
 //! | [`descendants`] | measures, ends and reaps all that this process has started |
 //! | [`cgroups`], [`memory`] | limits by the kernel; the memory of a process, for limits by sampling |
+//! | [`shell`] | the shell that passes all variables on |
 //! | [`process`], [`system`] | the machine's processes; system calls that std lacks |
 
 pub mod cgroups;
@@ -13,6 +14,7 @@ pub mod descendants;
 pub mod isolation;
 pub mod memory;
 pub mod process;
+pub mod shell;
 pub mod system;
 
 /// The environment variables that the programs of users inherit from a server.

@@ -1,13 +1,16 @@
 //! Commands that users name as map and reduce.
 
 use std::ffi::OsString;
-use std::io::Read;
+use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+
+use synod_sandbox::shell;
 
 use crate::hadoop::command::{Class, words};
 use crate::hadoop::shipped::Shipped;
 use crate::hadoop::streaming::Invocation;
+use crate::plan::Plan;
 use crate::{JobError, Spec};
 
 /// Whether a command is a program and its arguments, with nothing that only a shell understands.
@@ -27,7 +30,7 @@ pub(crate) fn arguments(
         let words = if is_plain(command) {
             command.split_whitespace().collect()
         } else {
-            vec!["/bin/sh", "-c", command]
+            vec![shell::SH, "-c", command]
         };
         return words.into_iter().map(OsString::from).collect();
     }
@@ -39,10 +42,25 @@ pub(crate) fn arguments(
         let path = folder.join(&*program);
         *program = seen_as.join(&*program).into();
         if is_plain_script(&path) {
-            arguments.insert(0, "/bin/sh".into());
+            arguments.insert(0, shell::SH.into());
         }
     }
     arguments
+}
+
+/// Replaces the shell in these [`arguments`], if it would drop one of the job's variables.
+pub(crate) fn choose_shell(plan: &Plan, arguments: &mut Vec<OsString>) -> io::Result<()> {
+    if arguments.first().is_none_or(|program| program != shell::SH) {
+        return Ok(());
+    }
+    // On a cluster, this process has only the variables that the worker passes on by name.
+    let inherited = std::env::vars_os().filter(|_| plan.is_on_cluster);
+    let inherited: Vec<_> = inherited.filter_map(|(name, _)| name.into_string().ok()).collect();
+    let names = plan.spec.env.iter().map(|(name, _)| name).chain(&inherited);
+    if let Some(words) = shell::substitute(names.map(String::as_str))? {
+        arguments.splice(..1, words.map(OsString::from));
+    }
+    Ok(())
 }
 
 /// Whether a program is text without a `#!` line. Java passes such a file to the shell.

@@ -16,6 +16,14 @@ fn map(command: &str, flags: &[&str]) -> Ran {
 
 #[test]
 #[ignore = "ci: starts real processes"]
+fn a_variable_that_the_shell_cannot_expand_reaches_a_pipe() {
+    let command = r#"cat >/dev/null; echo "$(printenv network.host)\t1" | cat"#;
+    let ran = map(command, &["--env", "network.host=any"]);
+    assert_eq!((ran.code, &*ran.out), (Some(0), "any\t1\n"), "{ran:?}");
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
 fn a_crash_in_the_middle_of_a_pipe_fails_the_task() {
     for command in [
         "./crash | cut -f1",

@@ -205,3 +205,15 @@ async fn apply_returns_the_result_of_a_job_and_restarts_a_worker_that_exits_with
     let apps = json(&cluster, "status").into_iter().filter(|row| row["app"].is_string());
     assert_eq!(Vec::from_iter(apps.map(|app| app["state"].clone())), ["finished", "stopped"]);
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_variable_that_the_shell_cannot_expand_reaches_the_task_and_its_check() {
+    let cluster = start(1, "").await;
+    let app = "name = 'search'\ncommand = 'printenv network.host && exec sleep 600'\n\
+               health_command = 'printenv network.host'\nhealth_interval = '500ms'\n\
+               [env]\n'network.host' = 'any'\n[update]\nmin_healthy = '0s'";
+    fs::write(cluster.path("app.toml"), app).unwrap();
+    done(&cluster, "apply app.toml", "");
+    assert!(done(&cluster, "logs search", "").contains("any"));
+}

@@ -147,6 +147,8 @@ fn start(
              correct its syntax, or put it into a script"
         )));
     };
+    crate::command::choose_shell(plan, &mut arguments)
+        .map_err(|error| Failure::Fatal(format!("cannot run `{command}`: {error}")))?;
     let Some((name, arguments)) = arguments.split_first() else {
         return Err(Failure::Fatal("a command is empty".into()));
     };

@@ -17,7 +17,7 @@ pub(super) async fn start(
     info: &Value,
 ) -> Result<Group, ErrorMessage> {
     fetch::into_sandbox(shared, info, None).await?;
-    let mut process = shared.process(command);
+    let mut process = shared.process(command, &[]).map_err(ErrorMessage::new)?;
     process.env("MESOS_EXECUTOR_AUTHENTICATION_TOKEN", &shared.setup.token);
     shared.spawn(process, None, Some(String::new()))
 }

@@ -80,7 +80,7 @@ fn start(
     let program =
         arguments.first().cloned().ok_or_else(|| io::Error::other("no program is named"))?;
     let mut process =
-        task.process(&Command { program, arguments, environment: Vec::new(), uris: Vec::new() });
+        task.process(&Command { program, arguments, environment: Vec::new(), uris: Vec::new() })?;
     let ((stdin, input), (output, stdout), (errors, stderr)) =
         (io::pipe()?, io::pipe()?, io::pipe()?);
     process.stdin(stdin).stdout(stdout).stderr(stderr);

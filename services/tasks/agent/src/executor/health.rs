@@ -118,7 +118,7 @@ async fn probe(
 ) -> Result<(), Failure> {
     let (port, path) = match probe {
         Probe::Command(command) => {
-            let group = task.spawn(task.process(command), true).map_err(io::Error::other)?;
+            let group = task.spawn(task.process(command)?, true).map_err(io::Error::other)?;
             let ended = group.wait().await;
             return Ok(ended
                 .success()

@@ -9,6 +9,7 @@ use std::sync::{Arc, Once};
 
 use serde_json::Value;
 use synod_error::{ErrorMessage, message};
+use synod_sandbox::shell;
 use synod_tasks_client::command;
 use synod_tasks_core::ContainerId;
 
@@ -116,14 +117,29 @@ impl Shared {
     }
 
     /// A process for `command`, with the variables that describe its user, and without input and output.
-    pub(super) fn process(&self, command: &command::Command) -> Command {
+    /// The caller adds the variables of the task, of which `task_variables` names those that its user chose.
+    pub(super) fn process<'a>(
+        &'a self,
+        command: &'a command::Command,
+        task_variables: &'a [(String, String)],
+    ) -> io::Result<Command> {
         let mut process = command.process();
+        let plain = command.environment.iter().chain(task_variables).map(|(name, _)| &**name);
+        let secrets = self.secrets.iter().map(|secret| secret.variable(&self.sandbox).0);
+        if command.program == shell::SH
+            && let Some([program, flags @ ..]) = shell::substitute(plain.chain(secrets))?
+        {
+            process = Command::new(program);
+            process.args(flags).args(command.arguments.iter().skip(1));
+            process.envs(command.environment.iter().cloned());
+        }
+
         process.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         if let Some(user) = &self.setup.user {
             user.set_environment(&mut process);
             process.envs(command.environment.iter().cloned());
         }
-        process
+        Ok(process)
     }
 
     /// Starts a process as the container's user: in `workdir` if that is possible, and otherwise in

@@ -73,8 +73,9 @@ impl TaskContext {
     }
 
     /// A process for `command`, with the task's environment.
-    pub(super) fn process(&self, command: &Command) -> std::process::Command {
-        let (mut process, own) = (self.shared.process(command), &self.spec.command.environment);
+    pub(super) fn process(&self, command: &Command) -> std::io::Result<std::process::Command> {
+        let own = &self.spec.command.environment;
+        let mut process = self.shared.process(command, own)?;
         process.env("MESOS_TASK_ID", &*self.id);
         let ports = self.resources.ports().take(64);
         process.envs(ports.enumerate().map(|(at, port)| (format!("PORT{at}"), port.to_string())));
@@ -90,7 +91,7 @@ impl TaskContext {
         process.envs(own.iter().chain(&command.environment).cloned());
         process
             .envs(self.shared.secrets.iter().map(|secret| secret.variable(&self.shared.sandbox)));
-        process
+        Ok(process)
     }
 
     /// Starts the task's command, or a process beside it, with the task's user and directory.
@@ -195,7 +196,8 @@ fn start(
     if let Some(name) = context.app.stop_signal {
         shared.children.stop_signal.get_or_init(|| signal(name));
     }
-    let group = context.spawn(context.process(&context.spec.command), false)?;
+    let process = context.process(&context.spec.command).map_err(ErrorMessage::new)?;
+    let group = context.spawn(process, false)?;
     Ok((context, group))
 }
 
