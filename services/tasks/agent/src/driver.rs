@@ -37,7 +37,7 @@ use crate::founding::OwnFounding;
 use crate::journal::Journal;
 use crate::launch::Launch;
 use crate::uplink::{KnownMasters, LinkEvent, MAX_UNSENT, keep_connected};
-use crate::{Config, Placement, exec, logs, memory, node_fault, sandbox, usage};
+use crate::{Config, Ending, Placement, exec, logs, memory, node_fault, sandbox, usage};
 
 /// Maximum wait of a stopping agent for its executors. They get their grace period plus one second.
 pub(crate) const STOP: Duration = Duration::from_secs(7);
@@ -62,6 +62,8 @@ struct Driver {
     routed_link: Option<u64>,
     /// The reason for the last disconnect, kept so that it is not logged repeatedly.
     last_disconnect: Option<Text>,
+    /// Whether the master has refused this process as a copy of another.
+    is_duplicate: bool,
     is_of_another_boot: bool,
     collecting: Option<JoinHandle<()>>,
     node_fault: watch::Receiver<Option<Text>>,
@@ -72,7 +74,7 @@ struct Driver {
 ///
 /// # Errors
 /// If the settings or the directory are unusable, or the disk fails.
-pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::Result<()> {
+pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::Result<Ending> {
     let config = Config::read(&placement.dir).map_err(io::Error::other)?;
     let home = fs::canonicalize(placement.home())?;
     // Other users may pass through the agent's directory, so every file in it must be private.
@@ -124,6 +126,7 @@ pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::
         forwarder,
         routed_link: None,
         last_disconnect: None,
+        is_duplicate: false,
         collecting: None,
         node_fault: node_fault::receive(),
     };
@@ -145,7 +148,7 @@ async fn run(
     mut link_events: mpsc::Receiver<LinkEvent>,
     keep_tasks: Option<bool>,
     stop: impl Future<Output = ()>,
-) -> io::Result<()> {
+) -> io::Result<Ending> {
     let mut stop = std::pin::pin!(stop);
     let mut ticked_at = Instant::now();
     let mut maintenance = interval(MAINTENANCE_INTERVAL);
@@ -175,11 +178,19 @@ async fn run(
         std::iter::from_fn(|| link_events.try_recv().ok())
             .try_for_each(|event| driver.handle_link_event(event))?;
         std::iter::from_fn(|| inbox.try_recv().ok()).for_each(|input| driver.step(input));
+        if driver.is_duplicate && stop_by.is_none() {
+            // A process that was never admitted may know the tasks of the original on the same machine.
+            if driver.routed_link.is_none() {
+                break;
+            }
+            stop_by = Some(Instant::now() + STOP);
+            driver.step(Input::Stop);
+        }
         driver.flush()?;
     }
     // Gives the last reports time to be sent. Unsent ones are in the journal.
     sleep(Duration::from_millis(20)).await;
-    Ok(())
+    Ok(if driver.is_duplicate { Ending::Duplicate } else { Ending::Stopped })
 }
 
 /// Raises the limit of open files. Each executor needs several, and the usual limit is 1,024.
@@ -259,6 +270,10 @@ impl Driver {
                 // The saved routes are not for an agent that may no longer join the cluster.
                 if matches!(message, ToAgent::Refused(_)) && self.routed_link.is_none() {
                     self.forwarder.routes.send_replace(Arc::default());
+                }
+                if let ToAgent::Duplicate(why) = &message {
+                    tracing::error!("the master refuses this agent: {why}");
+                    self.is_duplicate = true;
                 }
                 self.step(Input::Master(message));
             }

@@ -64,4 +64,4 @@ pub use executor::execute;
 pub use fetch::FileSettings;
 pub use inspect::{disk_usage, end_tasks};
 pub use reserve::publish_reserve;
-pub use supervisor::{Failures, Placement, Stop, Supervisor};
+pub use supervisor::{Ending, Failures, Placement, Stop, Supervisor};

@@ -87,6 +87,23 @@ pub enum Stop {
     Shutdown,
 }
 
+/// The reason why an agent has ended for good.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Ending {
+    /// The agent was asked to stop.
+    Stopped,
+    /// Another process has the agent's id. A restart could take that id while the other restarts.
+    Duplicate,
+}
+
+impl Ending {
+    /// The exit code of the agent's process for [`Self::Duplicate`].
+    pub const DUPLICATE_CODE: i32 = 3;
+    /// The message for [`Self::Duplicate`].
+    pub const DUPLICATE_MESSAGE: &str = "another process runs as this agent, because its directory \
+        was copied; delete the copy, and join its machine anew";
+}
+
 /// The reason why an agent does not run. Clones share it.
 #[derive(Clone, Default, Debug)]
 pub struct Failures(Arc<Mutex<Option<(Instant, String)>>>);
@@ -143,7 +160,7 @@ impl Supervisor {
         stop: impl Future<Output = Stop>,
         health: Option<Health>,
         failures: &Failures,
-    ) {
+    ) -> Ending {
         let health = health.unwrap_or_default();
         let (mut stop, mut pause) = (std::pin::pin!(stop), MIN_PAUSE);
         loop {
@@ -152,10 +169,16 @@ impl Supervisor {
                 Ok((mut child, socket)) => tokio::select! {
                     never = node_fault::send(&health, socket) => match never {},
                     ended = child.wait() => ended,
-                    stop = &mut stop => return self.end(child, stop).await,
+                    stop = &mut stop => {
+                        self.end(child, stop).await;
+                        return Ending::Stopped;
+                    }
                 },
                 Err(error) => Err(error),
             };
+            if ended.as_ref().is_ok_and(|status| status.code() == Some(Ending::DUPLICATE_CODE)) {
+                return Ending::Duplicate;
+            }
             pause = if begin.elapsed() > SHORT_RUN { MIN_PAUSE } else { MAX_PAUSE.min(2 * pause) };
             let how = ended.map_or_else(|error| error.to_string(), |status| status.to_string());
             tracing::warn!(how, "the agent has exited and is restarted; its tasks keep running");
@@ -164,7 +187,7 @@ impl Supervisor {
             }
             tokio::select! {
                 () = sleep(pause) => {}
-                _ = &mut stop => return,
+                _ = &mut stop => return Ending::Stopped,
             }
         }
     }

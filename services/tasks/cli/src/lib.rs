@@ -35,7 +35,7 @@ use synod_cli::output::start_logging;
 use synod_cli::target::Target;
 use synod_cli::{LogFormat, block_on, hosting, note};
 use synod_io::process::die_with_parent;
-use synod_tasks_agent::{Config, Failures, Placement, Supervisor};
+use synod_tasks_agent::{Config, Ending, Failures, Placement, Supervisor};
 use synod_tls::Connector;
 
 use args::{Command, Run, TasksArgs};
@@ -133,9 +133,14 @@ async fn dispatch(
             let (placement, mut stop) =
                 (serde_json::from_str(&placement).map_err(Failure::usage)?, Stop::listen()?);
             let served = synod_tasks_agent::serve(placement, stop.requested()).await;
-            served.map(|()| Exit::Done).map_err(|error| {
-                Failure::new(Exit::Data, format!("the agent has stopped: {error}"))
-            })
+            const { assert!(Exit::NotDone as i32 == Ending::DUPLICATE_CODE) };
+            match served {
+                Ok(Ending::Stopped) => Ok(Exit::Done),
+                Ok(Ending::Duplicate) => Ok(Exit::NotDone),
+                Err(error) => {
+                    Err(Failure::new(Exit::Data, format!("the agent has stopped: {error}")))
+                }
+            }
         }
     }
 }
@@ -180,6 +185,11 @@ async fn supervise(dir: &Path, masters: Vec<String>, log_format: LogFormat) -> R
         stop.requested().await;
         synod_tasks_agent::Stop::Shutdown
     };
-    supervisor.map_err(unusable)?.run(shutdown, None, &Failures::default()).await;
-    Ok(Exit::Done)
+    match supervisor.map_err(unusable)?.run(shutdown, None, &Failures::default()).await {
+        Ending::Stopped => Ok(Exit::Done),
+        Ending::Duplicate => Err(Failure::new(
+            Exit::Data,
+            format!("{}: {}", dir.display(), Ending::DUPLICATE_MESSAGE),
+        )),
+    }
 }

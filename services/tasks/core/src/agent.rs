@@ -297,7 +297,7 @@ impl<R: Rules> Agent<R> {
                 self.record(Change::Admitted(cluster));
             }
             ToAgent::Registered { .. } | ToAgent::Pong => {}
-            ToAgent::Refused(why) => {
+            ToAgent::Refused(why) | ToAgent::Duplicate(why) => {
                 self.disconnect(&format!("the master refuses this agent: {why}"));
                 self.revoke_permits();
             }

@@ -16,6 +16,8 @@ const OVERDUE_MS: u64 = 2_000;
 const FAILURES: u32 = 3;
 /// An agent that was declared gone is reported for this time, unless its machine has a new one.
 const GONE_REPORTED_MS: u64 = 3_600_000;
+/// A refused copy of an agent has exited, and is reported for this time.
+const DUPLICATE_REPORTED_MS: u64 = 600_000;
 
 impl Cluster {
     /// The problems and gauges of the whole service.
@@ -23,7 +25,7 @@ impl Cluster {
     pub fn health(&self) -> Health {
         let mut health = Health::default();
         let problems = self.app_problems().into_iter().chain(self.update_problems());
-        let problems = problems.chain(self.agent_problems());
+        let problems = problems.chain(self.agent_problems()).chain([self.duplicate_problem()]);
         health.problems.extend(problems.filter(|problem| problem.affected_count > 0));
         let connected = self.agents.values().filter(|agent| agent.link.is_some()).count();
         health.gauge("agents_connected", "Agents that are connected", connected as u64);
@@ -98,6 +100,20 @@ impl Cluster {
             }
             None => slot.failures >= FAILURES && self.now_ms < slot.since_ms + MAX_PAUSE_MS,
         })
+    }
+
+    fn duplicate_problem(&self) -> Problem {
+        let copies = self.agents.iter().filter_map(|(id, agent)| {
+            let (host, at_ms) = agent.duplicate.as_ref()?;
+            let is_recent = self.now_ms < at_ms + DUPLICATE_REPORTED_MS;
+            is_recent.then(|| format!("{} (the copy is at {host})", self.agent_name(id)))
+        });
+        let problem = Problem::warning(
+            "agents_duplicated",
+            "copies of running agents were refused in the last 10 minutes",
+            "delete the copied directories, and join their machines anew",
+        );
+        affecting(problem, copies.collect())
     }
 
     fn agent_problems(&self) -> [Problem; 3] {

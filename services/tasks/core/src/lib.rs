@@ -101,7 +101,7 @@ synod_engine::rules! {
         fn old_streams_are_fenced;
         /// The resources of tasks that a registering agent reports are not offered.
         fn returning_tasks_are_counted;
-        /// A registration that a later one has overtaken is ignored.
+        /// A registration that a later one has overtaken, or whose id is in use, is ignored.
         fn late_registrations_are_ignored;
         /// The master's outputs wait until its earlier changes are in the log.
         fn outputs_wait_for_the_log;

@@ -2,12 +2,13 @@
 //!
 //! There is one module per party (`agents`, `frameworks`, `operators`) and one per activity
 //! (`allocator`, `launch`, `reconcile`, `apps`, `updates`, `instances`, `stops`, `drain`, `runs`,
-//! `volumes`, `ports`).
+//! `volumes`, `ports`, `duplicates`).
 
 mod agents;
 mod allocator;
 mod apps;
 mod drain;
+mod duplicates;
 mod frameworks;
 mod instances;
 mod inverse_offers;
@@ -116,6 +117,7 @@ pub(crate) struct Master<R> {
     peers: BTreeMap<Link, Peer>,
     watchers: BTreeSet<Link>,
     last_received_ms: BTreeMap<AgentId, u64>,
+    contests: BTreeMap<AgentId, duplicates::Contest>,
     /// The agent of each task. An id is at two agents only if it was reused before a new master
     /// knew of it.
     task_agents: BTreeSet<(TaskKey, AgentId)>,
@@ -167,6 +169,7 @@ impl<R: Rules> Master<R> {
             peers: BTreeMap::new(),
             watchers: BTreeSet::new(),
             last_received_ms: BTreeMap::new(),
+            contests: BTreeMap::new(),
             task_agents: BTreeSet::new(),
             queries: reconcile::Queries::default(),
             changed: BTreeSet::new(),

@@ -95,18 +95,19 @@ impl Readers {
     }
 }
 
-/// The address from which each connected agent has registered, with the link that did so.
+/// The address from which each link of an agent has registered.
 #[derive(Default)]
-pub(crate) struct AgentIps(Mutex<BTreeMap<AgentId, (Link, IpAddr)>>);
+pub(crate) struct AgentIps(Mutex<BTreeMap<AgentId, Vec<(Link, IpAddr)>>>);
 
 impl AgentIps {
+    /// The address of the agent's oldest link. The master admits a newer one only by closing that.
     pub(crate) fn get(&self, agent: &AgentId) -> Option<IpAddr> {
-        lock(&self.0).get(agent).map(|(_, ip)| *ip)
+        lock(&self.0).get(agent)?.first().map(|(_, ip)| *ip)
     }
 
     /// Records an address until the result is dropped.
     fn record(&self, agent: &AgentId, link: Link, ip: IpAddr) -> RecordedIp<'_> {
-        lock(&self.0).insert(agent.clone(), (link, ip.to_canonical()));
+        lock(&self.0).entry(agent.clone()).or_default().push((link, ip.to_canonical()));
         RecordedIp { ips: self, agent: agent.clone(), link }
     }
 }
@@ -120,7 +121,9 @@ struct RecordedIp<'a> {
 impl Drop for RecordedIp<'_> {
     fn drop(&mut self) {
         let mut ips = lock(&self.ips.0);
-        if ips.get(&self.agent).is_some_and(|(link, _)| *link == self.link) {
+        let Some(links) = ips.get_mut(&self.agent) else { return };
+        links.retain(|(link, _)| *link != self.link);
+        if links.is_empty() {
             ips.remove(&self.agent);
         }
     }

@@ -10,7 +10,7 @@ use synod_io::task::{next_tick, spawn_blocking};
 use synod_runtime::{AnySeed, DiskReserve, Handle, Oneshot};
 use synod_service::backup::{Facts, StateBackup, load};
 use synod_service::{Attachment, Base, Front, Offline, Profile, Service};
-use synod_tasks_agent::{Config, Failures, Placement, Stop, Supervisor};
+use synod_tasks_agent::{Config, Ending, Failures, Placement, Stop, Supervisor};
 use synod_tasks_core::{Duty, Replicated};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
@@ -21,6 +21,8 @@ use crate::piece_folder::PieceFolder;
 
 /// Pause before the next attempt to take the agent's directory.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// The pause of an agent that is not started again while its node runs.
+const UNTIL_RESTART: Duration = Duration::from_secs(u32::MAX as u64);
 
 const HAS_AGENTS: bool = cfg!(target_os = "linux");
 const WITHOUT_AGENTS: &str =
@@ -139,7 +141,11 @@ async fn run_agent(
     };
     let stop = async { stop.await.unwrap_or(Stop::Restart) };
     tokio::select! {
-        () = supervisor.run(stop, Some(master.health().clone()), &failures) => {}
+        ending = supervisor.run(stop, Some(master.health().clone()), &failures) => {
+            if ending == Ending::Duplicate {
+                failures.record(Ending::DUPLICATE_MESSAGE.into(), UNTIL_RESTART);
+            }
+        }
         () = share_reserve(&agent_config, &reserve) => {}
     }
 }

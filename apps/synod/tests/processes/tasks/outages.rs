@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
 use super::{done, has_recorded, json, pid, start, tasks};
-use crate::cluster::{Cluster, until};
+use crate::cluster::{Cluster, Ran, TIMEOUT, until};
 use crate::two_foundings::swap_volumes;
 
 #[tokio::test]
@@ -115,4 +115,26 @@ async fn an_agent_outlasts_another_founding_and_joins_it_only_without_its_journa
     fs::remove_file(dir.join("agent/journal")).unwrap();
     let _agent = run_agent(&cluster);
     done(&cluster, "run --name new --on rack=b --wait", "true");
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_copy_of_an_agent_exits_and_the_original_keeps_its_task() {
+    let cluster = start(1, "").await;
+    done(&cluster, "run --name idle", "echo $$; exec sleep 600");
+    let task = pid(&cluster, "idle").await;
+    fs::create_dir(cluster.path("copy")).unwrap();
+    let mut copying = std::process::Command::new("cp");
+    copying.args(["-a", "node1/agent", "node1/tasks.toml", "copy"]).current_dir(cluster.path(""));
+    assert!(copying.status().unwrap().success());
+
+    let mut copy =
+        tokio::process::Command::from(cluster.command(&["tasks", "agent", "--dir", "copy"]));
+    let ended = tokio::time::timeout(TIMEOUT, copy.kill_on_drop(true).output());
+    let ran = Ran::of(ended.await.expect("the copy exits").unwrap());
+    assert!(ran.code == Some(6) && ran.err.contains("its directory was copied"), "{ran:?}");
+    let doctor = cluster.synod_with_long_timeout(&["doctor"]);
+    assert!(doctor.out.contains("copies of running agents"), "{doctor:?}");
+    assert_eq!(pid(&cluster, "idle").await, task);
+    test_kill_process(task).unwrap();
 }

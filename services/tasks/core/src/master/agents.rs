@@ -67,6 +67,7 @@ impl<R: Rules> Master<R> {
             (None | Some(Peer::Scheduler(_)), _) => return,
         };
         self.last_received_ms.insert(id.clone(), self.cluster.now_ms);
+        self.note_holder(&id);
         match message {
             ToMaster::Register(_) => {}
             ToMaster::Ping { trouble } => {
@@ -146,7 +147,10 @@ impl<R: Rules> Master<R> {
         }
         let latest = self.cluster.agents.get(id).and_then(|agent| agent.session);
         let logged = self.cluster.registry.sessions.get(id).copied();
-        if latest.max(logged) >= Some(*session) && self.rules.late_registrations_are_ignored() {
+        let is_late = latest.max(logged) >= Some(*session);
+        if self.rules.late_registrations_are_ignored()
+            && (self.is_held(link, registration) || is_late)
+        {
             return self.close(link);
         }
         self.cluster.awaited -= usize::from(self.cluster.awaits(id));
@@ -333,6 +337,7 @@ impl<R: Rules> Master<R> {
     /// Closes an agent's link. Its tasks are unchanged, because most agents reconnect within a
     /// second.
     pub(super) fn disconnect_agent(&mut self, id: &AgentId) {
+        self.contests.remove(id);
         if let Some(link) = self.agent(id).link.take() {
             self.close(link);
         }

@@ -5,6 +5,7 @@
 
 mod allocation;
 mod delayed;
+mod duplicates;
 mod duties;
 mod extremes;
 mod files;
