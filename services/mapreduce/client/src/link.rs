@@ -40,6 +40,8 @@ pub enum Down {
     Nodes(Vec<String>),
     /// The work that the worker should have.
     Orders(Orders),
+    /// Another process has the worker's name. A worker of 0.1.5 cannot decode this, and keeps trying.
+    Duplicate,
 }
 
 /// Connects to the leader, and returns the id of its founding, if it has one. Tries each node once.

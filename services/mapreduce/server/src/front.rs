@@ -18,6 +18,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 
 use crate::Duties;
+use crate::names::Names;
 
 /// Maximum number of workers. Each link needs a file descriptor of the leader.
 const MAX_LINKS: usize = 500;
@@ -41,6 +42,7 @@ pub(crate) struct Front {
 pub(crate) struct Run {
     inputs: DutiesSender<DutyInput>,
     links: Mutex<BTreeMap<WorkerId, mpsc::Sender<Orders>>>,
+    pub(crate) names: Names,
 }
 
 impl Front {
@@ -66,7 +68,8 @@ impl Front {
     /// Serves each run of the duties on this node, until the node stops.
     pub(crate) async fn serve_duties(self: Arc<Self>, mut duties: Duties) {
         while let Some(mut session) = duties.next_session().await {
-            let run = Arc::new(Run { inputs: session.sender(), links: Mutex::default() });
+            let (links, names) = Default::default();
+            let run = Arc::new(Run { inputs: session.sender(), links, names });
             let mut draining = self.draining.subscribe();
             let send_inputs = async {
                 let start =
@@ -107,26 +110,40 @@ impl Front {
         let members = self.group.status().log.members;
         let others = members.iter().map(|member| member.node).filter(|node| *node != self.me);
         let nodes = [self.me].into_iter().chain(others).filter_map(|node| self.address(node));
-        let nodes = Down::Nodes(nodes.collect());
+        link::send(&mut writer, &Down::Nodes(nodes.collect())).await?;
+
+        let silence = Duration::from_millis(SILENCE_MS);
+        let mut frame = timeout(silence, link::receive(&mut reader)).await??;
+        let info = match &frame {
+            Up::Report(report) => &report.info,
+            Up::Left(worker) => {
+                return run.inputs.send(DutyInput::Left(*worker)).await.map_err(io::Error::other);
+            }
+        };
+        let Some(hold) = run.names.claim(info).await else {
+            link::send(&mut writer, &Down::Duplicate).await?;
+            // Closing a link with unread reports would reset it, and could discard the refusal.
+            loop {
+                timeout(silence, link::receive::<Up>(&mut reader)).await??;
+            }
+        };
+
+        let worker = info.id;
         let (sender, mut orders) = mpsc::channel(MAX_QUEUED_ORDERS);
-        let (mut sender, mut worker) = (Some(sender), None);
+        lock(&run.links).insert(worker, sender);
         let receive = async {
             loop {
-                let frame = timeout(Duration::from_millis(SILENCE_MS), link::receive(&mut reader));
-                let input = match frame.await?? {
-                    Up::Report(report) => {
-                        if let Some(sender) = sender.take() {
-                            lock(&run.links).insert(*worker.insert(report.info.id), sender);
-                        }
-                        DutyInput::Report { report, is_isolating }
-                    }
+                hold.send(())
+                    .map_err(|_| io::Error::other("another link has the worker's name"))?;
+                let input = match frame {
+                    Up::Report(report) => DutyInput::Report { report, is_isolating },
                     Up::Left(worker) => DutyInput::Left(worker),
                 };
                 run.inputs.send(input).await.map_err(io::Error::other)?;
+                frame = timeout(silence, link::receive(&mut reader)).await??;
             }
         };
         let send = async {
-            link::send(&mut writer, &nodes).await?;
             while let Some(orders) = orders.recv().await {
                 link::send(&mut writer, &Down::Orders(orders)).await?;
             }
@@ -138,7 +155,7 @@ impl Front {
         };
         drop(orders);
         // A newer link of the same worker stays.
-        lock(&run.links).retain(|other, link| Some(*other) != worker || !link.is_closed());
+        lock(&run.links).retain(|other, link| *other != worker || !link.is_closed());
         ended
     }
 }

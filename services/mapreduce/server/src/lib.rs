@@ -12,6 +12,7 @@ mod access;
 mod config;
 mod front;
 mod lifecycle;
+mod names;
 mod owners;
 mod routes;
 mod service;

@@ -85,6 +85,7 @@ impl Lifecycle for JobsLifecycle {
                           node's jobs.toml; `switch_user = false` there accepts the risk";
             Problem::warning("not_isolated", what, advice)
         }));
+        health.problems.extend(self.front.run().and_then(|run| run.names.problem()));
         let Some((workers, running)) = self.look().await else { return health };
         health.gauge("running", "Jobs that run or wait", running);
         health.gauge("workers", "Live workers", workers.len() as u64);

@@ -7,7 +7,7 @@ use serde_json::Value;
 use synod_io::process::BlockingGroup;
 
 use super::{SPLIT, SUM, Site};
-use crate::cluster::{Cluster, STEADY, synod_of, until};
+use crate::cluster::{Cluster, Ran, STEADY, TIMEOUT, synod_of, until};
 use crate::two_foundings::swap_volumes;
 
 const SERVICES: &str = r#"services = ["kv", "fs", "jobs"]"#;
@@ -196,6 +196,26 @@ async fn a_worker_with_a_full_disk_or_without_the_interpreter_does_not_fail_the_
     assert_eq!(site.done(&[&run[..], &rest].concat()), site.counted());
     let failures = site.status()["failures"].to_string();
     assert!(failures.contains("exit code 127") && failures.contains("no room"), "{failures}");
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_second_worker_with_the_same_name_exits() {
+    let (cluster, site) = start(1, "worker = false").await;
+    let _first = worker(&cluster, "worker", "");
+    wait_for_workers(&site, 1).await;
+    let before = site.printed(&["workers", "--json"]);
+
+    // The lock moves with the directory, so the second worker sees what a copied machine would.
+    fs::rename(cluster.path("worker"), cluster.path("moved")).unwrap();
+    let mut second =
+        tokio::process::Command::from(cluster.command(&words("job worker --dir worker")));
+    let ended = tokio::time::timeout(TIMEOUT, second.kill_on_drop(true).output());
+    let ran = Ran::of(ended.await.expect("the second worker exits").unwrap());
+    assert!(ran.code == Some(3) && ran.err.contains("another process works"), "{ran:?}");
+    assert_eq!(site.printed(&["workers", "--json"]), before);
+    let doctor = cluster.synod_with_long_timeout(&["doctor"]);
+    assert!(doctor.out.contains("names of running workers"), "{doctor:?}");
 }
 
 #[tokio::test]

@@ -38,7 +38,8 @@ impl From<Holder> for WorkerId {
 pub struct WorkerInfo {
     /// The worker's id.
     pub id: WorkerId,
-    /// A name that stays the same over restarts. A worker replaces an earlier one of its name.
+    /// A name that stays the same over restarts. A worker replaces an earlier one of its name,
+    /// so the server admits it only once that one has stopped.
     pub name: String,
     /// The `host:port` at which the worker serves map output.
     pub address: String,

@@ -85,6 +85,11 @@ async fn serve(
             let frame = timeout(Duration::from_millis(LINK_TIMEOUT_MS), link::receive(&mut reader));
             let event = match frame.await?? {
                 Down::Orders(orders) => Event::Orders(orders),
+                Down::Duplicate => {
+                    let why = "another process works under this worker's name; if this is a copy, \
+                               give it its own --host or --dir";
+                    Event::Refused(Error::new(Outcome::Refused, &known[0], why))
+                }
                 Down::Nodes(nodes) => {
                     let others = configured.iter().filter(|address| !nodes.contains(address));
                     *known = nodes.iter().chain(others).cloned().collect();
